@@ -74,14 +74,21 @@ _CONTEXTS = {
     "Invalid control character": "in string literal",
     "Invalid \\": "in string escape code",
 }
-"""Go's words for Python's messages, by how these begin. Errors within a number have other words in Go."""
+"""Go's words for Python's messages, by how these begin."""
+_UNFINISHED = {
+    re.compile(r"-(?![0-9])"): "in numeric literal",
+    re.compile(r"(?<=[0-9])\.(?![0-9])"): "after decimal point in numeric literal",
+    re.compile(r"(?<=[0-9])[eE][+-]?+(?![0-9])"): "in exponent of numeric literal",
+    re.compile(r"(?<=\\)u[0-9a-fA-F]{0,3}+(?![0-9a-fA-F])"): "in \\u hexadecimal character escape",
+}
+"""Python reports the beginning of these pieces, and Go the character after them."""
 
 
 def loads(data: bytes, *, only: bool = True) -> Parsed:
     """Parses `data`. With `only`, nothing may follow the value (Go: Unmarshal); without it, the rest is ignored (Go:
     Decoder). Raises `JsonError`."""
     text = _text(data)
-    value, end = _value_at(text, _after_space(text, 0))
+    value, end = _value_at(text, _after_space(text, 0), is_stream=not only)
     if only and end < len(text):
         raise JsonError(f"invalid character {_quoted(text, end)} after top-level value")
     return value
@@ -92,7 +99,7 @@ def loads_each(data: bytes) -> Iterator[Parsed]:
     text = _text(data)
     end = _after_space(text, 0)
     while end < len(text):
-        value, end = _value_at(text, end)
+        value, end = _value_at(text, end, is_stream=True)
         yield value
 
 
@@ -100,13 +107,13 @@ def _text(data: bytes) -> str:
     return valid_text(data.decode("utf-8", "surrogateescape"))
 
 
-def _value_at(text: str, start: int) -> tuple[Parsed, int]:
+def _value_at(text: str, start: int, *, is_stream: bool) -> tuple[Parsed, int]:
     """The value, and where the next one may begin."""
     try:
         value: Parsed
         value, end = _DECODER.raw_decode(text, start)
     except json.JSONDecodeError as error:
-        raise JsonError(_explained(text, error)) from None
+        raise JsonError(_explained(text, error, is_stream)) from None
     except RecursionError:
         raise JsonError("exceeded max depth") from None
     return value, _after_space(text, end)
@@ -146,21 +153,33 @@ def _quoted(text: str, at: int) -> str:
     return {"'": r"'\''", '"': "'\"'"}.get(char) or f"'{go_quote(char)[1:-1]}'"
 
 
-def _explained(text: str, error: json.JSONDecodeError) -> str:
+def _explained(text: str, error: json.JSONDecodeError, is_stream: bool) -> str:
     """Go's text for Python's error."""
+    at, context = _place_of(text, error)
+    if is_stream and at >= len(text):
+        return "unexpected EOF"
+    return f"invalid character {_quoted(text, at)} {context}" if context else "unexpected end of JSON input"
+
+
+def _place_of(text: str, error: json.JSONDecodeError) -> tuple[int, str]:
+    """The position where Go finds the error, and Go's words for that place. There are none if the text just ends."""
     at, message = error.pos, error.msg
     context = next((_CONTEXTS[start] for start in _CONTEXTS if message.startswith(start)), "")
     if message.startswith(("Illegal trailing comma", "Invalid \\escape")):
         at = _after_space(text, at + 1)  # Python's position is that of the comma or backslash, Go's the next one
     if at >= len(text) or message.startswith("Unterminated string"):
-        return "unexpected end of JSON input"
+        return len(text), ""
+    if message == "Expecting value" or text[at] != "-":
+        for pattern, words in _UNFINISHED.items():
+            if match := pattern.match(text, at):
+                return match.end(), words
     if message.startswith("Expecting ','"):
-        context = "after array element" if _is_in_array(text[:at]) else "after object key:value pair"
-    elif text[at] in _LITERALS and not context:
+        return at, "after array element" if _is_in_array(text[:at]) else "after object key:value pair"
+    if text[at] in _LITERALS and not context:
         literal = _LITERALS[text[at]]
         matching = next(i for i, char in enumerate(literal) if text[at + i : at + i + 1] != char)
-        at, context = at + matching, f"in literal {literal} (expecting {literal[matching]!r})"
-    return f"invalid character {_quoted(text, at)} {context or 'looking for beginning of value'}"
+        return at + matching, f"in literal {literal} (expecting {literal[matching]!r})"
+    return at, context or "looking for beginning of value"
 
 
 def _is_in_array(text: str) -> bool:
