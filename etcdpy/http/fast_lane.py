@@ -3,8 +3,8 @@
 Each connection begins here. At the first request that is not simple, the connection is passed to aiohttp's protocol,
 together with all bytes since the beginning of this request, and stays there. Such requests are watches and everything
 else that the APIs don't accept here, incomplete heads, chunked, large or slow bodies, the headers `Expect` and
-`Connection`, paths that are not normalised, HTTP/1.0, and invalid data. Both servers use the same functions of the
-APIs, and `wire.encode`, so their responses are the same.
+`Connection: close`, paths that are not normalised, HTTP/1.0, and invalid data. Both servers use the same functions of
+the APIs, and `wire.encode`, so their responses are the same.
 
 As in Go, the requests of a connection are answered in order, so a pipelined request sees the effects of the earlier
 ones. httptools parses the headers. Clients usually repeat the same headers, so the results are remembered. Headers with
@@ -58,6 +58,7 @@ _PLAIN_HEADERS: Final = frozenset(
         b"accept",
         b"accept-encoding",
         b"accept-language",
+        b"connection",
         b"content-type",
         b"content-length",
         b"authorization",
@@ -237,6 +238,8 @@ def _plain_headers(block: bytes) -> dict[bytes, bytes] | None:
         return None
     values = dict(headers.found)
     if len(values) != len(headers.found) or not _PLAIN_HEADERS.issuperset(values):
+        return None
+    if values.get(b"connection", b"keep-alive").lower() != b"keep-alive":
         return None
     if not _HOST.fullmatch(values.get(b"host", b"")) or not _LENGTH.fullmatch(values.get(b"content-length", b"0")):
         return None

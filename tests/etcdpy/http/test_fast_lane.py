@@ -220,6 +220,15 @@ def test_a_pipelined_request_waits_for_the_answer_to_the_one_before() -> None:
     in_loop(test)
 
 
+def test_a_client_that_asks_for_keep_alive_stays_here() -> None:
+    def test(bench: Bench) -> None:
+        bench.receive(get(headers="Host: h\r\nConnection: Keep-Alive\r\n"))
+        assert len(bench.keys.asked) == 1
+        assert not bench.slow
+
+    in_loop(test)
+
+
 ODD = {
     "another endpoint": b"GET /v2/members HTTP/1.1\r\nHost: h\r\n\r\n",
     "a name that only begins like ours": get("/v2/keysfoo"),
