@@ -20,7 +20,7 @@ PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry test test-compiled test-faults test-docker install compiled sim sim-mutants check fix clean lock conformance conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick restless powercuts fuzz
+.PHONY: help run registry test test-compiled test-faults test-docker install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick restless powercuts fuzz
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
@@ -40,6 +40,8 @@ help:
 	@echo 'make sim                 simulate clusters with random faults; SEEDS=500 STEPS=5000, or a single SEED=7'
 	@echo 'make sim-mutants         check that the simulation finds known bugs, and write docs/simulation.md; RESUME=1'
 	@echo 'make conformance         send random requests to etcd and etcdpy, and compare; SEEDS=20 REQUESTS=2000'
+	@echo 'make conformance-v3      the same for the v3 API'
+	@echo 'make etcd-v3             build etcd 3.5.36 with Go; tests and benchmarks compare the v3 API with it'
 	@echo 'make conformance-record  record the expected answers of the conformance tests from a real etcd'
 	@echo 'make jepsen              break real clusters on purpose, and check what clients saw: 30 runs of 60 s; SEED=1'
 	@echo '                         WORKLOAD=register FAULT=kill RUNS=5 SECONDS=60 WATCHERS=1000'
@@ -107,6 +109,16 @@ fix: .venv/ready-dev
 conformance: .venv/ready-dev
 	$(BIN)/python -m tests.conformance.differential --seeds $(SEEDS) --requests $(REQUESTS)
 
+conformance-v3: .venv/ready-dev etcd-v3
+	$(BIN)/python -m tests.conformance.v3.differential --seeds $(SEEDS) --requests $(REQUESTS)
+
+etcd-v3: $(if $(shell command -v go),build/etcd-3.5.36/etcd)
+	@test -x build/etcd-3.5.36/etcd || echo 'Go is not installed, so etcd 3.5.36 is not built.'
+
+build/etcd-%/etcd:
+	mkdir -p $(@D)
+	cd $(@D) && echo 'module reference' >go.mod && go get go.etcd.io/etcd/server/v3@v$* && go build -o etcd go.etcd.io/etcd/server/v3
+
 conformance-record: .venv/ready-dev
 	$(BIN)/python -m tests.conformance.record
 
@@ -127,7 +139,7 @@ restless: .venv/ready-dev
 powercuts: .venv/ready-dev
 	$(BIN)/python -m tests.faults.powercut --single $(SINGLE) --cluster $(CLUSTER)
 
-bench: .venv/ready-dev compiled
+bench: .venv/ready-dev compiled etcd-v3
 	$(BIN)/python -m bench
 
 bench-quick: .venv/ready-dev compiled

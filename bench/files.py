@@ -11,6 +11,10 @@ RESULTS: Final = _CHECKOUT / "bench" / "results"
 DATA: Final = _CHECKOUT / "data"
 """This must be on a real disk, not in memory, because fsync is a part of the measurement."""
 
+ETCD_V3: Final = _CHECKOUT / "build" / "etcd-3.5.36" / "etcd"
+"""The etcd with which the v3 API is compared. No distribution has this version."""
+NO_ETCD_V3: Final = "no etcd 3.5.36: `make etcd-v3` builds it with Go"
+
 _OPEN_FILES: Final = 16_384
 
 

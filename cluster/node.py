@@ -25,7 +25,7 @@ from cluster.errors import (
     Stopped,
 )
 from cluster.members.cluster_version import ClusterVersion, Version
-from cluster.members.membership import Member, Membership, MembershipError
+from cluster.members.membership import Member, Membership, MembershipError, pack_member
 from cluster.members.reconfiguration import check_reconfiguration
 from cluster.proposals import MAX_COMMAND_BYTES, Done, Proposals
 from cluster.reads import ReadDone, Reads
@@ -177,7 +177,7 @@ class ClusterNode:
         """Proposes one change. `done` gets None when the change is applied, or a `MembershipError` or
         `ClusterError`."""
         proposal_id = self._proposals.next_id()
-        change = ConfChange(change_type, member.id, pack_value([proposal_id, member]))
+        change = ConfChange(change_type, member.id, pack_value([proposal_id, pack_member(member)]))
         try:
             if len(change.context) > MAX_COMMAND_BYTES:
                 raise RequestTooLarge

@@ -12,6 +12,7 @@ from typing import Any, Final, Protocol
 
 from cluster.errors import NotEnoughStartedMembers, RequestTimeout
 from cluster.members.membership import Member, Membership, compute_member_id
+from cluster.promotion import CAUGHT_UP_ENTRIES
 from raft.messages import ConfChangeType, Role
 
 TRANSFER_SECONDS: Final = 5.0
@@ -112,12 +113,21 @@ class ClusterService:
     def is_leader(self) -> bool:
         return self.node.status.role == Role.LEADER
 
-    async def add_member(self, peer_urls: Sequence[str]) -> Member:
-        """Raises `MembershipError` or `ClusterError`, like the other two methods."""
+    async def add_member(self, peer_urls: Sequence[str], *, stays_learner: bool = False) -> Member:
+        """The new member votes once it has caught up; with `stays_learner` only after `promote_member`. Raises
+        `MembershipError` or `ClusterError`, like the other changes."""
         urls = tuple(peer_urls)
-        member = Member(compute_member_id(urls, "", int(self._wall_seconds())), "", urls)
-        await self._change(ConfChangeType.ADD_LEARNER, member)  # becomes a voter once it has caught up
+        member = Member(compute_member_id(urls, "", int(self._wall_seconds())), "", urls, stays_learner=stays_learner)
+        await self._change(ConfChangeType.ADD_LEARNER, member)
         return member
+
+    def has_caught_up(self, member: Member) -> bool:
+        """Only the leader knows how far a member is behind. Other members see that it has started and is connected."""
+        is_connected = self.node.member_versions()[member.id] is not None
+        return bool(member.name) and is_connected and self.node.follower_lags().get(member.id, 0) <= CAUGHT_UP_ENTRIES
+
+    async def promote_member(self, member: Member) -> None:
+        await self._change(ConfChangeType.ADD_VOTER, member)
 
     async def update_member(self, member_id: int, peer_urls: Sequence[str]) -> None:
         await self._change(ConfChangeType.UPDATE, Member(member_id, "", tuple(peer_urls)))

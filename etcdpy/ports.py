@@ -69,7 +69,7 @@ def open_ports(
     sources: Sources,
 ) -> Ports:
     """Must be called in the running event loop."""
-    store, versioned, health = machine.v2.store, machine.v3.store, Health(cluster)
+    store, versioned, health = machine.v2.store, machine.v3.store, Health(cluster, machine.v3.alarm_names)
     quota = Quota(lambda: store.bytes + versioned.bytes, config.quota_backend_bytes)
     v2 = V2Api(config, cluster, machine.v2, peers.stats, quota)
     users = v2.access_control

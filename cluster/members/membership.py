@@ -21,6 +21,8 @@ class Member(NamedTuple):
     peer_urls: tuple[str, ...]
     client_urls: tuple[str, ...] = ()
     is_learner: bool = False
+    stays_learner: bool = False
+    """This learner is promoted only on request. Version 0.1 doesn't know the field."""
 
 
 class MembershipError(Exception):
@@ -116,7 +118,9 @@ class Membership:
             old = self._members[change.node_id]
             self._members[change.node_id] = old._replace(peer_urls=member.peer_urls)
         elif self._members.get(change.node_id) is not None:
-            self._members[change.node_id] = self._members[change.node_id]._replace(is_learner=False)
+            self._members[change.node_id] = self._members[change.node_id]._replace(
+                is_learner=False, stays_learner=False
+            )
         else:
             self._members[change.node_id] = member._replace(is_learner=change.type == ConfChangeType.ADD_LEARNER)
 
@@ -128,7 +132,7 @@ class Membership:
             self._members[member_id] = old._replace(name=name, client_urls=client_urls)
 
     def pack(self) -> list[Any]:
-        return [self.cluster_id, self.members, sorted(self.removed)]
+        return [self.cluster_id, [pack_member(member) for member in self.members], sorted(self.removed)]
 
     def load(self, packed: list[Any]) -> None:
         """Replaces everything by the result of an earlier `pack`."""
@@ -138,6 +142,11 @@ class Membership:
         self._members = {fields[0]: unpack_member(fields) for fields in members}
 
 
+def pack_member(member: Member) -> list[Any]:
+    """Leaves out `stays_learner` unless it is set, so that version 0.1 can read the result."""
+    return list(member) if member.stays_learner else list(member)[:-1]
+
+
 def unpack_member(fields: list[Any]) -> Member:
-    member_id, name, peer_urls, client_urls, is_learner = fields
-    return Member(member_id, name, tuple(peer_urls), tuple(client_urls), is_learner)
+    member_id, name, peer_urls, client_urls, *learning = fields
+    return Member(member_id, name, tuple(peer_urls), tuple(client_urls), *learning)

@@ -25,6 +25,7 @@ from etcdpy.config.flag_values import (
     maximum,
     optional,
     optional_listen_urls,
+    progress_interval,
     quota,
     retention,
     switch,
@@ -160,6 +161,9 @@ class Config:
     )
     auto_compaction_retention: tuple[int, float] = _api(
         "0", retention, "Delete older versions of keys in the v3 API: 30m, 5 (hours), or revisions (0: never)."
+    )
+    experimental_watch_progress_notify_interval: float = _api(
+        "10m", progress_interval, "Time without events after which a v3 watch with progress_notify gets a report."
     )
     fast_lane: bool = _api("on", switch("off", "on"), "Serve simple key requests by a faster code path: 'on' or 'off'.")
 

@@ -76,6 +76,13 @@ def retention(value: str) -> tuple[int, float]:
     return 0, seconds
 
 
+def progress_interval(value: str) -> float:
+    """In seconds. As in etcd, 0 means ten minutes, and the shortest interval is 100 ms. Configuration files have a
+    number of nanoseconds."""
+    seconds = parse_duration(f"{value}ns" if value.isdecimal() else value)
+    return max(seconds, 0.1) if seconds > 0 else 600.0
+
+
 def quota(value: str) -> int:
     """A maximum size, with the meanings of 0 and of negative numbers in etcd."""
     if value.startswith("-"):

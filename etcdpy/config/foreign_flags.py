@@ -56,7 +56,7 @@ _IGNORED: dict[str, tuple[Callable[[str], Any], str]] = {
     "peer-client-key-file": (text, "other members see --peer-cert-file"),
     "peer-skip-client-san-verification": (boolean, "it is not supported"),
     "listen-curve-preferences": (text, "OpenSSL chooses the curve"),
-    "max-learners": (text, "a new member votes as soon as it has caught up"),
+    "max-learners": (text, "as in etcd 3.5, one member may be added with isLearner"),
     "snapshot-catchup-entries": (text, "see --max-wals"),
     "feature-gates": (text, "it is experimental in etcd"),
     "disable-log-sampling": (boolean, "no log line is left out"),
@@ -69,7 +69,7 @@ _IGNORED: dict[str, tuple[Callable[[str], Any], str]] = {
     "corrupt-check-time": (text, _V3),
     "downgrade-check-time": (text, _V3),
     "warning-*": (text, _V3),
-    "watch-progress-notify-interval": (text, _V3),
+    "watch-progress-notify-interval": (text, "see --experimental-watch-progress-notify-interval"),
 }
 
 _REFUSED: dict[str, tuple[Callable[[str], Any], str]] = {

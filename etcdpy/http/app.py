@@ -38,6 +38,8 @@ class Route(NamedTuple):
     handler: Handler
     is_secret: bool = False
     """No browser may use this route, not even to read: all requests of web pages get status 403."""
+    redirect_status: int = 301
+    """For paths that are not clean. It depends on the version of Go with which etcd was built."""
 
 
 class Mux:
@@ -114,7 +116,8 @@ class App:
         if path == "*":
             return Response(400, "", close=True)
         if method != "CONNECT" and (clean := clean_path(path)) != path:
-            return redirect_response(method, clean, query)
+            meant = self._mux.find(clean)
+            return redirect_response(method, clean, query, meant.redirect_status if meant else 301)
         route = self._mux.find(path)
         if route is None:
             return NOT_FOUND

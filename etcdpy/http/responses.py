@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from http import HTTPStatus
 from typing import Final
 
 from etcdpy.golang import json_values
@@ -76,16 +77,16 @@ def method_not_allowed(allowed: tuple[str, ...]) -> Response:
     return Response(refusal.status, f"Allow: {','.join(allowed)}\r\n{refusal.headers}", refusal.body)
 
 
-def redirect_response(method: str, path: str, query: str) -> Response:
+def redirect_response(method: str, path: str, query: str, status: int) -> Response:
     """Redirects a client to the normalised path (Go: http.Redirect). The query does not change."""
     url = escape_path(path) + (f"?{query}" if query else "")
     raw = url.encode("utf-8", "surrogateescape")
     location = "".join(chr(byte) if byte < 0x80 else f"%{byte:x}" for byte in raw)
     headers = f"Location: {location}\r\n"
     if method not in ("GET", "HEAD"):
-        return Response(301, headers)
+        return Response(status, headers)
     headers = f"Content-Type: text/html; charset=utf-8\r\n{headers}"
     if method == "HEAD":
-        return Response(301, headers)
-    page = f'<a href="{url.translate(_HTML)}">Moved Permanently</a>.\n\n'
-    return Response(301, headers, page.encode("utf-8", "surrogateescape"))
+        return Response(status, headers)
+    page = f'<a href="{url.translate(_HTML)}">{HTTPStatus(status).phrase}</a>.\n\n'
+    return Response(status, headers, page.encode("utf-8", "surrogateescape"))

@@ -32,7 +32,9 @@ Check = Callable[[], Awaitable[str]]
 class Health(Collector):
     """The handlers, and the numbers of their answers for `/metrics`."""
 
-    def __init__(self, cluster: ClusterService) -> None:
+    def __init__(self, cluster: ClusterService, alarms: Callable[[], list[str]]) -> None:
+        """`alarms` returns the names of the v3 API's active alarms."""
+        self._alarms = alarms
         self._cluster = cluster
         self._healthy: Counter[bool] = Counter()
         self._checks: Counter[tuple[str, str, str]] = Counter()
@@ -59,8 +61,13 @@ class Health(Collector):
         return not await self._read_from_majority()
 
     async def _health(self, request: Request) -> Response:
-        """With `serializable=true`, only this member counts, and not the cluster."""
-        is_local = parse_qs(request.query).get("serializable", [""])[0] == "true"
+        """With `serializable=true`, only this member counts, and not the cluster. `exclude` names an alarm that
+        does not count."""
+        query = parse_qs(request.query)
+        if alarms := [name for name in self._alarms() if name not in query.get("exclude", ())]:
+            self._healthy[False] += 1
+            return http_error(503, f'{{"health":"false","reason":"ALARM {alarms[0]}"}}')
+        is_local = query.get("serializable", [""])[0] == "true"
         is_healthy = is_local or await self.is_healthy()
         self._healthy[is_healthy] += 1
         return text_response('{"health":"true"}') if is_healthy else http_error(503, '{"health":"false"}')
@@ -98,8 +105,8 @@ class Health(Collector):
         return ""
 
     async def _find_no_corruption(self) -> str:
-        """A member that finds damaged data stops, or does not start."""
-        return ""
+        """A member that finds damaged data stops, or does not start. So only a client raises this alarm."""
+        return "alarm activated: CORRUPT" if "CORRUPT" in self._alarms() else ""
 
     async def _refuse_learner(self) -> str:
         own = self._cluster.node.membership.get(self._cluster.node.status.member_id)

@@ -61,6 +61,9 @@ class Service:
             "raft_term": node.term,
         }
 
+    def header_without_revision(self) -> Fields:
+        return {**self.header(), "revision": 0}
+
     @property
     def is_learner(self) -> bool:
         node = self.cluster.node

@@ -56,6 +56,9 @@ class VersionedStateMachine:
         keys = self.store.keys
         return keys.revision == 1 and not len(keys.leases) and self.auth.revision == 1 and not self.alarms
 
+    def alarm_names(self) -> list[str]:
+        return [alarm_name(kind) for _, kind in sorted(self.alarms)]
+
     def apply_one(self, command: Sequence[Any], now_ns: int) -> Result:
         """`now_ns` is the cluster's time. Raises UnknownCommand for a command of a newer program."""
         if self.is_stopped:
@@ -91,12 +94,12 @@ class VersionedStateMachine:
             raise RequestError(NO_SPACE)
 
     def _change_alarms(self, raises: bool, member: int, kind: int) -> list[tuple[int, int]]:
-        """Returns the alarms that are new, or have ended."""
+        """Returns the alarms that were raised, or have ended. Member 0 ends the alarm for all members."""
         if raises:
-            changed = {(member, kind)} - self.alarms
+            changed = {(member, kind)} if kind else set()
             self.alarms |= changed
         else:
-            changed = {one for one in self.alarms if (not member or one[0] == member) and (not kind or one[1] == kind)}
+            changed = {one for one in self.alarms if member in (0, one[0]) and one[1] == kind}
             self.alarms -= changed
         return sorted(changed)
 
@@ -131,6 +134,11 @@ class VersionedStateMachine:
 
     def load_store(self, pieces: Iterable[bytes]) -> None:
         self.store.restore(snapshot.load(pieces))
+
+
+def alarm_name(kind: int) -> str:
+    """Clients can raise alarms of unknown kinds."""
+    return AlarmKind(kind).name if kind in list(AlarmKind) else str(kind)
 
 
 def has_put(txn: Sequence[Any]) -> bool:

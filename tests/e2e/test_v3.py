@@ -221,3 +221,28 @@ def ctl(*words: object) -> str:
     done = subprocess.run([ETCDPYCTL, *map(str, words)], capture_output=True, text=True, timeout=50)
     assert done.returncode == 0, done.stderr
     return done.stdout
+
+
+def test_a_learner_votes_only_after_it_is_promoted() -> None:
+    with Cluster(2, start=False, flags=["--snapshot-count=5"]) as cluster:
+        first, learner = cluster.members
+        first.command.append(f"--initial-cluster={first.name}={first.peer_url}")
+        learner.command.append("--initial-cluster-state=existing")
+        first.start()
+        first.wait_until_healthy()
+        added = call(first, "cluster/member/add", {"peerURLs": [learner.peer_url], "isLearner": True})["member"]
+        assert added["isLearner"]
+        with pytest.raises(Refused, match="too many learner"):
+            call(first, "cluster/member/add", {"peerURLs": ["http://127.0.0.1:1"], "isLearner": True})
+        with pytest.raises(Refused, match="in sync with leader"):
+            call(first, "cluster/member/promote", added)
+        eventually(lambda: call(first, "kv/put", {"key": "a"}) and "snapshot made" in first.log_text, "snapshot")
+        first.restart()
+        cluster.start()
+        eventually(lambda: all("name" in one for one in call(first, "cluster/member/list", {})["members"]), "names")
+        call(first, "kv/put", {"key": "a"})
+        assert call(learner, "maintenance/status", {})["isLearner"]
+
+        assert not any("isLearner" in one for one in call(first, "cluster/member/promote", added)["members"])
+        eventually(lambda: "isLearner" not in call(learner, "maintenance/status", {}), "promotion")
+        call(learner, "kv/put", {"key": "a"})

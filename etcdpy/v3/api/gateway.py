@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from etcdpy.cluster_service import awaited
-from etcdpy.golang.json_values import JsonError, Parsed, loads, loads_each
+from etcdpy.golang.json_values import JsonError, loads, loads_each
 from etcdpy.http.app import Route
 from etcdpy.http.fast_lane import Answer, NotSimple, Reply
 from etcdpy.http.request import BodyTooLarge, Request
@@ -111,6 +111,7 @@ class Gateway:
             **{path: self._unary(method) for path, method in methods.items()},
             "watch": self._serve_watch,
             "lease/keepalive": self._serve_keep_alive,
+            "": _not_found,
         }
         self._direct = {
             f"{prefix}{path}": self._answer_directly(method, method.direct)
@@ -118,8 +119,11 @@ class Gateway:
             for path, method in methods.items()
             if method.direct is not None
         }
-        routes = {f"{prefix}{path}": Route((), handler) for prefix in PREFIXES for path, handler in handlers.items()}
-        return routes | {prefix: Route((), _not_found) for prefix in PREFIXES}
+        return {
+            f"{prefix}{path}": Route((), handler, redirect_status=307)
+            for prefix in PREFIXES
+            for path, handler in handlers.items()
+        }
 
     def prepare(self, method: str, path: str) -> Answer | None:
         """For the fast lane. Returns None if the request needs a task."""
@@ -134,7 +138,7 @@ class Gateway:
                     self._service.check_vote()
                 fields = _decoded(method.request, body, self._limits)
                 token = credentials.authorization.decode("utf-8", "surrogateescape") or None
-                function(fields, token, lambda result: reply(answers.response(method.answer, result)))
+                function(fields, token, lambda result: answers.respond(method.answer, result, reply))
             except RequestError as refusal:
                 reply(answers.error(refusal.kind))
 
@@ -155,7 +159,9 @@ class Gateway:
                 await self._admit(request)
                 if method.request is messages.AUTHENTICATE:
                     fields["address"] = request.address
-                return answers.response(method.answer, await method.function(fields, request.authorization or None))
+                result = await method.function(fields, request.authorization or None)
+                response: Response = await awaited(lambda done: answers.respond(method.answer, result, done))
+                return response
             except RequestError as refusal:
                 return answers.error(refusal.kind)
 
@@ -263,7 +269,7 @@ def _decoded(message: Message, body: bytes, limits: Limits) -> Fields:
     """Raises RequestError."""
     limits.check(body, TOO_MANY_OPERATIONS)
     try:
-        fields = message.decode(_parsed(body)) if body.strip() else {}
+        fields = message.decode(loads(body, only=False)) if body.strip(b" \t\r\n") else {}
     except JsonError as error:
         raise RequestError(ErrorKind(INVALID_ARGUMENT, str(error))) from None
     except RecursionError:
@@ -271,14 +277,6 @@ def _decoded(message: Message, body: bytes, limits: Limits) -> Fields:
     if len(body) > limits.request_bytes and _content_bytes(fields) > limits.request_bytes:
         raise RequestError(REQUEST_TOO_LARGE)
     return fields
-
-
-def _parsed(body: bytes) -> Parsed:
-    """As Go's decoder, which reads a stream: the rest is ignored, and a missing end has another text."""
-    try:
-        return loads(body, only=False)
-    except JsonError as error:
-        raise JsonError(str(error).replace("unexpected end of JSON input", "unexpected EOF")) from None
 
 
 def _content_bytes(value: Any) -> int:

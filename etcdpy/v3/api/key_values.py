@@ -8,14 +8,18 @@ from etcdpy.v3.api.kinds import Message, base64
 from etcdpy.v3.store.record import Record
 
 
-class KeyValues(Message):
-    """A key with its value. The store's records are encoded directly."""
+class KeyValue(Message):
+    """A record in an answer. A string stands for records that are already encoded."""
+
+    def __init__(self, has_value: bool) -> None:
+        super().__init__()
+        self._has_value = has_value
 
     def encode(self, value: Any) -> str:
-        return key_value(value) if type(value) is Record else super().encode(value)
+        return value if isinstance(value, str) else key_value(value, self._has_value)
 
 
-def key_value(record: Record, has_value: bool = True) -> str:
+def key_value(record: Record, has_value: bool) -> str:
     """A deletion has only its key and its revision."""
     parts = [f'"key":"{base64(record.key)}"']
     if record.create_revision:
@@ -28,16 +32,6 @@ def key_value(record: Record, has_value: bool = True) -> str:
     if record.lease:
         parts.append(f'"lease":"{record.lease}"')
     return f"{{{','.join(parts)}}}"
-
-
-class KeysOnly:
-    """Encodes records without their values."""
-
-    def decode(self, value: Any) -> Any:
-        raise NotImplementedError
-
-    def encode(self, value: Any) -> str:
-        return f"[{','.join(key_value(record, has_value=False) for record in value)}]"
 
 
 class RangeAnswer(Message):

@@ -218,6 +218,8 @@ def _size_of(result: OperationResult) -> int:
         return sum(map(_size_of, result.responses))
     if isinstance(result, PutResult):
         return len(result.previous.value) if result.previous else 0
+    if isinstance(result, RangeResult) and result.keys_only:
+        return sum([len(record.key) for record in result.records])
     records = result.records if isinstance(result, RangeResult) else result.previous
     return sum([len(record.key) + len(record.value) for record in records])
 

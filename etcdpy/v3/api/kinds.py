@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import binascii
 import re
+import string
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Protocol, TypeAlias
 
@@ -18,6 +19,7 @@ from etcdpy.golang.quote import quote as go_quote
 Fields: TypeAlias = dict[str, Any]
 """A message: the given fields by their names."""
 
+_BASE64_LETTERS: Final = string.ascii_letters + string.digits + "+/"
 _INTEGER: Final = re.compile(r"-?(0|[1-9][0-9]*)")
 
 
@@ -30,13 +32,18 @@ class Kind(Protocol):
 
 class Bytes:
     def decode(self, value: Parsed) -> bytes:
+        if isinstance(value, list):
+            return bytes([UINT8.decode(one) for one in value])
         if not isinstance(value, str) or isinstance(value, Number):
             raise _wrong_type(value, "[]uint8")
         text = value.replace("\r", "").replace("\n", "")
         try:
-            return binascii.a2b_base64(text, strict_mode=True)
+            decoded = binascii.a2b_base64(text, strict_mode=True)
         except ValueError:
-            raise JsonError(f"illegal base64 data at input byte {_first_error(text)}") from None
+            raise _base64_error(text) from None
+        if len(text) != (len(decoded) + 2) // 3 * 4:  # Python accepts too much padding
+            raise _base64_error(text)
+        return decoded
 
     def encode(self, value: bytes) -> str:
         return f'"{base64(value)}"'
@@ -97,7 +104,7 @@ class Enumeration:
             if value not in self._names:
                 raise JsonError(f"unknown value {go_quote(quote(value))} for enum {self._name}")
             return self._names.index(value)
-        return INT32.decode(value)
+        return ENUM_NUMBER.decode(value)
 
     def encode(self, value: int) -> str:
         return f'"{self._names[value]}"' if 0 <= value < len(self._names) else str(value)
@@ -197,7 +204,8 @@ class Nested:
 BYTES: Final = Bytes()
 TEXT: Final = Text()
 BOOLEAN: Final = Boolean()
-INT32: Final = Integer("int32", -(1 << 31), (1 << 31) - 1)
+UINT8: Final = Integer("uint8", 0, 255)
+ENUM_NUMBER: Final = Integer("protoreflect.EnumNumber", -(1 << 31), (1 << 31) - 1)
 UINT32: Final = Integer("uint32", 0, (1 << 32) - 1)
 INT64: Final = Integer("int64", -(1 << 63), (1 << 63) - 1)
 UINT64: Final = Integer("uint64", 0, (1 << 64) - 1)
@@ -222,8 +230,12 @@ def _wrong_type(value: Parsed, wanted: str) -> JsonError:
     return JsonError(f"json: cannot unmarshal {found} into Go value of type {wanted}")
 
 
-def _first_error(text: str) -> int:
-    """Where Go's decoder finds an error."""
-    match = re.match("[A-Za-z0-9+/]*", text)
-    assert match is not None
-    return match.end() if match.end() < len(text) else len(text) // 4 * 4
+def _base64_error(text: str) -> JsonError:
+    """Names the position where Go's decoder finds the error."""
+    at = len(text) - len(text.lstrip(_BASE64_LETTERS))
+    padding = "=" * (4 - at % 4)
+    if at == len(text):
+        at -= at % 4
+    elif len(padding) <= 2 and (text.startswith(padding, at) or text[at:] == "="):
+        at = min(at + len(padding), len(text))
+    return JsonError(f"illegal base64 data at input byte {at}")

@@ -7,16 +7,16 @@ from typing import Final
 from cluster.errors import ClusterError
 from etcdpy.etcd_version import ETCD_VERSION
 from etcdpy.v3.api.kinds import Fields
-from etcdpy.v3.commands import Alarm, AlarmKind
-from etcdpy.v3.errors import BAD_TRANSFEREE, NO_LEADER, NOT_LEADER, RequestError
+from etcdpy.v3.commands import Alarm
+from etcdpy.v3.errors import BAD_TRANSFEREE, INVALID_ARGUMENT, NO_LEADER, NOT_LEADER, UNKNOWN, ErrorKind, RequestError
 from etcdpy.v3.service import Service, as_request_error, in_portions
+from etcdpy.v3.state_machine import alarm_name
 
 GET: Final = 0
 ACTIVATE: Final = 1
+DEACTIVATE: Final = 2
 HASHED_AT_ONCE: Final = 2000
 """Keys. Between two portions, other clients are served."""
-
-TRANSFER_SECONDS: Final = 0.05
 
 
 class Maintenance:
@@ -28,8 +28,11 @@ class Maintenance:
     async def alarm(self, request: Fields, token: str | None) -> Fields:
         action, member, kind = request.get("action", GET), request.get("memberID", 0), request.get("alarm", 0)
         machine = self._service.machine
+        if action not in (GET, ACTIVATE, DEACTIVATE):
+            raise RequestError(ErrorKind(INVALID_ARGUMENT, f"etcdserver: unknown alarm action {action}"))
         if action == GET:
             self._service.require_user(token)
+            await self._service.confirm()
             alarms = sorted(one for one in machine.alarms if not kind or one[1] == kind)
         else:
             self._check_administrator(token)
@@ -42,9 +45,8 @@ class Maintenance:
         self._service.require_user(token)
         node, machine = self._service.cluster.node, self._service.machine
         status, keys = node.status, machine.store.keys
-        own = node.membership.get(status.member_id)
         errors = [] if status.lead else [NO_LEADER.message]
-        errors += [f"memberID:{member} alarm:{_name_of(kind)} " for member, kind in sorted(machine.alarms)]
+        errors += [f"memberID:{member} alarm:{alarm_name(kind)} " for member, kind in sorted(machine.alarms)]
         return {
             "header": self._service.header(),
             "version": ETCD_VERSION,
@@ -55,12 +57,12 @@ class Maintenance:
             "raftAppliedIndex": status.applied_index,
             "errors": errors,
             "dbSizeInUse": self._service.quota.used_bytes() - keys.bytes + keys.living_bytes,
-            "isLearner": own is not None and own.is_learner,
+            "isLearner": self._service.is_learner,
         }
 
     async def defragment(self, request: Fields, token: str | None) -> Fields:
         """There is nothing to do: the store is in memory."""
-        self._check_administrator(token)
+        self._check_maintainer(token)
         return {}
 
     async def hash(self, request: Fields, token: str | None) -> Fields:
@@ -69,10 +71,10 @@ class Maintenance:
 
     async def hash_kv(self, request: Fields, token: str | None) -> Fields:
         """The hash is the same on all members. It differs from that of etcd."""
-        self._check_administrator(token)
+        self._check_maintainer(token)
+        header = self._service.header()
         state = self._service.machine.store.hash(request.get("revision", 0))
         await in_portions(lambda: state.step(HASHED_AT_ONCE))
-        header = self._service.header(state.revision)
         return {"header": header, "hash": state.value, "compact_revision": state.compacted}
 
     async def move_leader(self, request: Fields, token: str | None) -> Fields:
@@ -93,7 +95,9 @@ class Maintenance:
     def _check_administrator(self, token: str | None) -> None:
         self._service.machine.auth.check_administrator(self._service.identify(token))
 
-
-def _name_of(kind: int) -> str:
-    """Clients can raise alarms of unknown kinds."""
-    return AlarmKind(kind).name if kind in list(AlarmKind) else str(kind)
+    def _check_maintainer(self, token: str | None) -> None:
+        """The same check, for the methods in which etcd answers with its internal error."""
+        try:
+            self._check_administrator(token)
+        except RequestError as refusal:
+            raise RequestError(ErrorKind(UNKNOWN, str(refusal).replace("etcdserver:", "auth:"))) from None

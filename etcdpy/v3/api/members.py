@@ -23,6 +23,7 @@ from etcdpy.v3.errors import (
     MEMBER_NOT_FOUND,
     NOT_A_LEARNER,
     PEER_URL_EXISTS,
+    TOO_MANY_LEARNERS,
     ErrorKind,
     RequestError,
 )
@@ -43,9 +44,14 @@ class Members:
         self._service = service
 
     async def add(self, request: Fields, token: str | None) -> Fields:
-        """The new member is a learner until it has caught up, no matter whether the request says `isLearner`."""
+        """With `isLearner`, the new member votes only after `promote`."""
+        cluster, urls, stays_learner = self._service.cluster, _urls(request), request.get("isLearner", False)
         self._check_administrator(token)
-        added = await self._changed(self._service.cluster.add_member(_urls(request)))
+        if any(url in member.peer_urls for member in cluster.members for url in urls):
+            raise RequestError(PEER_URL_EXISTS)
+        if stays_learner and any(member.stays_learner for member in cluster.members):
+            raise RequestError(TOO_MANY_LEARNERS)
+        added = await self._changed(cluster.add_member(urls, stays_learner=stays_learner))
         return {**self._answer(), "member": _fields(added)}
 
     async def remove(self, request: Fields, token: str | None) -> Fields:
@@ -59,12 +65,16 @@ class Members:
         return self._answer()
 
     async def promote(self, request: Fields, token: str | None) -> Fields:
-        """Learners are promoted automatically, so there is nothing to do."""
         self._check_administrator(token)
         member = self._service.cluster.node.membership.get(request.get("ID", 0))
         if member is None:
             raise RequestError(MEMBER_NOT_FOUND)
-        raise RequestError(LEARNER_NOT_READY if member.is_learner else NOT_A_LEARNER)
+        if not member.stays_learner:
+            raise RequestError(NOT_A_LEARNER)
+        if not self._service.cluster.has_caught_up(member):
+            raise RequestError(LEARNER_NOT_READY)
+        await self._changed(self._service.cluster.promote_member(member))
+        return self._answer()
 
     async def list(self, request: Fields, token: str | None) -> Fields:
         if request.get("linearizable"):
@@ -76,9 +86,8 @@ class Members:
         self._service.machine.auth.check_administrator(self._service.identify(token))
 
     def _answer(self) -> Fields:
-        """As in etcd, its header has no revision."""
-        header = {**self._service.header(), "revision": 0}
-        return {"header": header, "members": [_fields(member) for member in self._service.cluster.members]}
+        members = self._service.cluster.node.membership.members
+        return {"header": self._service.header_without_revision(), "members": [_fields(member) for member in members]}
 
     async def _changed(self, change: Awaitable[Any]) -> Any:
         try:
@@ -103,5 +112,5 @@ def _fields(member: Member) -> Fields:
         "name": member.name,
         "peerURLs": member.peer_urls,
         "clientURLs": member.client_urls,
-        "isLearner": member.is_learner,
+        "isLearner": member.stays_learner,
     }

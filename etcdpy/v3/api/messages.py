@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from etcdpy.v3.api.key_values import KeysOnly, KeyValues, RangeAnswer
+from etcdpy.v3.api.key_values import KeyValue, RangeAnswer
 from etcdpy.v3.api.kinds import (
     BOOLEAN,
     BYTES,
@@ -23,9 +23,7 @@ LEVELS: Final = 200
 
 
 HEADER: Final = Message(cluster_id=UINT64, member_id=UINT64, revision=INT64, raft_term=UINT64)
-KEY_VALUE: Final = KeyValues(
-    key=BYTES, create_revision=INT64, mod_revision=INT64, version=INT64, value=BYTES, lease=INT64
-)
+KEY_VALUE: Final = KeyValue(has_value=True)
 MEMBER: Final = Message(ID=UINT64, name=TEXT, peerURLs=Repeated(TEXT), clientURLs=Repeated(TEXT), isLearner=BOOLEAN)
 EMPTY: Final = Message()
 HEADER_ONLY: Final = Message(header=HEADER)
@@ -48,7 +46,7 @@ RANGE: Final = Message(
     max_create_revision=INT64,
 )
 _WITH_VALUES: Final = Message(header=HEADER, kvs=Repeated(KEY_VALUE), more=BOOLEAN, count=INT64)
-_WITHOUT_VALUES: Final = Message(header=HEADER, kvs=KeysOnly(), more=BOOLEAN, count=INT64)
+_WITHOUT_VALUES: Final = Message(header=HEADER, kvs=Repeated(KeyValue(has_value=False)), more=BOOLEAN, count=INT64)
 RANGE_ANSWER: Final = RangeAnswer(_WITH_VALUES, _WITHOUT_VALUES)
 PUT: Final = Message(key=BYTES, value=BYTES, lease=INT64, prev_kv=BOOLEAN, ignore_value=BOOLEAN, ignore_lease=BOOLEAN)
 PUT_ANSWER: Final = Message(header=HEADER, prev_kv=KEY_VALUE)

@@ -57,7 +57,8 @@ class V3Api:
             return user.password_hash or None if user else None
 
         def watch(requests: Sequence[Fields], token: str | None, may_use: Callable[[], bool]) -> Stream:
-            return WatchStream(service, requests, token, may_use, config.max_request_bytes)
+            progress_seconds = config.experimental_watch_progress_notify_interval
+            return WatchStream(service, requests, token, may_use, config.max_request_bytes, progress_seconds)
 
         limits = Limits(config.max_request_bytes, config.max_txn_ops)
         gateway = Gateway(service, limits, v2_has_users, v2_administrator, watch, leases.keep_alive)

@@ -18,7 +18,15 @@ from etcdpy.v3.api.answers import STREAM_HEADERS, result_line
 from etcdpy.v3.api.kinds import Fields
 from etcdpy.v3.api.messages import WATCH_ANSWER
 from etcdpy.v3.commands import PermissionKind
-from etcdpy.v3.errors import DENIED, TOO_MANY_REQUESTS, RequestError
+from etcdpy.v3.errors import (
+    COMPACTED,
+    DENIED,
+    INVALID_ARGUMENT,
+    PERMISSION_DENIED,
+    TOO_MANY_REQUESTS,
+    UNAUTHENTICATED,
+    RequestError,
+)
 from etcdpy.v3.service import Service
 from etcdpy.v3.store.watcher import Event, Watcher
 
@@ -27,7 +35,6 @@ NO_WATCH: Final = -1
 
 NO_PUT: Final = 0
 NO_DELETE: Final = 1
-PROGRESS_SECONDS: Final = 600.0
 PROGRESS_SPREAD: Final = 0.1
 
 MAX_WATCHES: Final = 100_000
@@ -35,9 +42,17 @@ MAX_WATCHES: Final = 100_000
 
 EVENT_BYTES: Final = 100
 
+_CODES: Final = {
+    INVALID_ARGUMENT: "InvalidArgument",
+    PERMISSION_DENIED: "PermissionDenied",
+    UNAUTHENTICATED: "Unauthenticated",
+}
+"""Clients read the name of the code in `cancel_reason`, and log in again if their token was the reason."""
+
 
 class _Watch:
-    def __init__(self, id: int, watcher: Watcher, request: Fields) -> None:
+    def __init__(self, id: int, watcher: Watcher, request: Fields, progress_seconds: float) -> None:
+        self._progress_seconds = progress_seconds
         self.id = id
         self.watcher = watcher
         self.notifies_progress = request.get("progress_notify", False)
@@ -48,8 +63,12 @@ class _Watch:
 
     def postpone_progress(self) -> None:
         """The reports of many watches are not sent at the same time."""
-        pause = PROGRESS_SECONDS * random.uniform(1, 1 + PROGRESS_SPREAD)
+        pause = self._progress_seconds * random.uniform(1, 1 + PROGRESS_SPREAD)
         self.progress_at = asyncio.get_running_loop().time() + pause
+
+    def has_reached(self, revision: int) -> bool:
+        """Whether the watch has begun, and its client has all events up to the present revision."""
+        return not self.watcher.unread and self.watcher.start <= revision
 
 
 class WatchStream:
@@ -64,6 +83,7 @@ class WatchStream:
         token: str | None,
         may_use: Callable[[], bool],
         max_answer_bytes: int,
+        progress_seconds: float,
     ) -> None:
         """`may_use` says whether the client may use this API at all."""
         self._service = service
@@ -71,6 +91,7 @@ class WatchStream:
         self._token = token
         self._may_use = may_use
         self._max_answer_bytes = max_answer_bytes
+        self._progress_seconds = progress_seconds
         self._watches: dict[int, _Watch] = {}
         self._next_id = 0
         self._news = asyncio.Event()
@@ -86,6 +107,7 @@ class WatchStream:
             while True:
                 await self._send_events(client)
                 await self._wait()
+                await client.drained()
         finally:
             for watch in self._watches.values():
                 self._service.machine.store.unwatch(watch.watcher)
@@ -101,18 +123,20 @@ class WatchStream:
     def _create(self, request: Fields) -> None:
         key, end = request.get("key") or b"\0", request.get("range_end", b"")
         start, filters = request.get("start_revision", 0), request.get("filters", ())
+        if start < 0:
+            self._refuse(COMPACTED.message)
+            return
         try:
             self._check_permission(key, end)
         except RequestError as refusal:
-            reason = f"rpc error: code = PermissionDenied desc = {refusal}"
-            self._refuse(NO_WATCH, reason)
+            self._refuse(f"rpc error: code = {_CODES[refusal.kind.code]} desc = {refusal}")
             return
         if self._service.machine.store.watches.count >= MAX_WATCHES:
-            self._refuse(NO_WATCH, TOO_MANY_REQUESTS.message)
+            self._refuse(TOO_MANY_REQUESTS.message)
             return
         id = request.get("watch_id", 0)
         if id in self._watches and id:
-            self._refuse(NO_WATCH, "mvcc: duplicate watch ID provided on the WatchStream")
+            self._refuse("mvcc: duplicate watch ID provided on the WatchStream")
             return
         watcher = Watcher(
             key,
@@ -126,19 +150,19 @@ class WatchStream:
         try:
             self._service.machine.store.watch(watcher)
         except RequestError as refusal:
-            self._refuse(NO_WATCH, str(refusal))
+            self._refuse(str(refusal))
             return
         if not id:
             while self._next_id in self._watches:
                 self._next_id += 1
             id = self._next_id
             self._next_id += 1
-        self._watches[id] = _Watch(id, watcher, request)
+        self._watches[id] = _Watch(id, watcher, request, self._progress_seconds)
         self._write({"header": self._service.header(), "watch_id": id, "created": True})
 
-    def _refuse(self, id: int, reason: str) -> None:
-        header = self._service.header()
-        self._write({"header": header, "watch_id": id, "created": True, "canceled": True, "cancel_reason": reason})
+    def _refuse(self, reason: str) -> None:
+        refusal = {"watch_id": NO_WATCH, "created": True, "canceled": True, "cancel_reason": reason}
+        self._write({"header": self._service.header(), **refusal})
 
     def _cancel(self, id: int, **more: object) -> None:
         watch = self._watches.pop(id, None)
@@ -149,7 +173,7 @@ class WatchStream:
     def _is_up_to_date(self) -> bool:
         """Whether the client knows all events up to the present revision."""
         revision = self._service.machine.store.revision
-        return all(not one.watcher.unread and one.watcher.start <= revision + 1 for one in self._watches.values())
+        return bool(self._watches) and all(watch.has_reached(revision) for watch in self._watches.values())
 
     async def _wait(self) -> None:
         """For events, or until it is time to tell the progress."""
@@ -160,9 +184,10 @@ class WatchStream:
         self._news.clear()
         now = asyncio.get_running_loop().time()
         for watch in reporting:
-            if watch.progress_at <= now and not watch.watcher.unread:
-                self._write({"header": self._service.header(), "watch_id": watch.id})
+            if watch.progress_at <= now:
                 watch.postpone_progress()
+                if watch.has_reached(self._service.machine.store.revision):
+                    self._write({"header": self._service.header(), "watch_id": watch.id})
 
     async def _send_events(self, client: Client) -> None:
         """In between, other clients are served."""
@@ -179,7 +204,9 @@ class WatchStream:
         try:
             read = store.read_events(watch.watcher)
         except RequestError:
-            self._cancel(watch.id, compact_revision=store.keys.compacted)
+            self._cancel(
+                watch.id, header=self._service.header_without_revision(), compact_revision=store.keys.compacted
+            )
             return
         parts = list(self._parts(read.events)) if watch.is_split else [read.events]
         for number, events in enumerate(parts, start=1):

@@ -25,7 +25,7 @@ class StateHash:
             raise RequestError(FUTURE_REVISION)
         self.revision = revision if revision > 0 else keys.revision
         self.compacted = keys.compacted
-        self.value = 0
+        self.value = 1  # an answer would leave out 0, the usual hash of no keys
         self._keys = keys
         self._next = b"\0"
 

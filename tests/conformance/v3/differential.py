@@ -12,17 +12,17 @@ import random
 import re
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Any, Final, NamedTuple, Self
 from urllib.parse import urlsplit
 
-from tests.conformance.v3.etcd import NO_GO, program
+from bench.files import ETCD_V3, NO_ETCD_V3
 from tests.conformance.v3.requests import Ask, Generator
 from tests.support.cluster import Cluster
 
 FLAGS: Final = ("--bcrypt-cost=4",)
 SHOWN_CHARACTERS: Final = 1500
-IDS: Final = re.compile(r'"(cluster_id|member_id|raft_term)":"\d+",?')
+IDS: Final = re.compile(r'"(cluster_id|member_id|raft_term|hash)":"?\d+"?,?')
 """They differ between any two clusters."""
 
 TIME_LEFT: Final = re.compile(r'"TTL":"\d+"(?=,"grantedTTL")')
@@ -71,9 +71,32 @@ class Server:
 
     def ask(self, ask: Ask, token: str | None = None) -> Answer:
         headers = {"Authorization": token} if token else {}
+        if ask.path == "watch":
+            return self._watch(ask.body, headers)
         self._connection.request("POST", f"/v3/{ask.path}", ask.body.encode(), headers)
         response = self._connection.getresponse()
         return Answer(response.status, response.read().decode())
+
+    def _watch(self, body: str, headers: dict[str, str]) -> Answer:
+        """Changes the watched key, and reads until this change arrives. The answer has one line for each event, because
+        their division into messages depends on timing."""
+        with closing(http.client.HTTPConnection(self._connection.host, self._connection.port, timeout=10)) as stream:
+            stream.request("POST", "/v3/watch", body, headers)
+            response = stream.getresponse()
+            seen = [json.loads(response.readline())["result"]]
+            last = self._change(json.loads(body)["create_request"])
+            while "canceled" not in seen[-1] and seen[-1].get("kv", {}).get("mod_revision") != last:
+                message = json.loads(response.readline())["result"]
+                seen += [{"id": message.get("watch_id"), **event} for event in message.get("events", ())] or [message]
+        return Answer(response.status, "\n".join(json.dumps(one, separators=(",", ":")) for one in seen))
+
+    def _change(self, watch: dict[str, Any]) -> str:
+        """Makes an event that passes the filter of the watch. Returns its revision."""
+        body, root = json.dumps({"key": watch["key"] or "AA=="}), self.token("root")
+        answer = self.ask(Ask("kv/put", body), root)
+        if "NOPUT" in watch.get("filters", ()):
+            answer = self.ask(Ask("kv/deleterange", body), root)
+        return str(json.loads(answer.body)["header"]["revision"])
 
     def token(self, user: str) -> str:
         for password in ("p", "q"):
@@ -116,11 +139,14 @@ def differences(servers: tuple[Server, Server], seed: int, requests: int, *, pro
 @contextmanager
 def both() -> Iterator[tuple[Server, Server]]:
     """New members with empty stores."""
-    reference = program()
-    assert reference is not None, NO_GO
-    with Cluster(1, program=[str(reference)], flags=FLAGS) as etcd, Cluster(1, flags=FLAGS) as etcdpy:
-        with Server(etcd.endpoints[0]) as one, Server(etcdpy.endpoints[0]) as other:
-            yield one, other
+    assert ETCD_V3.exists(), NO_ETCD_V3
+    with (
+        Cluster(1, program=[str(ETCD_V3)], flags=FLAGS) as etcd,
+        Cluster(1, flags=FLAGS) as etcdpy,
+        Server(etcd.endpoints[0]) as one,
+        Server(etcdpy.endpoints[0]) as other,
+    ):
+        yield one, other
 
 
 def main() -> int:

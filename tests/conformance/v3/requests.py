@@ -13,6 +13,7 @@ ENDS = (b"", b"", b"", b"\0", b"b", b"ac", b"c", b"a")
 VALUES = (b"", b"x", b"y", b"\x00\xff")
 LEASES = (7, 8, 1 << 40)
 TTLS = (1000, 2000, 9_000_000_001)
+BOUNDS = ("min_mod_revision", "max_mod_revision", "min_create_revision", "max_create_revision")
 USERS = ("root", "ann", "bob", "")
 ROLES = ("root", "app", "other", "")
 PASSWORDS = ("p", "q", "")
@@ -22,7 +23,9 @@ MALFORMED = (
     '{"key":"YQ==","limit":99999999999999999999}', '{"key":"YQ==","serializable":1}', '{"key":"YQ=="} trailing',
     '{"key":"YQ==","rangeEnd":"Yg==","range_end":"AA=="}', '{"key":"YQ==","sort_order":"UP"}', '{"key":"YQ==",}',
     '{"key":"YQ==","sortOrder":"DESCEND"}', '{"key":"YQ==","sort_order":7}', '{"key":"YQ==","limit":" 5"}',
-    '{"key":"YQ==","limit":""}', '{"key":"YQ==","limit":true}', '{"key":"YQ==","compare":5}',
+    '{"key":"YQ==","limit":""}', '{"key":"YQ==","limit":true}', '{"key":"YQ==","compare":5}', '{"key":[97]}',
+    '{"key":"YQ="}', '{"key":"YWFh="}', '{"key":"YQ==YQ=="}', '{"key":"YQ=a"}', '{"a":tru', '{"a":1.}', "\f",
+    '{"key":"YQ==","sort_order":true}',
 )  # fmt: skip
 
 
@@ -48,6 +51,8 @@ class Generator:
             (8, self._lease),
             (3, self._malformed),
             (8, self._auth),
+            (3, self._watch),
+            (3, self._maintenance),
         )
 
     def next(self) -> Ask:
@@ -86,12 +91,12 @@ class Generator:
                 limit=self._one_of(-1, 0, 1, 2, 3),
                 revision=self.revision + self._one_of(-3, -1, 0, 1) if not in_txn or self._one_of(0, 1) else -1,
                 sort_order=self._one_of("NONE", "ASCEND", "DESCEND", 1),
-                sort_target=self._one_of("KEY", "CREATE", "MOD"),
+                sort_target=self._one_of("KEY", "VERSION", "CREATE", "MOD", "VALUE"),
                 serializable=True,
                 keys_only=True,
                 count_only=self._one_of(True, False),
             ),
-            **(self._one_of({}, {}, {"min_mod_revision": bound}, {"max_create_revision": str(bound)})),
+            **self._one_of({}, {self._one_of(*BOUNDS): self._one_of(bound, str(bound), -1)}),
         }
 
     def _delete_fields(self) -> dict[str, Any]:
@@ -157,6 +162,25 @@ class Generator:
             ("lease/keepalive", {"ID": id}),
             ("lease/timetolive", {"ID": id, "keys": True}),
             ("lease/leases", {}),
+        )
+        return Ask(path, json.dumps(fields))
+
+    def _watch(self) -> Ask:
+        options = self._maybe(prev_kv=True, watch_id=5, fragment=True, filters=[self._one_of("NOPUT", "NODELETE")])
+        start = self._one_of(-1, 0, 1, *range(self.revision - 6, self.revision + 2))
+        return Ask("watch", json.dumps({"create_request": {**self._keys(), "start_revision": start, **options}}))
+
+    def _maintenance(self) -> Ask:
+        path, fields = self._one_of(
+            ("maintenance/hash", {}),
+            ("maintenance/hashkv", {"revision": self._one_of(0, 1, self.revision - 1, self.revision + 1)}),
+            ("maintenance/alarm", {}),
+            ("maintenance/alarm", {"action": "DEACTIVATE", "memberID": 5, "alarm": "NOSPACE"}),
+            ("maintenance/transfer-leadership", {"targetID": 5}),
+            ("cluster/member/add", {"peerURLs": self._one_of([], ["nowhere"])}),
+            ("cluster/member/remove", {"ID": 5}),
+            ("cluster/member/promote", {"ID": 5}),
+            ("cluster/member/update", {"ID": 5, "peerURLs": ["http://127.0.0.1:1"]}),
         )
         return Ask(path, json.dumps(fields))
 

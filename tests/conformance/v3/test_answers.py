@@ -7,11 +7,10 @@ from typing import Any, Final
 
 import pytest
 
+from bench.files import ETCD_V3, NO_ETCD_V3
 from tests.conformance.v3.differential import both, differences
-from tests.conformance.v3.etcd import NO_GO, program
-from tests.conformance.v3.requests import Ask
+from tests.conformance.v3.requests import MALFORMED, Ask
 
-BUILD_SECONDS: Final = 500
 REQUESTS: Final = 600
 
 APISIX: Final[tuple[tuple[str, Any], ...]] = (
@@ -44,24 +43,39 @@ APISIX: Final[tuple[tuple[str, Any], ...]] = (
 )
 """What lua-resty-etcd sends for APISIX: routes are read, written and deleted, and a server is registered."""
 
+ALARM: Final = {"memberID": 5, "alarm": "NOSPACE"}
+ALARMS: Final[tuple[tuple[str, Any], ...]] = (
+    ("maintenance/alarm", {"action": "ACTIVATE", **ALARM}),
+    ("maintenance/alarm", {"action": "ACTIVATE", **ALARM}),
+    ("maintenance/alarm", {"action": "ACTIVATE"}),
+    ("maintenance/alarm", {"action": "DEACTIVATE", "memberID": 5}),
+    ("maintenance/alarm", {}),
+    ("maintenance/alarm", {"action": "DEACTIVATE", **ALARM}),
+    ("kv/put", {"key": "YQ=="}),
+)
 
-@pytest.mark.timeout(BUILD_SECONDS)
+pytestmark = pytest.mark.skipif(not ETCD_V3.exists(), reason=NO_ETCD_V3)
+
+
 @pytest.mark.parametrize("seed", [1, 2], ids=["without users", "with users"])
 def test_random_requests_get_equal_answers(seed: int) -> None:
-    if program() is None:
-        pytest.skip(NO_GO)
     with both() as servers:
         found = differences(servers, seed, REQUESTS, protected=seed % 2 == 0)
         assert [str(one) for one in found] == []
 
 
-@pytest.mark.timeout(BUILD_SECONDS)
-def test_apisix_gets_etcds_answers() -> None:
-    if program() is None:
-        pytest.skip(NO_GO)
+@pytest.mark.parametrize("requests", [APISIX, ALARMS], ids=["APISIX", "alarms"])
+def test_known_requests_get_etcds_answers(requests: tuple[tuple[str, Any], ...]) -> None:
     with both() as servers:
-        for path, message in APISIX:
+        for path, message in requests:
             ask = Ask(path, "" if message is None else json.dumps(message))
             etcd, etcdpy = (server.ask(ask).comparable(path) for server in servers)
             assert etcd.status == 200
             assert etcdpy == etcd, path
+
+
+def test_malformed_requests_get_etcds_answers() -> None:
+    with both() as servers:
+        for ask in [Ask("/kv/range", "{}"), Ask("lease/keepalive", "{"), *(Ask("kv/range", one) for one in MALFORMED)]:
+            etcd, etcdpy = (server.ask(ask).comparable(ask.path) for server in servers)
+            assert etcdpy == etcd, ask

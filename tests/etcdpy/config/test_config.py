@@ -309,7 +309,7 @@ def test_initial_cluster_may_have_the_host_name_of_the_advertised_address() -> N
         "--backend-batch-limit 1",
         "--experimental-initial-corrupt-check",
         "--experimental-compact-hash-check-enabled",
-        "--experimental-watch-progress-notify-interval 10m",
+        "--experimental-corrupt-check-time 10m",
         "--auth-token simple",
         "--initial-election-tick-advance=false",
         "--logger zap",

@@ -204,16 +204,16 @@ REDIRECTS = [
 
 @pytest.mark.parametrize(("path", "query", "location", "shown"), REDIRECTS)
 def test_redirects(path: str, query: str, location: str, shown: str) -> None:
-    response = responses.redirect_response("GET", path, query)
+    response = responses.redirect_response("GET", path, query, 301)
     assert response.status == 301
     assert response.headers == f"Content-Type: text/html; charset=utf-8\r\nLocation: {location}\r\n"
     assert response.body.decode() == f'<a href="{shown}">Moved Permanently</a>.\n\n'
 
 
 def test_redirects_of_other_methods() -> None:
-    response = responses.redirect_response("PUT", "/a", "")
+    response = responses.redirect_response("PUT", "/a", "", 301)
     assert (response.status, response.headers, response.body) == (301, "Location: /a\r\n", b"")
-    assert responses.redirect_response("HEAD", "/a", "").body == b""
+    assert responses.redirect_response("HEAD", "/a", "", 301).body == b""
 
 
 # Whole responses

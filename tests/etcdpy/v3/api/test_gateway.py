@@ -232,3 +232,17 @@ def test_the_quota_is_for_both_apis() -> None:
         assert (await api.ask("DELETE", "/v2/keys/a")).status == 200
 
     run(scenario, quota_backend_bytes=150_000)
+
+
+def test_an_alarm_makes_the_member_unhealthy_unless_it_is_excluded() -> None:
+    async def scenario(api: Api) -> None:
+        await result(api, "maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE"})
+        assert (await refusal(api, "maintenance/alarm", {"action": 7, "alarm": "NOSPACE"}))[0] == 400
+        health = await api.ask("GET", "/health")
+        assert (health.status, json.loads(health.body)) == (503, {"health": "false", "reason": "ALARM NOSPACE"})
+        assert (await api.ask("GET", "/health?exclude=NOSPACE")).status == 200
+        assert (await api.ask("GET", "/readyz")).status == 200
+        await result(api, "maintenance/alarm", {"action": "ACTIVATE", "alarm": "CORRUPT"})
+        assert b"[-]data_corruption failed: alarm activated: CORRUPT" in (await api.ask("GET", "/readyz")).body
+
+    run(scenario)

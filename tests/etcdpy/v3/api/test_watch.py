@@ -9,8 +9,6 @@ import json
 from collections.abc import AsyncIterator
 from typing import Any
 
-import pytest
-
 from tests.support.http_fakes import Api, Watching, run
 from tests.support.v3 import result
 from tests.support.v3_json import decoded, encoded
@@ -23,7 +21,7 @@ class Stream:
     async def next(self) -> Any:
         """The next message, without the ids in its header."""
         message = decoded((await self._connection.event())["result"])
-        message["revision"] = int(message.pop("header")["revision"])
+        message["revision"] = int(message.pop("header").get("revision", 0))
         return message
 
     async def changes(self) -> list[tuple[str, str, str | None]]:
@@ -117,7 +115,7 @@ def test_refused_watches_are_created_and_canceled_in_one_message() -> None:
             assert (refused["created"], refused["canceled"]) == (True, True)
             assert refused["cancel_reason"] == "mvcc: watcher range is empty"
             assert (await stream.next())["created"]
-            assert await stream.next() == {"canceled": True, "compact_revision": "3", "revision": 4}
+            assert await stream.next() == {"canceled": True, "compact_revision": "3", "revision": 0}
 
     run(scenario)
 
@@ -206,9 +204,7 @@ def test_a_watch_without_login_ends_when_v2_gets_users() -> None:
     run(scenario)
 
 
-def test_a_quiet_watch_reports_its_progress_beside_a_busy_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.v3.api.watch.PROGRESS_SECONDS", 0.2)
-
+def test_a_quiet_watch_reports_its_progress_beside_a_busy_one() -> None:
     async def scenario(api: Api) -> None:
         async with watching(api, create("a"), create("b", progress_notify=True)) as stream:
             messages = [await stream.next() for _ in range(2)]
@@ -218,4 +214,14 @@ def test_a_quiet_watch_reports_its_progress_beside_a_busy_one(monkeypatch: pytes
                     messages.append(await stream.next())
             assert messages[-1] == {"watch_id": "1", "revision": messages[-1]["revision"]}
 
-    run(scenario)
+    run(scenario, experimental_watch_progress_notify_interval=0.2)
+
+
+def test_20221_a_watch_of_a_future_revision_gets_no_regular_reports() -> None:
+    async def scenario(api: Api) -> None:
+        future, present = create(start_revision=9, progress_notify=True), create(progress_notify=True)
+        async with watching(api, future, present) as stream:
+            messages = [await stream.next() for _ in range(5)]
+            assert messages[2:] == 3 * [{"watch_id": "1", "revision": 1}]
+
+    run(scenario, experimental_watch_progress_notify_interval=0.02)

@@ -1,0 +1,30 @@
+"""Large answers don't stop the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from etcdpy.http.responses import Response
+from etcdpy.v3.api.answers import respond
+from etcdpy.v3.api.messages import RANGE_ANSWER
+from etcdpy.v3.store.record import Record
+
+
+@pytest.mark.parametrize(("count", "keys_only"), [(5000, False), (5001, True)])
+def test_other_work_goes_on_while_a_large_range_is_encoded(count: int, keys_only: bool) -> None:
+    records = [Record(b"%d" % number, b"x", 2, 2, 1, 0) for number in range(count)]
+    answer = {"kvs": records, "count": count, "keys_only": keys_only}
+    responses: list[Response] = []
+
+    async def turns() -> int:
+        respond(RANGE_ANSWER, answer, responses.append)
+        counted = 0
+        while not responses:
+            counted += 1
+            await asyncio.sleep(0)
+        return counted
+
+    assert asyncio.run(turns()) >= 4
+    assert [response.body.decode() for response in responses] == [RANGE_ANSWER.encode(answer)]
