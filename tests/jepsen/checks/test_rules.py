@@ -250,6 +250,7 @@ def test_wrong_clocks_excuse_an_early_expiry_only_if_all_members_were_down() -> 
         ([wrong, before], "violated"),
         ([both], "violated"),
         ([wrong, both], "passed"),
+        ([wrong, both._replace(name="io-error")], "passed"),
     ):
         run = history("ttl", text, *faults)._replace(run={"members": ["m1", "m2"]})
         assert judge(run, "ttl")["expired in time"].conclusion == expected

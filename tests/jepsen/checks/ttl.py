@@ -23,8 +23,10 @@ LATE: Final = 1 * SECOND
 SILENCE: Final = SECOND // 5
 """If no operation succeeds for so long, there may be no leader."""
 CHANGES: Final = frozenset({"write", "create", "cas", "cas-index", "delete", "refresh"})
+LOCAL: Final = frozenset({"watch", "follow", "local-read"})
+"""These operations succeed without a leader, too."""
 KEY_NOT_FOUND: Final = 100
-DOWN: Final = frozenset({"kill", "power-cut", "restart"})
+DOWN: Final = frozenset({"kill", "io-error", "power-cut", "restart"})
 """The faults after which a member starts again."""
 
 
@@ -83,7 +85,7 @@ class _Time:
     The time of a full disk does not count: the leader still answers reads, but can't write that a key has expired."""
 
     def __init__(self, history: History) -> None:
-        known = (op.answered for op in history.operations if op.outcome == "ok" and op.f not in ("watch", "local-read"))
+        known = (op.answered for op in history.operations if op.outcome == "ok" and op.f not in LOCAL)
         full = [fault for fault in history.faults if fault.name == "disk-full"]
         self._successes = sorted(time for time in known if not any(fault.start < time < fault.stop for fault in full))
         self._faults = history.faults
