@@ -15,9 +15,10 @@ from typing import Final
 
 from rich.console import Console
 
+from tests.jepsen import elections
 from tests.jepsen.bug import BUGS
 from tests.jepsen.faults import FAULTS
-from tests.jepsen.plans import Choice, left_out, plans, quick
+from tests.jepsen.plans import Choice, left_out, many_watchers, plans, quick
 from tests.jepsen.run import Plan, execute
 from tests.jepsen.verdict import Verdict, worst
 from tests.jepsen.workloads import WORKLOADS
@@ -37,9 +38,18 @@ def main(arguments: Sequence[str] | None = None) -> int:
         chosen = [quick(seed)]
     elif not options.fault or set(options.fault) - impossible.keys():
         chosen = plans(Choice(seed, options.workload, options.fault, options.runs, options.seconds, options.watchers))
+    is_full = not (options.quick or options.workload or options.fault or options.runs or options.bug)
+    if is_full:
+        chosen.append(many_watchers(seed + len(chosen)))
     if options.bug:
         chosen = [plan._replace(bug=options.bug, command=f"{plan.command} BUG={options.bug}") for plan in chosen]
-    conclusion = worst([verdict for plan in chosen for verdict in _run(plan).values()])
+    verdicts = [verdict for plan in chosen for verdict in _run(plan).values()]
+    if is_full:
+        print("\nNew leaders, with the default election timeout", flush=True)
+        for check, verdict in elections.measure(partitions="partition" not in impossible):
+            print(verdict.line(check), flush=True)
+            verdicts.append(verdict)
+    conclusion = worst(verdicts)
     results = [f"{len(chosen)} run{'s' * (len(chosen) > 1)}"] if chosen else []
     print(f"{conclusion}: {', '.join([*results, *(f'without {name} ({why})' for name, why in impossible.items())])}")
     return 0 if conclusion == "passed" else 1

@@ -17,6 +17,10 @@ MIXED_EVERY: Final = 5
 QUICK_WORKLOADS: Final = ("register", "watch", "lock", "ttl")
 QUICK_SECONDS: Final = 80.0
 QUICK_LEAST: Final = {"register": 1000}
+MANY_WATCHERS: Final = 1000
+MANY_WATCHERS_FAULTS: Final = ("kill", "pause", "partition")
+MANY_WATCHERS_SECONDS: Final = 330.0
+"""Long enough for more than 50 faults."""
 
 
 class Choice(NamedTuple):
@@ -41,6 +45,11 @@ def quick(seed: int) -> Plan:
     faults = [name for name, fault in FAULTS.items() if name not in impossible and not fault.needs_disks]
     plan = _plan(seed, QUICK_WORKLOADS, faults, QUICK_SECONDS)
     return plan._replace(members=3, least=QUICK_LEAST, command=f"make jepsen-quick SEED={seed}")
+
+
+def many_watchers(seed: int) -> Plan:
+    [plan] = plans(Choice(seed, ["watch"], MANY_WATCHERS_FAULTS, 1, MANY_WATCHERS_SECONDS, MANY_WATCHERS))
+    return plan
 
 
 def plans(choice: Choice) -> list[Plan]:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.jepsen import __main__ as program
+from tests.jepsen import elections
 from tests.jepsen.faults import FAULTS
 from tests.jepsen.history import UNANSWERED, Operation
 from tests.jepsen.plans import Choice, left_out, plans
@@ -45,6 +46,26 @@ def test_the_command_of_a_run_repeats_it(monkeypatch: pytest.MonkeyPatch) -> Non
         again = done.pop()
         assert [type(fault) for fault in again.faults] == [type(fault) for fault in plan.faults]
         assert again._replace(faults=plan.faults) == plan
+
+
+@pytest.mark.parametrize(
+    ("waits", "status"),
+    [([1.5] * 99 + [9], 0), ([1.6] * 100, 1), ([1] * 98 + [3.1] * 2, 1)],
+    ids=["good", "median", "99%"],
+)
+def test_the_full_series_has_many_watchers_and_fails_if_elections_are_slow(
+    waits: list[float], status: int, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(program, "execute", lambda *_: {"one": PASSED})
+    monkeypatch.setattr(elections, "measure", lambda partitions: [("kills", elections.judge_waits(waits))])
+    assert program.main([]) == status
+    assert "WATCHERS=1000" in capsys.readouterr().out
+
+
+def test_a_partial_partition_needs_a_stable_leader_and_successful_writes() -> None:
+    assert elections.judge_partition(elections.Seen(True, 1, 0.8)).conclusion == "passed"
+    for seen in ((False, 0, 1.0), (True, 2, 1.0), (True, 0, 0.79)):
+        assert elections.judge_partition(elections.Seen(*seen)).conclusion == "violated"
 
 
 def test_members_change_whenever_their_workload_runs() -> None:
