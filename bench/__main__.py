@@ -16,12 +16,12 @@ import click
 
 from . import plots
 from .errors import BenchError
-from .files import DATA, allow_open_files, result_path
+from .files import DATA, ETCD_V3, NO_ETCD_V3, allow_open_files, result_path
 from .generators import limits
 from .machine import describe, one_sync
 from .quiet import MUCH_BYTES, size_of, wait_until_quiet
 from .report import markdown, quantity
-from .result import ETCD, ETCDPY, Result
+from .result import ETCD, ETCD_FOR_V3, ETCDPY, Result
 from .scale import FULL, QUICK, Scale
 from .servers import Product
 from .workloads import PARTS, Figure, Figures
@@ -61,13 +61,18 @@ def _products(etcd: str, etcdpy: str) -> tuple[Product, Product]:
 def _measure(products: tuple[Product, Product], scale: Scale, parts: tuple[str, ...]) -> Result:
     date = datetime.datetime.now().astimezone().isoformat(sep=" ", timespec="minutes")
     versions = {product.name: product.version() for product in products}
+    for_v3 = (Product(ETCD, str(ETCD_V3)), products[1]) if ETCD_V3.exists() else products
+    if "v3" in parts:
+        versions[ETCD_FOR_V3] = for_v3[0].version()
+        if for_v3 is products:
+            _say(f"{NO_ETCD_V3}. The v3 API is compared with etcd {versions[ETCD]}.")
     result = Result(date, scale, describe(DATA), versions, {}, {ETCD: [], ETCDPY: []}, [])
     _collect(limits(scale), result.limits, "generators")
     for number in range(1, scale.rounds + 1):
         for product in products:
             result.rounds[product.name].append({})
         for part in parts:
-            for product in products:
+            for product in for_v3 if part == "v3" else products:
                 _measure_part(result, product, part, f"round {number}/{scale.rounds} {product.name} {part}")
     return result
 

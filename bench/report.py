@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from .result import ETCD, ETCDPY, Result
+from .result import ETCD, ETCD_FOR_V3, ETCDPY, Result
 from .rows import RowResult, median_of
 from .workloads import Figures
 
@@ -32,6 +32,8 @@ def _head(result: Result) -> Iterator[str]:
         f"- 3 members each, load generator and servers on the same cores; {rounds}, "
         f"{scale.seconds} s for each load; ratios taken within a round (lowest to highest in brackets)"
     )
+    if ETCD_FOR_V3 in result.versions:
+        yield f"- the rows for v3 compare with etcd {result.versions[ETCD_FOR_V3]}"
 
 
 def _table(result: Result) -> Iterator[str]:

@@ -11,6 +11,7 @@ from .scale import Scale
 from .workloads import Figures
 
 ETCD, ETCDPY = "etcd", "etcdpy"
+ETCD_FOR_V3 = "etcd for v3"
 
 
 class Result(NamedTuple):

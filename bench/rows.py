@@ -66,7 +66,7 @@ def table(scale: Scale) -> tuple[Row, ...]:
             "PUT with a password on each, against PUT without", "auth.held.part", "", at_least(0.8, against_etcd=False)
         ),
         Row("PUT on the leader, 64 connections, p99", "put.64.p99.ms", "ms", at_most(1.0)),
-        Row(f"1 write to {WATCHERS:,} recursive watchers, last one served", "watch.fan_out.ms", "ms", at_most(0.7)),
+        Row(f"1 write to {WATCHERS:,} recursive watchers, last one served", "watch.fan_out.ms", "ms", at_most(0.5)),
         Row(f"resident memory with {keys}, after a restart", "restart.resident.MiB", "MiB", at_most(1.0)),
         Row(f"start with {keys} until /health is true", "restart.start.s", "s", at_most(1.0)),
         Row(
@@ -76,6 +76,12 @@ def table(scale: Scale) -> tuple[Row, ...]:
             at_most(50, against_etcd=False),
         ),
         Row("elections meanwhile", "snapshot.elections.count", "", at_most(0, against_etcd=False)),
+        Row(
+            f"longest answer to another client while snapshots of {keys} are taken and 16 connections write",
+            "busy.longest.ms",
+            "ms",
+            at_most(30, against_etcd=False),
+        ),
         Row(
             f"writes/s with {most} keys stored, against {few}",
             "stored.held.part",

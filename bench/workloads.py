@@ -10,6 +10,7 @@ import itertools
 import time
 from base64 import b64encode
 from collections.abc import Callable, Generator, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
@@ -26,6 +27,8 @@ Figures = dict[str, float]
 Part = Callable[[Product, Path, Scale], Generator[Figure, None, None]]
 
 USUAL_CONNECTIONS = 64
+_BUSY_CONNECTIONS = 16
+_OTHER_CLIENT_PACE = 200
 _SETTLE_SECONDS = 2.0
 _MIB = 2**20
 
@@ -68,6 +71,7 @@ def store(product: Product, directory: Path, scale: Scale) -> Generator[Figure, 
         yield "restart.start.s", cluster.start_seconds
         time.sleep(_SETTLE_SECONDS)
         yield "restart.resident.MiB", cluster.resident_bytes() / _MIB
+    yield from _snapshots_at_full_speed(planned, scale)
     yield from _snapshots_under_load(planned, scale, "snapshot", PACE, put)
     with run(planned) as cluster:
         rates += yield from _grow(cluster, (scale.restart_keys, scale.most_stored), scale)
@@ -159,6 +163,20 @@ def _snapshots_under_load(
     yield f"{name}.paced.rate", found.answers / found.seconds
     yield f"{name}.generator_late.ms", found.latest_send_ms
     yield f"{name}.taken.count", enough.count()
+
+
+def _snapshots_at_full_speed(planned: Plan, scale: Scale) -> Generator[Figure, None, None]:
+    """Some connections write as fast as they can, and snapshots are rarer. Measure the writes of another client."""
+    with run(planned, f"--snapshot-count={10 * scale.snapshot_count}") as cluster, ThreadPoolExecutor() as threads:
+        leader, snapshots = cluster.leader().address, _Snapshots(cluster, scale)
+        busy = threads.submit(
+            wrk.run, leader, _BUSY_CONNECTIONS, 2 * scale.paced_seconds, put, scale.restart_keys // KEYS
+        )
+        found = paced.run(leader, _OTHER_CLIENT_PACE, lambda _: busy.done())
+        yield "busy.rate", busy.result().rate
+    yield "busy.longest.ms", found.longest_ms
+    yield "busy.p99.ms", found.p99_ms
+    yield "busy.taken.count", snapshots.count()
 
 
 class _Snapshots:
