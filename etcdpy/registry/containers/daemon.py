@@ -24,6 +24,8 @@ GRACE_SECONDS: Final = 2.0
 """A container that still runs this time after Docker should have killed it is not being stopped."""
 PAUSE_SECONDS: Final = 0.1
 """The pause between two calls of `show`. A thousand starting containers cause far fewer calls."""
+LATE_EVENT_SECONDS: Final = 0.5
+"""The time to wait for `die` after Docker has removed a container. Only this event still has the exit code."""
 NOT_FOUND: Final = 404
 STOPPING: Final = "stopping"
 """The status of a container that got the signal to stop. Docker itself has no word for it."""
@@ -147,7 +149,8 @@ class Daemon:
                     self._end(id, found.exit_code)
             except DockerError as error:
                 if error.status == NOT_FOUND:
-                    self._put(id, None)
+                    await asyncio.sleep(LATE_EVENT_SECONDS)  # `die` cancels this task
+                    self._end(id, 0)
                 else:
                     log.warning("Docker can't describe the container %s: %s", id[:12], error.message)
             except (ClientError, TimeoutError, OSError) as error:
@@ -156,6 +159,8 @@ class Daemon:
 
     def _end(self, id: str, exit_code: int) -> None:
         known = self._containers.get(id)
+        if known and known.has_failed:
+            return  # an answer and an event report the same end, and `show` has not seen it yet
         ended = replace(known, status="exited", exit_code=exit_code) if known and known.runs else None
         self._put(id, ended if ended and ended.has_failed else None)
 

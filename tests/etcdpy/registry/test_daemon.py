@@ -137,3 +137,36 @@ def test_the_exit_code_of_a_container_that_was_disconnected_before_it_died(tmp_p
             await shown.becomes(failed="exited")
 
     asyncio.run(work())
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_the_answer_about_a_failed_container_arrives_before_its_event(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_removed: bool
+) -> None:
+    """Both arrive in one pause of `show`. After `docker run --rm`, the answer may be that there is no container."""
+    monkeypatch.setattr("etcdpy.registry.containers.daemon.PAUSE_SECONDS", 0.5)
+
+    async def work() -> None:
+        docker = FakeDocker({"failed": "running"})
+        async with followed(docker, tmp_path) as shown:
+            await shown.becomes(failed="running")
+            docker.states = {} if is_removed else {"failed": "exited"}
+            docker.exit_codes["failed"] = 3
+            docker.send("disconnect", "failed")
+            await asyncio.sleep(0.05)
+            docker.send("die", "failed", exitCode="3")
+            await shown.becomes(failed="exited")
+
+    asyncio.run(work())
+
+
+def test_a_container_that_is_gone_without_an_event_of_its_end(tmp_path: Path) -> None:
+    async def work() -> None:
+        docker = FakeDocker({"gone": "running"})
+        async with followed(docker, tmp_path) as shown:
+            await shown.becomes(gone="running")
+            docker.states = {}
+            docker.send("disconnect", "gone")
+            await shown.becomes()
+
+    asyncio.run(work())
