@@ -93,7 +93,7 @@ def entry_value(instance: Instance, format: Format) -> str | None:
 
 def _read_plain(name: str, id: str, value: str) -> Instance | None:
     address, _, port = value.rpartition(":")
-    if not address or not (port.isascii() and port.isdigit()) or not _is_port(int(port[:6])):
+    if not address or not (port.isascii() and port.isdigit() and len(port) <= 5) or not _is_port(int(port)):
         return None
     return Instance(name, id, address.removeprefix("[").removesuffix("]"), int(port), _protocol(id), host=_host(id))
 
