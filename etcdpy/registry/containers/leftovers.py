@@ -8,6 +8,7 @@ registrator itself leaves no claims. Its entries are recognised by their form.""
 
 from __future__ import annotations
 
+import contextlib
 import json
 import logging
 import re
@@ -17,6 +18,7 @@ from typing import Final, TypeAlias
 from etcdpy.client import AsyncClient, CompareFailed, KeyNotFound, Node, PermissionDenied
 from etcdpy.registry.formats import Format, read, write
 from etcdpy.registry.instance import Instance
+from etcdpy.registry.reading import read_files
 
 log = logging.getLogger(__name__)
 
@@ -50,18 +52,19 @@ async def remove_claimed(etcd: AsyncClient, key: str, wanted: Collection[str]) -
 async def remove_registrators(etcd: AsyncClient, prefix: str, host: str, wanted: Collection[str]) -> None:
     """Removes what registrator has written on this host and never removed. These entries have no TTL."""
     try:
-        services = await etcd.get(prefix, recursive=True)
+        services = await etcd.run(read_files(etcd.session, prefix))
     except KeyNotFound:
         return
     except PermissionDenied:
         log.warning("entries that registrator has left stay, because this user can't read %s", prefix)
         return
-    found = [node for node in services.files() if node.key not in wanted and _is_registrators(node, host)]
+    found = {node.key for node in services.nodes if node.key not in wanted and _is_registrators(node, host)}
     if found:
-        claimed = await _all_claims(etcd, prefix)
-        for node in found:
-            if node.key not in claimed:
-                await _remove(etcd, node)
+        for key in found - await _all_claims(etcd, prefix):
+            with contextlib.suppress(KeyNotFound):
+                node = await etcd.get(key, quorum=True)  # the list has no TTLs and no indexes
+                if node.ttl is None and node.modified_index <= services.index:
+                    await _remove(etcd, node)
 
 
 async def _all_claims(etcd: AsyncClient, prefix: str) -> set[str]:
@@ -94,7 +97,6 @@ def _is_registrators(node: Node, host: str) -> bool:
     found = _instance(node)
     return (
         found is not None
-        and node.ttl is None
         and re.fullmatch(rf"{re.escape(host)}:[a-zA-Z0-9][\w.-]*:\d+(:udp)?", found.id) is not None
         and node.value in (write(found, Format.REGISTRATOR), write(found, Format.SKYDNS))
     )

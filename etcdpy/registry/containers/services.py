@@ -130,7 +130,7 @@ def _metadata(container: Container, port: int) -> tuple[dict[str, str], dict[str
             number, _, rest = key.partition("_")
             if not (rest and number.isdecimal()):
                 general[key] = value
-            elif int(number) == port:
+            elif number == str(port):
                 special[rest] = value
     return general, special
 

@@ -247,3 +247,7 @@ def test_the_signal_that_stops_a_container(text: str, number: int) -> None:
 @pytest.mark.parametrize(("code", "has_failed"), [(0, False), (1, True), (127, True), (137, False), (143, False)])
 def test_the_exit_code_of_a_failure(code: int, has_failed: bool) -> None:
     assert replace(REDIS, status="exited", exit_code=code).has_failed == has_failed
+
+
+def test_a_label_with_a_huge_port_is_ignored() -> None:
+    assert found(replace(REDIS, labels={f"SERVICE_{'9' * 5000}_NAME": "db"})) == found(REDIS)
