@@ -138,6 +138,8 @@ class Entry:
 
     def _keep(self, value: str) -> Flow[None]:
         """Refreshes the entry, or gives it another value. `_modified` is 0 afterwards if the entry is lost."""
+        if self._ttl is None and value == self._written:  # no write would tell whether the entry is still ours
+            yield from self._find()
         while self._modified:
             asked = now()
             try:
@@ -159,7 +161,7 @@ class Entry:
                 self._session, self.key, self._ttl, previous_index=self._modified, timeout=self._every
             )
         else:
-            return (yield from get(self._session, self.key, quorum=True)).modified_index
+            return self._modified
         return event.index
 
     def _lives_from(self, asked: float, index: int) -> None:

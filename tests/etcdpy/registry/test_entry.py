@@ -143,3 +143,13 @@ def test_while_no_member_answers_the_pauses_grow_and_there_is_one_warning(caplog
     warnings = [record.message for record in caplog.records if record.levelno >= logging.WARNING]
     assert warnings[0].startswith(f"{KEY} is not up to date in the registry: no member answered: {OTHER_URL}")
     assert warnings[1:] == [f"{KEY} is up to date in the registry again"]
+
+
+def test_an_entry_without_a_ttl_leaves_its_successor_alone(etcd: Client) -> None:
+    entry = Entry(etcd.session, "/services/db/main", ttl=None, refresh=1e-9)
+    entry.value = "10.0.0.1:80"
+    etcd.run(entry.update())
+    etcd.set(entry.key, "10.0.0.2:80")
+    etcd.run(entry.update())
+    etcd.run(entry.remove())
+    assert etcd.get(entry.key).value == "10.0.0.2:80"
