@@ -143,7 +143,7 @@ def test_docker_decides_about_health(etcd: Client, docker: Daemon, start: Start)
     check = ("--health-cmd=test -e /ok", "--health-interval=0.2s", "--health-retries=1")
     labels = ("--label=SERVICE_TAGS=a,b", "--label=SERVICE_REGION=us2", "--label=SERVICE_CHECK_HTTP=/")
     run(docker, "web", *check, *labels)
-    start("--format", "json")
+    first = start("--format", "json")
 
     def health() -> str:
         return json.loads(*entries(etcd).values())["health"] if entries(etcd) else ""
@@ -158,6 +158,7 @@ def test_docker_decides_about_health(etcd: Client, docker: Daemon, start: Start)
     assert json.loads(value).items() >= {"tags": ["a", "b"], "attributes": {"region": "us2"}}.items()
     docker.docker("exec", "web", "rm", "/ok")
     eventually(lambda: health() == "critical", "critical entry")
+    first.kill()  # otherwise two registrars would write the same key
     start()
     becomes(etcd, {})
     docker.docker("exec", "web", "touch", "/ok")
@@ -246,17 +247,19 @@ def test_sigterm_removes_the_entries(etcd: Client, docker: Daemon, start: Start)
 
 
 def test_a_failed_container_is_left_to_its_ttl(etcd: Client, docker: Daemon, start: Start) -> None:
-    start("-deregister", "on-success", "-ttl=3", "-ttl-refresh=1")
+    start("-deregister", "on-success", "-ttl=8", "-ttl-refresh=1")
     for name, code, port in (("good", 0, 8080), ("bad", 3, 8081)):
         docker.run(name, "sh", "-c", f"nc -l -p 80; exit {code}", options=["--rm", f"--publish={port}:80"])
     good, bad = entry(docker, "good"), entry(docker, "bad", 8081)
     becomes(etcd, good | bad)
     for port in (8080, 8081):
         socket.create_connection((docker.address, port)).close()
-    becomes(etcd, bad, PROMPT_SECONDS)
     eventually(lambda: not docker.docker("ps", "--all", "--quiet"), "end of both containers")
-    assert entries(etcd) == bad
-    becomes(etcd, {}, 5)
+    becomes(etcd, bad, PROMPT_SECONDS)
+    with etcd.watch(f"/services/{min(bad)}", after=etcd.get("/").index) as changes:
+        end = next(changes)
+    assert isinstance(end, Event)
+    assert end.action == "expire"
 
 
 def test_refreshes_wake_no_watcher(etcd: Client, docker: Daemon, start: Start) -> None:

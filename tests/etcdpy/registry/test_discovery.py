@@ -211,16 +211,16 @@ def test_many_copies_ask_as_rarely_as_one(member: Cluster, library: Library) -> 
 
 
 def test_an_abandoned_copy_ends_its_threads(etcd: Client) -> None:
-    def threads() -> int:
-        return sum(thread.name == "etcdpy.registry" for thread in threading.enumerate())
+    def threads() -> set[threading.Thread]:
+        return {thread for thread in threading.enumerate() if thread.name == "etcdpy.registry"}
 
-    before = threads()
+    before = threads()  # threads of earlier tests may still be ending
     web = Discovery(etcd, "web")
     web.instances()
-    assert threads() > before
+    assert threads() - before
     del web
     gc.collect()
-    eventually(lambda: threads() == before, "end of the threads")
+    eventually(lambda: threads() <= before, "end of the threads")
 
 
 @pytest.mark.filterwarnings("ignore:This process.*fork:DeprecationWarning")  # since Python 3.12

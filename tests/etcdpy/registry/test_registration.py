@@ -73,7 +73,7 @@ def test_after_some_time_a_critical_instance_is_removed(
     etcd: Client, library: Library, caplog: pytest.LogCaptureFixture
 ) -> None:
     port = free_port()
-    with library.register("web", port, id="1", remove_after=0.3):
+    with library.register("web", port, id="1", remove_after=1.5):
         assert health(etcd) == "critical"
         eventually(lambda: value(etcd) is None, "removal")
         assert caplog.messages == ["web 1 is removed, because it is critical for too long"]
