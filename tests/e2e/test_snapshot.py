@@ -170,6 +170,14 @@ def test_damage_and_existing_directories_are_refused_and_nothing_is_left(tmp_pat
     assert not list(target.iterdir())
 
 
+def test_the_last_line_names_the_file_as_it_was_given(tmp_path: Path) -> None:
+    file = f"{tmp_path}/./backup.db"
+    with Cluster(1) as cluster:
+        assert (
+            ctl("--endpoints", cluster.endpoints[0], "snapshot", "save", file).stdout == f"Snapshot saved at {file}\n"
+        )
+
+
 def test_a_failed_save_leaves_the_older_file(tmp_path: Path) -> None:
     """A server that ends in the middle, one that is not there, and one that refuses."""
     file = tmp_path / "backup.db"

@@ -33,7 +33,7 @@ def save(etcd: Connection, options: Options) -> None:
         user = None if target.user is None else (target.user, target.password or "")
         status = save_snapshot(target.endpoints, tls, user, file, _show_progress)
     print(f"{status.keys} keys, {size(status.bytes)}, index {status.revision}", file=sys.stderr)
-    print(f"Snapshot saved at {file}")
+    print(f"Snapshot saved at {options.arguments[0]}")
 
 
 def _show_progress(endpoint: str, received: int) -> None:
