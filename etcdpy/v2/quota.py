@@ -20,12 +20,12 @@ def refusal(store: Store, command: Command) -> EtcdError | None:
 
 
 def _is_refresh(store: Store, command: Set | Create | Update | CompareAndSwap) -> bool:
-    """Many programs extend a TTL by writing the same value again."""
+    """Many programs extend a TTL by writing the same value again, or no value to a directory."""
     if isinstance(command, Create) or command.ttl_ns is None:
         return False
     if command.refresh:
         return True
     try:
-        return store.get(command.path, False, False, 0).node.value == command.value
+        return (store.get(command.path, False, False, 0).node.value or "") == command.value
     except EtcdError:
         return False

@@ -86,6 +86,14 @@ def test_accepted(service: Service, command: Command) -> None:
     assert isinstance(write(service, command), Event)
 
 
+def test_the_ttl_of_a_directory_can_be_extended(service: Service) -> None:
+    """`etcdctl updatedir --ttl` sends no `refresh`."""
+    write(service, Delete("/b", False, False))
+    write(service, Set("/directory/b", "x" * 300, False, None, False))
+    assert isinstance(write(service, Set("/new", "", True, TTL, False)), EtcdError)
+    assert isinstance(write(service, Update("/directory", "", TTL, False)), Event)
+
+
 def test_users_can_be_changed(service: Service) -> None:
     assert not isinstance(write(service, UserPut("ann", "hash", None, None, None, False)), Exception)
 
@@ -102,6 +110,8 @@ def test_a_warning_comes_first(caplog: pytest.LogCaptureFixture) -> None:
         write(service, Set(f"/{number}", "x" * 160, False, None, False))
     assert caplog.messages == []
     write(service, Set("/2", "", False, None, False))
-    write(service, Set("/3", "", False, None, False))
     assert caplog.messages == ["the store is almost full"]
+    for _ in range(2):
+        write(service, Set("/3", "", False, None, False))
+    assert caplog.messages == ["the store is almost full", "the store is full, and refuses writes"]
     assert caplog.records[0].fields == {"bytes": 802, "quota": 1000}  # type: ignore[attr-defined]
