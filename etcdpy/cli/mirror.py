@@ -53,6 +53,8 @@ def mirror(target: Target, source: str, destination: str, hidden: tuple[str, ...
     they are equal.
     """
     outcome = asyncio.run(_run(target, source, destination, hidden, passwords_file))
+    for warning in outcome.warnings:
+        _log(f"Warning: {warning}")
     for line in outcome.differences[:MOST_LINES]:
         click.echo(line)
     if outcome.differences:

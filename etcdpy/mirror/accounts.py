@@ -18,6 +18,17 @@ class Accounts(NamedTuple):
     """The roles of each user."""
     roles: Mapping[str, Role]
 
+    @property
+    def labels(self) -> frozenset[str]:
+        """Such as `user ann` and `role guest`."""
+        return frozenset([*(f"user {name}" for name in self.users), *(f"role {name}" for name in self.roles)])
+
+    def only(self, labels: Collection[str]) -> Accounts:
+        return Accounts(
+            {name: roles for name, roles in self.users.items() if f"user {name}" in labels},
+            {name: role for name, role in self.roles.items() if f"role {name}" in labels},
+        )
+
 
 NOBODY: Final = Accounts({}, {})
 
@@ -44,7 +55,7 @@ def read(session: Session) -> Flow[Accounts]:
 
 def steps(source: Accounts, destination: Accounts, before: Accounts, passwords: Mapping[str, str]) -> list[Step]:
     """The requests, in their order, that make the users and roles of the destination equal to those of the source.
-    `before` is an earlier state of the source: others at the destination don't come from there, and stay."""
+    `before` has those that were copied earlier: others at the destination don't come from there, and stay."""
     return [
         *(step for role in source.roles.values() for step in _role(role, destination.roles.get(role.name))),
         *(

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from typing import NamedTuple
+import re
+from typing import Final, NamedTuple
 
 from etcdpy.client import AsyncClient, Unavailable
 from etcdpy.client.flow import now
@@ -16,6 +17,9 @@ from etcdpy.mirror.record import spared
 from etcdpy.mirror.source import read_tree
 from etcdpy.mirror.tree import Reading, Tree
 
+IN_ORDER_KEY: Final = re.compile(r"/[0-9]{20}\Z")
+"""Such a key has an index of the source as its name. New keys at the destination may get lower numbers."""
+
 
 class Outcome(NamedTuple):
     keys: int
@@ -25,6 +29,7 @@ class Outcome(NamedTuple):
     differences: tuple[str, ...]
     has_authentication: bool
     """Whether the cut-over has enabled authentication at the destination."""
+    warnings: tuple[str, ...]
 
 
 class _Pass(NamedTuple):
@@ -47,8 +52,12 @@ async def cut_over(source: AsyncClient, copying: Copying, logins: Logins, deadli
     lines = [*differences(found.source, found.destination, now())]
     if not found.is_last:
         lines.append(f"clients still write at the source, such as {found.left[-1].key}")
-    lines += [f"user {name}: has no password, because there is no --passwords-file" for name in await logins.copy()]
-    return Outcome(len(found.source), copying.seen, tuple(lines), await logins.enable())
+    without_password = await logins.copy(copying.destination)
+    lines += [f"user {name}: has no password, because there is no --passwords-file" for name in without_password]
+    warnings = [f"{account} exists only at the destination" for account in logins.foreign]
+    if ordered := min(filter(IN_ORDER_KEY.search, found.source), default=""):
+        warnings.append(f"in-order keys, such as {ordered}, lose their order: empty these queues and locks before use")
+    return Outcome(len(found.source), copying.seen, tuple(lines), await logins.enable(), tuple(warnings))
 
 
 async def _bring_up_to_date(client: AsyncClient, copying: Copying, deadline: float) -> _Pass:

@@ -74,9 +74,22 @@ class Destination:
         if len(self._record.others) > self._most_pairs:
             self._record = self._record.without_unused([await self.read(root) for root in self._roots])
             self._most_pairs = MOST_PAIRS + 2 * len(self._record.others)
-        wanted = self._record.next(seen, writing, self._used)
+        await self._save_record(self._record.next(seen, writing, self._used))
+
+    async def _save_record(self, wanted: Record) -> None:
         index = await self._persistently(lambda: _save(self._client.session, wanted, self._record.saved_at))
         self._record, self._used = wanted.saved(index), []
+
+    @property
+    def accounts(self) -> frozenset[str]:
+        """The users and roles that come from this mirror."""
+        return frozenset(self._record.accounts)
+
+    async def save_accounts(self, accounts: frozenset[str]) -> None:
+        if accounts != self.accounts:
+            await self._save_record(
+                self._record.next(self._record.seen, (), self._used)._replace(accounts=(*sorted(accounts),))
+            )
 
     async def read(self, root: str) -> Tree:
         return (await self._persistently(lambda: read(self._client.session, root))).tree

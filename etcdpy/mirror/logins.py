@@ -7,6 +7,7 @@ from typing import Final
 
 from etcdpy.client import AsyncClient, PermissionDenied, Role
 from etcdpy.mirror.accounts import NOBODY, Step, read, steps, take
+from etcdpy.mirror.destination import Destination
 from etcdpy.mirror.passwords import add_passwords, read_passwords
 from etcdpy.mirror.refused import Refused
 
@@ -19,7 +20,8 @@ class Logins:
         self._source = source
         self._destination = destination
         self._file = passwords_file
-        self._before = NOBODY
+        self.foreign: list[str] = []
+        """The users and roles that other clients have added to the destination."""
 
     async def check(self, *, is_new: bool) -> None:
         """Writes nothing at the destination. Raises Refused if the users can't be copied, or if there are others."""
@@ -38,7 +40,7 @@ class Logins:
         if self._file is not None:
             read_passwords(self._file)
 
-    async def copy(self) -> list[str]:
+    async def copy(self, destination: Destination) -> list[str]:
         """Returns the users that can't be copied, because there is no file for their passwords."""
         source = await self._source.run(read(self._source.session))
         if await self._source.auth.enabled():
@@ -53,9 +55,12 @@ class Logins:
                 await self._take(Step("users", name, {"password": passwords[name]}))
             nameless = []
         wanted = source._replace(users={name: roles for name, roles in source.users.items() if name in passwords})
-        for step in steps(wanted, present, self._before, passwords):
+        copied = destination.accounts | wanted.labels
+        await destination.save_accounts(copied)
+        for step in steps(wanted, present, present.only(copied), passwords):
             await self._take(step)
-        self._before = wanted
+        await destination.save_accounts(wanted.labels)
+        self.foreign = sorted(present.labels - copied - source.labels)
         return nameless
 
     async def are_missing(self) -> bool:

@@ -89,7 +89,7 @@ class Mirror:
             await _take_over(destination, arrival, is_new=present is None)
         await destination.save(known.seen)
         await self._check_difference(process)
-        await self._logins.copy()
+        await self._logins.copy(destination)
         if await self._logins.are_missing():
             self._log("Warning: until the move, the destination has no authentication, and everybody can read its keys")
         return Copying(self._source, destination, self._roots, known.seen), arrivals
@@ -111,7 +111,7 @@ class Mirror:
             await copying.keep_alive()
             if now() > accounts_at:
                 with suppress(EtcdError):  # the cut-over reports it
-                    await self._logins.copy()
+                    await self._logins.copy(copying.destination)
                 accounts_at = now() + ACCOUNTS_EVERY_SECONDS
 
     async def _report(self, copying: Copying) -> None:

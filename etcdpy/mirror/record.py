@@ -41,6 +41,8 @@ class Record(NamedTuple):
     """The indexes that the mirror has not used."""
     saved_at: int = 0
     """The destination's index when this was saved. It is not a part of the text."""
+    accounts: tuple[str, ...] = ()
+    """The users and roles that the mirror has copied or copies next, such as `user ann`."""
 
     def encode(self) -> str:
         return json.dumps(self._replace(saved_at=0)._asdict(), ensure_ascii=False)
@@ -52,6 +54,7 @@ class Record(NamedTuple):
             fields = json.loads(text)
             fields["writing"] = tuple(map(str, fields["writing"]))
             fields["others"] = tuple((int(first), int(last)) for first, last in fields["others"])
+            fields["accounts"] = tuple(map(str, fields.get("accounts", ())))
             return cls(**fields).saved(index)
         except (TypeError, KeyError, ValueError):
             raise ValueError(f"{KEY} at the destination is no record of a mirror: {text[:60]!r}") from None

@@ -191,6 +191,34 @@ def test_users_and_roles_move(clusters: tuple[Cluster, Cluster]) -> None:
         guest.get("/ops/a")
 
 
+def test_users_and_roles_that_were_removed_during_a_pause_do_not_move(etcd: Cluster, etcdpy: Cluster) -> None:
+    flag = f"--passwords-file={etcdpy.directory}/passwords"
+    with etcd.client() as here, etcdpy.client() as there:
+        here.roles.add("ops")
+        here.users.add("ann", "old", roles=["ops"])
+        with Mirror(etcd, etcdpy, flag) as mirror:
+            mirror.wait_until_it_follows()
+        here.users.remove("ann")
+        here.roles.remove("ops")
+        there.users.add("eve", "secret", roles=["root"])
+        with Mirror(etcd, etcdpy, flag) as mirror:
+            mirror.wait_until_it_follows()
+            assert mirror.cut_over()[0] == 0
+        assert [user.name for user in there.users.list()] == ["eve"]
+        assert [role.name for role in there.roles.list()] == ["root"]
+        assert "Warning: user eve exists only at the destination" in mirror.log
+
+
+def test_a_warning_names_queues_whose_order_will_break(etcd: Cluster, etcdpy: Cluster) -> None:
+    with etcd.client() as here:
+        here.set("/jobs/0", "no in-order key")
+        here.set(f"/jobs/{5000:020}", "job")
+    with Mirror(etcd, etcdpy) as mirror:
+        mirror.wait_until_it_follows()
+        assert mirror.cut_over()[0] == 0
+    assert f"Warning: in-order keys, such as /jobs/{5000:020}, lose their order" in mirror.log
+
+
 def test_one_clear_line_for_what_can_not_work(etcd: Cluster, etcdpy: Cluster) -> None:
     with Mirror(etcd, etcd) as mirror:
         assert mirror.end()[0] == 1
