@@ -25,6 +25,7 @@ from etcdpy.monitoring.metrics import MemberMetrics, exposition
 from etcdpy.monitoring.peer_metrics import PeerMetrics
 from etcdpy.monitoring.sources import Sources
 from etcdpy.quota import Quota
+from etcdpy.snapshot_access import SnapshotAccess
 from etcdpy.snapshot_download import SnapshotDownload
 from etcdpy.state_machine import StateMachine
 from etcdpy.v2.api.access import administrators_only, users_only
@@ -78,7 +79,7 @@ def open_ports(
     page = Page(store, v2.access_control, Overview(cluster, figures, peers.ask), figures)
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
     metrics = exposition(v2.metrics, health, MemberMetrics(cluster, sources), connections)
-    routes = {**v2.routes, **v3.routes, **page.routes, **health.routes, **_pages(cluster, machine, v2, metrics)}
+    routes = {**v2.routes, **v3.routes, **page.routes, **health.routes, **_pages(config, cluster, machine, v2, metrics)}
     return Ports(
         _client_port(config, v2, v3, routes),
         _peer_port(cluster, page.peer_routes, peers.raft),
@@ -113,9 +114,12 @@ def _client_port(config: Config, v2: V2Api, v3: V3Api, routes: dict[str, Route])
     return Listener(lane if config.fast_lane else server, close)
 
 
-def _pages(cluster: ClusterService, machine: StateMachine, v2: V2Api, metrics: Handler) -> dict[str, Route]:
+def _pages(
+    config: Config, cluster: ClusterService, machine: StateMachine, v2: V2Api, metrics: Handler
+) -> dict[str, Route]:
     """The pages that don't belong to an API."""
-    info, snapshot = Info(cluster), SnapshotDownload(cluster, machine)
+    info = Info(cluster)
+    snapshot = SnapshotDownload(cluster, machine, SnapshotAccess(machine.v3.auth, config.bcrypt_cost))
     return {
         "/version": Route(("GET",), info.version),
         "/metrics": Route((), users_only(v2.access_control, metrics)),

@@ -26,6 +26,7 @@ from etcdpy.http.request import Request
 from etcdpy.http.responses import Headers, Response, http_error
 from etcdpy.http.stream import Client
 from etcdpy.http.wire import Framing, chunk, last_chunk
+from etcdpy.snapshot_access import SnapshotAccess
 from raft.messages import ConfState, Snapshot
 
 log = logging.getLogger(__name__)
@@ -40,7 +41,8 @@ PATIENCE_SECONDS: Final = 30.0
 
 
 class SnapshotDownload:
-    def __init__(self, cluster: ClusterService, machine: StateMachine) -> None:
+    def __init__(self, cluster: ClusterService, machine: StateMachine, access: SnapshotAccess) -> None:
+        self._access = access
         self._cluster = cluster
         self._machine = machine
         self._turn = asyncio.Lock()
@@ -51,6 +53,8 @@ class SnapshotDownload:
             await self._cluster.check_linearizable()
         except ClusterError as failure:
             return http_error(503, str(failure))
+        if not await self._access.allows(request.credentials):
+            return http_error(401, "Insufficient credentials: log in as a user of the v3 API with the role root")
         return SnapshotStream(self._encode, self._turn, request.address)
 
     def _encode(self) -> Iterable[bytes]:

@@ -247,6 +247,28 @@ def test_only_root_may_take_one_and_web_pages_never(tmp_path: Path) -> None:
         assert ctl("snapshot", "save", file, ETCDCTL_API="3", **variables).returncode == 0
 
 
+def test_the_authentication_of_v3_protects_snapshots_too(tmp_path: Path) -> None:
+    """Everybody can become root in v2 while its authentication is off. That must not reveal the keys of v3."""
+    with Cluster(1, flags=["--bcrypt-cost=4"]) as cluster:
+        for path, body in (
+            ("user/add", {"name": "root", "password": "v3"}),
+            ("user/add", {"name": "ann", "password": "1"}),
+            ("role/add", {"name": "root"}),
+            ("user/grant", {"user": "root", "role": "root"}),
+            ("enable", {}),
+        ):
+            assert cluster.members[0].request("POST", f"/v3/auth/{path}", json.dumps(body)).status == 200
+        save = ["snapshot", "save", f"{tmp_path}/backup.db", "--endpoints", cluster.endpoints[0]]
+        assert post(cluster, {}) == (401, None)
+        assert [ctl(*save, f"--user={user}").returncode for user in ("ann:1", "root:no", "root:v3")] == [1, 1, 0]
+        with cluster.client(username="root", password="v2") as root:
+            root.users.add("root", "v2")
+            root.auth.enable()
+            assert [ctl(*save, f"--user={user}").returncode for user in ("root:v2", "root:v3")] == [1, 1]
+            root.users.set_password("root", "v3")
+        assert ctl(*save, "--user=root:v3").returncode == 0
+
+
 def post(cluster: Cluster, headers: dict[str, str]) -> tuple[int, str | None]:
     """The status, and which pages may read the answer."""
     connection: http.client.HTTPConnection = cluster.members[0].connection()
