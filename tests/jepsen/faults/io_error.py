@@ -31,7 +31,8 @@ class IoError(Fault):
         return value_of(self._victims, has_pids=True)
 
     async def observe(self, cluster: Cluster) -> None:
-        self.had_effect |= await cluster.write_until(lambda: not any(member.is_running for member in self._victims))
+        """One member is enough. After a majority has ended, the others have nothing to write, and notice nothing."""
+        self.had_effect |= await cluster.write_until(lambda: not all(member.is_running for member in self._victims))
 
     async def stop(self, cluster: Cluster) -> None:
         for member in self._victims:
