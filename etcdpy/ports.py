@@ -74,7 +74,7 @@ def open_ports(
     quota = Quota(lambda: store.bytes + versioned.bytes, config.quota_backend_bytes)
     v2 = V2Api(config, cluster, machine.v2, peers.stats, quota)
     users = v2.access_control
-    v3 = V3Api(config, cluster, machine.v3, quota, lambda: users.state.enabled, users.administrator)
+    v3 = V3Api(config, cluster, machine.v3, quota, lambda: users.state.enabled, users.administrator, v2.audit)
     figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota)
     page = Page(store, v2.access_control, Overview(cluster, figures, peers.ask), figures)
     connections = PeerMetrics(cluster, peers.stats, sources.probes)

@@ -45,11 +45,11 @@ class V2Api:
         loop, limit, quirks = asyncio.get_running_loop(), config.max_request_bytes, config.v2_quirks
         service = Service(cluster.node, machine.store, quota)
         self._store = machine.store
-        self._audit = AuditLog(config.audit_log) if config.audit_log else None
+        self.audit = AuditLog(config.audit_log) if config.audit_log else None
         self.requests = RequestCounters()
         self._passwords = Passwords(config.bcrypt_cost)
         self.access_control = make_access_control(machine.auth, self._passwords, loop.time, config.auth_guest != "none")
-        self.keys = Keys(service, self.access_control, self.requests, limit, quirks, self._audit)
+        self.keys = Keys(service, self.access_control, self.requests, limit, quirks, self.audit)
         self.metrics = V2Metrics(machine.store, self.requests, cluster.node.now_ns, quota)
         members = Members(cluster, self.access_control, limit)
         stats = Stats(cluster, machine.store, config.name, peers, loop.time, time.time_ns)
@@ -71,12 +71,12 @@ class V2Api:
 
     def close(self) -> None:
         self._passwords.close()
-        if self._audit:
-            self._audit.close()
+        if self.audit:
+            self.audit.close()
 
     def _audited(self, handler: Handler) -> Handler:
         """Adds changes of members, users and roles to the audit log."""
-        audit = self._audit
+        audit = self.audit
         if audit is None:
             return handler
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from etcdpy.cluster_service import awaited
@@ -15,6 +16,7 @@ from etcdpy.http.stream import Client, Stream
 from etcdpy.http.wire import Framing, chunk, last_chunk
 from etcdpy.login.credentials import Credentials
 from etcdpy.v3.api import answers, messages
+from etcdpy.v3.api.audit import Audit
 from etcdpy.v3.api.kinds import Fields, Message
 from etcdpy.v3.checks import MAX_NESTED_OPERATIONS
 from etcdpy.v3.errors import (
@@ -94,6 +96,7 @@ class Gateway:
         v2_administrator: Callable[[Credentials], Awaitable[str | None]],
         watch: Callable[[Sequence[Fields], str | None, Callable[[], bool]], Stream],
         keep_alive: Function,
+        audit: Audit | None,
     ) -> None:
         """If the v2 API has users and this one has none, only v2's administrators may use this one. So an upgrade gives
         nobody new access. The last argument of `watch` says whether the client may still use it."""
@@ -103,6 +106,7 @@ class Gateway:
         self._v2_administrator = v2_administrator
         self._watch = watch
         self._keep_alive = keep_alive
+        self._audit = audit
         self._direct: dict[str, Answer] = {}
 
     def routes(self, methods: Mapping[str, Method]) -> dict[str, Route]:
@@ -127,7 +131,7 @@ class Gateway:
 
     def prepare(self, method: str, path: str) -> Answer | None:
         """For the fast lane. Returns None if the request needs a task."""
-        return self._direct.get(path) if method == "POST" else None
+        return self._direct.get(path) if method == "POST" and self._audit is None else None
 
     def _answer_directly(self, method: Method, function: DirectFunction) -> Answer:
         def answer(body: bytes, credentials: Credentials, reply: Reply) -> None:
@@ -159,7 +163,8 @@ class Gateway:
                 await self._admit(request)
                 if method.request is messages.AUTHENTICATE:
                     fields["address"] = request.address
-                result = await method.function(fields, request.authorization or None)
+                execute = partial(method.function, fields, request.authorization or None)
+                result = await (execute() if self._audit is None else self._audit.call(request, fields, execute))
                 response: Response = await awaited(lambda done: answers.respond(method.answer, result, done))
                 return response
             except RequestError as refusal:

@@ -14,8 +14,10 @@ from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import Passwords
 from etcdpy.login.rate_limit import RateLimit
 from etcdpy.login.verifier import Verifier
+from etcdpy.process.audit_log import AuditLog
 from etcdpy.quota import Quota
 from etcdpy.v3.api import messages
+from etcdpy.v3.api.audit import Audit
 from etcdpy.v3.api.auth import Auth
 from etcdpy.v3.api.gateway import Gateway, Limits, Method, direct_method, not_implemented
 from etcdpy.v3.api.keys import Keys
@@ -43,9 +45,9 @@ class V3Api:
         quota: Quota,
         v2_has_users: Callable[[], bool],
         v2_administrator: Callable[[Credentials], Awaitable[str | None]],
+        audit_log: AuditLog | None,
     ) -> None:
-        """`v2_administrator` returns None for clients that may not
-        use this API, if v2 has users and v3 has none."""
+        """`v2_administrator` returns None for clients that may not use this API, if v2 has users and v3 has none."""
         service = Service(cluster, machine, quota)
         self._passwords = Passwords(config.bcrypt_cost)
         clock = asyncio.get_running_loop().time
@@ -61,7 +63,8 @@ class V3Api:
             return WatchStream(service, requests, token, may_use, config.max_request_bytes, progress_seconds)
 
         limits = Limits(config.max_request_bytes, config.max_txn_ops)
-        gateway = Gateway(service, limits, v2_has_users, v2_administrator, watch, leases.keep_alive)
+        audit = Audit(audit_log, service, v2_administrator) if audit_log else None
+        gateway = Gateway(service, limits, v2_has_users, v2_administrator, watch, leases.keep_alive, audit)
         auth = Auth(service, self._passwords, Verifier(hash_of, self._passwords, RateLimit(clock)))
         methods = {
             **_keys(Keys(service, config.max_txn_ops)),

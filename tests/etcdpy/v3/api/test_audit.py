@@ -1,0 +1,53 @@
+"""The audit log has the changes of the v3 API, and no reads."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.support.cluster import Cluster
+from tests.support.http_fakes import Api, run
+from tests.support.v3 import Refused, call, result
+
+
+def changes(path: Path) -> list[tuple[str, str, str, int]]:
+    lines = map(json.loads, path.read_text().splitlines())
+    return [(line["user"], line["action"], line["key"], line["index"]) for line in lines]
+
+
+def test_each_executed_write_and_each_refusal_has_a_line(tmp_path: Path) -> None:
+    with Cluster(1, flags=[f"--audit-log={tmp_path / 'audit'}", "--bcrypt-cost=4"]) as cluster:
+        [member] = cluster.members
+        call(member, "kv/put", {"key": "a"})
+        call(member, "kv/range", {"key": "a"})
+        call(member, "maintenance/alarm", {})
+        nested = {"request_txn": {"success": [{"request_delete_range": {"key": "a", "range_end": "b"}}]}}
+        branches = {"success": [{"request_put": {"key": "c"}}], "failure": [{"request_range": {"key": "a"}}, nested]}
+        call(member, "kv/txn", {"compare": [{"key": "a", "version": 9}], **branches})
+        call(member, "auth/user/add", {"name": "root", "password": "secret"})
+        call(member, "auth/user/grant", {"user": "root", "role": "root"})
+        call(member, "auth/enable", {})
+        with pytest.raises(Refused):
+            call(member, "kv/put", {"key": "d"})
+    assert changes(tmp_path / "audit") == [
+        ("", "v3/kv/put", "a", 2),
+        ("", "v3/kv/deleterange", "a..b", 3),
+        ("", "v3/auth/user/add", "root", 3),
+        ("", "v3/auth/user/grant", "root", 3),
+        ("", "v3/auth/enable", "", 3),
+        ("", "refused", "d", 0),
+    ]
+
+
+def test_the_user_is_named_even_if_the_change_ends_the_token(tmp_path: Path) -> None:
+    async def scenario(api: Api) -> None:
+        root = {"name": "root", "password": "secret"}
+        await result(api, "auth/user/add", root)
+        await result(api, "auth/user/grant", {"user": "root", "role": "root"})
+        await result(api, "auth/enable", {})
+        await result(api, "auth/disable", {}, (await result(api, "auth/authenticate", root))["token"])
+        assert changes(tmp_path / "audit")[-1] == ("root", "v3/auth/disable", "", 1)
+
+    run(scenario, audit_log=str(tmp_path / "audit"))
