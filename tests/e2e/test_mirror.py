@@ -112,10 +112,11 @@ def test_a_live_cluster_moves(clusters: tuple[Cluster, Cluster]) -> None:
 def test_living_services_stay_and_dead_ones_go(clusters: tuple[Cluster, Cluster]) -> None:
     source, destination = clusters
     with source.client() as here, destination.client() as there:
-        here.set("/services/alive", "1", ttl=3)
-        here.set("/services/dead", "1", ttl=3)
+        here.set("/services/alive", "1")
         with Mirror(source, destination) as mirror:
-            mirror.wait_until_it_follows()
+            mirror.wait_until_it_follows()  # on a busy machine, this takes longer than the TTL
+            here.set("/services/alive", "1", ttl=3)
+            here.set("/services/dead", "1", ttl=3)
             for _ in range(14):
                 here.refresh("/services/alive", 3)
                 assert there.get("/services/alive").value == "1"
