@@ -17,6 +17,8 @@ MEMBERS := infra1 infra2 infra3
 COMPILE := $(BIN)/python -m etcdpy.compile
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
+# Without cached bytecode, each member and each command in the tests starts a second later.
+unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
