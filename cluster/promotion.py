@@ -31,11 +31,11 @@ class Promotion:
         status = self._raw.status()
         for learner in self._raw.conf_state.learners:
             progress, member = status.progress[learner], self._node.membership.get(learner)
-            if member is None or member.stays_learner:
+            if member and member.stays_learner:
                 continue
             # A new member counts as active before its first answer, so this also checks `match`.
             has_answered = progress.recent_active and progress.match > 0
-            if has_answered and status.last_index - progress.match <= CAUGHT_UP_ENTRIES:
+            if member and has_answered and status.last_index - progress.match <= CAUGHT_UP_ENTRIES:
                 self._under_way = True
                 self._node.change_membership(ConfChangeType.ADD_VOTER, member, self._done)
                 return

@@ -143,14 +143,12 @@ class ClusterService:
     async def transfer_leadership(self, to: int) -> None:
         """Returns when the voter `to` leads. Raises `ClusterError` if this takes too long."""
         self.node.transfer_leadership(to)
-        try:
-            async with asyncio.timeout(TRANSFER_SECONDS):
-                while True:
-                    if self.node.status.lead == to:
-                        return
-                    await asyncio.sleep(POLL_SECONDS)
-        except TimeoutError:
-            raise RequestTimeout from None
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + TRANSFER_SECONDS
+        while self.node.status.lead != to:
+            if loop.time() > deadline:
+                raise RequestTimeout
+            await asyncio.sleep(POLL_SECONDS)
 
     async def check_linearizable(self) -> None:
         """Returns when this member has applied everything that was committed before this call. Raises
