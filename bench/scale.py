@@ -49,7 +49,7 @@ FULL = Scale(
     most_stored=1_000_000,
     snapshot_count=10_000,
     paced_seconds=15,
-    paced_seconds_limit=60,
+    paced_seconds_limit=150,
     waits=True,
 )
 

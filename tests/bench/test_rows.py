@@ -54,7 +54,7 @@ def test_rows_without_a_measurement_have_no_result() -> None:
 @pytest.mark.parametrize("scale", [FULL, QUICK], ids=["full", "quick"])
 def test_each_scale_includes_the_measurements_for_all_rows(scale: Scale) -> None:
     assert {1, 64, 256} <= set(scale.connections)
-    assert len({row.figure for row in table(scale)}) == len(table(scale)) == 21
+    assert len({row.figure for row in table(scale)}) == len(table(scale)) == 22
 
 
 def test_the_goals_apply_to_the_full_scale() -> None:
