@@ -34,9 +34,10 @@ HOT = {
     "etcdpy/v2/auth": "access_control check model",
     "etcdpy/v2/store": "event event_history key_node snapshot stats store ttl_heap watcher watcher_hub",
     "etcdpy/v3": "checks service state_machine",
-    "etcdpy/v3/api": "answers gateway key_values keys kinds",
+    "etcdpy/v3/api": "answers gateway key_values keys kinds single_keys",
     "etcdpy/v3/auth": "model permissions tokens",
-    "etcdpy/v3/store": "compaction history keyspace leases ranges record snapshot store transaction watcher watches",
+    "etcdpy/v3/store": "compaction history keyspace leases ranges record snapshot sorted_records store transaction"
+    " watcher watches",
 }
 """The modules that handle requests, messages between members, and starts: a directory, and names in it."""
 

@@ -15,11 +15,14 @@ from raft.messages import ReadState
 ReadDone = Callable[[Exception | None], None]
 
 
-class Reading(NamedTuple):
+class Reading:
     """`begun` is in seconds of the monotonic clock."""
 
-    done: ReadDone
-    begun: float
+    __slots__ = ("begun", "done")
+
+    def __init__(self, done: ReadDone, begun: float) -> None:
+        self.done = done
+        self.begun = begun
 
 
 class _Round(NamedTuple):

@@ -28,15 +28,13 @@ from etcdpy.v3.errors import (
     RequestError,
 )
 from etcdpy.v3.state_machine import VersionedStateMachine
+from etcdpy.v3.upkeep import TRIMMED_AT_ONCE
 
 FIRST_VERSION: Final = Version(0, 2)
 """Older members don't know the commands of this API."""
 
 START_SECONDS: Final = 3.0
 POLL_SECONDS: Final = 0.02
-
-TRIMMED_AT_ONCE: Final = 1000
-"""Old versions, so that other clients don't wait longer than a millisecond."""
 
 RENEWAL_SECONDS: Final = 0.01
 """Renewals of leases wait for others, because thousands of clients may send them."""
@@ -47,18 +45,18 @@ class Service:
         self.cluster = cluster
         self.machine = machine
         self.quota = quota
+        self._member_id = cluster.node.status.member_id
         self._is_capable = False
         self._first_refusal_at = time.monotonic() + START_SECONDS
         self._renewals: dict[int, list[asyncio.Future[int]]] = {}
 
     def header(self, revision: int = 0) -> Fields:
         """Of an answer. Revision 0 means the present one."""
-        node = self.cluster.node
         return {
-            "cluster_id": node.membership.cluster_id,
-            "member_id": node.status.member_id,
+            "cluster_id": self.cluster.node.membership.cluster_id,
+            "member_id": self._member_id,
             "revision": revision or self.machine.store.revision,
-            "raft_term": node.term,
+            "raft_term": self.cluster.node.term,
         }
 
     def header_without_revision(self) -> Fields:
@@ -66,8 +64,7 @@ class Service:
 
     @property
     def is_learner(self) -> bool:
-        node = self.cluster.node
-        own = node.membership.get(node.status.member_id)
+        own = self.cluster.node.membership.get(self._member_id)
         return own is not None and own.is_learner
 
     @property
@@ -116,7 +113,7 @@ class Service:
 
     def refuse_without_space(self, done: Callable[[RequestError], None]) -> None:
         """Raises the alarm for all members first."""
-        alarm = Alarm(True, self.cluster.node.status.member_id, AlarmKind.NOSPACE)
+        alarm = Alarm(True, self._member_id, AlarmKind.NOSPACE)
         self.propose(alarm, None, lambda _: done(RequestError(NO_SPACE)))
 
     async def trimmed(self) -> None:

@@ -19,7 +19,9 @@ EXPIRED_AT_ONCE: Final = 1000
 REPEAT_TICKS: Final = 10
 """A proposal without a result is repeated after this time."""
 
-TRIMMED_AT_ONCE: Final = 500
+TRIMMED_AT_ONCE: Final = 200
+"""Old versions, so that other clients don't wait longer than a millisecond."""
+
 COMPACTION_TICKS: Final = 100
 """How often the revision is noted, and compared with the retention."""
 

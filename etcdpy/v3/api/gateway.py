@@ -48,6 +48,9 @@ Function: TypeAlias = Callable[[Fields, str | None], Awaitable[Fields]]
 DirectFunction: TypeAlias = Callable[[Fields, str | None, Callable[[Fields | RequestError], None]], None]
 """The same without a task: calls the last argument once, now or later."""
 
+Shortcut: TypeAlias = Callable[[bytes, Reply], bool]
+"""Gets the body before it is decoded. Returns whether it answers the request."""
+
 
 class Method(NamedTuple):
     """`works_on_learners` is for the few methods that a member without a vote may answer. `needs_version` is False for
@@ -59,10 +62,16 @@ class Method(NamedTuple):
     works_on_learners: bool = False
     needs_version: bool = True
     direct: DirectFunction | None = None
+    shortcut: Shortcut | None = None
 
 
 def direct_method(
-    request: Message, answer: Message, function: DirectFunction, *, works_on_learners: bool = False
+    request: Message,
+    answer: Message,
+    function: DirectFunction,
+    shortcut: Shortcut | None = None,
+    *,
+    works_on_learners: bool = False,
 ) -> Method:
     """For frequent requests. The fast lane calls the function directly."""
 
@@ -70,7 +79,7 @@ def direct_method(
         found: Fields = await awaited(lambda done: function(fields, token, done))
         return found
 
-    return Method(request, answer, call, works_on_learners, direct=function)
+    return Method(request, answer, call, works_on_learners, direct=function, shortcut=shortcut)
 
 
 class Limits(NamedTuple):
@@ -137,10 +146,13 @@ class Gateway:
         def answer(body: bytes, credentials: Credentials, reply: Reply) -> None:
             if not self._service.is_capable or self._is_restricted:
                 raise NotSimple
+            # A client with a token may know about users before this member does.
+            if method.shortcut is not None and not credentials.authorization and method.shortcut(body, reply):
+                return
             try:
+                fields = _decoded(method.request, body, self._limits)
                 if not method.works_on_learners:
                     self._service.check_vote()
-                fields = _decoded(method.request, body, self._limits)
                 token = credentials.authorization.decode("utf-8", "surrogateescape") or None
                 function(fields, token, lambda result: answers.respond(method.answer, result, reply))
             except RequestError as refusal:

@@ -26,6 +26,7 @@ from etcdpy.v3.api.leases import Leases
 from etcdpy.v3.api.maintenance import Maintenance
 from etcdpy.v3.api.members import Members
 from etcdpy.v3.api.messages import EMPTY, HEADER_ONLY, NAME, ROLE
+from etcdpy.v3.api.single_keys import SingleKeys
 from etcdpy.v3.api.watch import WatchStream
 from etcdpy.v3.service import Service
 from etcdpy.v3.state_machine import VersionedStateMachine
@@ -67,7 +68,7 @@ class V3Api:
         gateway = Gateway(service, limits, v2_has_users, v2_administrator, watch, leases.keep_alive, audit)
         auth = Auth(service, self._passwords, Verifier(hash_of, self._passwords, RateLimit(clock)))
         methods = {
-            **_keys(Keys(service, config.max_txn_ops)),
+            **_keys(Keys(service, config.max_txn_ops), SingleKeys(service)),
             **_leases(leases),
             **_members(Members(service)),
             **_maintenance(Maintenance(service)),
@@ -80,10 +81,12 @@ class V3Api:
         self._passwords.close()
 
 
-def _keys(keys: Keys) -> dict[str, Method]:
+def _keys(keys: Keys, single: SingleKeys) -> dict[str, Method]:
     return {
-        "kv/range": direct_method(messages.RANGE, messages.RANGE_ANSWER, keys.range, works_on_learners=True),
-        "kv/put": direct_method(messages.PUT, messages.PUT_ANSWER, keys.put),
+        "kv/range": direct_method(
+            messages.RANGE, messages.RANGE_ANSWER, keys.range, single.range, works_on_learners=True
+        ),
+        "kv/put": direct_method(messages.PUT, messages.PUT_ANSWER, keys.put, single.put),
         "kv/deleterange": direct_method(messages.DELETE_RANGE, messages.DELETE_RANGE_ANSWER, keys.delete_range),
         "kv/txn": direct_method(messages.TXN, messages.TXN_ANSWER, keys.txn),
         "kv/compaction": Method(messages.COMPACT, HEADER_ONLY, keys.compact),

@@ -16,6 +16,7 @@ from etcdpy.v3.errors import COMPACTED, FUTURE_REVISION, RequestError
 from etcdpy.v3.store.history import History
 from etcdpy.v3.store.keyspace import KEY_BYTES, VERSION_BYTES, Keyspace
 from etcdpy.v3.store.record import Record
+from etcdpy.v3.store.sorted_records import SortedRecords
 
 
 def compact(keys: Keyspace, revision: int) -> None:
@@ -51,7 +52,7 @@ def leave_only_living(keys: Keyspace, revision: int) -> None:
     """Compacts everything at a later revision, which has no changes itself."""
     for record in keys.living.values():
         record.previous = None
-    keys.deleted.clear()
+    keys.deleted = SortedRecords()
     keys.bytes = keys.living_bytes
     keys.history, keys.uncut = History(revision), iter(())
     keys.revision, keys.next_revision = revision, revision + 1
@@ -62,7 +63,7 @@ def leave_only_living(keys: Keyspace, revision: int) -> None:
 def _forget(keys: Keyspace, record: Record) -> None:
     _cut(keys, record)
     if not record.version and keys.deleted.get(record.key) is record:
-        del keys.deleted[record.key]
+        keys.deleted.remove(record.key)
         keys.bytes -= KEY_BYTES + len(record.key) + VERSION_BYTES
 
 

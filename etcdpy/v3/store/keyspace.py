@@ -1,7 +1,7 @@
 """All versions of all keys.
 
 `living` has the newest version of each key that exists, and `deleted` the deletion of each key that only older
-revisions know. Both are dicts that also keep their keys in order. Only new and deleted keys change this order.
+revisions know. Both keep their keys in order. Only new and deleted keys change this order.
 
 Writes belong to the next revision until `commit` ends it. Reads see them immediately.
 """
@@ -11,11 +11,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from sortedcontainers import SortedDict
-
 from etcdpy.v3.store.history import History, Slot
 from etcdpy.v3.store.leases import Leases
 from etcdpy.v3.store.record import Record
+from etcdpy.v3.store.sorted_records import SortedRecords
 
 # The memory for a key without its name, and for each of its versions without the value, as measured with a million
 # keys.
@@ -37,8 +36,8 @@ class Keyspace:
         self.dropped = 0
         self.cut = 0
         self.uncut: Iterator[Record] = iter(())
-        self.living = SortedDict()
-        self.deleted = SortedDict()
+        self.living = SortedRecords()
+        self.deleted = SortedRecords()
         self.history = History()
         self.leases = Leases()
         self.bytes = 0
@@ -57,7 +56,7 @@ class Keyspace:
             created, version = existing.create_revision, existing.version + 1
             record = Record(existing.key, value, created, revision, version, lease, existing)
             self.living_bytes += len(value) - len(existing.value)
-        self.living[record.key] = record
+        self.living.put(record)
         self.bytes += VERSION_BYTES + len(value)
         self.changes.append(record)
 
@@ -66,8 +65,9 @@ class Keyspace:
         key = existing.key
         if existing.lease:
             self.leases.move(key, existing.lease, 0)
-        del self.living[key]
-        record = self.deleted[key] = Record(key, b"", 0, self.next_revision, 0, 0, existing)
+        self.living.remove(key)
+        record = Record(key, b"", 0, self.next_revision, 0, 0, existing)
+        self.deleted.put(record)
         self.living_bytes -= KEY_BYTES + len(key) + VERSION_BYTES + len(existing.value)
         self.bytes += VERSION_BYTES
         self.changes.append(record)
@@ -89,11 +89,12 @@ class Keyspace:
         return slot
 
     def _created(self, key: bytes, value: bytes, lease: int, revision: int) -> Record:
-        deletion: Record | None = self.deleted.pop(key, None) if self.deleted else None
+        deletion = self.deleted.get(key)
         if deletion is None:
             self.bytes += KEY_BYTES + len(key)
         else:
             key = deletion.key
+            self.deleted.remove(key)
         if lease:
             lease = self.leases.move(key, 0, lease)
         self.living_bytes += KEY_BYTES + len(key) + VERSION_BYTES + len(value)

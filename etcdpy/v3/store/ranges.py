@@ -8,8 +8,6 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any, Final
 
-from sortedcontainers import SortedDict
-
 from etcdpy.v3.commands import OPEN_END, SortOrder, SortTarget
 from etcdpy.v3.errors import COMPACTED, FUTURE_REVISION, RequestError
 from etcdpy.v3.store.keyspace import Keyspace
@@ -82,24 +80,19 @@ def between(keys: Keyspace, key: bytes, end: bytes, revision: int = 0, limit: in
         if revision:
             record = as_of(record or keys.deleted.get(key), revision)
         return [] if record is None else [record]
-    if revision:
-        return list(islice(at_revision(keys, key, end, revision), limit or None))
-    first, last = _places(living, key, end)
-    if limit:
-        last = min(last, first + limit)
-    return [living[name] for name in living.islice(first, last)]
+    return list(islice(at_revision(keys, key, end, revision) if revision else living.between(key, end), limit or None))
 
 
 def count(keys: Keyspace, key: bytes, end: bytes, revision: int = 0) -> int:
     """The number of keys in a range at a revision (0: the newest one)."""
     if not end:
         return len(between(keys, key, end, revision))
-    first, last = _places(keys.living, key, end)
+    living = keys.living.count(key, end)
     if not revision:
-        return last - first
-    if keys.revision - revision > last - first + len(keys.deleted):
+        return living
+    if keys.revision - revision > living + len(keys.deleted):
         return sum(1 for _ in at_revision(keys, key, end, revision))
-    return last - first - _growth(keys, key, end, revision)
+    return living - _growth(keys, key, end, revision)
 
 
 def _growth(keys: Keyspace, key: bytes, end: bytes, revision: int) -> int:
@@ -125,20 +118,10 @@ def _changes_after(keys: Keyspace, revision: int) -> Iterator[Record]:
 
 def at_revision(keys: Keyspace, key: bytes, end: bytes, revision: int) -> Iterator[Record]:
     """The versions of the keys in a range at an old revision, in the order of their keys."""
-    for name in merge(_names(keys.living, key, end), _names(keys.deleted, key, end)):
-        record = as_of(keys.living.get(name) or keys.deleted.get(name), revision)
+    for newest in merge(keys.living.between(key, end), keys.deleted.between(key, end), key=_SORT_KEYS[SortTarget.KEY]):
+        record = as_of(newest, revision)
         if record is not None:
             yield record
-
-
-def _names(keys: SortedDict, key: bytes, end: bytes) -> Iterator[bytes]:
-    names: Iterator[bytes] = keys.irange(key, None if end == OPEN_END else end, inclusive=(True, False))
-    return names
-
-
-def _places(keys: SortedDict, key: bytes, end: bytes) -> tuple[int, int]:
-    first: int = keys.bisect_left(key)
-    return first, len(keys) if end == OPEN_END else max(first, keys.bisect_left(end))
 
 
 def _is_within(record: Record, min_mod: int, max_mod: int, min_create: int, max_create: int) -> bool:

@@ -26,7 +26,6 @@ from contextlib import contextmanager
 from typing import Any, Final
 
 import msgpack
-from sortedcontainers import SortedDict
 
 from etcdpy.v3.commands import OPEN_END
 from etcdpy.v3.store import ranges
@@ -34,6 +33,7 @@ from etcdpy.v3.store.history import History
 from etcdpy.v3.store.keyspace import KEY_BYTES, VERSION_BYTES, Keyspace
 from etcdpy.v3.store.leases import Lease, Leases
 from etcdpy.v3.store.record import Record
+from etcdpy.v3.store.sorted_records import SortedRecords
 
 FORMAT: Final = "etcdpy versioned store"
 VERSION: Final = 1
@@ -72,7 +72,7 @@ def _values(keys: Keyspace) -> Iterator[Any]:
     yield "leases"
     leases = yield from _counted((lease.id, lease.ttl, lease.deadline_ns) for lease in keys.leases)
     yield "keys"
-    living = yield from _counted(map(_row, ranges.at_revision(keys, b"\0", OPEN_END, first)))
+    living = yield from _counted(map(_row, ranges.at_revision(keys, b"\0", OPEN_END, first) if first > 1 else ()))
     yield "compacted"
     compacted = yield from _counted(map(_row, keys.history.at(first)))
     yield "changes"
@@ -91,8 +91,7 @@ def _counted(rows: Iterable[Any]) -> Generator[Any, None, int]:
 
 
 def _row(record: Record) -> Any:
-    numbers = record.create_revision, record.mod_revision, record.version, record.lease
-    return record.key, record.value, *numbers
+    return record.key, record.value, record.create_revision, record.mod_revision, record.version, record.lease
 
 
 def _change(record: Record) -> Any:
@@ -100,13 +99,12 @@ def _change(record: Record) -> Any:
 
 
 class _Loading:
-    """Creates the state from the values of the stream. Meanwhile, the keys are in plain dicts, and are sorted at the
-    end."""
+    """Creates the state from the values of the stream. The keys are sorted at the end."""
 
     def __init__(self, values: Iterator[Any]) -> None:
         header = _checked_header(next(values, None))
         self.keys = keys = Keyspace()
-        keys.living, keys.deleted = {}, {}
+        keys.living, keys.deleted = SortedRecords(is_sorted=False), SortedRecords(is_sorted=False)
         self._ended: list[Lease] = []
         _expect("leases", values)
         keys.leases = Leases(Lease(*row) for row in _rows_until("keys", values))
@@ -119,7 +117,8 @@ class _Loading:
             raise SnapshotFormatError(f"the store snapshot has {found} rows, but its end has other numbers")
         for lease in self._ended:
             keys.leases.remove(lease)
-        keys.living, keys.deleted = SortedDict(keys.living), SortedDict(keys.deleted)
+        keys.living.sort()
+        keys.deleted.sort()
 
     def _take_keys(self, rows: Iterable[Any]) -> int:
         keys = self.keys
@@ -127,7 +126,7 @@ class _Loading:
             if created == modified:
                 modified = created  # uses the same object for both numbers, which saves memory
             lease = keys.leases.move(key, 0, self._known(lease))
-            keys.living[key] = Record(key, value, created, modified, version, lease)
+            keys.living.put(Record(key, value, created, modified, version, lease))
             keys.bytes += KEY_BYTES + len(key) + VERSION_BYTES + len(value)
         keys.living_bytes = keys.bytes
         return len(keys.living)
@@ -141,10 +140,10 @@ class _Loading:
             record = keys.living.get(row[0])
             if record is None or _row(record) != row:
                 record = Record(*row)
-                if record.key not in keys.living:
-                    keys.deleted[record.key] = record
+                if keys.living.get(record.key) is None:
+                    keys.deleted.put(record)
             changes.append(record)
-        keys.bytes += sum(KEY_BYTES + len(key) + VERSION_BYTES for key in keys.deleted)
+        keys.bytes += sum(KEY_BYTES + len(one.key) + VERSION_BYTES for one in keys.deleted.values())
         if revision > 1:
             keys.history = History(revision, changes)
             keys.revision, keys.next_revision = revision, revision + 1
@@ -156,11 +155,10 @@ class _Loading:
         count = 0
         for row in rows:
             for change in row:
-                existing = keys.living.get(change[0])
                 if len(change) == 1:
-                    keys.delete(existing)
+                    keys.delete(keys.living[change[0]])
                 else:
-                    keys.put(change[0], change[1], self._known(change[2]), existing)
+                    keys.put(change[0], change[1], self._known(change[2]), keys.living.get(change[0]))
             keys.commit()
             count += 1
         return count

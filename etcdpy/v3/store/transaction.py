@@ -115,7 +115,7 @@ def _visits(keys: Keyspace, txn: Sequence[Any]) -> int:
 
 def put(keys: Keyspace, command: Sequence[Any]) -> PutResult:
     key, value, lease, prev_kv, ignore_value, ignore_lease, _ = command
-    existing: Record | None = keys.living.get(key)
+    existing = keys.living.get(key)
     if ignore_value or ignore_lease:
         if existing is None:
             raise RequestError(KEY_NOT_FOUND)
@@ -177,7 +177,7 @@ def _check_puts(keys: Keyspace, operations: Sequence[Any]) -> None:
         elif operation[-1] == Op.PUT:
             key, _, lease, _, ignore_value, ignore_lease, _ = operation
             if (ignore_value or ignore_lease) and (
-                key not in keys.living or any(_contains(deletion, key) for deletion in deletions)
+                keys.living.get(key) is None or any(_contains(deletion, key) for deletion in deletions)
             ):
                 raise RequestError(KEY_NOT_FOUND)
             if lease:

@@ -1,0 +1,91 @@
+"""One record for each key, and the order of the keys.
+
+A dict finds the record of a key. The keys are also in sorted blocks, so a new key moves only the keys of its block.
+`sortedcontainers` works in the same way. But it can't be compiled, and took most of the time of a put.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from etcdpy.v3.commands import OPEN_END
+from etcdpy.v3.store.record import Record
+
+BLOCK_KEYS: Final = 1000
+
+
+class SortedRecords:
+    """A range begins at `key`, and ends before `end`, which may be OPEN_END."""
+
+    def __init__(self, is_sorted: bool = True, block_keys: int = BLOCK_KEYS) -> None:
+        """Without `is_sorted`, changes are faster, and ranges work only after `sort`."""
+        self._is_sorted = is_sorted
+        self._block_keys = block_keys
+        self._records: dict[bytes, Record] = {}
+        self._blocks: list[list[bytes]] = [[]]
+        self._bounds: list[bytes] = []  # for each block but the last: the largest key that belongs into it
+
+    def __len__(self) -> int:
+        return len(self._records)
+
+    def __getitem__(self, key: bytes) -> Record:
+        return self._records[key]
+
+    def get(self, key: bytes) -> Record | None:
+        return self._records.get(key)
+
+    def values(self) -> Iterable[Record]:
+        """In any order."""
+        return self._records.values()
+
+    def put(self, record: Record) -> None:
+        before = len(self._records)
+        self._records[record.key] = record
+        if len(self._records) == before or not self._is_sorted:
+            return
+        number, size = bisect_left(self._bounds, record.key), self._block_keys
+        block = self._blocks[number]
+        insort(block, record.key)
+        if len(block) == 2 * size:
+            self._blocks[number : number + 1] = [block[:size], block[size:]]
+            self._bounds.insert(number, block[size - 1])
+
+    def remove(self, key: bytes) -> None:
+        del self._records[key]
+        if not self._is_sorted:
+            return
+        number, place = self._place(key)
+        del self._blocks[number][place]
+        if not self._blocks[number] and number < len(self._bounds):
+            del self._blocks[number]
+            del self._bounds[number]
+
+    def sort(self) -> None:
+        keys, size = sorted(self._records), self._block_keys
+        self._blocks = [keys[first : first + size] for first in range(0, len(keys) + 1, size)]
+        self._bounds = [block[-1] for block in self._blocks[:-1]]
+        self._is_sorted = True
+
+    def between(self, key: bytes, end: bytes) -> Iterator[Record]:
+        """The records of a range, in the order of their keys. Nothing may change meanwhile."""
+        for block, first, last in self._pieces(key, end):
+            for place in range(first, last):
+                yield self._records[block[place]]
+
+    def count(self, key: bytes, end: bytes) -> int:
+        return sum([last - first for _, first, last in self._pieces(key, end)])
+
+    def _pieces(self, key: bytes, end: bytes) -> Iterator[tuple[list[bytes], int, int]]:
+        """Each block of a range, with the places where the range begins and ends in it."""
+        first_block, first = self._place(key)
+        last_block, last = (len(self._bounds), len(self._blocks[-1])) if end == OPEN_END else self._place(max(key, end))
+        for number in range(first_block, last_block + 1):
+            block = self._blocks[number]
+            yield block, first if number == first_block else 0, last if number == last_block else len(block)
+
+    def _place(self, key: bytes) -> tuple[int, int]:
+        """The number of the key's block, and its place there."""
+        number = bisect_left(self._bounds, key)
+        return number, bisect_left(self._blocks[number], key)
