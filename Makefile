@@ -76,7 +76,8 @@ test: .venv/ready-dev
 # Only tests that run the code in pytest's own process. The others start members as processes, and these always use
 # compiled modules if there are any.
 test-compiled: .venv/ready-dev compiled
-	$(BIN)/python -m pytest -p tests.compiled tests/raft tests/cluster tests/etcdpy tests/integration tests/fuzz
+	$(BIN)/python -m pytest -p tests.compiled -n 2 --dist loadfile tests/raft tests/cluster tests/etcdpy tests/integration \
+		tests/fuzz $(addprefix --ignore=tests/etcdpy/,cli client mirror registry testing)
 
 test-faults: .venv/ready-dev
 	$(BIN)/python -m pytest tests/faults tests/security
