@@ -6,6 +6,7 @@ import contextlib
 import json
 import subprocess
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -139,10 +140,15 @@ def test_networks_can_be_created_while_the_leader_is_dead(hosts: tuple[Daemon, D
 
 def test_members_restart_one_after_another(hosts: tuple[Daemon, Daemon], cluster: Cluster) -> None:
     alpha, beta = hosts
+
+    def knows(network: str) -> bool:
+        return network in beta.docker("network", "ls")
+
     for number, member in enumerate(cluster.members, 1):
         member.restart()
         persist(alpha, "network", "create", "--driver=overlay", f"--subnet=10.9.{number}.0/24", f"net{number}")
-        assert f"net{number}" in beta.docker("network", "ls")
+        # `alpha` needs several attempts after a restart, and so may `beta`.
+        eventually(partial(knows, f"net{number}"), "network on the other host")
 
 
 def test_containers_go_on_without_the_cluster(hosts: tuple[Daemon, Daemon], cluster: Cluster) -> None:
