@@ -157,7 +157,8 @@ def _snapshots_under_load(
         if not enough.everywhere:
             raise BenchError(f"no snapshot on every member in {found.seconds:.0f} s of paced writes")
     yield f"{name}.longest.ms", found.longest_ms
-    yield f"{name}.elections.count", len(found.terms) - 1
+    if found.terms:  # v3 has no such header
+        yield f"{name}.elections.count", len(found.terms) - 1
     yield f"{name}.p50.ms", found.p50_ms
     yield f"{name}.p99.ms", found.p99_ms
     yield f"{name}.paced.rate", found.answers / found.seconds
