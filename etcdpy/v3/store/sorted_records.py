@@ -1,7 +1,7 @@
 """One record for each key, and the order of the keys.
 
 A dict finds the record of a key. The keys are also in sorted blocks, so a new key moves only the keys of its block.
-`sortedcontainers` works in the same way. But it can't be compiled, and took most of the time of a put.
+`sortedcontainers` works in the same way, but it can't be compiled, and each put would run in the interpreter.
 """
 
 from __future__ import annotations

@@ -70,6 +70,12 @@ MAX_VISITS: Final = 200_000
 """All ranges of a transaction together may contain so many keys, and once more all keys of the store. Otherwise, a
 small transaction could keep all members busy for seconds, and again after a restart."""
 
+# Plain numbers, because each use of an enum's member needs a lookup, several times for each operation.
+_RANGE: Final = int(Op.RANGE)
+_PUT: Final = int(Op.PUT)
+_DELETE_RANGE: Final = int(Op.DELETE_RANGE)
+_TXN: Final = int(Op.TXN)
+
 _NO_KEY: Final = Record(b"", b"", 0, 0, 0, 0)
 
 _TARGETS: Final[dict[int, Callable[[Record], Any]]] = {
@@ -106,9 +112,9 @@ def _visits(keys: Keyspace, txn: Sequence[Any]) -> int:
     compares, success, failure, _ = txn
     found = sum(ranges.count(keys, compare[0], compare[1]) for compare in compares if compare[1])
     for operation in (*success, *failure):
-        if operation[-1] == Op.TXN:
+        if operation[-1] == _TXN:
             found += _visits(keys, operation)
-        elif operation[-1] != Op.PUT and operation[1]:
+        elif operation[-1] != _PUT and operation[1]:
             found += ranges.count(keys, operation[0], operation[1])
     return found
 
@@ -142,7 +148,7 @@ def _choose(keys: Keyspace, txn: Sequence[Any]) -> _Branch:
     compares, success, failure, _ = txn
     succeeded = all(_holds(keys, compare) for compare in compares)
     operations = success if succeeded else failure
-    return _Branch(succeeded, [_choose(keys, row) if row[-1] == Op.TXN else row for row in operations])
+    return _Branch(succeeded, [_choose(keys, row) if row[-1] == _TXN else row for row in operations])
 
 
 def _holds(keys: Keyspace, compare: Sequence[Any]) -> bool:
@@ -172,9 +178,9 @@ def _flat(branch: _Branch) -> Iterator[Sequence[Any]]:
 def _check_puts(keys: Keyspace, operations: Sequence[Any]) -> None:
     deletions: list[Sequence[Any]] = []
     for operation in operations:
-        if operation[-1] == Op.DELETE_RANGE:
+        if operation[-1] == _DELETE_RANGE:
             deletions.append(operation)
-        elif operation[-1] == Op.PUT:
+        elif operation[-1] == _PUT:
             key, _, lease, _, ignore_value, ignore_lease, _ = operation
             if (ignore_value or ignore_lease) and (
                 keys.living.get(key) is None or any(_contains(deletion, key) for deletion in deletions)
@@ -193,7 +199,7 @@ def _contains(deletion: Sequence[Any], key: bytes) -> bool:
 def _check_ranges(keys: Keyspace, operations: Sequence[Any]) -> None:
     """As in etcd, a negative revision can be compacted, too."""
     for operation in operations:
-        if operation[-1] == Op.RANGE and (revision := operation[3]):
+        if operation[-1] == _RANGE and (revision := operation[3]):
             if revision > keys.revision:
                 raise RequestError(FUTURE_REVISION)
             if revision < keys.compacted:
@@ -211,7 +217,7 @@ def _run_one(keys: Keyspace, operation: Any) -> OperationResult:
 
 
 _OPERATIONS: Final[dict[int, Callable[[Keyspace, Sequence[Any]], OperationResult]]] = {
-    Op.RANGE: ranges.read,
-    Op.PUT: put,
-    Op.DELETE_RANGE: delete_range,
+    _RANGE: ranges.read,
+    _PUT: put,
+    _DELETE_RANGE: delete_range,
 }
