@@ -88,7 +88,7 @@ class V2Api:
                 audit.add(user or "", request.address, action, request.path, self._store.index)
             return answer
 
-        return handle
+        return lambda request: asyncio.shield(handle(request))  # a change goes on after its client has disconnected
 
 
 def _below(path: str, route: Route) -> dict[str, Route]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Callable
 from http import HTTPStatus
 from typing import Final
@@ -11,36 +12,52 @@ from etcdpy.golang import json_values
 from etcdpy.http.responses import JSON_TYPE, Headers, Response
 from etcdpy.v3.api.key_values import key_value
 from etcdpy.v3.api.kinds import Fields, Message
-from etcdpy.v3.errors import ErrorKind, RequestError
+from etcdpy.v3.errors import TOO_MANY_REQUESTS, ErrorKind, RequestError
 
 STREAM_HEADERS: Final[Headers] = f"{JSON_TYPE}Grpc-Metadata-Content-Type: application/grpc\r\n"
 
 RECORDS_AT_ONCE: Final = 1000
 """Between two portions of a large answer, other clients are served, and the leader sends its heartbeats."""
 
+MAX_LARGE_ANSWERS: Final = 256
+
 _STATUS: Final = {1: 408, 3: 400, 4: 504, 5: 404, 6: 409, 7: 403, 8: 429, 9: 400, 11: 400, 12: 501, 14: 503, 16: 401}
 """The HTTP status for each code of gRPC. All others become 500."""
 
 
-def respond(message: Message, answer: Fields | RequestError, reply: Callable[[Response], None]) -> None:
-    """Calls `reply` once, now or later."""
-    if isinstance(answer, RequestError):
-        reply(error(answer.kind))
-    elif len(answer.get("kvs", ())) > RECORDS_AT_ONCE:
-        _encode_portion(message, answer, [], reply)
-    else:
-        reply(_response(message, answer))
+class Responder:
+    """Encodes large ranges in portions. They take turns, so only one unfinished answer needs memory."""
 
+    def __init__(self) -> None:
+        self._waiting: deque[tuple[Message, Fields, Callable[[Response], None]]] = deque()
+        self._portions: list[str] = []
 
-def _encode_portion(message: Message, answer: Fields, portions: list[str], reply: Callable[[Response], None]) -> None:
-    """Adds the next records of a large range to `portions`. Records never change, so the store may change meanwhile."""
-    first = len(portions) * RECORDS_AT_ONCE
-    records = answer["kvs"][first : first + RECORDS_AT_ONCE]
-    if records:
-        portions.append(",".join([key_value(record, not answer["keys_only"]) for record in records]))
-        asyncio.get_running_loop().call_soon(_encode_portion, message, answer, portions, reply)
-    else:
-        reply(_response(message, {**answer, "kvs": portions}))
+    def respond(self, message: Message, answer: Fields | RequestError, reply: Callable[[Response], None]) -> None:
+        """Calls `reply` once, now or later."""
+        if isinstance(answer, RequestError):
+            reply(error(answer.kind))
+        elif len(answer.get("kvs", ())) <= RECORDS_AT_ONCE:
+            reply(_response(message, answer))
+        elif len(self._waiting) >= MAX_LARGE_ANSWERS:
+            reply(error(TOO_MANY_REQUESTS))
+        else:
+            if not self._waiting:
+                asyncio.get_running_loop().call_soon(self._encode_portion)
+            self._waiting.append((message, answer, reply))
+
+    def _encode_portion(self) -> None:
+        """Records never change, so the store may change between two portions."""
+        message, answer, reply = self._waiting[0]
+        first = len(self._portions) * RECORDS_AT_ONCE
+        records = answer["kvs"][first : first + RECORDS_AT_ONCE]
+        if records:
+            self._portions.append(",".join([key_value(record, not answer["keys_only"]) for record in records]))
+        else:
+            reply(_response(message, {**answer, "kvs": self._portions}))
+            self._portions = []
+            self._waiting.popleft()
+        if self._waiting:
+            asyncio.get_running_loop().call_soon(self._encode_portion)
 
 
 def _response(message: Message, answer: Fields) -> Response:

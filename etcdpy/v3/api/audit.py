@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Final
 
@@ -9,7 +10,7 @@ from etcdpy.http.request import Request
 from etcdpy.login.credentials import Credentials
 from etcdpy.process.audit_log import REFUSED, AuditLog
 from etcdpy.v3.api.kinds import Fields
-from etcdpy.v3.errors import DENIED, EMPTY_USER, INVALID_TOKEN, RequestError
+from etcdpy.v3.errors import DENIED, EMPTY_USER, INVALID_TOKEN, RESOURCE_EXHAUSTED, UNAVAILABLE, RequestError
 from etcdpy.v3.service import Service
 
 _READS: Final = frozenset(
@@ -34,6 +35,12 @@ class Audit:
         path = request.path.split("/", 2)[2]
         if path.rpartition("/")[2] in _READS or (path == "maintenance/alarm" and not fields.get("action")):
             return await execute()
+        # The client may disconnect, which cancels this call but not the change.
+        return await asyncio.shield(self._change(path, request, fields, execute))
+
+    async def _change(
+        self, path: str, request: Request, fields: Fields, execute: Callable[[], Awaitable[Fields]]
+    ) -> Fields:
         user = ""
         try:
             user = await self._user_of(request)  # first, because the change may end the token
@@ -41,6 +48,8 @@ class Audit:
         except RequestError as refusal:
             if refusal.kind in (DENIED, EMPTY_USER, INVALID_TOKEN):
                 self._log.add(user, request.address, REFUSED, _subject(fields), 0)
+            elif refusal.kind.code in (UNAVAILABLE, RESOURCE_EXHAUSTED):  # a timeout, or the answer is too large
+                self._log.add(user, request.address, f"v3/{path}", _subject(fields), 0)
             raise
         revision = answer.get("header", {}).get("revision", 0)
         for action, subject in _changes(path, fields, answer):

@@ -116,6 +116,7 @@ class Gateway:
         self._watch = watch
         self._keep_alive = keep_alive
         self._audit = audit
+        self._responder = answers.Responder()
         self._direct: dict[str, Answer] = {}
 
     def routes(self, methods: Mapping[str, Method]) -> dict[str, Route]:
@@ -154,7 +155,7 @@ class Gateway:
                 if not method.works_on_learners:
                     self._service.check_vote()
                 token = credentials.authorization.decode("utf-8", "surrogateescape") or None
-                function(fields, token, lambda result: answers.respond(method.answer, result, reply))
+                function(fields, token, lambda result: self._responder.respond(method.answer, result, reply))
             except RequestError as refusal:
                 reply(answers.error(refusal.kind))
 
@@ -177,7 +178,7 @@ class Gateway:
                     fields["address"] = request.address
                 execute = partial(method.function, fields, request.authorization or None)
                 result = await (execute() if self._audit is None else self._audit.call(request, fields, execute))
-                response: Response = await awaited(lambda done: answers.respond(method.answer, result, done))
+                response: Response = await awaited(lambda done: self._responder.respond(method.answer, result, done))
                 return response
             except RequestError as refusal:
                 return answers.error(refusal.kind)

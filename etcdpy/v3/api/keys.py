@@ -120,7 +120,10 @@ class Keys:
     def _answer(self, result: OperationResult | RequestError) -> Fields | RequestError:
         if isinstance(result, RequestError):
             return result
-        size = _size_of(result)
+        if isinstance(result, RangeResult) and result.keys_only:
+            size = sum([len(record.key) for record in result.records])
+        else:
+            size = _size_of(result)
         if size > MAX_ANSWER_BYTES:
             text = f"grpc: received message larger than max ({size} vs. {MAX_ANSWER_BYTES})"
             return RequestError(ErrorKind(RESOURCE_EXHAUSTED, text))
@@ -218,8 +221,6 @@ def _size_of(result: OperationResult) -> int:
         return sum(map(_size_of, result.responses))
     if isinstance(result, PutResult):
         return len(result.previous.value) if result.previous else 0
-    if isinstance(result, RangeResult) and result.keys_only:
-        return sum([len(record.key) for record in result.records])
     records = result.records if isinstance(result, RangeResult) else result.previous
     return sum([len(record.key) + len(record.value) for record in records])
 

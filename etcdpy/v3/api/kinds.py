@@ -32,8 +32,6 @@ class Kind(Protocol):
 
 class Bytes:
     def decode(self, value: Parsed) -> bytes:
-        if isinstance(value, list):
-            return bytes([UINT8.decode(one) for one in value])
         if not isinstance(value, str) or isinstance(value, Number):
             raise _wrong_type(value, "[]uint8")
         text = value.replace("\r", "").replace("\n", "")
@@ -204,7 +202,6 @@ class Nested:
 BYTES: Final = Bytes()
 TEXT: Final = Text()
 BOOLEAN: Final = Boolean()
-UINT8: Final = Integer("uint8", 0, 255)
 ENUM_NUMBER: Final = Integer("protoreflect.EnumNumber", -(1 << 31), (1 << 31) - 1)
 UINT32: Final = Integer("uint32", 0, (1 << 32) - 1)
 INT64: Final = Integer("int64", -(1 << 63), (1 << 63) - 1)

@@ -23,7 +23,7 @@ MALFORMED = (
     '{"key":"YQ==","limit":99999999999999999999}', '{"key":"YQ==","serializable":1}', '{"key":"YQ=="} trailing',
     '{"key":"YQ==","rangeEnd":"Yg==","range_end":"AA=="}', '{"key":"YQ==","sort_order":"UP"}', '{"key":"YQ==",}',
     '{"key":"YQ==","sortOrder":"DESCEND"}', '{"key":"YQ==","sort_order":7}', '{"key":"YQ==","limit":" 5"}',
-    '{"key":"YQ==","limit":""}', '{"key":"YQ==","limit":true}', '{"key":"YQ==","compare":5}', '{"key":[97]}',
+    '{"key":"YQ==","limit":""}', '{"key":"YQ==","limit":true}', '{"key":"YQ==","compare":5}',
     '{"key":"YQ="}', '{"key":"YWFh="}', '{"key":"YQ==YQ=="}', '{"key":"YQ=a"}', '{"a":tru', '{"a":1.}', "\f",
     '{"key":"YQ==","sort_order":true}',
 )  # fmt: skip

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from etcdpy.http.responses import Response
-from etcdpy.v3.api.answers import respond
+from etcdpy.v3.api.answers import Responder
 from etcdpy.v3.api.messages import RANGE_ANSWER
 from etcdpy.v3.store.record import Record
 
@@ -19,12 +19,14 @@ def test_other_work_goes_on_while_a_large_range_is_encoded(count: int, keys_only
     responses: list[Response] = []
 
     async def turns() -> int:
-        respond(RANGE_ANSWER, answer, responses.append)
+        responder = Responder()
+        for _ in range(2):
+            responder.respond(RANGE_ANSWER, answer, responses.append)
         counted = 0
-        while not responses:
+        while len(responses) < 2:
             counted += 1
             await asyncio.sleep(0)
         return counted
 
-    assert asyncio.run(turns()) >= 4
-    assert [response.body.decode() for response in responses] == [RANGE_ANSWER.encode(answer)]
+    assert asyncio.run(turns()) >= 10, "one answer after the other"
+    assert [response.body.decode() for response in responses] == 2 * [RANGE_ANSWER.encode(answer)]

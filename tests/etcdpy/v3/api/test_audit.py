@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import socket
+import struct
 from pathlib import Path
 
 import pytest
 
+from cluster.errors import RequestTimeout
 from tests.support.cluster import Cluster
-from tests.support.http_fakes import Api, run
-from tests.support.v3 import Refused, call, result
+from tests.support.http_fakes import Api, request_bytes, run
+from tests.support.v3 import Refused, ask, call, result
 
 
 def changes(path: Path) -> list[tuple[str, str, str, int]]:
@@ -49,5 +53,37 @@ def test_the_user_is_named_even_if_the_change_ends_the_token(tmp_path: Path) -> 
         await result(api, "auth/enable", {})
         await result(api, "auth/disable", {}, (await result(api, "auth/authenticate", root))["token"])
         assert changes(tmp_path / "audit")[-1] == ("root", "v3/auth/disable", "", 1)
+
+    run(scenario, audit_log=str(tmp_path / "audit"))
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [("POST", "/v3/kv/put", '{"key":"YQ=="}'), ("PUT", "/v2/auth/roles/a", '{"role":"a"}')],
+    ids=["v3", "v2"],
+)
+def test_a_client_cannot_hide_a_change_by_disconnecting(tmp_path: Path, request_: tuple[str, str, str]) -> None:
+    async def scenario(api: Api) -> None:
+        before, api.node.held = len(changes(tmp_path / "audit")), []
+        async with asyncio.timeout(10):
+            async with api.connected() as (_, writer):
+                writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                writer.write(request_bytes(*request_))
+                while not api.node.held:
+                    await api.ask("GET", "/version")
+            await api.ask("GET", "/version")  # meanwhile, the member notices the end of the connection
+            while len(changes(tmp_path / "audit")) == before:
+                while api.node.held:
+                    api.node.held.pop()()
+                await api.ask("GET", "/version")
+
+    run(scenario, audit_log=str(tmp_path / "audit"))
+
+
+def test_a_write_with_an_unknown_result_has_a_line_without_a_revision(tmp_path: Path) -> None:
+    async def scenario(api: Api) -> None:
+        api.node.failure = RequestTimeout()
+        await ask(api, "kv/put", {"key": "a"})
+        assert changes(tmp_path / "audit")[-1] == ("", "v3/kv/put", "a", 0)
 
     run(scenario, audit_log=str(tmp_path / "audit"))
