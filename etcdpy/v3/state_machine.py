@@ -82,7 +82,7 @@ class VersionedStateMachine:
                 check(self, command, caller)
             return operation(command, now_ns)
         if op not in Op.__members__.values():
-            raise UnknownCommand(f"v3 command {op!r}")
+            raise UnknownCommand(f"unknown command {op!r}")
         self.auth.check_administrator(caller)
         return self.auth.change(command)
 
