@@ -7,6 +7,7 @@ have the same state, byte for byte, at the same applied index.
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import random
 import socket
@@ -30,7 +31,7 @@ from etcdpy.v2.store import snapshot
 
 DEADLINE_SECONDS = 20.0
 POLL_SECONDS = 0.01
-FIRST_PORT, LAST_PORT = 10_000, 32_000
+PORTS = itertools.cycle(random.sample(range(10_000, 32_000), 22_000))
 """Below the kernel's ephemeral ports: while a member is down, no outgoing connection may take its port."""
 
 
@@ -202,6 +203,8 @@ class Cluster:
                 for node in nodes
             )
             and len({index for status in statuses for index in (status.raft_index, status.applied_index)}) == 1
+            # After a restart, the commit index is an old one until the new leader has committed an entry.
+            and self.leader.server.replica.storage.last_index == statuses[0].applied_index
         )
 
     @property
@@ -246,12 +249,12 @@ async def until(condition: Callable[[], Any], what: str, seconds: float = DEADLI
 
 
 def free_ports(count: int) -> list[int]:
-    """Free ports."""
+    """They differ from those of earlier calls, which may not be in use yet."""
     found: list[int] = []
     while len(found) < count:
-        port = random.randint(FIRST_PORT, LAST_PORT)
+        port = next(PORTS)
         with socket.socket() as probe:
-            if port not in found and probe.connect_ex(("127.0.0.1", port)) != 0 and _can_bind(port):
+            if probe.connect_ex(("127.0.0.1", port)) != 0 and _can_bind(port):
                 found.append(port)
     return found
 

@@ -33,7 +33,7 @@ def _with_length(body: str) -> bytes:
 
 def become_learner(node: FakeNode) -> None:
     [own] = node.membership.members
-    node.membership.load([node.membership.cluster_id, [own._replace(is_learner=True)], []])
+    node.membership.load([node.membership.cluster_id, [list(own._replace(is_learner=True))], []])
 
 
 STATES: dict[str, Callable[[FakeNode], object]] = {
