@@ -106,6 +106,10 @@ class Server:
         return "invalid"
 
 
+class EtcdEnded(Exception):
+    """Some sequences of valid requests end the process of etcd."""
+
+
 class Difference(NamedTuple):
     ask: Ask
     user: str
@@ -128,7 +132,11 @@ def differences(servers: tuple[Server, Server], seed: int, requests: int, *, pro
         ask = generator.next()
         user = choose.choice(("root", "root", "ann", "ann", "nobody", "")) if protected else ""
         tokens = [server.token(user) if user else None for server in servers]
-        answers = [server.ask(ask, token) for server, token in zip(servers, tokens, strict=True)]
+        ours = servers[1].ask(ask, tokens[1])
+        try:
+            answers = [servers[0].ask(ask, tokens[0]), ours]
+        except ConnectionError:
+            raise EtcdEnded(f"etcd gave no answer to {ask.path} {ask.body}") from None
         found = re.search(r'"revision":"(\d+)"', answers[0].body)
         generator.revision = int(found[1]) if found else generator.revision
         one, other = (answer.comparable(ask.path) for answer in answers)
@@ -158,9 +166,12 @@ def main() -> int:
     total = 0
     for seed in range(arguments.first, arguments.first + arguments.seeds):
         with both() as servers:
-            for difference in differences(servers, seed, arguments.requests, protected=seed % 2 == 0):
-                total += 1
-                print(f"seed {seed}: {difference}", flush=True)
+            try:
+                for difference in differences(servers, seed, arguments.requests, protected=seed % 2 == 0):
+                    total += 1
+                    print(f"seed {seed}: {difference}", flush=True)
+            except EtcdEnded as reason:
+                print(f"seed {seed}: {reason}, so the other requests of this seed are left out", flush=True)
     print(f"{arguments.seeds * arguments.requests} requests, {total} different answers")
     return 1 if total else 0
 
