@@ -163,7 +163,7 @@ def test_new_urls_replace_a_connection_to_an_old_url(loop: str) -> None:
             for two in (old, new):
                 two.transport.add_peer(1, [one.url])
             one.transport.add_peer(2, [old.url])
-            await eventually(lambda: old.sees_inbound(1))
+            await eventually(lambda: old.sees_inbound(1) and one.connected(2))
             one.transport.add_peer(2, [old.url, new.url])
             one.transport.send([heartbeat(1, 2, 1)])
             await eventually(lambda: old.received == [heartbeat(1, 2, 1)])

@@ -77,13 +77,16 @@ def test_several_events_together_have_the_effect_of_all(before: Tree, actions: l
         if action != "set":
             if old is not None:
                 remove(after, key)
+                known &= after.keys()
                 events.append(Event(action, Node(key, dir=old.dir), old))
         elif all(after.get(parent, FOLDER).value is None for parent in parents(key)) and not (old and old.dir):
             put(after, key, entry)
             known.add(key)
             ttl = None if entry.ends is None else int(entry.ends)
             events.append(Event("set", Node(key, entry.value, entry.value is None, ttl=ttl), old))
-    assert without_leftovers(made(before, of_events(events, 0.0)), known) == without_leftovers(after, known)
+    copy = made(before, of_events(events, 0.0))
+    assert copy.keys() <= after.keys()
+    assert without_leftovers(copy, known) == without_leftovers(after, known)
 
 
 def without_leftovers(tree: Tree, known: set[str]) -> Tree:

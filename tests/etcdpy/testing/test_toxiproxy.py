@@ -71,6 +71,8 @@ async def connected(link: Proxy) -> AsyncIterator[Callable[[bytes], Coroutine[An
                 return await reader.readexactly(len(data))
             except asyncio.IncompleteReadError as ended:
                 return ended.partial
+            except ConnectionResetError:  # the proxy has closed the connection with unread data
+                return b""
 
     try:
         yield echo
@@ -204,6 +206,7 @@ async def test_what_a_block_has_changed_may_be_gone_at_its_end(toxiproxy: Toxipr
 @with_link
 async def test_a_proxy_that_is_down_refuses_connections(toxiproxy: Toxiproxy, link: Proxy) -> None:
     async with connected(link) as echo:
+        assert await echo(b"hello") == b"hello"
         async with link.down():
             assert await echo(b"hello") == b""
             with pytest.raises(ConnectionRefusedError):
