@@ -31,11 +31,11 @@ PIP: Final = "[global]\nno-index = true\nfind-links = /wheels\n"
 TERMINAL: Final = "set -a; [ ! -e /etc/etcdpy/etcdpy.env ] || . /etc/etcdpy/etcdpy.env"
 """As in the guide, `etcdpyctl` gets the addresses of the cluster from this file."""
 
-COUNT: Final = 'number=0; while "$0" set /count $number >&2; do number=$((number + 1)); done; echo "failed at $number"'
+COUNT: Final = 'number=0; while true; do "$0" set /count $number >&2; number=$((number + 1)); done'
 
 
 class Machines:
-    """Containers with the addresses of the guide. They have a checkout in /root, and Python packages for pip."""
+    """Containers with the addresses of the guide. They have a checkout, and Python packages for pip."""
 
     def __init__(self, host: Daemon, files: Path) -> None:
         self.host = host
@@ -51,7 +51,7 @@ class Machines:
         eventually(lambda: self.execute(name, "systemctl is-system-running || true") != "offline", "systemd")
 
     def execute(self, name: str, script: str) -> str:
-        return self.host.docker("exec", "--workdir=/root/checkout", name, "sh", "-ec", script)
+        return self.host.docker("exec", "--workdir=/checkout", name, "sh", "-ec", script)
 
     def follow(self, name: str, chapter: int, part: str) -> str:
         """Executes the only example in this chapter that contains `part`, in a terminal that knows the cluster."""
@@ -92,9 +92,11 @@ def machines(source: Path, tmp_path: Path) -> Iterator[Machines]:
         make_image("systemd", (*PACKAGES, "python3-venv", "grep"), docker=host.url)
         machines = Machines(host, tmp_path)
         machines.host.docker("run", "--detach", "--name=empty", "systemd", "sleep", "infinity")
-        machines.host.docker("exec", "empty", "sh", "-c", "mkdir -p /root /usr/local/bin; touch /etc/passwd /etc/group")
+        machines.host.docker(
+            "exec", "empty", "sh", "-c", "mkdir -p /root /usr/local/bin /var/backups; touch /etc/passwd /etc/group"
+        )
         machines.host.docker("cp", str(tmp_path / "pip.conf"), "empty:/etc/pip.conf")
-        machines.host.docker("cp", str(source), "empty:/root/checkout")
+        machines.host.docker("cp", str(source), "empty:/checkout")
         machines.host.docker("commit", "empty", "machine")
         yield machines
 
@@ -127,7 +129,7 @@ def test_from_three_empty_machines_to_a_recovered_cluster(machines: Machines, tm
     machines.host.docker("cp", "infra1:/var/lib/etcdpy-backup", str(tmp_path))
     (backup,) = (tmp_path / "etcdpy-backup").iterdir()
 
-    # 3. A rolling upgrade. No write fails in the meantime.
+    # 3. A rolling upgrade. No write is refused. One that reaches a member just when it stops has an unknown result.
     ctl = Path(sys.executable).with_name("etcdpyctl")
     endpoints = ",".join(f"https://10.0.0.{number}:2379" for number in (1, 2, 3))
     settings = [f"ETCDCTL_ENDPOINTS={endpoints}", f"ETCDCTL_CA_FILE={tmp_path}/pki/ca.pem"]
@@ -137,6 +139,9 @@ def test_from_three_empty_machines_to_a_recovered_cluster(machines: Machines, tm
         machines.follow(name, 3, "pip install")
     assert writer.poll() is None, log.read_text()
     writer.kill()
+    errors = [line for line in log.read_text().splitlines() if not line.isdecimal()]
+    assert set(errors) <= {"Error:  the write may have happened"}
+    assert len(errors) <= len(NAMES)
 
     # 4. A lost member
     machines.lose("infra3")
@@ -163,7 +168,7 @@ def test_from_three_empty_machines_to_a_recovered_cluster(machines: Machines, tm
     machines.install("infra1")
     restore = Page(PAGE, CHAPTERS[5]).example("snapshot restore")
     for name in NAMES:
-        machines.host.docker("cp", str(backup), f"{name}:/root/backup.db")
+        machines.host.docker("cp", str(backup), f"{name}:/var/backups/etcdpy.db")
         machines.execute(name, "sed -i /INITIAL_CLUSTER_STATE/d /etc/etcdpy/etcdpy.env")
     restoring = [
         subprocess.Popen(["docker", "--host", machines.host.url, "exec", name, "sh", "-ec", restore]) for name in NAMES
