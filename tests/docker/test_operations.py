@@ -31,7 +31,7 @@ PIP: Final = "[global]\nno-index = true\nfind-links = /wheels\n"
 TERMINAL: Final = "set -a; [ ! -e /etc/etcdpy/etcdpy.env ] || . /etc/etcdpy/etcdpy.env"
 """As in the guide, `etcdpyctl` gets the addresses of the cluster from this file."""
 
-COUNT: Final = 'number=0; while true; do "$0" set /count $number >&2; number=$((number + 1)); done'
+COUNT: Final = 'number=0; until [ -e "$1" ]; do "$0" set /count $number >&2; number=$((number + 1)); done'
 
 
 class Machines:
@@ -134,11 +134,12 @@ def test_from_three_empty_machines_to_a_recovered_cluster(machines: Machines, tm
     endpoints = ",".join(f"https://10.0.0.{number}:2379" for number in (1, 2, 3))
     settings = [f"ETCDCTL_ENDPOINTS={endpoints}", f"ETCDCTL_CA_FILE={tmp_path}/pki/ca.pem"]
     log = tmp_path / "writer.log"
-    writer = machines.host.host.start("env", *settings, "sh", "-c", COUNT, str(ctl), log=log)
+    writer = machines.host.host.start("env", *settings, "sh", "-c", COUNT, str(ctl), f"{tmp_path}/enough", log=log)
     for name in NAMES:
         machines.follow(name, 3, "pip install")
     assert writer.poll() is None, log.read_text()
-    writer.kill()
+    (tmp_path / "enough").touch()  # a signal would end only `nsenter`
+    writer.wait(60)
     errors = [line for line in log.read_text().splitlines() if not line.isdecimal()]
     assert set(errors) <= {"Error:  the write may have happened"}
     assert len(errors) <= len(NAMES)
