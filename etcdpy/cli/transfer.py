@@ -17,9 +17,9 @@ from etcdpy.cli.connecting import async_client_of, client_of, connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.client import Node
 from etcdpy.client.flow import now
-from etcdpy.mirror.changes import Write
+from etcdpy.mirror.changes import Change, Write
 from etcdpy.mirror.tree import entry_of, walk
-from etcdpy.mirror.writing import for_each, make
+from etcdpy.mirror.writing import for_each, make, stages
 
 
 @click.command("export")
@@ -62,11 +62,12 @@ def import_(target: Target, file: IO[str]) -> None:
 async def _write(target: Target, nodes: list[Node], progress: Callable[[int], None]) -> None:
     async with async_client_of(target) as etcd:
 
-        async def write(node: Node) -> None:
-            await etcd.run(make(etcd.session, Write(node.key, entry_of(node, now()))))
+        async def write(change: Change) -> None:
+            await etcd.run(make(etcd.session, change))
             progress(1)
 
-        await for_each(nodes, write)
+        for stage in stages(Write(node.key, entry_of(node, now())) for node in nodes):
+            await for_each(stage, write)
 
 
 def _parse(number: int, line: str) -> Node:

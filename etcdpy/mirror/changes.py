@@ -1,6 +1,6 @@
 """The changes that make the destination equal to the source: found by comparing two trees, or from events.
 
-A list of changes has one change for each key. They can be made in any order, after the removals."""
+A list of changes has one change for each key. Removals come first, and a directory comes before its contents."""
 
 from __future__ import annotations
 

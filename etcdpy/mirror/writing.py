@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from itertools import groupby
 from typing import Final, TypeVar
 
 from etcdpy.client import CompareFailed, KeyNotFound, NotADirectory, NotAFile, UnknownOutcome, keys
@@ -52,11 +54,15 @@ async def for_each(items: Iterable[T], work: Callable[[T], Awaitable[None]]) -> 
 
 def stages(changes: Iterable[Change]) -> Iterator[list[Change]]:
     """Changes in the same list can be made at the same time."""
-    first: list[Change] = []
-    later: list[Change] = []
-    for change in changes:
-        (first if isinstance(change, Remove) else later).append(change)
-    return (stage for stage in (first, later) if stage)
+    return ([*stage] for _, stage in groupby(sorted(changes, key=_stage), key=_stage))
+
+
+def _stage(change: Change) -> float:
+    """First the removals, then the directories from the top down, then the files. A key that arrived before its
+    directory would make that directory without a TTL, and etcd 3.5 can't add one later."""
+    if isinstance(change, Remove):
+        return 0
+    return change.key.count("/") if change.entry.value is None else math.inf
 
 
 def _remove(session: Session, key: str, known_index: int | None) -> Flow[int]:

@@ -109,6 +109,21 @@ def test_a_live_cluster_moves(clusters: tuple[Cluster, Cluster]) -> None:
         assert there.get("/_hidden/a").value == "2"
 
 
+def test_a_directory_has_its_ttl_from_the_start(etcdpy: Cluster, etcd: Cluster) -> None:
+    """etcd 3.5 can't give a TTL to a directory that exists. So nothing in it may arrive first."""
+    with etcdpy.client() as here, etcd.client() as there:
+        for number in range(100):
+            here.mkdir(f"/{number}", ttl=600)
+            here.mkdir(f"/{number}/inner", ttl=600)
+            here.set(f"/{number}/inner/key", "1")
+        with Mirror(etcdpy, etcd) as mirror:
+            mirror.wait_until_it_follows()
+        assert contents(here) == contents(there)
+        for outer in there.get("/", recursive=True).nodes:
+            (inner,) = outer.nodes
+            assert outer.created_index < inner.created_index < inner.nodes[0].created_index
+
+
 def test_living_services_stay_and_dead_ones_go(clusters: tuple[Cluster, Cluster]) -> None:
     source, destination = clusters
     with source.client() as here, destination.client() as there:
