@@ -98,6 +98,7 @@ def _client_port(config: Config, v2: V2Api, v3: V3Api, routes: dict[str, Route])
     lane = Lane(
         prepare,
         server,
+        server.waiting,
         app.date,
         app.cors_without_origin,
         config.max_request_bytes,

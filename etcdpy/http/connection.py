@@ -21,6 +21,7 @@ from aiohttp.abc import AbstractStreamWriter
 from etcdpy.http.boundaries import MAX_HEADERS, NO_BODY, Body, Head
 from etcdpy.http.request import BadRequest, BodyTooLarge
 from etcdpy.http.request_line import MAX_PARSED_LINE_BYTES, RequestLine, rewrite
+from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.http.wire import Framing, bare_error
 
 log = logging.getLogger(__name__)
@@ -33,8 +34,6 @@ IDLE_SECONDS = 3600.0
 LINGER_SECONDS = 0.5
 MAX_UNSENT_BYTES = 64 << 10
 MAX_READ_AHEAD_BYTES = 64 << 10
-MAX_WAITING_BYTES = 56 << 20
-"""A growing `bytearray` allocates an eighth more than it needs, so this uses up to 64 MiB."""
 
 _VALID_HOST = re.compile(r"[A-Za-z0-9!$%&()*+,\-.:;=\[\]'_~]*")
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -173,27 +172,6 @@ class Exchange:
             transport.abort()
 
 
-class WaitingBytes:
-    """Counts the received bytes that wait: incomplete heads, and requests after an unanswered one.
-
-    All connections together keep at most `MAX_WAITING_BYTES`. Above that, the connection that has waited longest is
-    closed.
-    """
-
-    def __init__(self) -> None:
-        self._sizes: dict[Connection, int] = {}
-        self._total = 0
-
-    def update(self, connection: Connection, size: int) -> None:
-        self._total += size - self._sizes.get(connection, 0)
-        if size:
-            self._sizes[connection] = size
-        else:
-            self._sizes.pop(connection, None)
-        while self._total > MAX_WAITING_BYTES:
-            next(iter(self._sizes)).force_close()
-
-
 class Connection(web.RequestHandler):
     """One connection of a `Server`.
 
@@ -302,6 +280,8 @@ class Connection(web.RequestHandler):
     def stream_begins(self) -> None:
         """From now on, a client that closes its sending side counts as disconnected, because a stream has no end."""
         self._is_stream = True
+        if self._has_ended:
+            asyncio.get_running_loop().call_soon(self.force_close)  # after the data that is there already
 
     def request_ends(self) -> None:
         """The response is written, and the connection stays open."""

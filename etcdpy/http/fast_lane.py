@@ -1,7 +1,7 @@
 """A fast HTTP server for simple requests. It answers them directly in `data_received`, without tasks and futures.
 
 Each connection begins here. At the first request that is not simple, the connection is passed to aiohttp's protocol,
-together with all bytes since the beginning of this request, and stays there. Such requests are watches and everything
+together with all bytes since the beginning of this request, and stays there. Such requests are streams and everything
 else that the APIs don't accept here, incomplete heads, chunked, large or slow bodies, the headers `Expect` and
 `Connection: close`, paths that are not normalised, HTTP/1.0, and invalid data. Both servers use the same functions of
 the APIs, and `wire.encode`, so their responses are the same.
@@ -25,11 +25,13 @@ from etcdpy.golang.path import BadEscape, clean_path, unescape
 from etcdpy.http.client_name import address_of, common_name_of, is_plain_loopback
 from etcdpy.http.guard import Guard
 from etcdpy.http.responses import Response
-from etcdpy.http.wire import Framing, encode
+from etcdpy.http.stream import LongPoll
+from etcdpy.http.waiting_bytes import WaitingBytes
+from etcdpy.http.wire import Framing, encode, encode_stream_head
 from etcdpy.login.credentials import NO_CREDENTIALS, Credentials
 
 Reply: TypeAlias = Callable[[object], None]
-"""Gets a `Response`."""
+"""Gets a `Response` or a `LongPoll`."""
 
 Answer: TypeAlias = Callable[[bytes, Credentials, Reply], None]
 """Answers a request with this body, by calling the function once, now or later."""
@@ -104,12 +106,14 @@ def remember(parsed: dict[bytes, Parsed], data: bytes, result: Parsed, limit: in
 
 
 class Lane:
-    """The common state of all connections. `slow_lane` creates aiohttp's protocol for a connection."""
+    """The common state of all connections. `slow_lane` creates aiohttp's protocol for a connection. `waiting`
+    counts the requests behind long polls."""
 
     def __init__(
         self,
         prepare: Prepare,
         slow_lane: Callable[[], asyncio.Protocol],
+        waiting: WaitingBytes,
         date: Callable[[], str],
         cors: str,
         max_body_bytes: int,
@@ -118,6 +122,7 @@ class Lane:
     ) -> None:
         self.prepare = prepare
         self.slow_lane = slow_lane
+        self.waiting = waiting
         self.date = date
         self.framing = Framing(cors=cors)
         self.max_body_bytes = min(MAX_BODY_BYTES, max_body_bytes)
@@ -262,6 +267,7 @@ class FastLane:
         "_is_writable",
         "_lane",
         "_own_headers",
+        "_poll",
         "_running",
         "_transport",
         "_unsent_bytes",
@@ -272,6 +278,7 @@ class FastLane:
         self._transport: asyncio.Transport
         self._buffer = b""
         self._busy = False  # a request is being answered
+        self._poll: LongPoll | None = None  # its head is sent, and its body is not
         self._running = False  # `_run` is on the stack
         self._has_ended = False  # the client sends no more
         self._is_writable = True
@@ -298,6 +305,8 @@ class FastLane:
             if len(self._buffer) > MAX_BUFFERED_BYTES and not self._is_paused:
                 self._is_paused = True
                 self._transport.pause_reading()
+            if self._poll is not None:
+                self._lane.waiting.update(self, len(self._buffer))
             return
         self._run()
 
@@ -314,16 +323,18 @@ class FastLane:
     def connection_lost(self, exc: Exception | None) -> None:
         self._lane.connections.discard(self)
         self._clear_deadline()
+        self._close_poll()
         self._buffer = b""
         self._own_headers = {}
         self._busy = True  # no more requests are answered
 
     def eof_received(self) -> bool:
         """The client sends no more requests, but may wait for responses. Then the connection is closed after the last
-        one. (asyncio's TLS does not support half-closed connections.)"""
+        one. (asyncio's TLS does not support half-closed connections.) A long poll may never end, so its client counts
+        as disconnected."""
         self._has_ended = True
         self._lane.flush()
-        is_waiting = self._busy or not self._is_writable
+        is_waiting = (self._busy or not self._is_writable) and self._poll is None
         return is_waiting and self._transport.get_extra_info("sslcontext") is None
 
     # Answering the received requests in order.
@@ -388,6 +399,40 @@ class FastLane:
             self._busy = False
             if not self._running:
                 self._continue()
+        elif isinstance(answer, LongPoll):
+            self._begin_poll(answer)
+
+    def _begin_poll(self, poll: LongPoll) -> None:
+        if self._transport.is_closing():
+            poll.close()
+            return
+        lane = self._lane
+        lane.write(self._transport, encode_stream_head(200, poll.headers, lane.date(), lane.framing))
+        self._poll = poll
+        poll.wait(lane.framing, self._finish_poll)
+        if self._poll is poll and self._has_ended:
+            self.close()
+        elif self._poll is poll and self._buffer:
+            lane.waiting.update(self, len(self._buffer))
+
+    def _finish_poll(self, rest: bytes, is_complete: bool) -> None:
+        if self._transport.is_closing():
+            return
+        self._lane.write(self._transport, rest)
+        self._close_poll()
+        if not is_complete:
+            self.close()
+        elif self._buffer or self._has_ended:  # the next request must not run in the middle of a change
+            asyncio.get_running_loop().call_soon(self._end_turn)
+        else:
+            self._busy = False
+
+    def _close_poll(self) -> None:
+        if self._poll is not None:
+            self._poll.close()
+            self._poll = None
+            if self._buffer:
+                self._lane.waiting.update(self, 0)
 
     def _end_turn(self) -> None:
         """Continues after the other connections were served."""
@@ -403,13 +448,19 @@ class FastLane:
         if self._buffer:
             self._run()
         if self._has_ended and self._is_writable and not self._busy:
-            self._lane.flush()
-            self._transport.close()
+            self.close()
 
     # Ending the connection here.
 
     def close(self) -> None:
+        """Closes the connection after the waiting responses."""
+        self._lane.flush()
         self._transport.close()
+
+    def force_close(self) -> None:
+        self._close_poll()
+        self._lane.flush()
+        self._transport.abort()
 
     def _hand_over(self) -> None:
         """Passes the connection to aiohttp, after sending the waiting responses."""

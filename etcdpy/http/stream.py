@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
-from typing import Protocol
+import asyncio
+from abc import abstractmethod
+from collections.abc import Awaitable, Callable
+from typing import Protocol, TypeAlias
 
 from etcdpy.http.responses import Headers
 from etcdpy.http.wire import Framing
@@ -33,3 +35,37 @@ class Stream(Protocol):
     async def send(self, client: Client, framing: Framing) -> bool:
         """Writes the body in chunks (`wire.chunk`, `wire.last_chunk`). Returns False if the body is incomplete, and the
         connection must be closed. Cancelled when the client disconnects."""
+
+
+Finish: TypeAlias = Callable[[bytes, bool], None]
+"""Gets all bytes after the head, and whether the body is complete. If it is not, the connection must be closed."""
+
+
+class LongPoll:
+    """A `Stream` whose whole body comes at one moment. It needs no task, so the fast lane can serve it, too."""
+
+    def __init__(self, headers: Headers) -> None:
+        self.headers = headers
+
+    @abstractmethod
+    def wait(self, framing: Framing, finish: Finish) -> None:
+        """Calls `finish` once, now or later. That may happen in the middle of a change, so `finish` must only write."""
+
+    @abstractmethod
+    def close(self) -> None:
+        """Call this once in the end, with or without `wait`. Then `finish` is not called any more."""
+
+    async def send(self, client: Client, framing: Framing) -> bool:
+        finished: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+
+        def finish(rest: bytes, is_complete: bool) -> None:
+            if not finished.cancelled():
+                client.write(rest)
+                finished.set_result(is_complete)
+
+        try:
+            self.wait(framing, finish)
+            is_complete = await finished
+        finally:
+            self.close()
+        return is_complete

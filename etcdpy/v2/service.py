@@ -98,10 +98,6 @@ class Service:
         self.store.stats.succeeded("gets")
         return event
 
-    def watch(
-        self, watch: Watch, on_event: Callable[[Event], object], on_closed: Callable[[], object]
-    ) -> tuple[Watcher, Callable[[], None]]:
-        """Returns a paused watcher (see `etcdpy/v2/store/watcher.py`), and a function that ends it. Raises `EtcdError`
-        401."""
-        watcher = self.store.watch(watch.path, watch.recursive, watch.stream, watch.since, on_event, on_closed)
-        return watcher, lambda: self.store.unwatch(watcher)
+    def watch(self, watch: Watch, on_event: Callable[[Event], object], on_closed: Callable[[], object]) -> Watcher:
+        """Returns a paused watcher (see `etcdpy/v2/store/watcher.py`). Raises `EtcdError` 401."""
+        return self.store.watch(watch.path, watch.recursive, watch.stream, watch.since, on_event, on_closed)

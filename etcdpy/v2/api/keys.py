@@ -1,6 +1,6 @@
 """`/v2/keys`: parses a request, checks the permission, executes it, and renders the response.
 
-Both HTTP servers use it. Watches work only through `serve`.
+Both HTTP servers use it. Watches with `stream=true` work only through `serve`.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from etcdpy.v2.api.counters import SLOW_SECONDS, RequestCounters
 from etcdpy.v2.api.parse import KEYS_PREFIX, KeysRequest, has_form_body, parse_keys
 from etcdpy.v2.api.refused import body_too_large
 from etcdpy.v2.api.render import as_etcd_error, error_response, event_response
-from etcdpy.v2.api.watch import WatchStream
+from etcdpy.v2.api.watch import WatchPoll, WatchStream
 from etcdpy.v2.auth.access_control import AccessControl
 from etcdpy.v2.commands import Access, Get, OnBehalf, Watch
 from etcdpy.v2.errors import COMPARE_FAILED, INVALID_FORM, UNAUTHORIZED, EtcdError
@@ -71,7 +71,7 @@ class Keys:
         answer: Response | Watch = await awaited(
             lambda reply: self.handle(method, path, query, content_type, body, reply, request.credentials)
         )
-        return answer if isinstance(answer, Response) else self._begin_watch(answer)
+        return self._begin_watch(answer)
 
     def handle(
         self,
@@ -92,7 +92,7 @@ class Keys:
         self.perform(method, request, reply, credentials)
 
     def prepare(self, method: str, path: str, query: str, content_type: str | None) -> Answer | None:
-        """Parses a request without its body (`fast_lane.Prepare`). Watches and invalid requests are not simple."""
+        """Parses a request without its body (`fast_lane.Prepare`). Streams and invalid requests are not simple."""
         if path != KEYS_PREFIX and not path.startswith(f"{KEYS_PREFIX}/"):
             return None
         if method in ("PUT", "POST"):
@@ -103,9 +103,14 @@ class Keys:
             request = parse_keys(method, path, query, content_type, b"", quirks=self._quirks)
         except EtcdError:
             return None
-        if type(request.operation) is Watch:
+        operation = request.operation
+        if type(operation) is not Watch:
+            return lambda body, credentials, reply: self.perform(method, request, reply, credentials)
+        if operation.stream:
             return None
-        return lambda body, credentials, reply: self.perform(method, request, reply, credentials)
+        return lambda body, credentials, reply: self.perform(
+            method, request, lambda answer: reply(self._begin_watch(answer)), credentials
+        )
 
     def perform(
         self, method: str, request: KeysRequest, reply: Reply, credentials: Credentials = NO_CREDENTIALS
@@ -205,14 +210,18 @@ class Keys:
         refusal = self.refusal(EtcdError(INVALID_FORM, body_too_large(self._max_request_bytes)))
         return Response(413, refusal.headers, refusal.body, close=True)
 
-    def _begin_watch(self, watch: Watch) -> Response | Stream:
-        """Begins a watch. Checks the permission again, because it may have changed in the meantime."""
+    def _begin_watch(self, watch: Response | Watch) -> Response | Stream:
+        """Begins a watch, and passes a response on. Checks the permission again, because it may have changed since."""
+        if isinstance(watch, Response):
+            return watch
         assert watch.access is not None
         if not self._access_control.allows(watch.access):
             return self.refusal(DENIED)
         self._counters.watches += 1
         try:
-            return WatchStream(self._service, self._access_control, watch)
+            if watch.stream:
+                return WatchStream(self._service, self._access_control, watch)
+            return WatchPoll(self._service, self._access_control, watch)
         except EtcdError as error:
             return self.refusal(error)
 

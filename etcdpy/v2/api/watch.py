@@ -7,9 +7,9 @@ is paused until the connection can send again. If its queue is full, the connect
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 
-from etcdpy.http.stream import Client
+from etcdpy.http.responses import Headers
+from etcdpy.http.stream import Client, Finish, LongPoll
 from etcdpy.http.wire import Framing, chunk, last_chunk
 from etcdpy.v2.api.render import event_body, watch_headers
 from etcdpy.v2.auth.access_control import AccessControl
@@ -19,26 +19,58 @@ from etcdpy.v2.store.event import Event
 from etcdpy.v2.store.watcher import Watcher
 
 
+class WatchPoll(LongPoll):
+    """A watch for one event. The watcher exists immediately, so the caller must call `wait` or `close` before it awaits
+    anything."""
+
+    def __init__(self, service: Service, access_control: AccessControl, watch: Watch) -> None:
+        """Raises `EtcdError` 401."""
+        assert watch.access is not None
+        self._framing: Framing
+        self._finish: Finish | None = None
+        self._store = service.store
+        self._watcher: Watcher = service.watch(watch, self._on_event, self._on_closed)
+        self._forget = access_control.watch_over(watch.access, self._on_closed)
+        super().__init__(_headers(service, self._watcher))
+
+    def wait(self, framing: Framing, finish: Finish) -> None:
+        self._framing = framing
+        self._finish = finish
+        self._watcher.resume()
+
+    def close(self) -> None:
+        self._forget()
+        self._store.unwatch(self._watcher)
+
+    def _on_event(self, event: Event) -> None:
+        self._end(_chunk(event, self._framing), is_complete=True)
+
+    def _on_closed(self) -> None:
+        """Events were lost, or the user has lost the permission."""
+        self._end(b"", is_complete=False)
+
+    def _end(self, data: bytes, *, is_complete: bool) -> None:
+        finish, self._finish = self._finish, None
+        if finish is not None:
+            finish(data + last_chunk(self._framing), is_complete)
+
+
 class WatchStream:
-    """Implements `etcdpy.http.stream.Stream`. The watcher exists immediately, so the caller must call `send` before it
-    awaits anything else."""
+    """A watch with `stream=true`. It implements `etcdpy.http.stream.Stream`. The watcher exists immediately, so the
+    caller must call `send` before it awaits anything else."""
 
     def __init__(self, service: Service, access_control: AccessControl, watch: Watch) -> None:
         """Raises `EtcdError` 401."""
         assert watch.access is not None
         self._access_control = access_control
         self._access = watch.access
-        self._stream = watch.stream
         self._client: Client
         self._framing: Framing
         self._wakeup = asyncio.get_running_loop().create_future()
         self._ended = False
-        self._complete = False
-        self._watcher: Watcher
-        self._unwatch: Callable[[], None]
-        self._watcher, self._unwatch = service.watch(watch, self._on_event, self._on_closed)
-        node = service.node
-        self.headers = watch_headers(service.cluster_id, self._watcher.start_index, node.raft_index, node.term)
+        self._store = service.store
+        self._watcher: Watcher = service.watch(watch, self._on_event, self._on_closed)
+        self.headers = _headers(service, self._watcher)
 
     async def send(self, client: Client, framing: Framing) -> bool:
         """Writes events until the watch ends."""
@@ -55,32 +87,22 @@ class WatchStream:
                     self._watcher.resume()
         finally:
             forget()
-            self._unwatch()
-        return self._complete
+            self._store.unwatch(self._watcher)
+        return False
 
     def _revoke(self) -> None:
         """Ends the watch immediately, because its user has lost the permission."""
-        self._unwatch()
+        self._store.unwatch(self._watcher)
         self._on_closed()
 
     def _on_event(self, event: Event) -> None:
-        framing = self._framing
-        data = _chunk(event, framing) if framing.version else event_body(event)
-        if not self._stream:
-            self._client.write(data + last_chunk(framing))
-            self._complete = True
-            self._end()
-            return
-        self._client.write(data)
+        self._client.write(_chunk(event, self._framing))
         if self._client.is_congested:
             self._watcher.pause()
             self._wake()
 
     def _on_closed(self) -> None:
         self._client.write(last_chunk(self._framing))
-        self._end()
-
-    def _end(self) -> None:
         self._ended = True
         self._wake()
 
@@ -89,7 +111,13 @@ class WatchStream:
             self._wakeup.set_result(None)
 
 
+def _headers(service: Service, watcher: Watcher) -> Headers:
+    return watch_headers(service.cluster_id, watcher.start_index, service.node.raft_index, service.node.term)
+
+
 def _chunk(event: Event, framing: Framing) -> bytes:
+    if not framing.version:
+        return event_body(event)
     data = event.chunked
     if data is None:
         data = event.chunked = chunk(event_body(event), framing)

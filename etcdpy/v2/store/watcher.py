@@ -97,9 +97,15 @@ class Watcher:
             self.on_event(event)
 
     def discard(self) -> None:
-        """Ends the watch, and drops its queued events."""
+        """Ends the watch, and drops its queued events. It also drops the callbacks: they refer to the owner, and such a
+        cycle would stay in memory until the next full garbage collection."""
         self.active = False
         self._backlog.clear()
+        self.on_event = self.on_closed = _ignore
+
+
+def _ignore(event: Event | None = None) -> None:
+    pass
 
 
 def _size(event: Event) -> int:

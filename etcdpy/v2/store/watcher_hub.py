@@ -122,8 +122,9 @@ class WatcherHub:
     def _evict(self, watcher: Watcher) -> None:
         self._detach(watcher)
         if not self._quirks:
+            on_closed = watcher.on_closed
             watcher.discard()
-            watcher.on_closed()
+            on_closed()
 
     def _detach(self, watcher: Watcher) -> None:
         if not watcher.active:

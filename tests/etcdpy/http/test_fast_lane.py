@@ -19,6 +19,7 @@ from etcdpy.http.fast_lane import (
     Reply,
 )
 from etcdpy.http.responses import Response
+from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.login.credentials import Credentials
 
 pytestmark = pytest.mark.plain  # it changes the constants, which are compiled
@@ -125,7 +126,7 @@ class Bench:
     def __init__(self) -> None:
         self.keys = FakeApi()
         self.slow: list[SlowLane] = []
-        self.lane = Lane(self.keys.prepare, self._slow_lane, lambda: "now", "", 1 << 20)
+        self.lane = Lane(self.keys.prepare, self._slow_lane, WaitingBytes(), lambda: "now", "", 1 << 20)
         self.transport = FakeTransport()
         self.connection = FastLane(self.lane)
         self.transport.set_protocol(self.connection)  # type: ignore[arg-type]
@@ -311,7 +312,7 @@ def test_headers_are_parsed_once_for_all_keys() -> None:
     in_loop(test)
 
 
-def test_a_watch_is_passed_on() -> None:
+def test_a_request_that_the_api_does_not_accept_is_passed_on() -> None:
     def test(bench: Bench) -> None:
         bench.receive(get("/v2/keys/a?wait=true"))
         assert bench.slow[0].received == get("/v2/keys/a?wait=true")

@@ -6,6 +6,7 @@ it get the event if their keys existed."""
 from __future__ import annotations
 
 from collections.abc import Collection
+from functools import partial
 from random import Random
 from typing import Any, NamedTuple
 
@@ -112,14 +113,13 @@ class WatchContract:
         since = 0 if watcher.position is None else watcher.position + 1
         request = Watch(watcher.path, watcher.where.recursive, watcher.where.stream, since)
         try:
-            opened, watcher.end = member.service.watch(
-                request, watcher.received.append, lambda: setattr(watcher, "closed", True)
-            )
+            opened = member.service.watch(request, watcher.received.append, lambda: setattr(watcher, "closed", True))
         except EtcdError as error:
             self._check_refusal(member, watcher, error)
             watcher.position = None  # the history is too short; the watch got that error
             return
         watcher.member = member
+        watcher.end = partial(member.service.store.unwatch, opened)
         if watcher.position is None:
             watcher.position = opened.start_index
         opened.resume()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import json
 from collections.abc import AsyncIterator, Callable
 from typing import Any
@@ -12,7 +13,7 @@ import pytest
 
 from cluster.state_machine import Position
 from etcdpy.cluster_service import awaited
-from etcdpy.http import connection
+from etcdpy.http import connection, waiting_bytes
 from etcdpy.v2.api import watch
 from etcdpy.v2.api.render import event_body
 from etcdpy.v2.auth.model import Permissions, Role
@@ -128,9 +129,10 @@ def test_the_watch_of_a_disconnected_client_ends_immediately(query: str) -> None
     run(scenario)
 
 
-def test_a_client_that_closes_its_sending_side_ends_its_watch() -> None:
+@pytest.mark.parametrize("query", ["", "&stream=true"])
+def test_a_client_that_closes_its_sending_side_ends_its_watch(query: str) -> None:
     async def scenario(api: Api) -> None:
-        async with watching(api, "&stream=true") as client:
+        async with watching(api, query) as client:
             await client.head()
             client.writer.write_eof()
             await until(lambda: api.store.hub.count == 0)
@@ -243,19 +245,19 @@ def test_an_event_for_several_watchers_is_encoded_once(monkeypatch: pytest.Monke
     run(scenario)
 
 
-def test_a_revoked_watch_gets_no_further_events_of_the_same_batch() -> None:
+@pytest.mark.parametrize("query", ["", "&stream=true"])
+def test_a_revoked_watch_gets_no_further_events_of_the_same_batch(query: str) -> None:
     async def scenario(api: Api) -> None:
         machine = api.node.machine
         machine.auth.put_user("root", "hash", None, None, None, True)
         machine.auth.enable(guest_is_open=True)
-        async with watching(api, "&stream=true") as client:
+        async with watching(api, query) as client:
             await client.head()
             nothing_for_guests = RolePut("guest", (None, None), None, (("/*",), ("/*",)))
             closes = OnBehalf(Access("root", "", False, True), nothing_for_guests)
             secret = OnBehalf(Access("root", "/a", False, True), Set("/a", "secret", False, None, False))
             results = machine.apply([list(closes), list(secret)], Position(9, 2, START_NS))
             assert [type(result) for result in results] == [Role, Event]
-            client.writer.write_eof()
             assert await client.rest() == END
 
     run(scenario)
@@ -277,3 +279,78 @@ def test_a_watch_is_refused_if_its_permission_was_just_revoked(monkeypatch: pyte
         assert api.store.hub.count == 0
 
     run(scenario)
+
+
+READ = b"GET /v2/keys/a HTTP/1.1\r\nHost: localhost\r\n\r\n"
+POLL = READ.replace(b"/a", b"/a?wait=true")
+
+
+def test_requests_behind_a_long_poll_wait_until_its_whole_entry_is_applied() -> None:
+    async def scenario(api: Api) -> None:
+        async with api.connected() as (reader, writer):
+            writer.write(POLL + READ + POLL)
+            client = Watching(reader, writer)
+            await client.head()
+            api.node.machine.apply(
+                [[*Set("/a", value, False, None, False)] for value in "12"], Position(9, 2, START_NS)
+            )
+            assert (await client.event())["node"]["value"] == "1"
+            assert await client.head() == END
+            await client.head()
+            assert json.loads(await reader.readline())["node"]["value"] == "2"
+            await client.head()
+            assert api.store.hub.count == 1
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("together", [True, False])
+def test_requests_behind_long_polls_have_a_common_limit(monkeypatch: pytest.MonkeyPatch, together: bool) -> None:
+    monkeypatch.setattr(waiting_bytes, "MAX_WAITING_BYTES", 3 * len(READ))
+
+    async def scenario(api: Api) -> None:
+        async with api.connected() as one, api.connected() as other:
+            oldest, newest = Watching(*one), Watching(*other)
+            for client in (oldest, newest):
+                client.writer.write(POLL + 2 * READ if together else POLL)
+                await client.head()
+                client.writer.write(b"" if together else 2 * READ)
+            assert await oldest.rest() == b""
+            await api.ask("PUT", "/v2/keys/a", "value=1")
+            assert (await newest.event())["node"]["value"] == "1"
+
+    run(scenario)
+
+
+def test_a_long_poll_that_begins_after_its_client_has_left_does_not_stay() -> None:
+    async def scenario(api: Api) -> None:
+        held = api.node.held = []
+        async with api.connected() as (reader, writer):
+            writer.write(READ.replace(b"/a", b"/a?quorum=true") + POLL)
+            writer.write_eof()
+            await until(lambda: bool(held))
+            await api.ask("GET", "/version")  # by now, the server has seen the end
+            held.pop()()
+            assert (await Watching(reader, writer).rest()).startswith(b"HTTP/1.1 404")
+            await until(lambda: api.store.hub.count == 0)
+
+    run(scenario)
+
+
+def test_an_answered_long_poll_needs_no_garbage_collection() -> None:
+    async def scenario(api: Api) -> None:
+        def polls() -> int:
+            return sum(type(one) is watch.WatchPoll for one in gc.get_objects(0))
+
+        before = polls()
+        async with watching(api, "") as client:
+            await client.head()
+            assert polls() == before + 1
+            await api.ask("PUT", "/v2/keys/a", "value=1")
+            await until(lambda: polls() == before)
+
+    gc.disable()
+    try:
+        run(scenario)
+    finally:
+        gc.enable()
