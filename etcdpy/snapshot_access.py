@@ -27,9 +27,7 @@ class SnapshotAccess:
             return True
         # A copy, because the verifier of v2 keeps its own digest in the original.
         copy = Credentials(credentials.authorization, credentials.common_name, credentials.address)
-        found: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
-        self._verifier.identify(copy, lambda user: None if found.done() else found.set_result(user))
-        name = await found
+        name = await self._verifier.user_of(copy)
         return self._state.is_administrator(name) if name else False
 
     def _hash_of(self, name: str) -> str | None:

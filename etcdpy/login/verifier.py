@@ -88,6 +88,17 @@ class Verifier:
         else:
             on_user(user)
 
+    def user_of(self, credentials: Credentials) -> asyncio.Future[str | None]:
+        """Like `identify`, for coroutines."""
+        future: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
+
+        def on_user(user: str | None) -> None:
+            if not future.cancelled():
+                future.set_result(user)
+
+        self.identify(credentials, on_user)
+        return future
+
     def _digest(self, credentials: Credentials) -> bytes:
         credentials.digest = hashlib.blake2b(credentials.authorization, key=self._key, digest_size=32).digest()
         return credentials.digest

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 
 from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import Passwords
 from etcdpy.login.rate_limit import RateLimit
-from etcdpy.login.verifier import OnUser, Verifier
+from etcdpy.login.verifier import Verifier
 from etcdpy.v2.auth.check import may_access, may_administrate
 from etcdpy.v2.auth.model import AuthState
 from etcdpy.v2.commands import Access
@@ -22,20 +21,11 @@ class AccessControl:
         self.state = state
         self.passwords = passwords
         self.guest_is_open = guest_is_open
-        self._verifier = verifier
         self.known = verifier.known
+        self.identify = verifier.identify
+        self.user_of = verifier.user_of
         self._lasting: dict[object, tuple[Access, Callable[[], object]]] = {}
         state.on_change.append(self._review)
-
-    def identify(self, credentials: Credentials, on_user: OnUser) -> None:
-        """Calls `on_user` once, now or later, with the user's name, "" for a guest, or None for wrong credentials."""
-        self._verifier.identify(credentials, on_user)
-
-    async def user_of(self, credentials: Credentials) -> str | None:
-        """Like `identify`, but as a coroutine."""
-        future: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
-        self.identify(credentials, lambda user: None if future.done() else future.set_result(user))
-        return await future
 
     async def administrator(self, credentials: Credentials) -> str | None:
         """The user's name if the user may change users and members, otherwise None. Without authentication, it is

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import binascii
 import secrets
 from typing import Final
@@ -68,7 +67,7 @@ class Auth:
         name = request.get("name", "")
         login = f"{login_name(name)}:{request.get('password', '')}".encode()
         credentials = Credentials(b"Basic " + base64(login).encode(), address=request.get("address", ""))
-        if await self._user_of(credentials) != login_name(name) or name not in self._state.users:
+        if await self._verifier.user_of(credentials) != login_name(name) or name not in self._state.users:
             raise RequestError(AUTH_FAILED)
         return {"header": self._service.header(), "token": make_token(self._state, name)}
 
@@ -163,12 +162,6 @@ class Auth:
     async def revoke_permission(self, request: Fields, token: str | None) -> Fields:
         key, end = request.get("key", b""), request.get("range_end", b"")
         return await self._change(RoleRevokePermission(request.get("role", ""), key, end), token)
-
-    async def _user_of(self, credentials: Credentials) -> str | None:
-        """None for a wrong password."""
-        user: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
-        self._verifier.identify(credentials, lambda found: None if user.done() else user.set_result(found))
-        return await user
 
     async def _change(self, command: AuthChange, token: str | None) -> Fields:
         await self._service.write(command, self._service.identify(token))
