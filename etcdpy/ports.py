@@ -24,6 +24,7 @@ from etcdpy.monitoring.info import Info, set_log_level
 from etcdpy.monitoring.metrics import MemberMetrics, exposition
 from etcdpy.monitoring.peer_metrics import PeerMetrics
 from etcdpy.monitoring.sources import Sources
+from etcdpy.process.audit_log import AuditLog
 from etcdpy.quota import Quota
 from etcdpy.snapshot_access import SnapshotAccess
 from etcdpy.snapshot_download import SnapshotDownload
@@ -72,22 +73,23 @@ def open_ports(
     """Must be called in the running event loop."""
     store, versioned, health = machine.v2.store, machine.v3.store, Health(cluster, machine.v3.alarm_names)
     quota = Quota(lambda: store.bytes + versioned.bytes, config.quota_backend_bytes)
-    v2 = V2Api(config, cluster, machine.v2, peers.stats, quota)
+    audit = AuditLog(config.audit_log) if config.audit_log else None
+    v2 = V2Api(config, cluster, machine.v2, peers.stats, quota, audit)
     users = v2.access_control
-    v3 = V3Api(config, cluster, machine.v3, quota, lambda: users.state.enabled, users.administrator, v2.audit)
+    v3 = V3Api(config, cluster, machine.v3, quota, lambda: users.state.enabled, users.administrator, audit)
     figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota)
     page = Page(store, v2.access_control, Overview(cluster, figures, peers.ask), figures)
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
     metrics = exposition(v2.metrics, health, MemberMetrics(cluster, sources), connections)
     routes = {**v2.routes, **v3.routes, **page.routes, **health.routes, **_pages(config, cluster, machine, v2, metrics)}
     return Ports(
-        _client_port(config, v2, v3, routes),
+        _client_port(config, v2, v3, routes, audit),
         _peer_port(cluster, page.peer_routes, peers.raft),
         _metrics_port(config, {**health.routes, "/metrics": Route((), metrics)}),
     )
 
 
-def _client_port(config: Config, v2: V2Api, v3: V3Api, routes: dict[str, Route]) -> Listener:
+def _client_port(config: Config, v2: V2Api, v3: V3Api, routes: dict[str, Route], audit: AuditLog | None) -> Listener:
     guard = Guard(config.host_whitelist, config.cors, own_host_names(map(str, config.advertise_client_urls)))
     app = App(routes, guard, config.client_cert_auth)
     server = Server(app.serve)
@@ -111,6 +113,8 @@ def _client_port(config: Config, v2: V2Api, v3: V3Api, routes: dict[str, Route])
         await server.shutdown(CLOSE_SECONDS)
         v2.close()
         v3.close()
+        if audit:
+            audit.close()
 
     return Listener(lane if config.fast_lane else server, close)
 

@@ -40,16 +40,17 @@ class V2Api:
         machine: EtcdStateMachine,
         peers: TransportStats,
         quota: Quota,
+        audit: AuditLog | None,
     ) -> None:
         """`peers` counts the messages between this member and the others."""
         loop, limit, quirks = asyncio.get_running_loop(), config.max_request_bytes, config.v2_quirks
         service = Service(cluster.node, machine.store, quota)
         self._store = machine.store
-        self.audit = AuditLog(config.audit_log) if config.audit_log else None
+        self._audit = audit
         self.requests = RequestCounters()
         self._passwords = Passwords(config.bcrypt_cost)
         self.access_control = make_access_control(machine.auth, self._passwords, loop.time, config.auth_guest != "none")
-        self.keys = Keys(service, self.access_control, self.requests, limit, quirks, self.audit)
+        self.keys = Keys(service, self.access_control, self.requests, limit, quirks, audit)
         self.metrics = V2Metrics(machine.store, self.requests, cluster.node.now_ns, quota)
         members = Members(cluster, self.access_control, limit)
         stats = Stats(cluster, machine.store, config.name, peers, loop.time, time.time_ns)
@@ -71,12 +72,10 @@ class V2Api:
 
     def close(self) -> None:
         self._passwords.close()
-        if self.audit:
-            self.audit.close()
 
     def _audited(self, handler: Handler) -> Handler:
         """Adds changes of members, users and roles to the audit log."""
-        audit = self.audit
+        audit = self._audit
         if audit is None:
             return handler
 
