@@ -162,13 +162,6 @@ class Snapshotter:
             raise CorruptSnapshot(path, len(_MAGIC), f"this is snapshot {SnapshotName.of(reader.snapshot)}")
         return reader
 
-    def load_newest_valid(self) -> SnapshotReader | None:
-        """Returns the newest undamaged snapshot, with or without a mark in the log."""
-        for name in self.names():
-            with contextlib.suppress(CorruptSnapshot):
-                return self.check(name)
-        return None
-
     def open_reader(self, snapshot: Snapshot) -> SnapshotReader:
         """Opens a snapshot. Raises CorruptSnapshot here, and later while its pieces are read."""
         return SnapshotReader(self._disk, self.path(SnapshotName.of(snapshot)))

@@ -141,16 +141,6 @@ def test_a_missing_or_unreadable_file_counts_as_corrupt() -> None:
         snapshotter.check(SnapshotName.of(SNAPSHOT))
 
 
-def test_the_newest_valid_one_is_found() -> None:
-    disk, snapshotter = written()
-    snapshotter.write(at(30), b"newer", [])
-    disk.put(path_of(at(40)), b"etcdpy snapshot\njunk")
-    reader = snapshotter.load_newest_valid()
-    assert reader is not None
-    assert (reader.snapshot.index, reader.header) == (30, b"newer")
-    assert Snapshotter(FakeDisk(), DIR).load_newest_valid() is None
-
-
 def test_the_newest_snapshots_are_kept() -> None:
     _, snapshotter = written(at(1))
     for index in (2, 3, 4, 5, 6, 7, 9):
@@ -263,8 +253,7 @@ def test_a_power_cut_while_a_spare_file_is_overwritten_does_no_damage(crash_befo
         snapshotter.purge(at(2), keep=1)
         snapshotter.write(at(3), b"three", [b"3" * 700])
     after = Snapshotter(disk.power_cut(crash_before), DIR)
-    newest = after.load_newest_valid()
-    assert newest is not None
+    newest = after.check(after.names()[0])
     assert (newest.snapshot.index, newest.header) in [(2, b"two"), (3, b"three")]
     for name in after.names():
         after.check(name)
