@@ -7,6 +7,9 @@ this finds nearly all cycles, for example of connections, tasks and exceptions.
 
 A young collection visits at most some 10,000 objects, which takes about 2 ms. With ten times as many, it took 25 ms for
 plain Python nodes, whenever 100,000 keys had been added.
+
+Python starts a young collection only when the number of objects has grown. While keys are overwritten, it doesn't grow,
+and the whole store would become young. So `check` starts young collections, too.
 """
 
 from __future__ import annotations
@@ -39,3 +42,5 @@ class GarbageCollection:
         if self._monotonic() - self._last >= FULL_COLLECTION_SECONDS:
             gc.collect()
             self._last = self._monotonic()
+        elif len(gc.get_objects(0)) > _YOUNG:
+            gc.collect(0 if len(gc.get_objects(1)) < _YOUNG * _MIDDLE // 2 else 1)

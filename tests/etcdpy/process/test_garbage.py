@@ -39,6 +39,16 @@ def test_no_collection_visits_many_objects_while_the_data_grows() -> None:
     assert max(visited) <= VISITED_AT_MOST
 
 
+def test_no_collection_visits_many_objects_after_the_data_was_overwritten() -> None:
+    data = [[number] for number in range(100_000)]
+    collection = GarbageCollection(lambda: 0.0)
+    for number in range(len(data)):
+        data[number] = [number]
+        if number % 2000 == 0:
+            collection.check()
+    assert len(gc.get_objects(0)) + len(gc.get_objects(1)) <= VISITED_AT_MOST
+
+
 def test_data_that_was_loaded_later_can_be_excluded() -> None:
     collection = GarbageCollection(lambda: 0.0)
     data = [[number] for number in range(200_000)]
