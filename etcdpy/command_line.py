@@ -12,7 +12,8 @@ import resource
 import signal
 import socket
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -35,6 +36,8 @@ log = logging.getLogger("etcdpy")
 OK, FAILED, MISUSED = 0, 1, 2
 INTERRUPTED = 128 + signal.SIGINT
 """Ctrl-C stopped the program before the member was running."""
+
+_CERTIFICATES = "SSL_CERT_FILE"
 
 
 def main(argv: Sequence[str] | None = None, connect: Connect | None = None) -> int:
@@ -75,13 +78,28 @@ def _run(config: Config, connect: Connect | None) -> int:
 
     import uvloop
 
-    from etcdpy.server import serve
+    with _without_system_certificates():
+        from etcdpy.server import serve
 
     try:
         return uvloop.run(serve(config, connect or asyncio.open_connection))
     except (OSError, StorageFailed, DiskFull, DataCorrupt, ProgramTooOld) as error:
         log.critical("member stopped", extra={"fields": {"reason": str(error)}})
         return FAILED
+
+
+@contextmanager
+def _without_system_certificates() -> Iterator[None]:
+    """When aiohttp is imported, it reads all of them twice, for its client. That takes a fifth of a member's start, and
+    a member doesn't use that client."""
+    before = os.environ.get(_CERTIFICATES)
+    os.environ[_CERTIFICATES] = os.devnull
+    try:
+        yield
+    finally:
+        del os.environ[_CERTIFICATES]
+        if before is not None:
+            os.environ[_CERTIFICATES] = before
 
 
 def _disable_core_dumps() -> None:

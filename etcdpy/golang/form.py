@@ -16,7 +16,7 @@ FORM: Final = "application/x-www-form-urlencoded"
 MAX_FORM_BYTES: Final = 10 << 20
 """Go's limit for a form body (net/http: maxFormSize)."""
 
-_TOKEN: Final = r"[^\x00-\x20\x7f-\U0010ffff()<>@,;:\\\"/\[\]?=]+"
+_TOKEN: Final = r"[!#$%&'*+\-.0-9A-Z^_`a-z{|}~]+"
 _SPECIAL: Final = r"()<>@,;:\\\"/\[\]?="
 _MEDIA_TYPE: Final = re.compile(rf"({_TOKEN})?(/)?({_TOKEN})?(.*)", re.DOTALL)
 _PARAMETER: Final = re.compile(
