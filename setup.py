@@ -70,8 +70,6 @@ def missing_requirement() -> str | None:
         "mypyc (pip install mypy) is": importlib.util.find_spec("mypyc"),
         f"a C compiler ({compiler}) is": shutil.which(compiler),
         "Python's C headers (python3-dev) are": Path(sysconfig.get_path("include"), "Python.h").is_file(),
-        # With Python 3.13, compiled coroutines lose the exceptions of coroutines that they await.
-        "Python 3.11 or 3.12 is": sys.version_info < (3, 13),
     }
     return next((f"{name} missing" for name, found in needed.items() if not found), None)
 

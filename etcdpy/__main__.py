@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import sys
+import warnings
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -17,6 +18,8 @@ def main(argv: Sequence[str] | None = None, connect: Connect | None = None) -> i
     """The arguments are those of `command_line.main`."""
     gc.disable()  # almost all objects of the start stay in memory; `GarbageCollection` enables the collector
     compiled.prefer()
+    # Compiled coroutines cause this warning since Python 3.12. With `-W error`, it would replace their exceptions.
+    warnings.filterwarnings("ignore", r"the \(type, exc, tb\) signature of throw")
     from etcdpy import command_line
 
     try:
