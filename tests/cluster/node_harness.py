@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from cluster.applier import Applier, SavedState
@@ -22,17 +22,10 @@ from raft.config import Config
 from raft.messages import ConfState, Entry, HardState, Message, Snapshot
 from raft.rawnode import RawNode
 from raft.storage import MemoryStorage
+from tests.support.waiting import until
 
 TICK_SECONDS = 0.005
 DEADLINE_SECONDS = 20.0
-
-
-async def until(condition: Callable[[], object], what: str = "") -> None:
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + DEADLINE_SECONDS
-    while not condition():
-        assert loop.time() < deadline, f"never happened: {what or condition}"
-        await asyncio.sleep(TICK_SECONDS)
 
 
 class Ledger:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 
 from cluster.first_election import TICKS_PER_TURN, FirstElection
-from tests.cluster.node_harness import Cluster, until
+from tests.cluster.node_harness import Cluster
+from tests.support.waiting import until
 
 
 def test_members_try_in_turn_until_there_is_a_leader() -> None:

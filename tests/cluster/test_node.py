@@ -18,7 +18,8 @@ from cluster.transport.frame import MAX_FRAME_BYTES
 from raft.config import Config
 from raft.messages import ConfChangeType
 from tests.cluster import node_harness
-from tests.cluster.node_harness import Cluster, until
+from tests.cluster.node_harness import Cluster
+from tests.support.waiting import until
 
 LATE_SECONDS = 0.25
 """More than two heartbeat intervals of `NodeConfig`."""

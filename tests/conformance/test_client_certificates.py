@@ -3,7 +3,6 @@ etcdpy must follow the same rule."""
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import http.client
 import itertools
@@ -18,6 +17,7 @@ import pytest
 from etcdpy.testing.cluster import PROGRAM
 from tests.support.certificates import CLIENT, Authority
 from tests.support.cluster import DEADLINE_SECONDS, HOST, Cluster, eventually
+from tests.support.passwords import basic
 
 from .servers import ETCD, NO_ETCD
 
@@ -48,10 +48,6 @@ REQUESTS = [
 ]
 
 
-def basic(user: str, password: str) -> str:
-    return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
-
-
 IDENTITIES: dict[str, tuple[str, str | None, str]] = {
     "root": ("root", None, "root"),
     "alice": ("alice", None, "alice"),
@@ -77,25 +73,30 @@ def may(who: str, method: str, target: str, guests: bool) -> bool:
 
 
 class Server:
-    """Each request uses a new connection."""
+    """Requests for keys have their own connections, because any other request would end the fast lane."""
 
     def __init__(self, port: int, contexts: Mapping[str, ssl.SSLContext]) -> None:
         self._port, self._contexts = port, contexts
+        self._connections: dict[tuple[str, bool], http.client.HTTPSConnection] = {}
+
+    def close(self) -> None:
+        while self._connections:
+            self._connections.popitem()[1].close()
 
     def ask(
         self, cert: str, method: str, target: str, value: Any = None, authorization: str | None = None
     ) -> tuple[int, bytes]:
-        connection = http.client.HTTPSConnection(
-            "127.0.0.1", self._port, context=self._contexts[cert], timeout=DEADLINE_SECONDS
+        connection = self._connections.setdefault(
+            (cert, target.startswith("/v2/keys") and method != "HEAD"),
+            http.client.HTTPSConnection(HOST, self._port, context=self._contexts[cert], timeout=DEADLINE_SECONDS),
         )
         headers = {} if authorization is None else {"Authorization": authorization}
         body = None
         if value is not None:
             headers["Content-Type"], body = "application/json", json.dumps(value)
-        with contextlib.closing(connection):
-            connection.request(method, target, body, headers)
-            answer = connection.getresponse()
-            return answer.status, answer.read()
+        connection.request(method, target, body, headers)
+        answer = connection.getresponse()
+        return answer.status, answer.read()
 
     def status(self, identity: str, method: str, target: str) -> int:
         cert, authorization, _ = IDENTITIES[identity]
@@ -140,16 +141,17 @@ def running(program: Sequence[str], directory: Path, authority: str = "ca") -> I
             "--client-cert-auth=true",
         ]
         member.start()
-        server = Server(member.port, contexts)
-        eventually(lambda: is_healthy(server), "healthy member")
-        server.set_up()
-        yield server
+        with contextlib.closing(Server(member.port, contexts)) as server:
+            eventually(lambda: is_healthy(server), "healthy member")
+            server.set_up()
+            yield server
 
 
 def is_healthy(server: Server) -> bool:
     try:
         return server.ask("root", "GET", "/health")[0] == 200
     except OSError:
+        server.close()
         return False
 
 

@@ -8,7 +8,6 @@ import os
 import pty
 import re
 import signal
-import socket
 import ssl
 import subprocess
 import sys
@@ -22,6 +21,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+
+from tests.support.ports import free_ports
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 DEADLINE_SECONDS = 20.0
@@ -94,12 +95,6 @@ def make_run(directory: Path) -> Iterator[Terminal]:
         yield terminal
     finally:
         terminal.close()
-
-
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [each.getsockname()[1] for each in sockets]
 
 
 @pytest.fixture

@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import json
 from pathlib import Path
 from typing import Any
 
 import aiohttp
 
-from tests.integration.in_process import Answer, Cluster, MemberProcess, run, until
-
-
-def basic(user: str, password: str) -> str:
-    return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
-
+from tests.support.in_process import Answer, Cluster, MemberProcess, run
+from tests.support.passwords import basic
+from tests.support.waiting import until
 
 ROOT = basic("root", "rp")
 ALICE = basic("alice", "pa")

@@ -15,7 +15,8 @@ from cluster.storage.durable import DurableStorage, StorageConfig
 from cluster.storage.snapshot_files import Snapshotter
 from etcdpy.golang.url import Url
 from raft.messages import Snapshot
-from tests.integration.in_process import Cluster, MemberProcess, run, until
+from tests.support.in_process import Cluster, MemberProcess, run
+from tests.support.waiting import until
 
 RECEIVED = "snapshot received"
 

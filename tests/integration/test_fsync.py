@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.in_process import Cluster, run
+from tests.support.in_process import Cluster, run
 
 COUNT = "etcd_disk_wal_fsync_duration_seconds_count "
 

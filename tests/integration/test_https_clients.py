@@ -21,9 +21,10 @@ from etcdpy.golang.url import Url
 from etcdpy.pki.certificates import Period, self_signed
 from etcdpy.pki.files import PairFiles, read_certificate, write_pair
 from etcdpy.process import acceptor, silent
-from tests.integration.https_cluster import answers, change, run_prepared, server_settings, with_https_url
-from tests.integration.in_process import Cluster, MemberProcess, free_ports
 from tests.support.certificates import CLIENT, SERVER, Authority
+from tests.support.https_cluster import answers, change, run_prepared, server_settings, with_https_url
+from tests.support.in_process import Cluster, MemberProcess
+from tests.support.ports import free_ports
 
 GET = b"GET /v2/keys/a HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 

@@ -16,9 +16,11 @@ from cluster.transport.frame import encode_frame
 from cluster.transport.handshake import STREAM_PATH, UPGRADE, Identity, request_headers
 from etcdpy.golang.url import Url
 from raft.messages import Message, MessageType
-from tests.integration.https_cluster import answers, change, peer_settings, run_prepared, secured
-from tests.integration.in_process import Cluster, MemberProcess, free_ports, until
 from tests.support.certificates import CLIENT, SERVER, Authority
+from tests.support.https_cluster import answers, change, peer_settings, run_prepared, secured
+from tests.support.in_process import Cluster, MemberProcess
+from tests.support.ports import free_ports
+from tests.support.waiting import until
 
 
 def mutual(pki: Authority) -> Callable[[MemberProcess], None]:

@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.in_process import DEADLINE_SECONDS, Answer, Cluster, MemberProcess, run, until
+from tests.support.in_process import DEADLINE_SECONDS, Answer, Cluster, MemberProcess, run
+from tests.support.waiting import until
 
 
 def test_a_write_through_any_member_is_visible_on_all_others(tmp_path: Path) -> None:

@@ -15,7 +15,8 @@ import pytest
 
 from cluster.storage.failures import DiskFull
 from cluster.storage.wal.wal import WAL
-from tests.integration.in_process import Cluster, MemberProcess, run, until
+from tests.support.in_process import Cluster, MemberProcess, run
+from tests.support.waiting import until
 
 
 def test_a_stopping_leader_transfers_the_leadership_within_a_second(tmp_path: Path) -> None:

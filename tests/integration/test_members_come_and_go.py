@@ -10,7 +10,9 @@ from pathlib import Path
 import aiohttp
 
 from etcdpy.golang.url import Url
-from tests.integration.in_process import Answer, Cluster, MemberProcess, free_ports, run, until
+from tests.support.in_process import Answer, Cluster, MemberProcess, run
+from tests.support.ports import free_ports
+from tests.support.waiting import until
 
 
 async def members_call(member: MemberProcess, method: str, path: str, peer_url: str = "") -> Answer:

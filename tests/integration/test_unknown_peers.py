@@ -8,7 +8,8 @@ from pathlib import Path
 from cluster.transport.frame import encode_frame
 from cluster.transport.handshake import STREAM_PATH, UPGRADE, Identity, request_headers
 from raft.messages import Message, MessageType
-from tests.integration.in_process import Cluster, MemberProcess, run, until
+from tests.support.in_process import Cluster, MemberProcess, run
+from tests.support.waiting import until
 
 UNKNOWN_ID = 0xBAD
 FAR_TERM = 1 << 40

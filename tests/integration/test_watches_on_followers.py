@@ -6,7 +6,8 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-from tests.integration.in_process import Answer, Cluster, MemberProcess, run, until
+from tests.support.in_process import Answer, Cluster, MemberProcess, run
+from tests.support.waiting import until
 
 
 async def watching(member: MemberProcess, key: str, **parameters: str) -> asyncio.Task[Answer]:

@@ -121,7 +121,19 @@ class Api:
                 await writer.wait_closed()
 
     async def ask(self, method: str, target: str, body: str | None = None, **options: Any) -> Answer:
-        return parse_answer(await self.raw(request_bytes(method, target, body, **options)), method)
+        """Without `Connection: close`, because the fast lane passes such requests on."""
+        async with self.connected() as (reader, writer), asyncio.timeout(5):
+            writer.write(request_bytes(method, target, body, closes=False, **options))
+            head = await reader.readuntil(b"\r\n\r\n")
+            answer = parse_answer(head)
+            if method != "HEAD" and answer.header("Transfer-Encoding"):
+                while size := int(await reader.readline() or "0", 16):
+                    answer.body += (await reader.readexactly(size + 2))[:-2]
+            elif method != "HEAD" and (length := answer.header("Content-Length")):
+                answer.body = await reader.readexactly(int(length))
+            elif answer.header("Connection") == "close":
+                answer.body = await reader.read()
+            return answer
 
     async def ask_peer(self, method: str, target: str) -> Answer:
         return parse_answer(await self.raw(request_bytes(method, target), self.peer_port), method)
@@ -141,10 +153,16 @@ class Answer:
 
 
 def request_bytes(
-    method: str, target: str, body: str | None = None, content_type: str | None = FORM, headers: str = ""
+    method: str,
+    target: str,
+    body: str | None = None,
+    content_type: str | None = FORM,
+    headers: str = "",
+    closes: bool = True,
 ) -> bytes:
-    """A request with `Connection: close`, so that the end of the connection is the end of the answer."""
-    text = f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}"
+    """With `closes`, the end of the connection is the end of the answer."""
+    connection = "Connection: close\r\n" if closes else ""
+    text = f"{method} {target} HTTP/1.1\r\nHost: localhost\r\n{connection}{headers}"
     if body is not None:
         if content_type is not None:
             text += f"Content-Type: {content_type}\r\n"

@@ -20,7 +20,6 @@ from tests.cluster.transport.transport_harness import (
     Member,
     answer,
     append,
-    eventually,
     extra,
     run_on,
     snap,
@@ -29,6 +28,7 @@ from tests.cluster.transport.transport_harness import (
     turns,
 )
 from tests.support.certificates import SERVER, Authority
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.parametrize("loop", LOOPS)
 
@@ -103,13 +103,13 @@ def test_everything_works_over_mutual_tls(loop: str, tmp_path: Path) -> None:
             await cluster.connected()
             batch = [append(1, 2, bytes(50_000), n) for n in range(20)]
             one.transport.send(batch)
-            await eventually(lambda: two.received == batch)
+            await until(lambda: two.received == batch)
             one.files.files[snapshot_at()] = bytes(range(256)) * 4096
             one.transport.send([snap(1, 2)])
-            await eventually(lambda: one.snapshots_sent == [(2, True)])
+            await until(lambda: one.snapshots_sent == [(2, True)])
             assert two.files.files == one.files.files
             one.transport.remove_peer(2)
-            await eventually(lambda: two.told_removed)
+            await until(lambda: two.told_removed)
 
     run_on(loop, test)
 
@@ -152,7 +152,7 @@ def test_callers_need_the_certificate_of_a_member(loop: str, caller: str, tmp_pa
             one.transport.add_peer(2, [two.url])
             url = one.url.replace("https", "http") if caller == "plain" else one.url
             two.transport.add_peer(1, [url])
-            await eventually(lambda: two.transport._peers[1]._logged)
+            await until(lambda: two.transport._peers[1]._logged)
             assert not one.sees_inbound(2)
             assert one.received == []
             assert two.told_removed == 0
@@ -172,7 +172,7 @@ def test_a_certificate_of_another_host_cannot_send_a_snapshot(loop: str, tmp_pat
             two.transport.add_peer(1, [one.url])
             two.files.files[snapshot_at()] = b"state"
             two.transport.send([snap(2, 1)])
-            await eventually(lambda: two.snapshots_sent == [(1, False)])
+            await until(lambda: two.snapshots_sent == [(1, False)])
             assert one.files.files == {}
             assert one.received == []
             await no_more_calls(one, two)
@@ -202,7 +202,7 @@ def test_a_server_with_a_wrong_certificate_gets_no_messages(loop: str, kind: str
         async with Cluster(one), Cluster(two):
             two.transport.add_peer(1, [one.url])
             one.transport.add_peer(2, [two.url])
-            await eventually(lambda: one.transport._peers[2]._logged)
+            await until(lambda: one.transport._peers[2]._logged)
             assert not one.connected(2)
             assert not two.sees_inbound(1)
             await no_more_calls(one, two)

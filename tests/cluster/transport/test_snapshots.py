@@ -21,7 +21,6 @@ from tests.cluster.transport.transport_harness import (
     MemoryFiles,
     MemoryWriter,
     answer,
-    eventually,
     heartbeat,
     run_on,
     serve,
@@ -31,6 +30,7 @@ from tests.cluster.transport.transport_harness import (
     talk,
     until_closed,
 )
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.parametrize("loop", LOOPS)
 
@@ -58,7 +58,7 @@ def test_a_snapshot_is_complete_before_its_message_arrives(loop: str, size: int)
             message = snap(1, 2)
             one.files.files[snapshot_at()] = content = os.urandom(size)
             one.transport.send([message, heartbeat(1, 2)])
-            await eventually(lambda: one.snapshots_sent)
+            await until(lambda: one.snapshots_sent)
             assert one.snapshots_sent == [(2, True)]
             assert two.received[-1:] == [message]
             assert two.files.files[snapshot_at()] == content
@@ -84,12 +84,12 @@ def test_heartbeats_do_not_wait_for_a_snapshot(loop: str, tmp_path: Path) -> Non
         async with Cluster(one := Member(1, files=Files()), two := Member(2, files=Files())) as cluster:
             await cluster.connected()
             one.transport.send([snap(1, 2)])
-            await eventually(lambda: two.transport._receiving is not None)
+            await until(lambda: two.transport._receiving is not None)
             one.transport.send([heartbeat(1, 2)])
-            await eventually(lambda: two.received == [heartbeat(1, 2)])
+            await until(lambda: two.received == [heartbeat(1, 2)])
             assert one.snapshots_sent == []
             gate.set()
-            await eventually(lambda: one.snapshots_sent == [(2, True)])
+            await until(lambda: one.snapshots_sent == [(2, True)])
             assert two.files.files[snapshot_at()] == path.read_bytes()
 
     run_on(loop, test)
@@ -103,9 +103,9 @@ def test_a_second_snapshot_to_the_same_member_is_ignored(loop: str) -> None:
             one.files.files = {snapshot_at(100): bytes(1 << 20), snapshot_at(200): b"2"}
             one.transport.send([first])
             one.transport.send([second])
-            await eventually(lambda: one.snapshots_sent)
+            await until(lambda: one.snapshots_sent)
             one.transport.send([second])
-            await eventually(lambda: len(one.snapshots_sent) == 2)
+            await until(lambda: len(one.snapshots_sent) == 2)
             assert one.snapshots_sent == [(2, True), (2, True)]
             assert two.received == [first, second]
 
@@ -121,12 +121,12 @@ def test_only_one_snapshot_is_received_at_a_time(loop: str) -> None:
             await reader.readuntil(b"100 Continue\r\n\r\n")
             one.files.files[snapshot_at()] = b"other"
             one.transport.send([snap(1, 2)])
-            await eventually(lambda: one.snapshots_sent == [(2, False)])
+            await until(lambda: one.snapshots_sent == [(2, False)])
             writer.write(whole)
             assert (await until_closed(reader, writer)).startswith(b"HTTP/1.1 200 ")
             assert two.received == [snap(3, 2)]
             one.transport.send([snap(1, 2)])
-            await eventually(lambda: len(two.received) == 2)
+            await until(lambda: len(two.received) == 2)
 
     run_on(loop, test)
 
@@ -137,21 +137,21 @@ def test_a_snapshot_that_cannot_be_opened_or_delivered_is_reported(loop: str) ->
             one.transport.add_peer(3, ["http://127.0.0.1:9"])
             await cluster.connected()
             one.transport.send([snap(1, 2)])  # no such file
-            await eventually(lambda: one.snapshots_sent == [(2, False)])
+            await until(lambda: one.snapshots_sent == [(2, False)])
             one.files.files[snapshot_at()] = b"content"
             one.transport.send([snap(1, 3)])  # no member listens there
-            await eventually(lambda: one.snapshots_sent[1:] == [(3, False)])
+            await until(lambda: one.snapshots_sent[1:] == [(3, False)])
             two.files.refuse = ValueError("not a snapshot")
             one.transport.send([snap(1, 2)])  # the receiver rejects the content
-            await eventually(lambda: one.snapshots_sent[2:] == [(2, False)])
+            await until(lambda: one.snapshots_sent[2:] == [(2, False)])
             assert two.received == []
             assert two.files.unfinished == 0
             two.files.refuse = OSError(28, "No space left on device")
             one.transport.send([snap(1, 2)])
-            await eventually(lambda: one.snapshots_sent[3:] == [(2, False)])
+            await until(lambda: one.snapshots_sent[3:] == [(2, False)])
             two.files.refuse = None
             one.transport.send([snap(1, 2)])
-            await eventually(lambda: one.snapshots_sent[4:] == [(2, True)])
+            await until(lambda: one.snapshots_sent[4:] == [(2, True)])
 
     run_on(loop, test)
 
@@ -173,8 +173,8 @@ def test_a_file_that_becomes_shorter_during_the_transfer_is_an_error(loop: str, 
         async with Cluster(one := Member(1, files=Shrinking()), two := Member(2, files=Truncating())) as cluster:
             await cluster.connected()
             one.transport.send([snap(1, 2)])
-            await eventually(lambda: one.snapshots_sent == [(2, False)])
-            await eventually(lambda: two.transport._receiving is None)
+            await until(lambda: one.snapshots_sent == [(2, False)])
+            await until(lambda: two.transport._receiving is None)
             assert two.received == []
             assert two.files.files == {}
             assert two.files.unfinished == 0
@@ -221,9 +221,9 @@ def test_an_interrupted_snapshot_leaves_no_file(loop: str, cut: int) -> None:
             reader, writer = await talk(two.port, post(len(GOOD)))
             await reader.readuntil(b"100 Continue\r\n\r\n")
             writer.write(GOOD[:cut])
-            await eventually(lambda: two.transport._receiving)
+            await until(lambda: two.transport._receiving)
             writer.close()
-            await eventually(lambda: two.transport._receiving is None)
+            await until(lambda: two.transport._receiving is None)
             assert two.received == []
             assert two.files.files == {}
             assert two.files.unfinished == 0
@@ -276,7 +276,7 @@ def test_the_sender_cancels_a_transfer_to_a_blocked_receiver(
             one.transport.add_peer(2, [url])
             one.files.files[snapshot_at()] = bytes(20 << 20)
             one.transport.send([snap(1, 2)])
-            await eventually(lambda: one.snapshots_sent == [(2, False)])
+            await until(lambda: one.snapshots_sent == [(2, False)])
 
     run_on(loop, test)
 
@@ -294,9 +294,9 @@ def test_removing_a_member_or_stopping_ends_a_transfer(loop: str) -> None:
                 one.files.files[snapshot_at()] = bytes(20 << 20)
                 one.transport.send([snap(1, member_id)])
             reader, writer = await talk(two.port, post(len(GOOD)) + GOOD[:2000])
-            await eventually(lambda: two.files.unfinished == 1)
+            await until(lambda: two.files.unfinished == 1)
             one.transport.remove_peer(3)
-            await eventually(lambda: one.snapshots_sent == [(3, False)])
+            await until(lambda: one.snapshots_sent == [(3, False)])
             await one.transport.stop()
             await two.transport.stop()
             assert two.files.unfinished == 0

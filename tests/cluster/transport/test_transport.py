@@ -20,7 +20,6 @@ from tests.cluster.transport.transport_harness import (
     Member,
     answer,
     append,
-    eventually,
     heartbeat,
     run_on,
     serve,
@@ -31,6 +30,7 @@ from tests.cluster.transport.transport_harness import (
     stream_head,
     until_closed,
 )
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.parametrize("loop", LOOPS)
 
@@ -45,7 +45,7 @@ def test_messages_arrive_in_order_at_the_right_member(loop: str) -> None:
             for a, b in zip(to_two, to_three, strict=True):
                 one.transport.send([a, b])
             two.transport.send([heartbeat(2, 1)])
-            await eventually(lambda: len(two.received) == len(three.received) == 200 and one.received)
+            await until(lambda: len(two.received) == len(three.received) == 200 and one.received)
             assert two.received == to_two
             assert three.received == to_three
             assert one.received == [heartbeat(2, 1)]
@@ -58,7 +58,7 @@ def test_a_large_message_arrives(loop: str) -> None:
         async with Cluster(one := Member(1), two := Member(2)) as cluster:
             await cluster.connected()
             one.transport.send([large := append(1, 2, bytes(8 << 20))])
-            await eventually(lambda: two.received)
+            await until(lambda: two.received)
             assert two.received == [large]
 
     run_on(loop, test)
@@ -88,7 +88,7 @@ def test_one_send_is_one_write_per_member(loop: str, monkeypatch: pytest.MonkeyP
                 monkeypatch.setattr(stream, "_transport", NotedWrites(stream._transport, writes))
             one.transport.send(m for n in range(10) for m in (heartbeat(1, 2, n), heartbeat(1, 3, n)))
             assert len(writes) == 2
-            await eventually(lambda: len(two.received) == len(three.received) == 10)
+            await until(lambda: len(two.received) == len(three.received) == 10)
 
     run_on(loop, test)
 
@@ -101,7 +101,7 @@ def test_messages_without_a_connection_are_dropped_counted_and_reported(loop: st
         async with Cluster(one):
             one.transport.send([heartbeat(1, 2), heartbeat(1, 2), heartbeat(1, 77)])
             assert one.unreachable == []  # never called from within `send`
-            await eventually(lambda: one.unreachable)
+            await until(lambda: one.unreachable)
             assert set(one.unreachable) == {2}
             assert one.transport._peers[2].outbound.dropped == 2
             assert one.transport.stats.followers[2].fail == one.transport.stats.heartbeats_dropped == 2
@@ -116,13 +116,13 @@ def test_a_connection_is_opened_again_after_the_listener_returns(loop: str, capl
         async with Cluster(one := Member(1), two := Member(2)) as cluster:
             await cluster.connected()
             await two.stop_listening()
-            await eventually(lambda: not one.connected(2))
-            await eventually(lambda: 2 in one.unreachable)
+            await until(lambda: not one.connected(2))
+            await until(lambda: 2 in one.unreachable)
             await asyncio.sleep(0.5)  # several attempts
             await two.listen()
-            await eventually(lambda: one.connected(2))
+            await until(lambda: one.connected(2))
             one.transport.send([heartbeat(1, 2, 7)])
-            await eventually(lambda: two.received == [heartbeat(1, 2, 7)])
+            await until(lambda: two.received == [heartbeat(1, 2, 7)])
         lines = [r.message for r in caplog.records if r.name.endswith(".peer") and vars(r)["fields"]["peer"] == "2"]
         assert lines == ["peer connected", "peer lost", "peer unreachable", "peer connected"]
 
@@ -139,10 +139,10 @@ def test_a_member_connects_immediately_to_one_that_has_connected(loop: str, monk
         await two.stop_listening()  # it listened only to get a free port
         async with Cluster(one):
             one.transport.add_peer(2, [two.url])
-            await eventually(lambda: one.transport._peers[2]._logged)  # one attempt failed; the next one is in an hour
+            await until(lambda: one.transport._peers[2]._logged)  # one attempt failed; the next one is in an hour
             async with Cluster(two):
                 two.transport.add_peer(1, [one.url])
-                await eventually(lambda: one.connected(2))
+                await until(lambda: one.connected(2))
 
     run_on(loop, test)
 
@@ -152,7 +152,7 @@ def test_the_second_url_is_used_if_the_first_does_not_work(loop: str) -> None:
         async with Cluster(two := Member(2)), Cluster(one := Member(1)):
             two.transport.add_peer(1, [one.url])
             one.transport.add_peer(2, ["http://127.0.0.1:9", "https://127.0.0.1:1", "http://[", two.url])
-            await eventually(lambda: one.connected(2))
+            await until(lambda: one.connected(2))
 
     run_on(loop, test)
 
@@ -163,14 +163,14 @@ def test_new_urls_replace_a_connection_to_an_old_url(loop: str) -> None:
             for two in (old, new):
                 two.transport.add_peer(1, [one.url])
             one.transport.add_peer(2, [old.url])
-            await eventually(lambda: old.sees_inbound(1) and one.connected(2))
+            await until(lambda: old.sees_inbound(1) and one.connected(2))
             one.transport.add_peer(2, [old.url, new.url])
             one.transport.send([heartbeat(1, 2, 1)])
-            await eventually(lambda: old.received == [heartbeat(1, 2, 1)])
+            await until(lambda: old.received == [heartbeat(1, 2, 1)])
             one.transport.add_peer(2, [new.url])
-            await eventually(lambda: new.sees_inbound(1) and one.connected(2))
+            await until(lambda: new.sees_inbound(1) and one.connected(2))
             one.transport.send([heartbeat(1, 2, 2)])
-            await eventually(lambda: new.received == [heartbeat(1, 2, 2)])
+            await until(lambda: new.received == [heartbeat(1, 2, 2)])
             assert old.received == [heartbeat(1, 2, 1)]
 
     run_on(loop, test)
@@ -182,15 +182,15 @@ def test_a_removed_member_is_disconnected_and_informed(loop: str) -> None:
             await cluster.connected()
             one.transport.send([heartbeat(1, 2, 99)])
             one.transport.remove_peer(2)
-            await eventually(lambda: two.told_removed and not two.connected(1))
+            await until(lambda: two.told_removed and not two.connected(1))
             assert not one.sees_inbound(2)
             assert two.received == [heartbeat(1, 2, 99)]  # messages from before are still sent
             told = two.told_removed
             two.transport._peers[1].wake()
-            await eventually(lambda: two.told_removed > told)
+            await until(lambda: two.told_removed > told)
             one.transport.informs_removed = False
             two.transport._peers[1]._logged.clear()
-            await eventually(lambda: (one.url, 404) in two.transport._peers[1]._logged)
+            await until(lambda: (one.url, 404) in two.transport._peers[1]._logged)
             one.transport.send([heartbeat(1, 2)])  # member 2 is not a peer any more
 
     run_on(loop, test)
@@ -200,7 +200,7 @@ def test_a_member_that_was_removed_before_this_start_is_told(loop: str) -> None:
     async def test() -> None:
         async with Cluster(one := Member(1, removed=(2,))), Cluster(two := Member(2)):
             two.transport.add_peer(1, [one.url])
-            await eventually(lambda: two.told_removed)
+            await until(lambda: two.told_removed)
 
     run_on(loop, test)
 
@@ -214,7 +214,7 @@ def test_an_unknown_peer_is_rejected_and_not_told_that_it_was_removed(loop: str,
                 one.transport.add_peer(2, ["http://127.0.0.1:9"])
             target = 7 if kind == "other member" else 1
             stranger.transport.add_peer(target, [one.url])
-            await eventually(lambda: {status for _, status in stranger.transport._peers[target]._logged} & {404, 412})
+            await until(lambda: {status for _, status in stranger.transport._peers[target]._logged} & {404, 412})
             stranger.transport.send([heartbeat(stranger.id, target)])
             await asyncio.sleep(0.1)
             assert not stranger.connected(target)
@@ -288,7 +288,7 @@ def test_invalid_messages_close_the_connection_with_one_log_line(
             assert reason in vars(lines[0])["fields"]["reason"]
             reader, writer = await shake_hands(one, 2)  # new connections are accepted again
             writer.write(encode_frame(heartbeat(2, 1)))
-            await eventually(lambda: one.received == [heartbeat(2, 1)])
+            await until(lambda: one.received == [heartbeat(2, 1)])
             writer.transport.abort()
 
     run_on(loop, test)
@@ -312,9 +312,9 @@ def test_a_second_stream_of_the_same_member_replaces_the_first(loop: str) -> Non
             first = await shake_hands(one, 2)
             second = await shake_hands(one, 2)
             await until_closed(*first)
-            await eventually(lambda: len(one._server.connections) == 1)  # the HTTP server has removed the first
+            await until(lambda: len(one._server.connections) == 1)  # the HTTP server has removed the first
             second[1].write(encode_frame(heartbeat(2, 1)))
-            await eventually(lambda: one.received == [heartbeat(2, 1)])
+            await until(lambda: one.received == [heartbeat(2, 1)])
             assert one.sees_inbound(2)
             second[1].transport.abort()
 
@@ -351,12 +351,12 @@ def test_messages_to_a_member_that_does_not_read_use_limited_memory(loop: str, m
     async def test() -> None:
         async with serve(accept_and_ignore) as url, Cluster(one := Member(1)):
             one.transport.add_peer(2, [url])
-            await eventually(lambda: one.connected(2))
+            await until(lambda: one.connected(2))
             stream = one.transport._peers[2]
             for _ in range(400):
                 one.transport.send([append(1, 2, bytes(100_000))])
                 await asyncio.sleep(0)
-            await eventually(lambda: one.unreachable)
+            await until(lambda: one.unreachable)
             assert stream.outbound.dropped > 100
             assert stream._connection is not None
             assert stream._connection.writer.transport.get_write_buffer_size() < (1 << 20) + 101_000
@@ -371,10 +371,10 @@ def test_a_connection_without_acknowledgements_is_closed(loop: str, monkeypatch:
     async def test() -> None:
         async with serve(accept_and_ignore) as url, Cluster(one := Member(1)):
             one.transport.add_peer(2, [url])
-            await eventually(lambda: one.connected(2))
+            await until(lambda: one.connected(2))
             for _ in range(100):
                 one.transport.send([append(1, 2, bytes(200_000))])
-            await eventually(lambda: not one.connected(2), seconds=5)
+            await until(lambda: not one.connected(2), seconds=5)
 
     run_on(loop, test)
 
@@ -395,7 +395,7 @@ def test_a_peer_url_of_another_program_counts_as_unreachable(
     async def test() -> None:
         async with serve(handle) as url, Cluster(one := Member(1)):
             one.transport.add_peer(2, [url])
-            await eventually(lambda: one.transport._peers[2]._logged)
+            await until(lambda: one.transport._peers[2]._logged)
             assert not one.connected(2)
             assert one.told_removed == 0
 
@@ -409,7 +409,7 @@ def test_messages_from_before_the_stop_still_arrive(loop: str) -> None:
             goodbye = [append(1, 2, bytes(100_000), n) for n in range(50)]
             one.transport.send(goodbye)
             await one.transport.stop()
-            await eventually(lambda: two.received == goodbye)
+            await until(lambda: two.received == goodbye)
 
     run_on(loop, test)
 
@@ -435,9 +435,9 @@ def test_traffic_is_counted_on_both_sides(loop: str) -> None:
         async with Cluster(one := Member(1), two := Member(2)) as cluster:
             await cluster.connected()
             one.transport.send([append(1, 2, b"x"), append(1, 2, b"y", 11), heartbeat(1, 2)])
-            await eventually(lambda: len(two.received) == 3)
+            await until(lambda: len(two.received) == 3)
             two.transport.send([Message(MessageType.APP_RESP, 1, 2, 3, index=12)])
-            await eventually(lambda: one.received)
+            await until(lambda: one.received)
             assert one.transport.stats.sent.count == two.transport.stats.received.count == 2
             assert one.transport.stats.received.count == two.transport.stats.sent.count == 0
             follower = one.transport.stats.followers[2]
@@ -460,7 +460,7 @@ def test_a_stopping_member_accepts_no_more_messages(loop: str, caplog: pytest.Lo
                     await asyncio.sleep(0)
 
             flooding = asyncio.create_task(flood())
-            await eventually(lambda: two.received)
+            await until(lambda: two.received)
             stopping = asyncio.create_task(two.transport.stop())
             await asyncio.sleep(0)
             received = len(two.received)
@@ -482,9 +482,9 @@ def test_proposals_wait_for_a_connection(loop: str) -> None:
             two.transport.add_peer(1, [one.url])
             one.transport.send([heartbeat(1, 2), proposals[0]])
             one.transport.send(proposals[1:])
-            await eventually(lambda: one.unreachable == [2])
+            await until(lambda: one.unreachable == [2])
             two.transport.start(two)
-            await eventually(lambda: len(two.received) == 3)
+            await until(lambda: len(two.received) == 3)
             assert two.received == proposals
             await two.stop()
 
@@ -525,19 +525,19 @@ def test_one_function_opens_streams_snapshots_and_questions(loop: str) -> None:
             connect.ports[1] = two.port
             one.transport.add_peer(2, ["http://127.0.0.1:1"])
             two.transport.add_peer(1, [one.url])
-            await eventually(lambda: one.connected(2))
+            await until(lambda: one.connected(2))
             assert set(connect.asked) == {1}
 
             connect.asked.clear()
             message = snap(1, 2)
             one.files.files[snapshot_at()] = b"content"
             one.transport.send([message])
-            await eventually(lambda: one.snapshots_sent == [(2, True)])
+            await until(lambda: one.snapshots_sent == [(2, True)])
             assert connect.asked == [1]
 
             answers: list[Membership | None] = []
             one.transport.ask_members(ClusterMember(2, "", ("http://127.0.0.1:1",)), answers.append)
-            await eventually(lambda: answers)
+            await until(lambda: answers)
             assert connect.asked == [1, 1]
             assert answers[0] is not None
             assert (answers[0].cluster_id, answers[0].members) == (CLUSTER, [])
@@ -569,7 +569,7 @@ def test_a_bad_answer_to_a_question_counts_as_none(loop: str, said: bytes) -> No
         async with Cluster(one := Member(1)), serve(handle) as url:
             answers: list[Membership | None] = []
             one.transport.ask_members(ClusterMember(2, "", (url,)), answers.append)
-            await eventually(lambda: answers)
+            await until(lambda: answers)
             assert answers == [None]
 
     run_on(loop, test)

@@ -19,6 +19,7 @@ from cluster.transport.handler import peer_handler
 from cluster.transport.handshake import STREAM_PATH, UPGRADE, Identity, request_headers
 from cluster.transport.transport import Transport
 from raft.messages import ConfState, Entry, Message, MessageType, Snapshot
+from tests.support.waiting import until
 
 CLUSTER = 0xC1D
 LOOPS = {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
@@ -30,13 +31,6 @@ def run_on(kind: str, test: Callable[[], Coroutine[Any, Any, None]]) -> None:
         runner.get_loop().set_exception_handler(lambda _, context: complaints.append(context))
         runner.run(asyncio.wait_for(test(), 30))
     assert complaints == []
-
-
-async def eventually(condition: Callable[[], object], seconds: float = 10.0) -> None:
-    deadline = asyncio.get_running_loop().time() + seconds
-    while not condition():
-        assert asyncio.get_running_loop().time() < deadline, "condition not reached in time"
-        await asyncio.sleep(0.005)
 
 
 async def turns(count: int = 20) -> None:
@@ -204,7 +198,7 @@ class Cluster:
         for member in self.members:
             for other in self.members:
                 if other is not member:
-                    await eventually(partial(member.sends_to, other))
+                    await until(partial(member.sends_to, other))
 
     async def __aexit__(self, *_: object) -> None:
         for member in self.members:

@@ -52,7 +52,7 @@ def test_a_write_and_a_read() -> None:
             ("X-Raft-Index", "5"),
             ("X-Raft-Term", "2"),
         ]
-        assert [name for name, _ in answer.headers[8:]] == ["Date", "Content-Length", "Connection"]
+        assert [name for name, _ in answer.headers[8:]] == ["Date", "Content-Length"]
         node = b'{"key":"/a","value":"1","modifiedIndex":1,"createdIndex":1}'
         assert answer.body == b'{"action":"set","node":' + node + b"}\n"
         answer = await api.ask("GET", "/v2/keys/a")
@@ -79,7 +79,7 @@ def test_head_is_get_without_a_body() -> None:
     async def scenario(api: Api) -> None:
         await api.ask("PUT", "/v2/keys/a", "value=1")
         get, head = await api.ask("GET", "/v2/keys/a"), await api.ask("HEAD", "/v2/keys/a")
-        assert head.body == b""
+        assert (await api.raw(request_bytes("HEAD", "/v2/keys/a"))).endswith(b"\r\n\r\n")
         assert [item for item in head.headers if item[0] != "Date"] == [
             item for item in get.headers if item[0] != "Date"
         ]
@@ -291,7 +291,7 @@ def test_options_requests_always_succeed(target: str) -> None:
 def test_options_star_is_answered_by_the_server() -> None:
     async def scenario(api: Api) -> None:
         answer = await api.ask("OPTIONS", "*")
-        assert (answer.status, [name for name, _ in answer.headers]) == (200, ["Date", "Content-Length", "Connection"])
+        assert (answer.status, [name for name, _ in answer.headers]) == (200, ["Date", "Content-Length"])
 
     run(scenario)
 

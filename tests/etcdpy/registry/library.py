@@ -53,8 +53,3 @@ def listening(port: int = 0) -> Iterator[int]:
     """A TCP port that accepts connections."""
     with socket.create_server((ADDRESS, port)) as server:
         yield server.getsockname()[1]
-
-
-def free_port() -> int:
-    with listening() as port:
-        return port

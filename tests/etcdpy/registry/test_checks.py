@@ -18,8 +18,9 @@ import pytest
 from etcdpy.registry.checks import CheckFailed, make_check
 from etcdpy.registry.instance import Instance
 from etcdpy.testing import Cluster
-from tests.etcdpy.registry.library import ADDRESS, free_port, listening
+from tests.etcdpy.registry.library import ADDRESS, listening
 from tests.support.cluster import eventually
+from tests.support.ports import free_port
 
 
 def check(text: str | None, port: int, protocol: str = "tcp", timeout: float = 5.0) -> None:

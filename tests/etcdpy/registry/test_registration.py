@@ -11,8 +11,9 @@ import pytest
 
 from etcdpy.client import Client, KeyNotFound, NotADirectory
 from etcdpy.testing import Cluster
-from tests.etcdpy.registry.library import ADDRESS, Library, free_port, libraries, listening
+from tests.etcdpy.registry.library import ADDRESS, Library, libraries, listening
 from tests.support.cluster import eventually
+from tests.support.ports import free_port
 
 KEY = "/services/web/1"
 

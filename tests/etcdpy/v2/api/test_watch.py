@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import gc
 import json
@@ -21,6 +20,7 @@ from etcdpy.v2.commands import Access, OnBehalf, RolePut, Set
 from etcdpy.v2.store.event import Event
 from etcdpy.v2.store.watcher import BACKLOG_BYTES, BACKLOG_LIMIT
 from tests.support.http_fakes import START_NS, Api, Watching, parse_answer, run
+from tests.support.waiting import until
 
 END = b"0\r\n\r\n"
 
@@ -30,12 +30,6 @@ async def watching(api: Api, query: str, key: str = "/v2/keys/a", version: str =
     async with api.connected() as (reader, writer):
         writer.write(f"GET {key}?wait=true{query} HTTP/{version}\r\nHost: x\r\n\r\n".encode())
         yield Watching(reader, writer)
-
-
-async def until(condition: Any) -> None:
-    async with asyncio.timeout(5):
-        while not condition():  # noqa: ASYNC110 - what is waited for has no event
-            await asyncio.sleep(0.005)
 
 
 def test_the_head_is_sent_before_the_first_event() -> None:

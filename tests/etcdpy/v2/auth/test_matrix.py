@@ -103,7 +103,7 @@ async def status(api: Api, method: str, target: str, identity: str) -> int:
     """Reads only the status line, because a watch has no end."""
     body = "value=x" if method in ("PUT", "POST") else None
     async with api.connected() as (reader, writer):
-        writer.write(request_bytes(method, target, body, headers=authorization(identity)))
+        writer.write(request_bytes(method, target, body, headers=authorization(identity), closes=False))
         return parse_answer(await reader.readuntil(b"\r\n\r\n"), "HEAD").status
 
 

@@ -3,18 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import json
 from typing import Final
 
 from cluster.members.membership import Membership
 from tests.support.http_fakes import Api, run, running_api
+from tests.support.passwords import basic
 from tests.support.v3 import ask, refusal, result
-
-
-def basic(user: str, password: str) -> str:
-    return f"Basic {base64.b64encode(f'{user}:{password}'.encode()).decode()}"
-
 
 ADMINISTRATOR: Final[tuple[tuple[str, dict[str, str]], ...]] = (
     ("auth/user/add", {"name": "root", "password": "other"}),

@@ -1,4 +1,4 @@
-"""Three members in this process and event loop, on real disk and real sockets, for the tests of this directory.
+"""Three members in this process and event loop, on real disk and real sockets, for tests that look inside a member.
 
 A scenario is a coroutine function with a `Cluster` as its argument. `run` runs it, and then checks that all members
 have the same state, byte for byte, at the same applied index.
@@ -7,11 +7,7 @@ have the same state, byte for byte, at the same applied index.
 from __future__ import annotations
 
 import asyncio
-import itertools
 import json
-import random
-import socket
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -28,11 +24,10 @@ from etcdpy.config.config import Config
 from etcdpy.golang.url import Url
 from etcdpy.server import Server, open_server
 from etcdpy.v2.store import snapshot
+from tests.support.ports import free_ports
+from tests.support.waiting import until
 
 DEADLINE_SECONDS = 20.0
-POLL_SECONDS = 0.01
-PORTS = itertools.cycle(random.sample(range(10_000, 32_000), 22_000))
-"""Below the kernel's ephemeral ports: while a member is down, no outgoing connection may take its port."""
 
 
 class Answer(NamedTuple):
@@ -189,7 +184,7 @@ class Cluster:
     async def settle(self) -> None:
         """Waits until all running members follow one leader, have published their URLs and have applied the same
         entries."""
-        await until(lambda: self._is_settled() or None, "a settled cluster")
+        await until(self._is_settled, "a settled cluster")
 
     def _is_settled(self) -> bool:
         nodes = [member.server.node for member in self.running]
@@ -237,35 +232,6 @@ def run(directory: Path, scenario: Scenario, size: int = 3, **settings: Any) -> 
                 await cluster.stop()
 
     uvloop.run(all_of_it())
-
-
-async def until(condition: Callable[[], Any], what: str, seconds: float = DEADLINE_SECONDS) -> Any:
-    """Waits until the result of `condition` is neither None nor False, and returns it."""
-    deadline = time.monotonic() + seconds
-    while (found := condition()) is None or found is False:
-        assert time.monotonic() < deadline, f"no {what} within {seconds} s"
-        await asyncio.sleep(POLL_SECONDS)
-    return found
-
-
-def free_ports(count: int) -> list[int]:
-    """They differ from those of earlier calls, which may not be in use yet."""
-    found: list[int] = []
-    while len(found) < count:
-        port = next(PORTS)
-        with socket.socket() as probe:
-            if probe.connect_ex(("127.0.0.1", port)) != 0 and _can_bind(port):
-                found.append(port)
-    return found
-
-
-def _can_bind(port: int) -> bool:
-    with socket.socket() as probe:
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-    return True
 
 
 def _config(

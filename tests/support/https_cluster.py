@@ -13,8 +13,8 @@ import aiohttp
 import uvloop
 
 from etcdpy.golang.url import Url
-from tests.integration.in_process import DEADLINE_SECONDS, Cluster, MemberProcess
 from tests.support.certificates import SERVER, Authority
+from tests.support.in_process import DEADLINE_SECONDS, Cluster, MemberProcess
 
 
 def peer_settings(authority: Authority, name: str) -> dict[str, Any]:
