@@ -15,6 +15,7 @@ and the whole store would become young. So `check` starts young collections, too
 from __future__ import annotations
 
 import gc
+import itertools
 from collections.abc import Callable
 
 FULL_COLLECTION_SECONDS = 600.0
@@ -33,6 +34,7 @@ class GarbageCollection:
         gc.enable()
         self._monotonic = monotonic
         self._last = monotonic()
+        self._generations = itertools.cycle((0, 0, 0, 0, 1))
 
     def exclude_present_objects(self) -> None:
         """Call it again after loading much data. Unlike a collection, it takes no time."""
@@ -42,5 +44,5 @@ class GarbageCollection:
         if self._monotonic() - self._last >= FULL_COLLECTION_SECONDS:
             gc.collect()
             self._last = self._monotonic()
-        elif len(gc.get_objects(0)) > _YOUNG:
-            gc.collect(0 if len(gc.get_objects(1)) < _YOUNG * _MIDDLE // 2 else 1)
+        else:
+            gc.collect(next(self._generations))
