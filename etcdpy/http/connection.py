@@ -281,7 +281,11 @@ class Connection(web.RequestHandler):
         """From now on, a client that closes its sending side counts as disconnected, because a stream has no end."""
         self._is_stream = True
         if self._has_ended:
-            asyncio.get_running_loop().call_soon(self.force_close)  # after the data that is there already
+            asyncio.get_running_loop().call_soon(self._close_stream)  # after the data that is there already
+
+    def _close_stream(self) -> None:
+        if self._is_stream:
+            self.force_close()
 
     def request_ends(self) -> None:
         """The response is written, and the connection stays open."""

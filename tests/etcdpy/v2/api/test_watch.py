@@ -331,10 +331,27 @@ def test_a_long_poll_that_begins_after_its_client_has_left_does_not_stay() -> No
     run(scenario)
 
 
+def test_a_client_that_sends_no_more_gets_past_events_and_the_answers_after_them() -> None:
+    async def scenario(api: Api) -> None:
+        await api.ask("PUT", "/v2/keys/a", "value=1")
+        held = api.node.held = []
+        slow = READ.replace(b"/a", b"/a?quorum=true")
+        async with api.connected() as (reader, writer):
+            writer.write(slow + POLL.replace(b"true", b"true&waitIndex=1") + slow)
+            writer.write_eof()
+            for _ in range(2):
+                await until(lambda: held, seconds=5)
+                await api.ask("GET", "/version")
+                held.pop()()
+            assert (await Watching(reader, writer).rest()).count(b"HTTP/1.1 200") == 3
+
+    run(scenario)
+
+
 def test_an_answered_long_poll_needs_no_garbage_collection() -> None:
     async def scenario(api: Api) -> None:
         def polls() -> int:
-            return sum(type(one) is watch.WatchPoll for one in gc.get_objects(0))
+            return sum(type(one) is watch.WatchPoll for one in gc.get_objects())
 
         before = polls()
         async with watching(api, "") as client:
