@@ -130,6 +130,7 @@ class Lane:
         self.names_from_certificates = names_from_certificates
         self.connections: set[FastLane] = set()
         self._answers: list[tuple[asyncio.Transport, bytes]] = []
+        self._ended_polls: list[LongPoll] = []
         self._in_turn = False
         self._turn_bytes = 0
         self._call_soon = asyncio.get_running_loop().call_soon
@@ -165,6 +166,16 @@ class Lane:
         answers, self._answers = self._answers, []
         for transport, data in answers:
             transport.write(data)
+
+    def close_soon(self, poll: LongPoll) -> None:
+        """Frees a long poll after the waiting responses are sent, because one event may end thousands of them."""
+        if not self._ended_polls:
+            self._call_soon(self._close_polls)
+        self._ended_polls.append(poll)
+
+    def _close_polls(self) -> None:
+        while self._ended_polls:
+            self._ended_polls.pop().close()
 
     def close(self) -> None:
         """Closes all connections that were not passed to aiohttp."""
@@ -305,8 +316,7 @@ class FastLane:
             if len(self._buffer) > MAX_BUFFERED_BYTES and not self._is_paused:
                 self._is_paused = True
                 self._transport.pause_reading()
-            if self._poll is not None:
-                self._lane.waiting.update(self, len(self._buffer))
+            self._limit_poll()
             return
         self._run()
 
@@ -410,10 +420,16 @@ class FastLane:
         lane.write(self._transport, encode_stream_head(200, poll.headers, lane.date(), lane.framing))
         self._poll = poll
         poll.wait(lane.framing, self._finish_poll)
-        if self._poll is poll and self._has_ended:
+        self._limit_poll()
+
+    def _limit_poll(self) -> None:
+        """A long poll may wait forever. So it needs a client that is still there, and the data behind it counts."""
+        if self._poll is None:
+            return
+        if self._has_ended:
             self.close()
-        elif self._poll is poll and self._buffer:
-            lane.waiting.update(self, len(self._buffer))
+        elif self._buffer:
+            self._lane.waiting.update(self, len(self._buffer))
 
     def _finish_poll(self, rest: bytes, is_complete: bool) -> None:
         if self._transport.is_closing():
@@ -429,7 +445,7 @@ class FastLane:
 
     def _close_poll(self) -> None:
         if self._poll is not None:
-            self._poll.close()
+            self._lane.close_soon(self._poll)
             self._poll = None
             if self._buffer:
                 self._lane.waiting.update(self, 0)

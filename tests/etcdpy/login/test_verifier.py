@@ -25,9 +25,11 @@ class CountingPasswords(Passwords):
     def __init__(self) -> None:
         super().__init__(4)
         self.checks: list[tuple[bytes, str | None]] = []
+        self.during_check: Callable[[], None] = lambda: None
 
     async def is_right(self, password: bytes, password_hash: str | None, user: str = "", address: str = "") -> bool:
         self.checks.append((password, password_hash))
+        self.during_check()
         return await super().is_right(password, password_hash, user, address)
 
 
@@ -96,11 +98,8 @@ def test_a_changed_deleted_or_new_user_is_verified_again() -> None:
 
 def test_a_user_who_is_changed_during_the_check_is_refused() -> None:
     async def scenario(bench: Bench) -> None:
-        answer = asyncio.ensure_future(bench.ask("alice", "right"))
-        while not bench.passwords.checks:  # noqa: ASYNC110
-            await asyncio.sleep(0)
-        bench.hashes["alice"] = OTHER_HASH
-        assert await answer is None
+        bench.passwords.during_check = lambda: bench.hashes.update(alice=OTHER_HASH)
+        assert await bench.ask("alice", "right") is None
 
     run(scenario)
 
