@@ -53,7 +53,11 @@ def hot_modules() -> list[Any]:
     from mypyc.build import mypycify
 
     # A single C file is slow to compile, but lets the compiler inline functions across modules.
-    return mypycify([*MYPY_OPTIONS, *files], opt_level="3", debug_level="0", group_name="etcdpy")
+    modules = mypycify([*MYPY_OPTIONS, *files], opt_level="3", debug_level="0", group_name="etcdpy")
+    for module in modules:
+        # For this warning, gcc reads the C file again and again, which takes most of the time of a build.
+        module.extra_compile_args = [*module.extra_compile_args, "-Wno-misleading-indentation"]
+    return modules
 
 
 def hot_files(checkout: Path = Path()) -> list[str]:
