@@ -2,29 +2,30 @@
 
 from __future__ import annotations
 
-import atexit
-from contextlib import ExitStack
+import itertools
+import os
+import random
+import socket
 
-from etcdpy.testing.ports import reserved_ports
-
-KEPT = 20
-"""The ports of this many calls stay reserved. No test needs more."""
-
-_reservations: list[ExitStack] = []
-
-
-def free_ports(count: int) -> list[int]:
-    """Nothing listens on them, and no test in another process gets them."""
-    _release(KEPT)
-    _reservations.append(ExitStack())
-    return _reservations[-1].enter_context(reserved_ports(count))
+_WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+_OWN = range(10_000 + _WORKER, 22_000, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")))
+"""Each process of pytest has its own. They are below the kernel's ephemeral ports, so no connection takes one."""
+_PORTS = itertools.cycle(random.sample(_OWN, len(_OWN)))
 
 
 def free_port() -> int:
-    return free_ports(1)[0]
+    """It differs from those of earlier calls, which may not be in use yet."""
+    return next(filter(_can_bind, _PORTS))
 
 
-@atexit.register
-def _release(kept: int = 0) -> None:
-    while len(_reservations) > kept:
-        _reservations.pop(0).close()
+def free_ports(count: int) -> list[int]:
+    return [free_port() for _ in range(count)]
+
+
+def _can_bind(port: int) -> bool:
+    with socket.socket() as probe:
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
