@@ -12,6 +12,7 @@ SECONDS ?= 60
 SINGLE ?= 300
 CHANGES ?= 1000
 CLUSTER ?= 100
+JOBS ?= 4
 BIN := .venv/bin
 MEMBERS := infra1 infra2 infra3
 COMPILE := $(BIN)/python -m etcdpy.compile
@@ -27,7 +28,7 @@ export MYPY_CACHE_DIR := .venv/cache/mypy
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
 	@echo 'make registry            find containers by name: a cluster, the registrar, DNS and two containers'
-	@echo 'make test                run the tests'
+	@echo 'make test                run the tests; JOBS=4'
 	@echo 'make check               check format, style, types and imports, without changing files'
 	@echo 'make fix                 correct format and style where possible'
 	@echo 'make install             install everything into .venv'
@@ -71,7 +72,7 @@ registry: .venv/ready pki/issued
 
 # Four processes on two cores, because many tests wait. The tests of a file share their members, and stay together.
 test: .venv/ready-dev
-	$(BIN)/python -m pytest -rs -n 4 --dist loadfile --ignore=tests/faults --ignore=tests/security --ignore=tests/docker
+	$(BIN)/python -m pytest -rsfE -n $(JOBS) --dist loadfile --ignore=tests/faults --ignore=tests/security --ignore=tests/docker
 
 # Only tests that run the code in pytest's own process. The others start members as processes, and these always use
 # compiled modules if there are any.
