@@ -204,6 +204,7 @@ def test_a_leader_knows_how_many_committed_entries_each_member_lacks() -> None:
         async with Cluster(3) as cluster:
             leader = await cluster.elect()
             slow, quick = sorted(cluster.nodes.keys() - {leader.status.member_id})
+            await until(partial(bool, propose(leader, 0)))  # before its first commit, no member lacks anything
             await until(lambda: leader.follower_lags() == {slow: 0, quick: 0})
             cluster.network.cut.add(slow)
             for count in range(3):
