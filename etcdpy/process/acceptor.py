@@ -82,7 +82,7 @@ class _Port:
         asyncio.get_running_loop().remove_reader(self._listening)
         self._listening.close()
         for task in self._connecting:
-            task.cancel()
+            task.get_loop().call_soon(task.cancel)  # a task that never began would not close its socket
 
     def _accept_later(self) -> None:
         if self._listening.fileno() >= 0:  # else it was closed

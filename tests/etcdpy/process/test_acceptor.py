@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import datetime
+import gc
 import os
 import resource
 import socket
@@ -20,6 +21,7 @@ from etcdpy.pki.files import PairFiles, write_pair
 from etcdpy.process import silent
 from etcdpy.process.acceptor import Acceptor
 from etcdpy.process.descriptors import RESERVED, limit_for_clients, limit_for_peers, raise_limit
+from tests.support.ports import free_port
 
 DEADLINE_SECONDS = 20
 
@@ -184,3 +186,22 @@ def test_connections_are_accepted_again_once_there_are_descriptors(certificate: 
 
     set_limit(200)
     run(certificate, scenario, 200)
+
+
+@pytest.mark.parametrize("turns", range(4))
+def test_a_port_that_closes_while_it_accepts_leaves_no_socket_open(tls: Tls | None, turns: int) -> None:
+    """An open socket causes a ResourceWarning, which fails the test."""
+
+    async def scenario() -> None:
+        accepting, address = Acceptor(), ("127.0.0.1", free_port())
+        await accepting.listen(Url("https" if tls else "http", *address), Echo, tls, limit_for_clients())
+        await accepting.start()
+        socket.create_connection(address).close()
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        accepting.close()
+        for _ in range(10):
+            await asyncio.sleep(0)
+
+    uvloop.run(scenario())
+    gc.collect()
