@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -19,6 +20,7 @@ from etcdpy.http.fast_lane import (
     Reply,
 )
 from etcdpy.http.responses import Response
+from etcdpy.http.stream import LongPoll
 from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.login.credentials import Credentials
 
@@ -412,6 +414,22 @@ def test_a_response_for_a_disconnected_client_is_dropped() -> None:
         bench.keys.replies.pop()(Response(201, "", b"1"))
         assert bench.written == []
         assert len(bench.keys.asked) == 1
+
+    in_loop(test)
+
+
+def test_a_long_poll_for_a_disconnected_client_is_closed() -> None:
+    """The client may leave while its password is checked."""
+
+    def test(bench: Bench) -> None:
+        bench.keys.answer = None
+        bench.receive(get())
+        bench.transport.aborted = True
+        bench.close()
+        poll = Mock(LongPoll)
+        bench.keys.replies.pop()(poll)
+        poll.close.assert_called_once()
+        assert bench.written == []
 
     in_loop(test)
 
