@@ -51,7 +51,8 @@ def _fields(node: Node) -> dict[str, Any]:
 def import_(target: Target, file: IO[str]) -> None:
     """Write the keys from an exported file to the cluster.
 
-    Existing keys get the exported value. Keys that are not in the file stay unchanged. All TTLs start again.
+    Existing keys get the exported value. Keys that are not in the file stay unchanged. All TTLs start again when the
+    import begins.
     """
     nodes = [_parse(number, line) for number, line in enumerate(file, 1) if line.strip()]
     with click.progressbar(length=len(nodes), label="Keys", file=sys.stderr, hidden=not sys.stderr.isatty()) as bar:
