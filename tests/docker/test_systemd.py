@@ -87,4 +87,4 @@ def test_systemd_runs_the_services(machine: Daemon) -> None:
     eventually(lambda: execute(machine, f"{PROGRAMS}/bin/python3 -c '{ASK}' || true"), "`shop` in DNS", seconds=60)
     execute(machine, f"systemctl stop {' '.join(SERVICES)}")
     results = execute(machine, f"systemctl show --property=Result {' '.join(SERVICES)}")
-    assert results.split() == ["Result=success"] * len(SERVICES)
+    assert results.split() == ["Result=success"] * len(SERVICES), execute(machine, "journalctl --unit='etcdpy-*'")

@@ -26,6 +26,10 @@ class FakeDocker:
         self._events: list[tuple[float, bytes]] = []
         self._streams: list[asyncio.Queue[bytes | None]] = []
 
+    @property
+    def is_followed(self) -> bool:
+        return bool(self._streams)
+
     def send(self, action: str, id: str, **attributes: str) -> None:
         event = {"Type": "container", "Action": action, "Actor": {"ID": id, "Attributes": attributes}}
         line = json.dumps(event).encode() + b"\n"

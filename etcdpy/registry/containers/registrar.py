@@ -48,6 +48,7 @@ class Registrar:
                 await self._follow(docker, resync)
             except* UNREACHABLE as failures:
                 error = _first(failures)
+            _raise_if_cancelled()
             if not self._has_begun and attempts == 0:
                 raise error
             attempts -= 1
@@ -112,6 +113,12 @@ class Registrar:
 
     def _services(self) -> Collection[Instance]:
         return services(self._containers, self._rules).values()
+
+
+def _raise_if_cancelled() -> None:
+    """Before Python 3.13, a task group that fails and is cancelled at the same time raises only the failure."""
+    if (task := asyncio.current_task()) and task.cancelling():
+        raise asyncio.CancelledError
 
 
 def _first(failures: BaseExceptionGroup[Exception]) -> Exception:

@@ -11,9 +11,13 @@ from itertools import cycle, islice
 from pathlib import Path
 
 from etcdpy.client import Client, EtcdError
+from etcdpy.registry.containers.entries import Layout
+from etcdpy.registry.containers.registrar import Registrar
+from etcdpy.registry.containers.services import Rules
 from etcdpy.testing import Cluster
 from tests.support.cluster import eventually
 from tests.support.fake_docker import FakeDocker
+from tests.support.waiting import until
 
 CONTAINERS = 60
 CHANGES_PER_FAULT = 170
@@ -81,3 +85,30 @@ def test_a_thousand_changes_under_faults(tmp_path: Path) -> None:
     """No dead instance is left, and no living one is missing."""
     with Cluster(3) as cluster:
         asyncio.run(work(cluster, tmp_path))
+
+
+async def stop_during_failures(cluster: Cluster, folder: Path) -> None:
+    docker = FakeDocker({"a": "running"})
+    runner = await docker.serve(folder / "docker.sock")
+    try:
+        async with cluster.async_client() as etcd:
+            for turns in range(20):
+                registrar = Registrar(etcd, Rules("host", "192.0.2.1"), Layout("/services"))
+                running = asyncio.create_task(registrar.run(f"unix://{folder}/docker.sock", attempts=-1))
+                await until(lambda: docker.is_followed, "request for events")
+                docker.end()
+                for _ in range(turns):
+                    await asyncio.sleep(0)
+                running.cancel()
+                await until(running.done, f"end of a registrar that was stopped {turns} turns after the failure")
+                assert running.cancelled()
+                await registrar.close()
+    finally:
+        docker.end()
+        await runner.cleanup()
+
+
+def test_a_failure_does_not_hide_the_order_to_stop(tmp_path: Path) -> None:
+    """When a host shuts down, the registrar loses its connections and gets SIGTERM at the same time."""
+    with Cluster(1) as cluster:
+        asyncio.run(stop_during_failures(cluster, tmp_path))
