@@ -301,6 +301,8 @@ class Connections:
             raise ConnectionFailed("no connection in time", sent=False, silent=True) from None
         except ConnectionRefusedError:  # asyncio's own text is `Connect call failed ('127.0.0.1', 2379)`
             raise ConnectionFailed(os.strerror(errno.ECONNREFUSED), sent=False) from None
+        except ConnectionResetError:  # during a TLS handshake, it has no text
+            raise ConnectionFailed(os.strerror(errno.ECONNRESET), sent=False) from None
         except (OSError, ValueError) as error:
             raise ConnectionFailed(getattr(error, "strerror", "") or str(error), sent=False) from None
         set_options(transport.get_extra_info("socket"))

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import uvloop
 
-from etcdpy.client import AsyncClient, Client
+from etcdpy.client import AsyncClient, Client, Unavailable
 from etcdpy.client.aio import connections as aio_connections
 from etcdpy.client.aio.connections import REQUESTS_AT_ONCE, AsyncStream, Connection, Connections
 from etcdpy.client.blocking import connections as blocking_connections
@@ -128,3 +128,17 @@ def test_an_abandoned_watch_closes_its_connection(etcdpy_url: str) -> None:
             assert [one for one in etcd._connections._all if one.is_stream and one.is_usable] == []
 
     asyncio.run(work())
+
+
+def test_a_member_that_closes_during_the_tls_handshake_is_reported_with_a_reason() -> None:
+    async def close(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.read(1)
+        writer.close()
+
+    async def work() -> None:
+        server = await asyncio.start_server(close, "127.0.0.1", 0)
+        async with server, AsyncClient(f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}") as etcd:
+            await etcd.get("/a")
+
+    with pytest.raises(Unavailable, match="Connection reset"):
+        asyncio.run(work())
