@@ -40,8 +40,6 @@ PROGRESS_SPREAD: Final = 0.1
 MAX_WATCHES: Final = 100_000
 """On one member."""
 
-EVENT_BYTES: Final = 100
-
 _CODES: Final = {
     INVALID_ARGUMENT: "InvalidArgument",
     PERMISSION_DENIED: "PermissionDenied",
@@ -190,11 +188,13 @@ class WatchStream:
                     self._write({"header": self._service.header(), "watch_id": watch.id})
 
     async def _send_events(self, client: Client) -> None:
-        """In between, other clients are served."""
+        """Sends one portion for each watch, so that they take turns. In between, other clients are served."""
         self._check_permissions()
         for watch in list(self._watches.values()):
-            while watch.watcher.unread and watch.id in self._watches:
+            if watch.watcher.unread and watch.id in self._watches:
                 self._send_next(watch)
+                if watch.watcher.unread:
+                    self._news.set()
                 await client.drained()
                 await asyncio.sleep(0)
                 self._check_permissions()
@@ -220,12 +220,10 @@ class WatchStream:
         """Each part is smaller than the largest answer, unless it is a single event."""
         begin = size = 0
         for place, event in enumerate(events):
-            more = EVENT_BYTES + len(event.record.key) + len(event.record.value)
-            more += len(event.previous.value) if event.previous else 0
-            if size + more > self._max_answer_bytes and place > begin:
+            if size + event.size > self._max_answer_bytes and place > begin:
                 yield events[begin:place]
                 begin, size = place, 0
-            size += more
+            size += event.size
         yield events[begin:]
 
     # Permissions

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from etcdpy.v3.commands import OPEN_END
 from etcdpy.v3.store.record import Record, as_of
+
+_EVENT_BYTES: Final = 100
 
 
 class Event:
@@ -17,6 +20,12 @@ class Event:
     def __init__(self, record: Record, previous: Record | None) -> None:
         self.record = record
         self.previous = previous
+
+    @property
+    def size(self) -> int:
+        """The approximate number of bytes in a message."""
+        previous = len(self.previous.key) + len(self.previous.value) if self.previous else 0
+        return _EVENT_BYTES + len(self.record.key) + len(self.record.value) + previous
 
 
 class Watcher:

@@ -21,8 +21,6 @@ from etcdpy.v3.store.watcher import Event, Watcher
 REVISIONS_AT_ONCE: Final = 1000
 BYTES_AT_ONCE: Final = 1 << 20
 
-_EVENT_BYTES: Final = 100
-
 _Groups: TypeAlias = dict[bytes, dict[Watcher, None]]  # a group is used as an ordered set
 
 
@@ -98,8 +96,9 @@ class Watches:
         for slot in keys.history.some(revision, revisions):
             for record in slot if isinstance(slot, list) else (slot,):
                 if watcher.wants(record):
-                    events.append(watcher.event(record, keys.compacted))
-                    bytes -= _EVENT_BYTES + len(record.key) + len(record.value)
+                    event = watcher.event(record, keys.compacted)
+                    events.append(event)
+                    bytes -= event.size
             revision += 1
             if bytes <= 0:
                 break

@@ -9,6 +9,10 @@ import json
 from collections.abc import AsyncIterator
 from typing import Any
 
+import pytest
+
+from etcdpy.v3.api import watch
+from etcdpy.v3.commands import DeleteRange, Put
 from tests.support.http_fakes import Api, Watching, run
 from tests.support.v3 import result
 from tests.support.v3_json import decoded, encoded
@@ -225,3 +229,43 @@ def test_20221_a_watch_of_a_future_revision_gets_no_regular_reports() -> None:
             assert messages[2:] == 3 * [{"watch_id": "1", "revision": 1}]
 
     run(scenario, experimental_watch_progress_notify_interval=0.02)
+
+
+def test_previous_values_count_for_the_size_of_a_message() -> None:
+    async def scenario(api: Api) -> None:
+        store = api.node.state.v3.store
+        for _ in range(10):
+            store.put(Put(b"a", b"x" * 600_000))
+            store.delete_range(DeleteRange(b"a"))
+        async with watching(api, create(start_revision=1, prev_kv=True, filters=["NOPUT"])) as stream:
+            await stream.next()
+            assert len(await stream.changes()) <= 2
+
+    run(scenario)
+
+
+def test_a_busy_watch_does_not_delay_the_others_on_its_stream() -> None:
+    async def scenario(api: Api) -> None:
+        await put(api, "quiet")
+        for _ in range(3000):
+            api.node.state.v3.store.put(Put(b"busy", b"1"))
+        async with watching(api, create("busy", start_revision=1), create("quiet", start_revision=1)) as stream:
+            for _ in range(2):
+                await stream.next()
+            keys: list[str] = []
+            while len(keys) <= 3000:
+                keys += [key for _, key, _ in await stream.changes()]
+            assert keys.index("quiet") <= 1000
+
+    run(scenario)
+
+
+def test_the_number_of_watches_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watch, "MAX_WATCHES", 2)
+
+    async def scenario(api: Api) -> None:
+        async with watching(api, create(), create(), create()) as stream:
+            reasons = [(await stream.next()).get("cancel_reason") for _ in range(3)]
+            assert reasons == [None, None, "etcdserver: too many requests"]
+
+    run(scenario)
