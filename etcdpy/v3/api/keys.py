@@ -97,7 +97,7 @@ class Keys:
 
     def _write(self, command: Put | DeleteRange | Txn, token: str | None, done: Done) -> None:
         caller = self._service.identify(token)
-        self._service.propose(command, caller, lambda result: done(self._answer(result)))
+        self._service.propose(command, caller, lambda result: done(self._answer(result, is_write=True)))
 
     def _read(self, read: Range | Txn, token: str | None, serializable: bool, done: Done) -> None:
         """Reads the store of this member. Without `serializable`, the answer has everything that was acknowledged
@@ -117,16 +117,13 @@ class Keys:
         except RequestError as refusal:
             return refusal
 
-    def _answer(self, result: OperationResult | RequestError) -> Fields | RequestError:
+    def _answer(self, result: OperationResult | RequestError, *, is_write: bool = False) -> Fields | RequestError:
         if isinstance(result, RequestError):
             return result
-        if isinstance(result, RangeResult) and result.keys_only:
-            size = sum([len(record.key) for record in result.records])
-        else:
-            size = _size_of(result)
+        size = _size_of(result)
         if size > MAX_ANSWER_BYTES:
             text = f"grpc: received message larger than max ({size} vs. {MAX_ANSWER_BYTES})"
-            return RequestError(ErrorKind(RESOURCE_EXHAUSTED, text))
+            return RequestError(ErrorKind(RESOURCE_EXHAUSTED, f"{text}; the request was applied" if is_write else text))
         answer = fields_of(result)
         answer["header"] = self._service.header(result.revision)
         return answer
@@ -221,6 +218,8 @@ def _size_of(result: OperationResult) -> int:
         return sum(map(_size_of, result.responses))
     if isinstance(result, PutResult):
         return len(result.previous.value) if result.previous else 0
+    if isinstance(result, RangeResult) and result.keys_only:
+        return sum([len(record.key) for record in result.records])
     records = result.records if isinstance(result, RangeResult) else result.previous
     return sum([len(record.key) + len(record.value) for record in records])
 

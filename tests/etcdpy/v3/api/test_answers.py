@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from etcdpy.http.responses import Response
-from etcdpy.v3.api.answers import Responder
+from etcdpy.v3.api.answers import MAX_LARGE_ANSWERS, Responder
 from etcdpy.v3.api.messages import RANGE_ANSWER
 from etcdpy.v3.store.record import Record
 
@@ -30,3 +30,16 @@ def test_other_work_goes_on_while_a_large_range_is_encoded(count: int, keys_only
 
     assert asyncio.run(turns()) >= 10, "one answer after the other"
     assert [response.body.decode() for response in responses] == 2 * [RANGE_ANSWER.encode(answer)]
+
+
+def test_only_a_limited_number_of_large_answers_wait() -> None:
+    answer = {"kvs": [Record(b"a", b"x", 2, 2, 1, 0)] * 5000, "keys_only": False}
+
+    async def immediate_statuses() -> list[int]:
+        responder = Responder()
+        responses: list[Response] = []
+        for _ in range(MAX_LARGE_ANSWERS + 1):
+            responder.respond(RANGE_ANSWER, answer, responses.append)
+        return [response.status for response in responses]
+
+    assert asyncio.run(immediate_statuses()) == [429]
