@@ -246,3 +246,21 @@ def test_a_learner_votes_only_after_it_is_promoted() -> None:
         assert not any("isLearner" in one for one in call(first, "cluster/member/promote", added)["members"])
         eventually(lambda: "isLearner" not in call(learner, "maintenance/status", {}), "promotion")
         call(learner, "kv/put", {"key": "a"})
+
+
+def test_an_operator_moves_the_leadership_and_changes_members() -> None:
+    with Cluster(3, flags=["--strict-reconfig-check=false", "--election-timeout=2000"]) as cluster:
+        put(cluster.members, "a", "1")
+        old, (new, third) = cluster.leader, cluster.followers
+        ids = {one: call(one, "maintenance/status", {})["header"]["member_id"] for one in cluster.members}
+        call(old, "maintenance/transfer-leadership", {"targetID": ids[new]})
+        assert call(old, "maintenance/status", {})["leader"] == ids[new]
+
+        urls = ["http://127.0.0.1:1"]
+        members = call(new, "cluster/member/update", {"ID": ids[third], "peerURLs": urls})["members"]
+        assert [one["peerURLs"] for one in members if one["ID"] == ids[third]] == [urls]
+        members = call(new, "cluster/member/remove", {"ID": ids[third]})["members"]
+        assert {one["ID"] for one in members} == {ids[old], ids[new]}
+
+        call(new, "maintenance/defragment", {})
+        assert value_of(new, "a") == "1"

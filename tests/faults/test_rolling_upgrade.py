@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import io
 import json
 import re
 import subprocess
-import tarfile
 from collections.abc import Iterator, Sequence
 from functools import cache, partial
 from pathlib import Path
@@ -16,6 +14,7 @@ import pytest
 
 from etcdpy import __version__
 from tests.support.cluster import Cluster, Member, eventually
+from tests.support.v3 import Refused, call
 
 ROOT = Path(__file__).parents[2]
 PREVIOUS = "0.1.0"
@@ -39,9 +38,8 @@ def previous(tmp_path: Path) -> Path:
     """A checkout of the previous release."""
     source = previous_source()
     assert source is not None
-    with tarfile.open(fileobj=io.BytesIO(source)) as archive:
-        archive.extractall(tmp_path / "previous")
-    return tmp_path / "previous"
+    subprocess.run(["tar", "--extract"], input=source, cwd=tmp_path, check=True)
+    return tmp_path
 
 
 @pytest.fixture
@@ -105,10 +103,13 @@ def test_a_rolling_upgrade_with_a_way_back_until_all_members_are_upgraded(cluste
     restart(cluster, first, ROOT)
     eventually(partial(shows_versions, first, PREVIOUS, __version__, __version__), "versions of all members")
     assert has_cluster_version(first, PREVIOUS)
+    with pytest.raises(Refused, match="not capable"):
+        call(first, "kv/put", {"key": "a"})
 
     restart(cluster, last, ROOT)
     for member in cluster.members:
         eventually(partial(has_cluster_version, member, __version__), "new version of the cluster")
+    assert call(first, "kv/put", {"key": "a"})["header"]["revision"] == "2"
     first.kill()
     use(first, previous)
     first.start()
