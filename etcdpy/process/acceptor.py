@@ -71,7 +71,8 @@ class _Port:
     async def start(self) -> None:
         """The event loop's server accepts faster than we do. But it would begin every connection with TLS, or none."""
         if self.tls is None:
-            self._server = await asyncio.get_running_loop().create_server(self._protocol, sock=self._listening)
+            loop = asyncio.get_running_loop()
+            self._server = await loop.create_server(self._protocol, sock=self._listening, backlog=BACKLOG)
         else:
             self._accept_later()
 

@@ -205,3 +205,14 @@ def test_a_port_that_closes_while_it_accepts_leaves_no_socket_open(tls: Tls | No
 
     uvloop.run(scenario())
     gc.collect()
+
+
+def test_many_clients_can_connect_while_the_member_is_busy(tls: Tls | None) -> None:
+    """The kernel drops connections that don't fit into the port's queue."""
+
+    async def scenario(connect: Clients) -> None:
+        address = (await connect()).getpeername()
+        for _ in range(500):
+            socket.create_connection(address, timeout=5).close()
+
+    run(tls, scenario)
