@@ -18,6 +18,7 @@ from etcdpy.http.connection import Server
 from etcdpy.http.fast_lane import Answer, Lane
 from etcdpy.http.guard import Guard, own_host_names
 from etcdpy.http.request import Handler
+from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.monitoring import probing
 from etcdpy.monitoring.health import Health
 from etcdpy.monitoring.info import Info, set_log_level
@@ -82,17 +83,20 @@ def open_ports(
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
     metrics = exposition(v2.metrics, health, MemberMetrics(cluster, sources), connections)
     routes = {**v2.routes, **v3.routes, **page.routes, **health.routes, **_pages(config, cluster, machine, v2, metrics)}
+    waiting = WaitingBytes()
     return Ports(
-        _client_port(config, v2, v3, routes, audit),
-        _peer_port(cluster, page.peer_routes, peers.raft),
-        _metrics_port(config, {**health.routes, "/metrics": Route((), metrics)}),
+        _client_port(config, v2, v3, routes, audit, waiting),
+        _peer_port(cluster, page.peer_routes, peers.raft, waiting),
+        _metrics_port(config, {**health.routes, "/metrics": Route((), metrics)}, waiting),
     )
 
 
-def _client_port(config: Config, v2: V2Api, v3: V3Api, routes: dict[str, Route], audit: AuditLog | None) -> Listener:
+def _client_port(
+    config: Config, v2: V2Api, v3: V3Api, routes: dict[str, Route], audit: AuditLog | None, waiting: WaitingBytes
+) -> Listener:
     guard = Guard(config.host_whitelist, config.cors, own_host_names(map(str, config.advertise_client_urls)))
     app = App(routes, guard, config.client_cert_auth)
-    server = Server(app.serve)
+    server = Server(app.serve, waiting)
 
     def prepare(method: str, path: str, query: str, content_type: str | None) -> Answer | None:
         return v2.keys.prepare(method, path, query, content_type) or v3.prepare(method, path)
@@ -100,7 +104,7 @@ def _client_port(config: Config, v2: V2Api, v3: V3Api, routes: dict[str, Route],
     lane = Lane(
         prepare,
         server,
-        server.waiting,
+        waiting,
         app.date,
         app.cors_without_origin,
         config.max_request_bytes,
@@ -135,7 +139,10 @@ def _pages(
 
 
 def _peer_port(
-    cluster: ClusterService, routes: dict[str, Route], raft: Callable[[AiohttpHandler], AiohttpHandler]
+    cluster: ClusterService,
+    routes: dict[str, Route],
+    raft: Callable[[AiohttpHandler], AiohttpHandler],
+    waiting: WaitingBytes,
 ) -> Listener:
     info = Info(cluster)
     pages = {
@@ -144,12 +151,12 @@ def _peer_port(
         "/version": Route(("GET",), info.version),
         probing.PATH: Route(("GET",), probing.answer_probe),
     }
-    server = Server(raft(App(pages).serve))
+    server = Server(raft(App(pages).serve), waiting)
     return Listener(server, partial(server.shutdown, CLOSE_SECONDS))
 
 
-def _metrics_port(config: Config, routes: dict[str, Route]) -> Listener:
+def _metrics_port(config: Config, routes: dict[str, Route], waiting: WaitingBytes) -> Listener:
     """Serves programs that only watch the member. They need neither a certificate nor a password."""
     names = own_host_names(map(str, (*config.advertise_client_urls, *config.listen_metrics_urls)))
-    server = Server(App(routes, Guard(config.host_whitelist, frozenset(), names)).serve)
+    server = Server(App(routes, Guard(config.host_whitelist, frozenset(), names)).serve, waiting)
     return Listener(server, partial(server.shutdown, CLOSE_SECONDS))

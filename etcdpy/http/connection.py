@@ -326,10 +326,12 @@ class Connection(web.RequestHandler):
 class Server(web.Server):
     """Creates a `Connection` for each client."""
 
-    def __init__(self, handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]) -> None:
+    def __init__(
+        self, handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]], waiting: WaitingBytes
+    ) -> None:
         """The handler is cancelled when its client disconnects."""
         super().__init__(handler, handler_cancellation=True)
-        self.waiting = WaitingBytes()
+        self.waiting = waiting
 
     def __call__(self) -> web.RequestHandler:
         return Connection(

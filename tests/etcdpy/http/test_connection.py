@@ -9,7 +9,10 @@ from unittest.mock import Mock
 import pytest
 from aiohttp import web
 
+from etcdpy.http import waiting_bytes
 from etcdpy.http.connection import Exchange, Sent, Server
+from tests.support.http_fakes import Api, run
+from tests.support.waiting import until
 
 HEAD = b"PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n"
 
@@ -23,7 +26,7 @@ async def read_body(request: web.BaseRequest) -> web.StreamResponse:
 @pytest.mark.parametrize("turns", range(1, 6))
 def test_a_client_that_disconnects_before_its_body_is_no_error(turns: int, caplog: pytest.LogCaptureFixture) -> None:
     async def scenario() -> None:
-        connection = Server(read_body)()
+        connection = Server(read_body, waiting_bytes.WaitingBytes())()
         connection.connection_made(Mock(spec=asyncio.Transport))
         await asyncio.sleep(0)
         connection.data_received(HEAD)
@@ -35,3 +38,17 @@ def test_a_client_that_disconnects_before_its_body_is_no_error(turns: int, caplo
 
     asyncio.run(scenario())
     assert not caplog.records
+
+
+def test_the_unfinished_heads_of_all_ports_have_one_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting_bytes, "MAX_WAITING_BYTES", 2500)
+
+    async def scenario(api: Api) -> None:
+        async with contextlib.AsyncExitStack() as stack:
+            ports = (api.port, api.peer_port, api.metrics_port)
+            clients = [await stack.enter_async_context(api.connected(port)) for port in ports]
+            for _, writer in clients:
+                writer.write(b"GET /" + b"a" * 1000)
+            await until(lambda: sum(reader.at_eof() for reader, _ in clients) == 1, "one closed connection", seconds=5)
+
+    run(scenario)
