@@ -73,6 +73,8 @@ def _run(config: Config, connect: Connect | None) -> int:
     _disable_core_dumps()
     # If our parent process ignored SIGCHLD, we would inherit that, and could not wait for child processes.
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    if os.getpid() == 1:  # the first process of a container gets only signals that have a handler
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     # Imported late: `--help` and errors in flags appear without waiting for the server's modules.
     import asyncio
 

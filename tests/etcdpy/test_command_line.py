@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
+import psutil
 import pytest
 from dns.resolver import NoNameservers
 
@@ -255,3 +256,25 @@ def test_a_dns_server_that_does_not_answer(monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setattr("dns.resolver.resolve", Mock(side_effect=NoNameservers))
     with pytest.raises(OSError, match=r"^cannot look up the SRV records of a\.test: All nameservers failed"):
         command._srv_records("a.test")
+
+
+@pytest.mark.parametrize("path", [None, "/etc/own-authorities.pem"])
+def test_a_member_trusts_the_authorities_of_its_environment(monkeypatch: pytest.MonkeyPatch, path: str | None) -> None:
+    monkeypatch.delenv("SSL_CERT_FILE", raising=False)
+    if path:
+        monkeypatch.setenv("SSL_CERT_FILE", path)
+    serve_instead(monkeypatch, 0)
+    assert command.main([]) == 0
+    assert os.environ.get("SSL_CERT_FILE") == path
+
+
+def test_sigterm_ends_the_start_of_the_first_process_of_a_container() -> None:
+    container = ["unshare", "--pid", "--fork", "--kill-child"]
+    if subprocess.run([*container, "true"], capture_output=True).returncode:
+        pytest.skip("this user can't make a namespace for processes")
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        members = f"default=http://localhost:2380,other=http://127.0.0.1:{silent.getsockname()[1]}"
+        flags = [*SINGLE_MEMBER, f"--initial-cluster={members}", "--initial-cluster-state=existing"]
+        with subprocess.Popen([*container, sys.executable, "-m", "etcdpy", *flags]) as process, silent.accept()[0]:
+            psutil.Process(process.pid).children()[0].terminate()
+            assert process.wait() == 128 + signal.SIGTERM
