@@ -55,7 +55,7 @@ def hot_modules() -> list[Any]:
     # A single C file is slow to compile, but lets the compiler inline functions across modules.
     modules = mypycify([*MYPY_OPTIONS, *files], opt_level="3", debug_level="0", group_name="etcdpy")
     for module in modules:
-        # For this warning, gcc reads the C file again and again, which takes most of the time of a build.
+        # For this warning, gcc reads the C file again and again, which takes a third of the time of a build.
         module.extra_compile_args = [*module.extra_compile_args, "-Wno-misleading-indentation"]
     return modules
 

@@ -32,12 +32,6 @@ class RequestTimeoutLeaderFailure(RequestTimeout):
     text = "etcdserver: request timed out, possibly due to previous leader failure"
 
 
-class RequestTimeoutConnectionLost(RequestTimeout):
-    """This member is not connected to a majority."""
-
-    text = "etcdserver: request timed out, possibly due to connection lost"
-
-
 class TooManyRequests(ClusterError):
     """The request was refused before it was proposed. It had no effect."""
 

@@ -114,7 +114,7 @@ def _show_progress(checkout: Path, ended: threading.Event) -> None:
 def _step(checkout: Path) -> str:
     """The present step of the running build, which another process may have started."""
     begun = _log(checkout).read_text().count("building '") if _log(checkout).exists() else 0
-    return ("checking types", "the C compiler takes a minute or two")[begun] if begun < 2 else "linking the modules"
+    return ("checking types", "the C compiler takes some minutes")[begun] if begun < 2 else "linking the modules"
 
 
 @contextmanager

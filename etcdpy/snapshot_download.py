@@ -36,7 +36,7 @@ PAUSE_FACTOR: Final = 1.0
 
 READ_BYTES: Final = 256 << 10
 SLOWEST_BYTES_PER_SECOND: Final = 256 << 10
-PATIENCE_SECONDS: Final = 30.0
+STALL_SECONDS: Final = 30.0
 """A client may be slower than that for this time."""
 
 
@@ -118,15 +118,15 @@ async def _output_of_child(encode: Callable[[], Iterable[bytes]]) -> AsyncIterat
 async def _pass_on(pieces: asyncio.StreamReader, client: Client, framing: Framing) -> int:
     """Returns the number of bytes. Raises ConnectionError if the client has gone or is too slow."""
     clock = asyncio.get_running_loop().time
-    sent, patience = 0, PATIENCE_SECONDS
+    sent, timeout = 0, STALL_SECONDS
     while piece := await pieces.read(READ_BYTES):
         client.write(chunk(piece, framing))
         sent += len(piece)
         begun = clock()
         try:
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(timeout):
                 await client.drained()
         except TimeoutError:
             raise ConnectionAbortedError("client reads too slowly") from None
-        patience = min(patience - (clock() - begun) + len(piece) / SLOWEST_BYTES_PER_SECOND, PATIENCE_SECONDS)
+        timeout = min(timeout - (clock() - begun) + len(piece) / SLOWEST_BYTES_PER_SECOND, STALL_SECONDS)
     return sent

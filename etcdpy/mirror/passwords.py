@@ -10,8 +10,10 @@ from pathlib import Path
 
 def read_passwords(file: Path) -> dict[str, str]:
     """Raises ValueError for a line without a colon."""
+    if not file.exists():
+        return {}
     found = {}
-    for number, line in enumerate(file.read_text().splitlines() if file.exists() else (), 1):
+    for number, line in enumerate(file.read_text().splitlines(), 1):
         name, colon, password = line.rpartition(":")
         if line and not (colon and name and password):
             raise ValueError(f"{file}, line {number}: expected NAME:PASSWORD")

@@ -60,8 +60,8 @@ def _connect(address: str, port: int, timeout: float, _: object) -> None:
 
 def _find_udp_port(port: int, _timeout: float, _: object) -> None:
     """Reads the kernel's tables: a datagram would prove nothing, because services need not answer it."""
-    for table in ("/proc/net/udp", "/proc/net/udp6"):
-        for line in Path(table).read_text().splitlines()[1:] if Path(table).exists() else ():
+    for table in filter(Path.exists, (Path("/proc/net/udp"), Path("/proc/net/udp6"))):
+        for line in table.read_text().splitlines()[1:]:
             _, local, remote, *_rest = line.split()
             if int(local.rpartition(":")[2], 16) == port and remote.endswith(":0000"):  # not a client's socket
                 return

@@ -177,5 +177,6 @@ def _check_lease(machine: VersionedStateMachine, id: int, caller: Caller | None)
     if caller is not None and machine.auth.is_administrator(caller.user):
         return  # `check` has found that the caller is known
     lease = machine.store.keys.leases.get(id)
-    for key in sorted(lease.keys) if lease is not None else ():
-        machine.auth.check(caller, key, b"", PermissionKind.WRITE)
+    if lease is not None:
+        for key in sorted(lease.keys):
+            machine.auth.check(caller, key, b"", PermissionKind.WRITE)

@@ -37,7 +37,7 @@ class Lock(Keeping):
         self.token = 0
 
     @property
-    def _patience(self) -> float:
+    def _request_timeout(self) -> float:
         """The time for one request. A member without an answer must not use much more than the time of `wait`."""
         return min(max(self._deadline - now(), SHORTEST_REQUEST_SECONDS), self._session.timeout)
 
@@ -70,7 +70,7 @@ class Lock(Keeping):
         asked = now()
         had_doubles, self._may_have_doubles = self._may_have_doubles, True
         try:
-            event = yield from post(self._session, self._path, self._value, self._ttl, timeout=self._patience)
+            event = yield from post(self._session, self._path, self._value, self._ttl, timeout=self._request_timeout)
             self._entry = event.node.key
             self._may_have_doubles = had_doubles
         except UnknownOutcome:
@@ -97,7 +97,7 @@ class Lock(Keeping):
 
     def _line(self) -> Flow[list[Node]]:
         try:
-            directory = yield from get(self._session, self._path, quorum=True, timeout=self._patience)
+            directory = yield from get(self._session, self._path, quorum=True, timeout=self._request_timeout)
         except KeyNotFound:
             return []
         return sorted((node for node in directory.nodes if not node.dir), key=_created)
