@@ -15,6 +15,7 @@ ANSWER_SECONDS: Final = 4.0
 READ_SECONDS: Final = 1.5
 """Shorter, so that new reads reach a paused leader after other members have changed the keys. When it goes on, it must
 not answer them with old values."""
+NO_CONNECTION: Final = "no connection"
 CONNECT_SECONDS: Final = 1.0
 SERVER_ERROR: Final = 500
 """All answers with a lower status and an errorCode mean that the request had no effect."""
@@ -108,7 +109,7 @@ class Connection:
             except TimeoutError:
                 raise Broken("timeout") from None
             except OSError as error:
-                raise Refused(f"no connection: {type(error).__name__}") from None
+                raise Refused(f"{NO_CONNECTION}: {type(error).__name__}") from None
         return self._reader, self._writer
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.jepsen.connection import Connection, Refused, Unknown
+from tests.jepsen.workloads.v3 import ask
 from tests.support.cluster import HOST, Member
 
 EQUAL_WITHIN_SECONDS: Final = 10.0
@@ -26,7 +27,7 @@ def create_accounts(member: Member) -> None:
 
 
 def save_states(members: Sequence[Member], directory: Path) -> None:
-    """Writes `NAME.json` for each member: the whole tree, at the same index if that is possible."""
+    """Writes `NAME.json` for each member: the whole tree and v3's keys, at the same index if that is possible."""
     directory.mkdir(exist_ok=True)
     for member, state in zip(members, asyncio.run(_equal_states(members)), strict=True):
         if state is not None:
@@ -37,7 +38,7 @@ def save_states(members: Sequence[Member], directory: Path) -> None:
 async def _equal_states(members: Sequence[Member]) -> list[Any]:
     deadline = time.monotonic() + EQUAL_WITHIN_SECONDS
     states = await _states(members)
-    while len({state and state["index"] for state in states}) > 1 and time.monotonic() < deadline:
+    while len({state and (state["index"], state["revision"]) for state in states}) > 1 and time.monotonic() < deadline:
         await asyncio.sleep(PAUSE_SECONDS)
         states = await _states(members)
     return states
@@ -51,11 +52,17 @@ async def _state(member: Member) -> Any:
     connection = Connection(HOST, member.port)
     try:
         answer = await connection.ask("GET", "/v2/keys/?recursive=true&sorted=true&quorum=true")
+        v3 = await ask(connection, "kv/range", {"key": "\0", "range_end": "\0"})
     except (Refused, Unknown):
         return None
     finally:
         connection.close()
-    return {"index": answer.store_index, "node": _without_ttls(answer.node)}
+    return {
+        "index": answer.store_index,
+        "node": _without_ttls(answer.node),
+        "revision": v3["header"]["revision"],
+        "pairs": v3.get("kvs", []),
+    }
 
 
 def _without_ttls(node: Any) -> Any:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 from typing import Final
 
+from tests.jepsen.connection import NO_CONNECTION
 from tests.jepsen.fault import Fault
 from tests.jepsen.history import UNANSWERED, History, Operation
 from tests.jepsen.verdict import PASSED, Verdict
@@ -26,10 +27,12 @@ def judge_proof(
 
 
 def enough_operations(operations: Sequence[Operation], least: int) -> Verdict:
-    """At least so many with a known outcome, and some at the same time."""
-    known = sum(operation.outcome != "info" for operation in operations)
+    """At least so many with a known outcome from a member, some successes, and some at the same time."""
+    known = sum(one.outcome != "info" and not str(one.error).startswith(NO_CONNECTION) for one in operations)
     if known < least:
         return Verdict("void", f"{known} operations with a known outcome, expected {least}")
+    if not any(one.outcome == "ok" for one in operations):
+        return Verdict("void", "no operation succeeded")
     if not any(_overlap(*pair) for pair in pairwise(operations)):
         return Verdict("void", "no two operations at the same time")
     return PASSED

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -113,4 +114,7 @@ def test_few_operations_or_none_at_the_same_time_prove_nothing() -> None:
     assert enough_operations(at_once, 100) == PASSED
     assert enough_operations(at_once, 101).conclusion == "void"
     assert enough_operations(unknown, 1).conclusion == "void"
+    unsent = [replace(one, outcome="fail", error="no connection: ConnectionRefusedError") for one in at_once]
+    assert enough_operations([*at_once, *unsent], 101).conclusion == "void"
+    assert enough_operations([replace(one, outcome="fail", error=101) for one in at_once], 100).conclusion == "void"
     assert enough_operations(one_by_one, 100).conclusion == "void"

@@ -25,7 +25,8 @@ def judge_members(directory: Path) -> dict[str, Verdict]:
 
 
 def equal_state(states: Mapping[str, Any]) -> Verdict:
-    """Each state is `{"index": the store's index, "node": the whole tree}`, or None if a member did not answer."""
+    """A state has v2's `index` and its whole tree as `node`, and v3's `revision` and `pairs`. It is None if the member
+    did not answer."""
     silent = [name for name, state in states.items() if state is None]
     if silent or len(states) < 2:
         return Verdict("void", f"no state of {', '.join(silent) or 'two members'} at the end")
@@ -33,6 +34,9 @@ def equal_state(states: Mapping[str, Any]) -> Verdict:
     for name, state in others:
         if any(state[part] != expected[part] for part in ("index", "node")):
             return Verdict("violated", f"{first} and {name} differ: {_difference(expected, state)}")
+        for part in ("revision", "pairs"):
+            if state.get(part) != expected.get(part):
+                return Verdict("violated", f"{first} and {name} differ in the {part} of v3")
     return PASSED
 
 

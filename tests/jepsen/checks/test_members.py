@@ -18,6 +18,8 @@ def test_members_must_have_the_same_state_at_the_same_index() -> None:
     assert equal_state({"m1": state("1"), "m2": state("1")}).conclusion == "passed"
     assert "'value': '2'" in equal_state({"m1": state("1"), "m2": state("2")}).reason
     assert equal_state({"m1": state("1"), "m2": state("1", index=8)}).conclusion == "violated"
+    for v3 in ({"revision": "2"}, {"pairs": [{"key": "a"}]}):
+        assert equal_state({"m1": state("1"), "m2": {**state("1"), **v3}}).conclusion == "violated"
     assert equal_state({"m1": state("1"), "m2": None}).conclusion == "void"
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from tests.jepsen.checks.values import COMPARE_FAILED, KEY_NOT_FOUND
 from tests.jepsen.client import Client, Result
-from tests.jepsen.connection import ANSWER_SECONDS, READ_SECONDS, SERVER_ERROR, Broken, Refused, Unknown
+from tests.jepsen.connection import ANSWER_SECONDS, READ_SECONDS, SERVER_ERROR, Broken, Connection, Refused, Unknown
 from tests.jepsen.workload import User
 from tests.support.v3_json import decoded, encoded
 
@@ -95,7 +95,7 @@ class Compactor:
         if found.details and (revision := found.details[0] - KEPT) > 0:
 
             async def work() -> Result:
-                await _ask(client, "kv/compaction", {"revision": revision})
+                await ask(client.connection, "kv/compaction", {"revision": revision})
                 return Result(revision)
 
             await client.do("compact", "/v3/", revision, work)
@@ -109,7 +109,7 @@ class Compactor:
 
 async def read(client: Client, key: str) -> Result:
     async def work() -> Result:
-        answer = await _ask(client, "kv/range", {"key": key}, READ_SECONDS)
+        answer = await ask(client.connection, "kv/range", {"key": key}, READ_SECONDS)
         value = answer["kvs"][0]["value"] if "kvs" in answer else None
         return Result(value, details=[_revision(answer)])
 
@@ -118,14 +118,14 @@ async def read(client: Client, key: str) -> Result:
 
 async def write(client: Client, key: str, value: str) -> Result:
     async def work() -> Result:
-        return Result(value, details=[_revision(await _ask(client, "kv/put", {"key": key, "value": value}))])
+        return Result(value, details=[_revision(await ask(client.connection, "kv/put", {"key": key, "value": value}))])
 
     return await client.do("write", key, value, work)
 
 
 async def delete(client: Client, key: str) -> Result:
     async def work() -> Result:
-        answer = await _ask(client, "kv/deleterange", {"key": key})
+        answer = await ask(client.connection, "kv/deleterange", {"key": key})
         if "deleted" not in answer:
             raise Refused(KEY_NOT_FOUND)
         return Result(details=[_revision(answer)])
@@ -136,8 +136,8 @@ async def delete(client: Client, key: str) -> Result:
 async def compare_and_swap(client: Client, key: str, old: str, new: str) -> Result:
     async def work() -> Result:
         compare = {"target": "VALUE", "key": key, "value": old}
-        answer = await _ask(
-            client, "kv/txn", {"compare": [compare], "success": [_put(key, new)], "failure": [_get(key)]}
+        answer = await ask(
+            client.connection, "kv/txn", {"compare": [compare], "success": [_put(key, new)], "failure": [_get(key)]}
         )
         if "succeeded" in answer:
             return Result([old, new], details=[_revision(answer)])
@@ -199,11 +199,11 @@ def _revision(answer: Mapping[str, Any]) -> int:
     return int(answer["header"]["revision"])
 
 
-async def _ask(client: Client, method: str, message: Mapping[str, Any], seconds: float = ANSWER_SECONDS) -> Any:
+async def ask(connection: Connection, method: str, message: Mapping[str, Any], seconds: float = ANSWER_SECONDS) -> Any:
     """Returns the answer of a success. Raises Refused or Unknown."""
     body = json.dumps(encoded(message))
     try:
-        async with asyncio.timeout(seconds), aclosing(client.connection.lines("POST", f"/v3/{method}", body)) as lines:
+        async with asyncio.timeout(seconds), aclosing(connection.lines("POST", f"/v3/{method}", body)) as lines:
             [answer] = [_result(status, line) async for status, line in lines]
     except TimeoutError:
         raise Broken("timeout") from None
