@@ -178,3 +178,7 @@ def peer_headers(member: Member, **changed: str) -> str:
 def frame(*fields: Any) -> bytes:
     payload: bytes = msgpack.packb(fields)
     return len(payload).to_bytes(4, "big") + payload
+
+
+def until_watchers(member: Member, count: int) -> None:
+    cluster.eventually(lambda: member.json("GET", "/v2/stats/store")["watchers"] == count, f"{count} watchers", 10)

@@ -8,7 +8,16 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.security.member_process import Member, answers_in, is_closed, received, request, running, status_of
+from tests.security.member_process import (
+    Member,
+    answers_in,
+    is_closed,
+    received,
+    request,
+    running,
+    status_of,
+    until_watchers,
+)
 
 GET = b"GET /v2/keys/x HTTP/1.1\r\nHost: a\r\n"
 PUT = b"PUT /v2/keys/smuggle HTTP/1.1\r\nHost: a\r\nContent-Type: application/x-www-form-urlencoded\r\n"
@@ -63,12 +72,6 @@ def attack_slowly(member: Member) -> None:
             time.sleep(0.1)
     assert member.ask("DELETE", "/v2/keys/big?recursive=true")[0] == 200
     assert " error " not in member.log, "a client that is slow is no error of ours"
-
-
-def until_watchers(member: Member, count: int) -> None:
-    deadline = time.monotonic() + 5
-    while member.json("GET", "/v2/stats/store")["watchers"] != count:
-        assert time.monotonic() < deadline
 
 
 MIB = 1 << 20

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.security.member_process import Member, received, request, status_of
+from tests.security.member_process import Member, received, request, status_of, until_watchers
 
 BAD_JSON = {
     "deep arrays": "[" * 100_000,
@@ -102,17 +102,6 @@ def test_s12_invalid_ttls(member: Member, ttl: str) -> None:
 def test_s12_a_ttl_that_is_empty_is_none(member: Member) -> None:
     assert b"expiration" not in member.ask("PUT", "/v2/keys/ttl", "value=v&ttl=")[1]
     assert member.ask("DELETE", "/v2/keys/ttl")[0] == 200
-
-
-def watchers(member: Member) -> int:
-    return int(member.json("GET", "/v2/stats/store")["watchers"])
-
-
-def until_watchers(member: Member, count: int) -> None:
-    deadline = time.monotonic() + 10
-    while watchers(member) != count:
-        assert time.monotonic() < deadline, watchers(member)
-        time.sleep(0.05)
 
 
 def test_s13_watches_are_small_and_freed_when_their_clients_leave(member: Member) -> None:

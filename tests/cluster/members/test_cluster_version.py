@@ -39,7 +39,7 @@ def test_versions_are_numbers_and_not_texts() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "2", "v0.2.0", "0.x.0"])
-def test_what_is_no_version_is_an_error(text: str) -> None:
+def test_an_invalid_version_is_an_error(text: str) -> None:
     with pytest.raises(ValueError):  # noqa: PT011 - any text will do
         Version.parse(text)
 

@@ -292,7 +292,7 @@ def test_a_taken_value_in_doubt_is_never_said_to_be_there(monkeypatch: pytest.Mo
         Script(lambda url: next(replies, REFUSED)).play(flow)
 
 
-def test_what_is_no_counter_is_named(etcd: Client) -> None:
+def test_an_invalid_counter_is_named_in_the_error(etcd: Client) -> None:
     etcd.set("/text", "hello")
     with pytest.raises(ValueError, match="hello"):
         etcd.counter("/text").add()
@@ -311,7 +311,7 @@ def test_a_queue_gives_each_value_once_and_in_order(etcd: Client) -> None:
         queue.get(wait=0.1)
 
 
-def test_a_queue_wakes_those_who_wait(etcd: Client) -> None:
+def test_a_queue_wakes_waiting_readers(etcd: Client) -> None:
     threading.Timer(0.2, lambda: etcd.queue("/jobs").put("late")).start()
     assert etcd.queue("/jobs").get(wait=10) == "late"
 

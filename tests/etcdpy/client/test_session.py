@@ -119,7 +119,7 @@ def test_a_learned_url_proves_itself_again_after_a_failure() -> None:
     assert len(proofs) == 2
 
 
-def test_nobody_leads_a_client_away_from_tls() -> None:
+def test_a_client_with_tls_learns_no_plain_urls() -> None:
     one = session("https://a:2379")
     script = Script(lambda url: REFUSED, {"https://a:2379": members("http://evil:2379", "https://b:2379")})
     with pytest.raises(Unavailable):

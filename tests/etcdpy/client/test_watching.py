@@ -252,7 +252,7 @@ def test_refreshes_are_no_events(etcd: Client) -> None:
 
 
 @pytest.mark.parametrize("after", [-1, 1.5, True])
-def test_an_index_that_is_none(etcd: Client, after: Any) -> None:
+def test_an_invalid_index_is_refused(etcd: Client, after: Any) -> None:
     with pytest.raises(ValueError, match="after"):
         etcd.watch("/a", after=after)
 

@@ -54,7 +54,7 @@ def test_heads_and_bodies_are_told_apart(requests: list[tuple[bytes, bytes]], da
     "data",
     [b"\x16\x03\x01", b"GET /a b HTTP/1.1\r\n", b"GET /a\r\n", b"G(T / HTTP/1.1\r\n"],
 )
-def test_nobody_waits_for_the_rest_of_what_is_no_request(data: bytes) -> None:
+def test_an_invalid_beginning_of_a_request_is_refused_immediately(data: bytes) -> None:
     with pytest.raises(BadRequest, match=r"^400 "):
         Head().end(bytearray(data))
 

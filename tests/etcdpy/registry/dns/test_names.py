@@ -30,7 +30,7 @@ def test_a_service_has_the_addresses_of_its_passing_instances() -> None:
     assert answers(zone, "web.services.internal", "AAAA") == {"fd00::6"}
 
 
-def test_critical_instances_are_only_for_those_who_ask() -> None:
+def test_critical_instances_are_included_only_on_request() -> None:
     sick = json.dumps(WEB["web/sick"])
     assert read_service(["web", "sick"], sick) is None
     found = read_service(["web", "sick"], sick, all=True)

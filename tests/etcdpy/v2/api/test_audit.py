@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import json
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.support import passwords
 from tests.support.http_fakes import Api, running_api
 
 
 def basic(user: str) -> str:
-    return f"Authorization: Basic {base64.b64encode(f'{user}:secret'.encode()).decode()}\r\n"
+    return f"Authorization: {passwords.basic(user, 'secret')}\r\n"
 
 
 async def put_user(api: Api, name: str) -> None:

@@ -1,0 +1,126 @@
+"""The log and its unstable part, compared with plain lists."""
+
+from __future__ import annotations
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from raft.errors import InvalidMessage
+from raft.log import Log
+from raft.messages import ConfState, Entry, HardState
+from raft.storage import MemoryStorage
+from raft.unstable import Unstable
+
+
+def terms_from(steps: list[int]) -> list[int]:
+    terms, term = [], 1
+    for step in steps:
+        term += step
+        terms.append(term)
+    return terms
+
+
+logs = st.lists(st.sampled_from([0, 0, 0, 1, 2]), max_size=12).map(terms_from)
+
+
+def as_entries(terms: list[int], first: int = 1) -> list[Entry]:
+    return [Entry(term, index) for index, term in enumerate(terms, first)]
+
+
+def make_log(terms: list[int], stable: int, compacted: int) -> Log:
+    """A log with its first `stable` entries on disk. The first `compacted` ones are deleted."""
+    storage = MemoryStorage()
+    storage.save(None, as_entries(terms)[:stable], None)
+    if compacted:
+        storage.create_snapshot(compacted, ConfState())
+        storage.compact(compacted)
+    log = Log(storage, HardState(), compacted)
+    for entry in as_entries(terms)[stable:]:
+        log.append(entry)
+    return log
+
+
+@st.composite
+def any_log(draw: st.DrawFn) -> tuple[Log, list[int], int]:
+    terms = draw(logs)
+    stable = draw(st.integers(0, len(terms)))
+    compacted = draw(st.integers(0, stable))
+    return make_log(terms, stable, compacted), terms, compacted
+
+
+@given(any_log())
+def test_the_log_matches_a_plain_list(any_log: tuple[Log, list[int], int]) -> None:
+    log, terms, compacted = any_log
+    assert (log.first_index, log.last_index) == (compacted + 1, len(terms))
+    for index in range(len(terms) + 3):
+        known = compacted <= index <= len(terms)
+        expected = (terms[index - 1] if index else 0) if known else None
+        assert log.term(index) == expected
+    for lo in range(compacted + 1, len(terms) + 1):
+        for hi in range(lo + 1, len(terms) + 2):
+            assert list(log.entries(lo, hi, 1 << 30)) == as_entries(terms)[lo - 1 : hi - 1]
+
+
+@given(any_log(), st.integers(0, 15), st.integers(0, 30))
+def test_the_binary_search_matches_a_linear_search(any_log: tuple[Log, list[int], int], index: int, term: int) -> None:
+    log, _, compacted = any_log
+    walked = min(index, log.last_index)
+    while walked >= compacted and (log.term(walked) or 0) > term:
+        walked -= 1
+    found, found_term = log.find_conflict_by_term(index, term)
+    assert found == max(walked, 0)
+    assert found_term == ((log.term(walked) or 0) if walked >= compacted else 0)
+
+
+@given(any_log(), st.integers(0, 13), logs, st.integers(0, 12))
+def test_an_append_matches_a_model_with_a_list(
+    any_log: tuple[Log, list[int], int], prev: int, new: list[int], commit: int
+) -> None:
+    log, terms, compacted = any_log
+    log.commit_to(min(commit, len(terms)))
+    prev_term = log.term(prev) or 0
+    incoming = as_entries([max(term, prev_term) for term in new], prev + 1)
+    expected = list(as_entries(terms))
+    matches = compacted <= prev <= len(terms)
+    for entry in incoming if matches else ():
+        if entry.index <= len(expected) and expected[entry.index - 1].term != entry.term:
+            del expected[entry.index - 1 :]
+        if entry.index == len(expected) + 1:
+            expected.append(entry)
+    committed = as_entries(terms)[: log.commit]
+    try:
+        assert log.maybe_append(prev, prev_term, incoming) is (matches)
+    except InvalidMessage:
+        assert expected[: log.commit] != committed
+        return
+    assert [log.term(entry.index) for entry in expected[compacted:]] == [entry.term for entry in expected[compacted:]]
+    assert log.last_index == len(expected)
+
+
+@given(
+    st.lists(st.tuples(st.sampled_from(["append", "replace", "hand out", "stable"]), st.integers(1, 3)), max_size=40)
+)
+def test_the_unstable_part_matches_a_model_with_a_list_and_a_disk(todo: list[tuple[str, int]]) -> None:
+    """The model has a list for the log, and a list for the disk."""
+    unstable, term = Unstable(1), 1
+    log: list[Entry] = []
+    disk: list[Entry] = []
+    outstanding: list[Entry] = []
+    for what, number in todo:
+        if what == "append":
+            log.append(Entry(term, len(log) + 1))
+            unstable.append(log[-1])
+        elif what == "replace" and number <= len(log):
+            term += 1
+            del log[-number:]  # `number` counts from the end
+            log.append(Entry(term, len(log) + 1))
+            unstable.replace_from(log[-1:])
+        elif what == "hand out" and not outstanding:
+            outstanding = list(unstable.hand_out()[0])
+        elif what == "stable" and outstanding:
+            disk[outstanding[0].index - 1 :] = outstanding
+            unstable.stable_to(outstanding[-1].index, outstanding[-1].term)
+            outstanding = []
+        assert disk[: unstable.offset - 1] == log[: unstable.offset - 1]
+        assert unstable.entries == log[unstable.offset - 1 :]
+        assert unstable.handed <= len(log)

@@ -1,0 +1,41 @@
+"""The leader's knowledge of a follower, after random answers."""
+
+from __future__ import annotations
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from raft.progress import Inflights, Progress, ProgressState
+
+
+@given(
+    st.lists(
+        st.tuples(st.sampled_from(["send", "ack", "reject", "lost", "probe", "snapshot"]), st.integers(0, 15)),
+        max_size=40,
+    )
+)
+def test_match_never_decreases(todo: list[tuple[str, int]]) -> None:
+    progress = Progress(2, 1, Inflights(3, 100))
+    told, last_index = 0, 15
+    for what, number in todo:
+        if what == "send" and not progress.is_paused:
+            last = min(last_index, progress.next - 1 + number % 3)
+            progress.sent_append(last, 10 * (last - progress.next + 1), 0)
+        elif what == "ack":
+            told = max(told, number)
+            progress.maybe_update(number)
+            progress.inflights.free_to(number)
+            if progress.state == ProgressState.PROBE:
+                progress.become_replicate()
+        elif what == "reject" and progress.maybe_decrease(number, number // 2):
+            progress.become_probe()
+        elif what == "lost":
+            progress.inflights.free_first()
+        elif what == "probe":
+            progress.become_probe()
+        elif what == "snapshot":
+            progress.become_snapshot(number)
+        assert progress.match == told
+        assert progress.next > progress.match
+        assert len(progress.inflights.sent) <= 3
+        assert progress.inflights.bytes == sum(size for _, size in progress.inflights.sent)
