@@ -7,6 +7,7 @@ the unit. The table in rows.py uses some of the figures, with goals.
 from __future__ import annotations
 
 import itertools
+import statistics
 import time
 from base64 import b64encode
 from collections.abc import Callable, Generator, Iterator
@@ -170,14 +171,22 @@ def _snapshots_at_full_speed(planned: Plan, scale: Scale) -> Generator[Figure, N
     """Some connections write as fast as they can, and snapshots are rarer. Measure the writes of another client."""
     with run(planned, f"--snapshot-count={10 * scale.snapshot_count}") as cluster, ThreadPoolExecutor() as threads:
         leader, snapshots = cluster.leader().address, _Snapshots(cluster, scale)
-        busy = threads.submit(
-            wrk.run, leader, _BUSY_CONNECTIONS, 2 * scale.paced_seconds, put, scale.restart_keys // KEYS
-        )
+        busy = threads.submit(_write_until_snapshots, leader, snapshots, scale)
         found = paced.run(leader, _OTHER_CLIENT_PACE, lambda _: busy.done())
-        yield "busy.rate", busy.result().rate
+        yield "busy.rate", busy.result()
     yield "busy.longest.ms", found.longest_ms
     yield "busy.p99.ms", found.p99_ms
     yield "busy.taken.count", snapshots.count()
+
+
+def _write_until_snapshots(leader: Address, snapshots: _Snapshots, scale: Scale) -> float:
+    """Return the rate of the writes. Raise BenchError unless every member finishes a snapshot."""
+    seconds, rates = 2 * scale.paced_seconds, []
+    for _ in range(0, 2 * scale.paced_seconds_limit, seconds):
+        rates.append(wrk.run(leader, _BUSY_CONNECTIONS, seconds, put, scale.restart_keys // KEYS).rate)
+        if snapshots.count():
+            return statistics.mean(rates)
+    raise BenchError(f"no snapshot on every member in {seconds * len(rates)} s of writes at full speed")
 
 
 class _Snapshots:
