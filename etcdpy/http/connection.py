@@ -72,6 +72,7 @@ class Exchange:
         self._request = request
         self._transport = request.transport
         self.method, self.target = connection_of(request).line or (request.method, request.raw_path)
+        self._stall_deadline: asyncio.TimerHandle
         self._continue_is_due = False
 
     def check_head(self) -> None:
@@ -147,19 +148,25 @@ class Exchange:
         return self._unsent_bytes > MAX_UNSENT_BYTES
 
     async def drained(self) -> None:
-        """Waits until the write buffer is small. Raises ConnectionError if the client reads nothing for
-        `STALL_SECONDS`."""
-        unsent = self._unsent_bytes
-        while self.is_congested:
+        """Waits until the write buffer is small. A client that reads nothing for `STALL_SECONDS` is disconnected.
+
+        A timeout around `drain` would not work: after one cancellation, aiohttp cancels each further call."""
+        if self.is_congested:
+            self._expect_progress()
             try:
-                async with asyncio.timeout(STALL_SECONDS):
-                    await self._request.writer.drain()
-                return
-            except TimeoutError:
-                if self._unsent_bytes >= unsent:
-                    self.abort()
-                    raise ConnectionAbortedError("client reads too slowly") from None
-                unsent = self._unsent_bytes
+                await self._request.writer.drain()
+            finally:
+                self._stall_deadline.cancel()
+
+    def _expect_progress(self) -> None:
+        loop = asyncio.get_running_loop()
+        self._stall_deadline = loop.call_later(STALL_SECONDS, self._check_progress, self._unsent_bytes)
+
+    def _check_progress(self, unsent_before: int) -> None:
+        if self._unsent_bytes < unsent_before:
+            self._expect_progress()
+        else:
+            self.abort()
 
     def stream_begins(self) -> None:
         """Marks the response as one that lasts until the client disconnects."""

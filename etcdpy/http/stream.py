@@ -22,7 +22,7 @@ class Client(Protocol):
         """Whether too much data is waiting to be sent."""
 
     def drained(self) -> Awaitable[None]:
-        """Waits until more data can be sent. Raises ConnectionError if the client does not read."""
+        """Waits until more data can be sent. A client that does not read is disconnected."""
 
 
 class Stream(Protocol):

@@ -11,7 +11,7 @@ from aiohttp import web
 
 from etcdpy.http import waiting_bytes
 from etcdpy.http.connection import Exchange, Sent, Server
-from tests.support.http_fakes import Api, run
+from tests.support.http_fakes import Api, request_bytes, run
 from tests.support.waiting import until
 
 HEAD = b"PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n"
@@ -52,3 +52,34 @@ def test_the_unfinished_heads_of_all_ports_have_one_limit(monkeypatch: pytest.Mo
             await until(lambda: sum(reader.at_eof() for reader, _ in clients) == 1, "one closed connection", seconds=5)
 
     run(scenario)
+
+
+def test_a_refused_web_page_loses_its_connection() -> None:
+    async def scenario(api: Api) -> None:
+        request = request_bytes("POST", "/v2/keys/a", "value=1", headers="Origin: http://evil.test\r\n", closes=False)
+        assert (await api.raw(request * 2)).count(b"HTTP/1.1 403") == 1
+
+    run(scenario)
+
+
+def test_a_slow_client_stays_connected_until_it_reads_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.http.connection.STALL_SECONDS", 0.01)
+
+    async def answer(request: web.BaseRequest) -> web.StreamResponse:
+        await Exchange(request).drained()
+        return Sent(keep_alive=False)
+
+    async def scenario() -> None:
+        unsent = iter(range(2_000_000, 1_000_000, -50_000))
+        transport = Mock(spec=asyncio.Transport)
+        transport.get_write_buffer_size = lambda: next(unsent, 1_000_000)
+        connection = Server(answer, waiting_bytes.WaitingBytes())()
+        connection.connection_made(transport)
+        connection.pause_writing()
+        connection.data_received(request_bytes("GET", "/"))
+        await until(lambda: transport.abort.called or transport.close.called, "end of the connection")
+        assert next(unsent, None) is None, "the client was still reading"
+        assert transport.abort.called
+        connection.connection_lost(None)
+
+    asyncio.run(scenario())
