@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Generator, Iterable, Sequence
 from typing import Any
+from unittest.mock import Mock
 
 from cluster.storage.durable import DurableStorage, OpenedStorage, StorageConfig, create_storage, open_storage
 from cluster.storage.snapshot_files import Snapshotter
@@ -40,6 +41,7 @@ class DurableDriver:
     def __init__(self, conf_state: ConfState = VOTERS, config: StorageConfig = CONFIG) -> None:
         self.disk = FakeDisk()
         self.config = config
+        self.pause = Mock(side_effect=Pause)
         self.opened: OpenedStorage
         create_storage(self.disk, WAL_DIR, SNAP_DIR, METADATA, Snapshot(0, 0, conf_state), b"first header", ())
         self.open()
@@ -53,7 +55,7 @@ class DurableDriver:
         return Snapshotter(self.disk, SNAP_DIR)
 
     def open(self) -> None:
-        self.opened = open_storage(self.disk, WAL_DIR, SNAP_DIR, InlineSyncer(), Pause, self.config)
+        self.opened = open_storage(self.disk, WAL_DIR, SNAP_DIR, InlineSyncer(), self.pause, self.config)
 
     def reopen(self) -> None:
         self.storage.close()

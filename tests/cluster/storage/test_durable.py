@@ -158,6 +158,7 @@ def test_a_save_also_waits_if_the_disk_is_full_within_the_prepared_space() -> No
     driver.disk.fail = lambda call, path: refusals.pop() if refusals and call == "pwrite" else None
     driver.save(HardState(1, 2, 3), [entry(4)])
     assert not refusals
+    assert driver.pause.call_count >= 2, "without pauses, the attempts would use a whole processor"
     driver.reopen()
     assert driver.storage.last_index == 4
 

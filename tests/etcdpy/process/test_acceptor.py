@@ -14,12 +14,12 @@ from typing import cast
 import pytest
 import uvloop
 
-from cluster.tls.contexts import Tls, TlsConfig
+from cluster.tls.contexts import HANDSHAKE_SECONDS, Tls, TlsConfig
 from etcdpy.golang.url import Url
 from etcdpy.pki.certificates import Period, self_signed
 from etcdpy.pki.files import PairFiles, write_pair
 from etcdpy.process import silent
-from etcdpy.process.acceptor import Acceptor
+from etcdpy.process.acceptor import TLS_HANDSHAKE, Acceptor
 from etcdpy.process.descriptors import RESERVED, limit_for_clients, limit_for_peers, raise_limit
 from tests.support.ports import free_port
 
@@ -216,3 +216,23 @@ def test_many_clients_can_connect_while_the_member_is_busy(tls: Tls | None) -> N
             socket.create_connection(address, timeout=5).close()
 
     run(tls, scenario)
+
+
+def test_closing_the_ports_ends_silent_connections_and_unfinished_handshakes(tls: Tls | None) -> None:
+    async def scenario() -> None:
+        accepting, address = Acceptor(), ("127.0.0.1", free_port())
+        for scheme in ("http", "https") if tls else ("http",):
+            await accepting.listen(Url(scheme, *address), Echo, tls, limit_for_clients())
+        await accepting.start()
+        with socket.create_connection(address) as waiting, socket.create_connection(address) as later:
+            waiting.sendall(TLS_HANDSHAKE if tls else b"")
+            for client in (waiting, later):
+                client.setblocking(False)
+            assert await is_served(later)
+            accepting.close()
+            async with asyncio.timeout(HANDSHAKE_SECONDS / 2):
+                assert await is_closed(waiting)
+            later.shutdown(socket.SHUT_WR)
+            assert await is_closed(later)
+
+    uvloop.run(scenario())

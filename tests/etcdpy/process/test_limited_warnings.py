@@ -23,3 +23,6 @@ def test_many_slow_things_give_one_line_with_numbers(
     warning.add(1.0)
     assert vars(caplog.records[1])["fields"] == {"took": "1.000s", "expected": "0.1s", "more_since_last_line": 2}
     assert warning.count == 4
+    now += REPEAT_SECONDS
+    warning.add(1.0)
+    assert "more_since_last_line" not in vars(caplog.records[2])["fields"]

@@ -197,6 +197,14 @@ def test_after_a_crash_the_next_start_deletes_the_removed_files() -> None:
     assert after.listdir(DIR) == segments(after)
 
 
+def test_removed_files_do_not_return_after_a_power_cut() -> None:
+    """If only some of them returned, the log would have a gap."""
+    disk = FakeDisk()
+    filled(disk, 30).release(30, keep=1)
+    for seed in range(10):
+        assert segments(disk.power_cut(seed)) == segments(disk)
+
+
 def test_the_mark_of_a_snapshot_is_not_deleted() -> None:
     disk = FakeDisk()
     wal = create(disk)
