@@ -80,6 +80,7 @@ class App:
             return Sent(keep_alive=False)
         except ConnectionError as reason:  # the client has disconnected, or reads too slowly
             log.debug("connection ended", extra={"fields": {"reason": str(reason)}})
+            exchange.abort()
             return Sent(keep_alive=False)
 
     async def _serve(self, request: web.BaseRequest, exchange: Exchange) -> web.StreamResponse:

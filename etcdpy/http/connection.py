@@ -140,8 +140,7 @@ class Exchange:
 
     @property
     def _unsent_bytes(self) -> int:
-        transport = self._request.transport
-        return 0 if transport is None else transport.get_write_buffer_size()
+        return 0 if self._transport is None else self._transport.get_write_buffer_size()
 
     @property
     def is_congested(self) -> bool:
@@ -174,9 +173,8 @@ class Exchange:
 
     def abort(self) -> None:
         """Closes the connection immediately. Unsent data is lost."""
-        transport = self._request.transport
-        if transport is not None:
-            transport.abort()
+        if self._transport is not None:
+            self._transport.abort()
 
 
 class Connection(web.RequestHandler):

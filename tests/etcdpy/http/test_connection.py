@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Callable
 from unittest.mock import Mock
 
 import pytest
 from aiohttp import web
 
 from etcdpy.http import waiting_bytes
+from etcdpy.http.app import App, Route
 from etcdpy.http.connection import Exchange, Sent, Server
+from etcdpy.ports import AiohttpHandler
 from tests.support.http_fakes import Api, request_bytes, run
 from tests.support.waiting import until
 
@@ -62,6 +65,17 @@ def test_a_refused_web_page_loses_its_connection() -> None:
     run(scenario)
 
 
+async def until_aborted(handler: AiohttpHandler, unsent_bytes: Callable[[], int]) -> None:
+    """Sends a request on a congested connection. Only `abort` frees it: `close` waits until the client has read all."""
+    transport = Mock(spec=asyncio.Transport, get_write_buffer_size=unsent_bytes, get_extra_info={}.get)
+    connection = Server(handler, waiting_bytes.WaitingBytes())()
+    connection.connection_made(transport)
+    connection.pause_writing()
+    connection.data_received(request_bytes("GET", "/"))
+    await until(lambda: transport.abort.called, "aborted connection", seconds=5)
+    connection.connection_lost(None)
+
+
 def test_a_slow_client_stays_connected_until_it_reads_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcdpy.http.connection.STALL_SECONDS", 0.01)
 
@@ -69,17 +83,22 @@ def test_a_slow_client_stays_connected_until_it_reads_nothing(monkeypatch: pytes
         await Exchange(request).drained()
         return Sent(keep_alive=False)
 
-    async def scenario() -> None:
-        unsent = iter(range(2_000_000, 1_000_000, -50_000))
-        transport = Mock(spec=asyncio.Transport)
-        transport.get_write_buffer_size = lambda: next(unsent, 1_000_000)
-        connection = Server(answer, waiting_bytes.WaitingBytes())()
-        connection.connection_made(transport)
-        connection.pause_writing()
-        connection.data_received(request_bytes("GET", "/"))
-        await until(lambda: transport.abort.called or transport.close.called, "end of the connection")
-        assert next(unsent, None) is None, "the client was still reading"
-        assert transport.abort.called
-        connection.connection_lost(None)
+    unsent = iter(range(2_000_000, 1_000_000, -50_000))
+    asyncio.run(until_aborted(answer, lambda: next(unsent, 1_000_000)))
+    assert next(unsent, None) is None, "the client was still reading"
 
-    asyncio.run(scenario())
+
+def test_a_closing_connection_does_not_wait_for_a_client_that_reads_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.http.connection.STALL_SECONDS", 0.01)
+
+    async def answer(request: web.BaseRequest) -> web.StreamResponse:
+        asyncio.get_running_loop().call_soon(request.protocol.force_close)
+        await Exchange(request).drained()
+        return Sent(keep_alive=False)
+
+    asyncio.run(until_aborted(answer, lambda: 1 << 20))
+
+
+def test_a_client_that_is_too_slow_for_its_handler_loses_its_connection_immediately() -> None:
+    app = App({"/": Route((), Mock(side_effect=ConnectionAbortedError))})
+    asyncio.run(until_aborted(app.serve, lambda: 1 << 20))
