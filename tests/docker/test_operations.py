@@ -48,7 +48,7 @@ class Machines:
         volumes = [f"--volume={GROUPS}:{GROUPS}", f"--volume={self.files}/wheels:/wheels:ro"]
         options = ["--detach", f"--name={name}", f"--hostname={name}", "--network=lan", f"--ip={address}"]
         self.host.docker("run", *options, *SYSTEMD, *volumes, image, "/lib/systemd/systemd")
-        eventually(lambda: self.execute(name, "systemctl is-system-running || true") != "offline", "systemd")
+        eventually(lambda: self.execute(name, "systemctl is-system-running || true") not in ("", "offline"), "systemd")
 
     def execute(self, name: str, script: str) -> str:
         return self.host.docker("exec", "--workdir=/checkout", name, "sh", "-ec", script)

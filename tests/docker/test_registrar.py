@@ -252,7 +252,8 @@ def test_a_failed_container_is_left_to_its_ttl(etcd: Client, docker: Daemon, sta
         docker.run(name, "sh", "-c", f"nc -l -p 80; exit {code}", options=["--rm", f"--publish={port}:80"])
     good, bad = entry(docker, "good"), entry(docker, "bad", 8081)
     becomes(etcd, good | bad)
-    for port in (8080, 8081):
+    for name, port in (("good", 8080), ("bad", 8081)):
+        docker.docker("exec", name, "sh", "-c", "until netstat -ltn | grep -q :80; do sleep 0.1; done")
         socket.create_connection((docker.address, port)).close()
     eventually(lambda: not docker.docker("ps", "--all", "--quiet"), "end of both containers")
     becomes(etcd, bad, PROMPT_SECONDS)

@@ -84,7 +84,9 @@ def test_systemd_runs_the_services(machine: Daemon) -> None:
     execute(machine, f"sed -i '{ONE_MEMBER}' /etc/etcdpy/etcdpy.env")
     execute(machine, start)
     machine.run("shop", "httpd", "-f", options=["--publish=80", "--env=SERVICE_NAME=shop"])
-    eventually(lambda: execute(machine, f"{PROGRAMS}/bin/python3 -c '{ASK}' || true"), "`shop` in DNS", seconds=60)
+    eventually(
+        lambda: execute(machine, f"{PROGRAMS}/bin/python3 -c '{ASK}' || true") != "", "`shop` in DNS", seconds=60
+    )
     execute(machine, f"systemctl stop {' '.join(SERVICES)}")
     results = execute(machine, f"systemctl show --property=Result {' '.join(SERVICES)}")
     assert results.split() == ["Result=success"] * len(SERVICES), execute(machine, "journalctl --unit='etcdpy-*'")

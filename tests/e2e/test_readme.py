@@ -171,5 +171,5 @@ class Tour:
     def _change_until_it_is_shown(self, command: str, watching: subprocess.Popen[str]) -> None:
         """Repeats the change until the watch shows it, because the test can't see when the watch begins."""
         shown = self._user.watched
-        eventually(lambda: self._user.run(command) and shown.read_text(), "the change in the other terminal")
+        eventually(lambda: bool(self._user.run(command) and shown.read_text()), "the change in the other terminal")
         press_ctrl_c(watching)

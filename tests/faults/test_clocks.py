@@ -117,7 +117,7 @@ def test_no_key_expires_early_when_leaders_with_different_clocks_fail(cluster: C
     try:
         with leaders_die(cluster, every=2.5) as killed:
             end = time.monotonic() + SECONDS
-            while time.monotonic() < end:
+            while time.monotonic() < end or len(killed) < 3 or expiring.read_in_time < 3:
                 expiring.write()
                 expiring.check()
                 time.sleep(0.2)
@@ -126,8 +126,6 @@ def test_no_key_expires_early_when_leaders_with_different_clocks_fail(cluster: C
         refresher.join()
     assert not lost, f"the refresher lost its key: {lost[0]}"
     assert not expiring.early, expiring.early
-    assert expiring.read_in_time >= 3
-    assert len(killed) >= 3
     cluster.start()
     first = cluster.members[0]
     eventually(lambda: first.get("/once/0").status == 404, "expiry", seconds=TTL)

@@ -105,11 +105,12 @@ def test_a_follower_with_a_full_disk_does_not_affect_the_others() -> None:
 def follower_is_full(cluster: Cluster, disks: list[LoopDisk]) -> None:
     leader, follower = cluster.leader, cluster.followers[0]
     disk = disks[cluster.members.index(follower)]
+    assert follower.put(BEFORE, value=VALUE).status == 201
     with filled(disk):
         for i in range(70):  # 7 MB, more than was made ready ahead
             assert leader.put(f"/k/{i}", value=VALUE).status == 201
-        assert follower.get("/k/0").status == 200
-        assert "disk full" in follower.log_text
+        eventually(lambda: "disk full" in follower.log_text, "full disk in the log")
+        assert follower.get(BEFORE).status == 200
         assert follower.is_running
         assert cluster.leader is leader
     keys = [f"/k/{i}" for i in range(70)]

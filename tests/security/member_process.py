@@ -64,6 +64,7 @@ class Member:
         with self.connect(peer=peer) as connection:
             with contextlib.suppress(ConnectionError):  # the server may refuse it before it has read everything
                 connection.sendall(data)
+                connection.recv(1, socket.MSG_PEEK)  # waits for the beginning of the answer
             return received(connection, silence_seconds)
 
     def ask(self, method: str, target: str, body: str = "", headers: str = "", user: str = "") -> tuple[int, bytes]:

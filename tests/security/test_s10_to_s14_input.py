@@ -148,10 +148,10 @@ def test_s13_clients_that_disappear_are_detected(member: Member, watching: bool)
 
 def test_s14_a_flood_of_new_keys_and_ttls_causes_no_election(member: Member) -> None:
     _, term = member.raft
-    flood = request("POST", "/v2/keys/flood", "value=v&ttl=1") * 1000
+    flood = request("POST", "/v2/keys/flood", "value=v&ttl=1") * 1000 + request("GET", "/version", connection="close")
     with member.connect() as connection:
         connection.sendall(flood)
-        assert received(connection).count(b"HTTP/1.1 201") == 1000
+        assert received(connection, 20).count(b"HTTP/1.1 201") == 1000
     deadline = time.monotonic() + 10
     while b"nodes" in member.ask("GET", "/v2/keys/flood")[1]:
         assert time.monotonic() < deadline

@@ -45,7 +45,7 @@ def test_a_file_instead_of_the_directory_is_ignored(member: Cluster, etcd: Clien
         eventually(lambda: zone.is_complete, "complete zone")
         etcd.delete("/services")
         etcd.set("/services/web/1", "10.0.0.1:80")
-        eventually(lambda: ask(zone, WEB).answer, "new entry")
+        eventually(lambda: bool(ask(zone, WEB).answer), "new entry")
         etcd.delete("/services", recursive=True)
         etcd.set("/services", "no directory")
         etcd.delete("/services")
