@@ -90,8 +90,8 @@ def _status(endpoint: Endpoint, path: str, timeout: float) -> Flow[int]:
 
 
 def _execute(command: str, timeout: float, is_cancelled: Callable[[], bool]) -> None:
-    """The command has a session of its own, so that its children can be killed with it. It gets signals even if this
-    thread blocks them."""
+    """The command has a process group of its own, so that its children can be killed with it. It gets signals even if
+    this thread blocks them."""
     deadline = now() + timeout
     with tempfile.TemporaryFile() as output:
         files = [
@@ -104,7 +104,7 @@ def _execute(command: str, timeout: float, is_cancelled: Callable[[], bool]) -> 
             ["sh", "-c", command],
             os.environ,
             file_actions=files,
-            setsid=True,
+            setpgroup=0,  # conda's Python lacks `setsid`
             setsigmask=(),
             setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),  # Python ignores them
         )
