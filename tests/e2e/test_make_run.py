@@ -122,6 +122,9 @@ def call(directory: Path, url: str, method: str = "GET", **form: str) -> Any:
 def is_healthy(directory: Path, url: str) -> bool:
     try:
         return bool(call(directory, f"{url}/health")["health"] == "true")
+    except urllib.error.HTTPError as refusal:
+        refusal.close()
+        return False
     except OSError:
         return False
 

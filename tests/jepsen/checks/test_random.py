@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 
 from tests.jepsen.checks import judge
 from tests.jepsen.checks.simulated import SECOND, TTL, USERS, simulate
+from tests.jepsen.checks.watch import ACTIONS
 from tests.jepsen.history import History, Operation, history_of
 
 SEEDS = st.integers(0, 1 << 32)
@@ -113,9 +114,11 @@ def gone_too_late(operations: Sequence[Operation]) -> Wrong:
 
 def _with_events(change: Callable[[list[Any]], list[Any]]) -> Callable[[Sequence[Operation]], Wrong]:
     def plant(operations: Sequence[Operation]) -> Wrong:
+        """The check can compare only the events of writes that were answered."""
+        answered = {op.index for op in operations if op.f in ACTIONS and op.outcome == "ok"}
         for watch in _known(operations, "watch"):
             events = watch.value["events"]
-            if len(events) > 2:
+            if len(events) > 2 and {events[0][0], events[1][0]} <= answered:
                 yield watch, replace(watch, value={"events": change(events)})
 
     return plant
