@@ -39,6 +39,7 @@ class Server:
         self._limit = limit
         self._udp_ports: list[socket.socket] = []
         self._tcp_ports: list[asyncio.Server] = []
+        self._tasks: set[asyncio.Task[None]] = set()
         self._connections: dict[asyncio.StreamWriter, None] = {}
         """The one that was idle for the longest time comes first."""
 
@@ -48,7 +49,7 @@ class Server:
         port = _AnyAddress(udp) if address.is_any else udp
         asyncio.get_running_loop().add_reader(udp, self._receive, port)
         self._udp_ports.append(udp)
-        self._tcp_ports.append(await asyncio.start_server(self._serve, sock=tcp))
+        self._tcp_ports.append(await asyncio.start_server(self._connected, sock=tcp))
 
     def close(self) -> None:
         for udp in self._udp_ports:
@@ -72,6 +73,12 @@ class Server:
             except BlockingIOError:
                 return
             self._answer(packet, client[0], PLAIN_UDP_BYTES, send, client)
+
+    def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """If `start_server` made the task, Python 3.12 would log its cancellation as an error."""
+        task = asyncio.create_task(self._serve(reader, writer))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Answers the queries of a connection. Each has its length in front."""

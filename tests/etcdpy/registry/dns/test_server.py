@@ -151,6 +151,15 @@ def test_clients_that_disappear_at_once(caplog: pytest.LogCaptureFixture) -> Non
     assert caplog.records == []
 
 
+def test_a_server_with_open_connections_stops_without_an_error(caplog: pytest.LogCaptureFixture) -> None:
+    with running(ZONE) as port:
+        connection = connect(port)
+        connection.sendall(framed(dns.message.make_query(NAME, "A")))
+        assert read_answer(connection).answer
+    connection.close()
+    assert caplog.records == []
+
+
 def test_a_client_that_reads_no_answers_is_not_read_either() -> None:
     async def serve() -> None:
         reader, writer = asyncio.StreamReader(), mock.MagicMock()
