@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Final
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import psycopg
@@ -74,6 +75,9 @@ class Server:
         try:
             with urlopen(self.url, timeout=2) as answer:
                 found = json.load(answer)
+        except HTTPError as refusal:
+            refusal.close()
+            return ""
         except OSError:
             return ""
         return str(found["role"]) if found["state"] in ("running", "streaming") else ""
