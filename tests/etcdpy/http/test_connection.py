@@ -102,3 +102,20 @@ def test_a_closing_connection_does_not_wait_for_a_client_that_reads_nothing(monk
 def test_a_client_that_is_too_slow_for_its_handler_loses_its_connection_immediately() -> None:
     app = App({"/": Route((), Mock(side_effect=ConnectionAbortedError))})
     asyncio.run(until_aborted(app.serve, lambda: 1 << 20))
+
+
+def test_a_client_that_has_read_everything_stays_connected(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.http.connection.STALL_SECONDS", 0)
+    transport = Mock(spec=asyncio.Transport, get_write_buffer_size=lambda: 1 << 20)
+
+    async def read_everything() -> None:
+        transport.get_write_buffer_size = lambda: 0
+
+    async def scenario() -> None:
+        connection = Server(read_body, waiting_bytes.WaitingBytes())()
+        await Exchange(Mock(protocol=connection, transport=transport, writer=Mock(drain=read_everything))).drained()
+        for _ in range(10):
+            await asyncio.sleep(0)
+
+    asyncio.run(scenario())
+    assert not transport.abort.called
