@@ -46,7 +46,7 @@ def names(network: Network, members: str, tmp_path_factory: pytest.TempPathFacto
     with Host("names") as host:
         resolver = dns.resolver.Resolver(configure=False)
         resolver.nameservers = [network.connect(host)]
-        resolver.lifetime = 10
+        resolver.lifetime = 1
         command = (ETCDPYCTL, "dns", "--listen=0.0.0.0:53", f"--endpoints={members}")
         host.start(*command, log=tmp_path_factory.mktemp("dns") / "log")
         yield resolver

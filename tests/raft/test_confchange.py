@@ -31,6 +31,6 @@ def test_membership_changes_match_a_model_with_sets(todo: list[ConfChange]) -> N
             after[change.node_id] = "learner"
         before, conf_state = conf_state, confchange.apply(conf_state, change)
         roles = after if "voter" in after.values() else roles
-        assert conf_state.voters == tuple(sorted(who for who, role in roles.items() if role == "voter"))
-        assert conf_state.learners == tuple(sorted(who for who, role in roles.items() if role == "learner"))
+        assert conf_state.voters == tuple(sorted(member for member, role in roles.items() if role == "voter"))
+        assert conf_state.learners == tuple(sorted(member for member, role in roles.items() if role == "learner"))
         assert len(set(before.voters) ^ set(conf_state.voters)) <= 1, "one voter at a time, so majorities meet"

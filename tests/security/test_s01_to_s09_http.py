@@ -56,7 +56,7 @@ def attack_slowly(member: Member) -> None:
         for number, connection in enumerate(lazy):
             watch = request("GET", "/v2/keys/big?wait=true&recursive=true&stream=true")
             connection.sendall(watch if number % 2 else request("GET", "/v2/keys/big?recursive=true") * 40)
-        until_watchers(member, len(lazy) // 2)
+        until_watchers(member, len(lazy) // 2, seconds=5)
         for _ in range(3):
             assert member.ask("PUT", "/v2/keys/big/a", f"value={'w' * 500_000}")[0] == 200
         while time.monotonic() - begun < 9:

@@ -112,13 +112,16 @@ def gone_too_late(operations: Sequence[Operation]) -> Wrong:
             yield read, replace(read, value="old", index=9)
 
 
-def _with_events(change: Callable[[list[Any]], list[Any]]) -> Callable[[Sequence[Operation]], Wrong]:
+def _with_events(
+    change: Callable[[list[Any]], list[Any]], compared: Sequence[int] = ()
+) -> Callable[[Sequence[Operation]], Wrong]:
+    """The events at the places `compared` must come from answered writes: the check has nothing else to compare."""
+
     def plant(operations: Sequence[Operation]) -> Wrong:
-        """The check can compare only the events of writes that were answered."""
         answered = {op.index for op in operations if op.f in ACTIONS and op.outcome == "ok"}
         for watch in _known(operations, "watch"):
             events = watch.value["events"]
-            if len(events) > 2 and {events[0][0], events[1][0]} <= answered:
+            if len(events) > 2 and all(events[place][0] in answered for place in compared):
                 yield watch, replace(watch, value={"events": change(events)})
 
     return plant
@@ -135,10 +138,13 @@ WRONG = {
     "two holders": ("lock", two_holders),
     "gone too early": ("ttl", gone_too_early),
     "gone too late": ("ttl", gone_too_late),
-    "missing event": ("watch", _with_events(lambda events: [events[0], *events[2:]])),
+    "missing event": ("watch", _with_events(lambda events: [events[0], *events[2:]], compared=[1])),
     "repeated event": ("watch", _with_events(lambda events: [events[0], *events])),
     "events out of order": ("watch", _with_events(lambda events: events[::-1])),
-    "changed event": ("watch", _with_events(lambda events: [[*events[0][:3], "another value"], *events[1:]])),
+    "changed event": (
+        "watch",
+        _with_events(lambda events: [[*events[0][:3], "another value"], *events[1:]], compared=[0]),
+    ),
     "foreign event": ("watch", _with_events(lambda events: [*events, [events[-1][0] + 1, "set", "/other", "1"]])),
 }
 
