@@ -55,19 +55,15 @@ class Peer:
         self._random = random
         self._on_unreachable = on_unreachable
         self._on_refused = on_refused
-        self._connection: Connection | None = None
-        self._connected_url = ""
         self._wakeup = asyncio.Event()
         self._logged: set[tuple[str, int]] = set()
 
     def update(self, urls: Sequence[str]) -> None:
-        """Changes the URLs. If the current connection uses a removed URL, it is replaced."""
-        if self.urls == tuple(urls):
-            return
-        self.urls = tuple(urls)
-        if self._connection is not None and self._connected_url not in self.urls:
-            self._connection.abort()
-        self.wake()
+        """Changes the URLs for the next connection. The present one stays, as in etcd: the member listens on its new
+        URLs only after a restart, and until then it needs our messages, also to learn that the change is committed."""
+        if self.urls != tuple(urls):
+            self.urls = tuple(urls)
+            self.wake()
 
     def wake(self) -> None:
         """Tries to connect now instead of waiting, because the member is probably reachable."""
@@ -115,7 +111,7 @@ class Peer:
         """Uses the connection until it is lost. Returns how many seconds it lasted. When cancelled, it first sends the
         remaining data."""
         clock = asyncio.get_running_loop().time
-        self._connection, self._connected_url, self.active_since = connection, url, clock()
+        self.active_since = clock()
         self._logged.clear()
         log.info("peer connected", extra={"fields": self._fields(url=url)})
         self.outbound.connected(connection.writer.transport)
@@ -126,7 +122,7 @@ class Peer:
             await connection.close(FLUSH_SECONDS)
             raise
         finally:
-            self._connection = self.active_since = None
+            self.active_since = None
             self.outbound.lost()
             connection.abort()
         log.warning("peer lost", extra={"fields": self._fields(url=url, reason=reason)})

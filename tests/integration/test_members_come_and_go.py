@@ -118,3 +118,22 @@ def test_force_new_cluster_keeps_all_acknowledged_writes(tmp_path: Path) -> None
         await lost[0].stop()
 
     run(tmp_path, scenario)
+
+
+def test_members_work_between_the_change_of_their_peer_urls_and_their_restart(tmp_path: Path) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        nodes = [member.server.node for member in cluster.members]
+        await until(lambda: all(len(node.reachable()) == 3 for node in nodes), "all connections")
+        for member, port in zip(cluster.followers, free_ports(2), strict=True):
+            url, own = Url("http", "127.0.0.1", port), f"/{member.server.node.status.member_id:x}"
+            assert (await members_call(member, "PUT", own, str(url))).status == 204
+            assert (await member.put(f"/before/{port}", value="1")).status == 201
+            member.config = replace(member.config, listen_peer_urls=(url,), initial_advertise_peer_urls=(url,))
+        for member in cluster.followers:
+            await member.stop()
+            await member.start()
+        await cluster.settle()
+        for member in cluster.members:
+            assert (await member.put(f"/after/{member.name}", value="1")).status == 201
+
+    run(tmp_path, scenario)

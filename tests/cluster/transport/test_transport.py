@@ -157,21 +157,20 @@ def test_the_second_url_is_used_if_the_first_does_not_work(loop: str) -> None:
     run_on(loop, test)
 
 
-def test_new_urls_replace_a_connection_to_an_old_url(loop: str) -> None:
+def test_new_urls_are_used_when_the_connection_to_the_old_url_ends(loop: str) -> None:
     async def test() -> None:
-        async with Cluster(old := Member(2)), Cluster(new := Member(2)), Cluster(one := Member(1)):
-            for two in (old, new):
-                two.transport.add_peer(1, [one.url])
-            one.transport.add_peer(2, [old.url])
-            await until(lambda: old.sees_inbound(1) and one.connected(2))
-            one.transport.add_peer(2, [old.url, new.url])
-            one.transport.send([heartbeat(1, 2, 1)])
-            await until(lambda: old.received == [heartbeat(1, 2, 1)])
-            one.transport.add_peer(2, [new.url])
+        async with Cluster(new := Member(2)), Cluster(one := Member(1)):
+            async with Cluster(old := Member(2)):
+                for two in (old, new):
+                    two.transport.add_peer(1, [one.url])
+                one.transport.add_peer(2, [old.url])
+                await until(lambda: old.sees_inbound(1) and one.connected(2))
+                one.transport.add_peer(2, [new.url])
+                one.transport.send([heartbeat(1, 2, 1)])
+                await until(lambda: old.received == [heartbeat(1, 2, 1)])
             await until(lambda: new.sees_inbound(1) and one.connected(2))
             one.transport.send([heartbeat(1, 2, 2)])
             await until(lambda: new.received == [heartbeat(1, 2, 2)])
-            assert old.received == [heartbeat(1, 2, 1)]
 
     run_on(loop, test)
 
@@ -358,9 +357,10 @@ def test_messages_to_a_member_that_does_not_read_use_limited_memory(loop: str, m
                 await asyncio.sleep(0)
             await until(lambda: one.unreachable)
             assert stream.outbound.dropped > 100
-            assert stream._connection is not None
-            assert stream._connection.writer.transport.get_write_buffer_size() < (1 << 20) + 101_000
-            stream._connection.abort()
+            connection = stream.outbound._transport
+            assert connection is not None
+            assert connection.get_write_buffer_size() < (1 << 20) + 101_000
+            connection.abort()
 
     run_on(loop, test)
 
