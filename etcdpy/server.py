@@ -43,10 +43,9 @@ from etcdpy.process.acceptor import Acceptor
 from etcdpy.process.descriptors import limit_for_clients, limit_for_peers
 from etcdpy.process.garbage import GarbageCollection
 from etcdpy.process.systemd import notify, notify_when_ready
+from etcdpy.regular_work import add_regular_work
 from etcdpy.state_machine import StateMachine
-from etcdpy.v2.expiry import Expiry
 from etcdpy.v2.store.store import Store
-from etcdpy.v3.upkeep import PERIODIC, Upkeep
 
 log = logging.getLogger(__name__)
 
@@ -141,6 +140,7 @@ class Server:
         self._transport = Transport(identity, dialler=dialler, snapshots=files.snapshots, random=random.Random())
         runtime = real_runtime(asyncio.get_running_loop())
         self.replica = Replica(files, self._state_machine, self._transport, runtime, _replica_config(config))
+        add_regular_work(self.replica, self._state_machine, config, runtime)
         self.node = self.replica.node
         self._ports: Ports | tuple[()] = ()
         self._acceptor = Acceptor()
@@ -148,14 +148,12 @@ class Server:
 
     async def start(self) -> None:
         """Takes part in the cluster, and opens the ports. Raises OSError if an address is not available."""
-        self.replica.at_each_tick(Expiry(self.node, self.store).check)
         self.replica.at_each_tick(GarbageCollection(time.monotonic).check)
         self.replica.at_each_tick(self._sources.event_loop.check)
         self.replica.start()
         for warning in warnings(self._config):
             log.warning(warning)
         cluster = ClusterService(self.node, time.time)
-        self.replica.at_each_tick(self._upkeep(cluster).check)
         self._watching = [
             asyncio.create_task(CertificateExpiry(self._tls.expiries, time.time).watch()),
             asyncio.create_task(self._sources.disk_usage.watch()),
@@ -166,12 +164,6 @@ class Server:
         fields = {"member": f"{identity.member_id:x}", "cluster": f"{identity.cluster_id:x}"}
         more = {"name": self._config.name, "compiled": is_compiled(raft.rawnode)}
         log.info("member started", extra={"fields": {**fields, **more}})
-
-    def _upkeep(self, cluster: ClusterService) -> Upkeep:
-        config, (revisions, seconds) = self._config, self._config.auto_compaction_retention
-        retention = int(seconds * 1e9) if config.auto_compaction_mode == PERIODIC else revisions
-        store = self._state_machine.v3.store
-        return Upkeep(cluster, store, config.election_timeout_ms, config.auto_compaction_mode, retention)
 
     async def _listen(self, cluster: ClusterService) -> None:
         config = self._config

@@ -6,14 +6,15 @@ less than a millisecond.
 
 from __future__ import annotations
 
-import asyncio
 from collections import deque
+from collections.abc import Callable
 from typing import Any, Final
 
 from cluster.errors import ClusterError
-from etcdpy.cluster_service import ClusterService
+from etcdpy.cluster_service import Node
 from etcdpy.v3.commands import Compact, LeaseExpire
 from etcdpy.v3.store.store import Store
+from raft.messages import Role
 
 EXPIRED_AT_ONCE: Final = 1000
 REPEAT_TICKS: Final = 10
@@ -32,11 +33,18 @@ class Upkeep:
     """The caller calls `check` at each tick."""
 
     def __init__(
-        self, cluster: ClusterService, store: Store, election_timeout_ms: int, mode: str, retention: int
+        self,
+        node: Node,
+        store: Store,
+        election_timeout_ms: int,
+        mode: str,
+        retention: int,
+        call_later: Callable[[float, Callable[[], None]], object],
     ) -> None:
         """Old versions stay for `retention`: nanoseconds in the mode `periodic`, and otherwise revisions. 0 means
         forever."""
-        self._cluster = cluster
+        self._node = node
+        self._call_later = call_later
         self._store = store
         self._election_timeout_ns = election_timeout_ms * 1_000_000
         self._mode = mode
@@ -58,10 +66,10 @@ class Upkeep:
         self._expire_leases()
 
     def _expire_leases(self) -> None:
-        if not self._cluster.is_leader:
+        if self._node.status.role != Role.LEADER:
             self._leader_since_ns = 0
             return
-        now_ns = self._cluster.node.now_ns()
+        now_ns = self._node.now_ns()
         self._leader_since_ns = self._leader_since_ns or now_ns
         if self._ticks_to_wait:
             self._ticks_to_wait -= 1
@@ -70,7 +78,7 @@ class Upkeep:
         due = leases.due(now_ns, self._leader_since_ns, self._election_timeout_ns, EXPIRED_AT_ONCE)
         if due:
             self._ticks_to_wait = REPEAT_TICKS
-            self._cluster.node.propose(LeaseExpire(due), self._expired)
+            self._node.propose(LeaseExpire(due), self._expired)
 
     def _expired(self, result: Any) -> None:
         if not isinstance(result, ClusterError):
@@ -78,17 +86,17 @@ class Upkeep:
 
     def _compact(self) -> None:
         """All members note the revisions, so that a new leader can continue."""
-        now_ns, revision = self._cluster.node.now_ns(), self._store.revision
+        now_ns, revision = self._node.now_ns(), self._store.revision
         target = revision - self._retention
         if self._mode == PERIODIC:
             self._revisions.append((now_ns, revision))
             target = 0
             while self._revisions[0][0] <= now_ns - self._retention:
                 target = self._revisions.popleft()[1]
-        if self._cluster.is_leader and target > max(self._store.keys.compacted, 1):
-            self._cluster.node.propose(Compact(target), lambda result: None)
+        if self._node.status.role == Role.LEADER and target > max(self._store.keys.compacted, 1):
+            self._node.propose(Compact(target), lambda result: None)
 
     def _trim(self) -> None:
         self._trims = self._store.trim(TRIMMED_AT_ONCE)
         if self._trims:
-            asyncio.get_running_loop().call_soon(self._trim)
+            self._call_later(0, self._trim)

@@ -26,7 +26,7 @@ from cluster.storage.durable import OpenedStorage, StorageConfig, open_storage
 from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
 from cluster.storage.syncer import InlineSyncer
 from cluster.transport.transport import TransportListener
-from etcdpy.v2.expiry import Expiry
+from etcdpy.regular_work import add_regular_work
 from etcdpy.v2.service import Service
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store.store import Store
@@ -261,7 +261,7 @@ class SimMember:
                 self._runtime(),
                 plan.replica_config._replace(version=self.program, since=since),
             )
-        self.replica.at_each_tick(Expiry(self.node, self.store).check)
+        add_regular_work(self.replica, machine, plan.config, self._runtime())
         self.service = Service(self.node, self.store)
         self.replica.connect()
 

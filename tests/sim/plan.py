@@ -11,6 +11,7 @@ from random import Random
 from typing import NamedTuple
 
 from cluster.replica import ReplicaConfig
+from etcdpy.config.config import Config
 from raft.config import Config as RaftConfig
 
 MILLISECOND = 1_000_000
@@ -96,6 +97,11 @@ class Plan:
         self.strict_reconfig = random.random() < 0.5
         self.promotes = random.random() < 0.5
         self.wall_skew_ns = random.choice((0, 1, 30)) * SECOND
+        self.config = Config(
+            election_timeout_ms=self.election_ticks * self.tick_ns // MILLISECOND,
+            auto_compaction_mode="revision",
+            auto_compaction_retention=(20, 0.0),
+        )
         self.faults = _schedule(Random(f"{seed}/faults"), steps)
 
     @property

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
-import time
+from collections.abc import Callable
 
 import pytest
 
-from etcdpy.cluster_service import ClusterService
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put
 from etcdpy.v3.upkeep import Upkeep
@@ -24,7 +22,8 @@ class Member:
     def __init__(self, mode: str = "periodic", retention: int = 0) -> None:
         self.node = FakeNode(Store())
         self.store = self.node.state.v3.store
-        self.upkeep = Upkeep(ClusterService(self.node, time.time), self.store, 1000, mode, retention)
+        self.later: list[Callable[[], None]] = []
+        self.upkeep = Upkeep(self.node, self.store, 1000, mode, retention, lambda _, work: self.later.append(work))
 
     def become(self, role: Role) -> None:
         status = self.node.status
@@ -60,20 +59,16 @@ def test_nothing_is_compacted_without_a_retention(mode: str) -> None:
 
 
 def test_memory_is_freed_in_portions_with_other_work_between_them() -> None:
-    async def scenario() -> None:
-        member = Member()
-        for _ in range(2):
-            member.run(2000)
-            member.store.compact(member.store.revision)
-            for _ in range(20):
-                member.upkeep.check()
-            await asyncio.sleep(0)
-            assert member.store.keys.compacted - member.store.keys.cut > 1000
-            for _ in range(100):
-                await asyncio.sleep(0)
-            assert member.store.keys.cut == member.store.keys.compacted
-
-    asyncio.run(scenario())
+    member = Member()
+    for _ in range(2):
+        member.run(2000)
+        member.store.compact(member.store.revision)
+        for _ in range(20):
+            member.upkeep.check()
+        assert member.store.keys.compacted - member.store.keys.cut > 1000
+        while member.later:
+            member.later.pop()()
+        assert member.store.keys.cut == member.store.keys.compacted
 
 
 @pytest.mark.parametrize(("seconds_without_leader", "seconds_left"), [(0, 30), (5, 25), (100, 11)])

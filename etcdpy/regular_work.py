@@ -1,0 +1,21 @@
+"""The work that the stores need without a request: ending TTLs and leases, and compacting.
+
+The server and the simulator both add it to their replica.
+"""
+
+from __future__ import annotations
+
+from cluster.replica import Replica
+from cluster.runtime import Runtime
+from etcdpy.config.config import Config
+from etcdpy.state_machine import StateMachine
+from etcdpy.v2.expiry import Expiry
+from etcdpy.v3.upkeep import PERIODIC, Upkeep
+
+
+def add_regular_work(replica: Replica, state: StateMachine, config: Config, runtime: Runtime) -> None:
+    mode, (revisions, seconds) = config.auto_compaction_mode, config.auto_compaction_retention
+    retention = int(seconds * 1e9) if mode == PERIODIC else revisions
+    upkeep = Upkeep(replica.node, state.v3.store, config.election_timeout_ms, mode, retention, runtime.call_later)
+    replica.at_each_tick(Expiry(replica.node, state.v2.store).check)
+    replica.at_each_tick(upkeep.check)
