@@ -36,6 +36,8 @@ Reply = Callable[[Response | Watch], None]
 """Receives a response, or a watch that is allowed."""
 
 _READS: Final = frozenset(("GET", "HEAD"))
+_QUORUM_GET: Final = "QGET"
+"""The name of the method in etcd's metrics."""
 DENIED: Final = EtcdError(UNAUTHORIZED, "Insufficient credentials")
 
 
@@ -142,24 +144,26 @@ class Keys:
         """`access` is None without authentication."""
         operation = request.operation
         begun = time.monotonic()
-        if type(operation) is Get and not operation.quorum:
+        if type(operation) is Watch:
+            reply(operation._replace(access=access or Access("", request.key, request.recursive, write=False)))
+        elif type(operation) is not Get:
+            command: Any = operation
+            done = self._when_done(method, request, begun, reply, access, address)
+            self._service.write(command if access is None else OnBehalf(access, command), done)
+        elif operation.quorum:
+            self._service.read(operation, self._when_done(_QUORUM_GET, request, begun, reply, access, address))
+        else:
             self._counters.received[method] += 1
             reply(self._response(method, request, self._service.read_now(operation), begun))
-        elif type(operation) is Watch:
-            reply(operation._replace(access=access or Access("", request.key, request.recursive, write=False)))
-        else:
-            self._perform_later(method, request, begun, reply, access, address)
 
-    def _perform_later(
+    def _when_done(
         self, method: str, request: KeysRequest, begun: float, reply: Reply, access: Access | None, address: str
-    ) -> None:
-        operation = request.operation
-        if type(operation) is Get:
-            method = "QGET"
+    ) -> Callable[[Any], None]:
+        """Counts a request that needs the cluster. Returns the function that answers it with the cluster's result."""
         self._counters.received[method] += 1
 
         def done(result: Any) -> None:
-            if self._audit and type(result) is Event and type(operation) is not Get:
+            if self._audit and type(result) is Event and method != _QUORUM_GET:
                 self._audit.add(access.user if access else "", address, result.action, result.node.key, result.index)
             try:
                 if access is not None:
@@ -170,11 +174,7 @@ class Keys:
                 response = self.refusal(as_etcd_error(RuntimeError()))
             reply(response)
 
-        if type(operation) is Get:
-            self._service.read(operation, done)
-        else:  # a command: watches are handled by `_perform`
-            command: Any = operation
-            self._service.write(command if access is None else OnBehalf(access, command), done)
+        return done
 
     def _as_allowed(self, result: Any, access: Access) -> Any:
         """Removes everything from a result that the user may not see. Permissions may have changed since the request. A
