@@ -25,7 +25,7 @@ MEMBERS = ("https://127.0.0.1:2379", "https://127.0.0.1:22379", "https://127.0.0
 PYTHON = ".venv/bin/python"
 NAME = "web.services.internal"
 DNS = "127.0.0.1:8600"
-PATIENCE_SECONDS = 60
+START_SECONDS = 60
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 Found = TypeVar("Found")
@@ -74,7 +74,7 @@ def is_healthy(etcd: Client) -> bool:
 
 def wait(look: Callable[[], Found | None], processes: Processes, subject: str) -> Found:
     """Looks until it finds something. Ends the program if that takes too long, or if another program has failed."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + START_SECONDS
     while not (found := look()):
         if processes.failed() or time.monotonic() > deadline:
             sys.exit(f"{subject} does not work:\n{processes.last_lines()}")

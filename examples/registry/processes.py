@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 from typing import Self
 
-PATIENCE_SECONDS = 10
+STOP_SECONDS = 10
 LINES = 3
 
 
@@ -47,7 +47,7 @@ class Processes:
             process = self._running.pop()[1]
             process.terminate()
             try:
-                process.wait(PATIENCE_SECONDS)
+                process.wait(STOP_SECONDS)
             except subprocess.TimeoutExpired:
                 process.kill()
         self._logs.cleanup()

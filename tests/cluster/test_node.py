@@ -132,7 +132,7 @@ def test_a_leader_without_a_majority_answers_neither_reads_nor_writes() -> None:
             leader = await cluster.elect()
             cluster.network.cut.add(leader.status.member_id)
             reads, writes = read(leader), propose(leader, "x")
-            await until(lambda: reads and writes, "the end of patience")
+            await until(lambda: reads and writes, "both timeouts")
             assert isinstance(reads[0], RequestTimeout)
             assert isinstance(writes[0], RequestTimeout)
 

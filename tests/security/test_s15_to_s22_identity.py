@@ -93,10 +93,10 @@ def test_s16_a_correct_login_succeeds_soon_despite_many_wrong_ones() -> None:
         try:
             time.sleep(2)
             for number, user in enumerate(users):
-                source, patience = ("127.0.0.2", 1.5) if number < 4 else ("127.0.0.1", 4)
+                source, seconds = ("127.0.0.2", 1.5) if number < 4 else ("127.0.0.1", 4)
                 begun = time.monotonic()
                 assert login(member, user, "pw", source) != 401, source
-                assert time.monotonic() - begun < patience, source
+                assert time.monotonic() - begun < seconds, source
         finally:
             over.set()
             for thread in storm:
@@ -256,7 +256,7 @@ def test_s21_only_the_authorization_header_identifies_a_user(secured: Member, he
 
 
 STREAM = "GET /raft/stream HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: etcdpy-raft\r\n{}\r\n"
-STRANGERS = {
+UNKNOWN_PEERS = {
     "no headers": (None, {400}),
     "another cluster": ({"X_Etcd_Cluster_ID": "1234"}, {412}),
     "another addressee": ({"X_Raft_To": "1234"}, {412}),
@@ -268,7 +268,7 @@ STRANGERS = {
 }
 
 
-@pytest.mark.parametrize(("changed", "statuses"), STRANGERS.values(), ids=STRANGERS)
+@pytest.mark.parametrize(("changed", "statuses"), UNKNOWN_PEERS.values(), ids=UNKNOWN_PEERS)
 def test_s22_messages_of_unknown_peers_change_nothing(
     member: Member, changed: dict[str, str] | None, statuses: set[int]
 ) -> None:

@@ -109,13 +109,13 @@ class Healing:
         if leader is None or any(member.state == DOWN for member in self._world.members.values()):
             return False
         members = self._of(leader)
-        if any(member.id not in leader.membership.removed for member in self._strangers(leader)):
+        if any(member.id not in leader.membership.removed for member in self._removed_but_running(leader)):
             return False
         served = all(self._is_served(member, kind) for member in members for kind in ("set", "get"))
         if len(members) == len(leader.membership.members) and any(each.cluster_version != NEW for each in members):
             return False  # a member that is lost keeps the version down, until an operator replaces it
         applied = {member.applier.applied_index for member in members} | {leader.raw.commit}
-        return served and len(applied) == 1 and not self._strangers(leader)
+        return served and len(applied) == 1 and not self._removed_but_running(leader)
 
     def _is_served(self, member: SimMember, kind: str) -> bool:
         asked = self._asked.get((member.id, kind))
@@ -125,7 +125,7 @@ class Healing:
     def _is_answered(asked: Operation) -> bool:
         return asked.outcome == OK or asked.code == KEY_NOT_FOUND
 
-    def _strangers(self, leader: SimMember) -> list[SimMember]:
+    def _removed_but_running(self, leader: SimMember) -> list[SimMember]:
         """Removed members that still run."""
         ids = {member.id for member in leader.membership.members}
         return [member for member in self._world.running() if member.id not in ids]

@@ -153,11 +153,11 @@ def test_clients_need_a_valid_certificate(loop: str, shown: str, tmp_path: Path)
 def test_certificates_without_key_identifiers_work_with_every_python(loop: str, tmp_path: Path) -> None:
     """Since Python 3.13, `ssl.create_default_context` rejects them. An upgrade of Python must not stop a cluster."""
     ours, theirs = (Authority(tmp_path, name, profile=False) for name in ("ca", "other"))
-    user, stranger = Tls(ours.tls_config(ours.issue("user"))), Tls(ours.tls_config(theirs.issue("stranger")))
+    user, untrusted = Tls(ours.tls_config(ours.issue("user"))), Tls(ours.tls_config(theirs.issue("untrusted")))
 
     async def test(listener: Listener) -> None:
         assert await listener.admits(user.dialling())
-        assert not await listener.admits(stranger.dialling())
+        assert not await listener.admits(untrusted.dialling())
 
     run(loop, Tls(ours.tls_config(ours.issue("server"))), test)
 

@@ -207,18 +207,18 @@ def test_a_member_that_was_removed_before_this_start_is_told(loop: str) -> None:
 @pytest.mark.parametrize("kind", ["other cluster", "other member", "unknown"])
 def test_an_unknown_peer_is_rejected_and_not_told_that_it_was_removed(loop: str, kind: str) -> None:
     async def test() -> None:
-        stranger = Member(9 if kind == "unknown" else 2, cluster_id=5 if kind == "other cluster" else CLUSTER)
-        async with Cluster(one := Member(1)), Cluster(stranger):
+        caller = Member(9 if kind == "unknown" else 2, cluster_id=5 if kind == "other cluster" else CLUSTER)
+        async with Cluster(one := Member(1)), Cluster(caller):
             if kind != "unknown":
                 one.transport.add_peer(2, ["http://127.0.0.1:9"])
             target = 7 if kind == "other member" else 1
-            stranger.transport.add_peer(target, [one.url])
-            await until(lambda: {status for _, status in stranger.transport._peers[target]._logged} & {404, 412})
-            stranger.transport.send([heartbeat(stranger.id, target)])
+            caller.transport.add_peer(target, [one.url])
+            await until(lambda: {status for _, status in caller.transport._peers[target]._logged} & {404, 412})
+            caller.transport.send([heartbeat(caller.id, target)])
             await asyncio.sleep(0.1)
-            assert not stranger.connected(target)
+            assert not caller.connected(target)
             assert one.received == []
-            assert stranger.told_removed == 0
+            assert caller.told_removed == 0
 
     run_on(loop, test)
 

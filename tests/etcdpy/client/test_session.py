@@ -151,5 +151,5 @@ def test_a_slow_member_gets_more_time_after_each_round() -> None:
     script = Script(lambda url: SILENT)
     with pytest.raises(Unavailable):
         script.play(session(A, timeout=0.1).ask(GET))
-    patience = [effect.first_byte for effect in script.effects if effect.request is GET]
-    assert patience[1] > 1.5 * patience[0]
+    timeouts = [effect.first_byte for effect in script.effects if effect.request is GET]
+    assert timeouts[1] > 1.5 * timeouts[0]
