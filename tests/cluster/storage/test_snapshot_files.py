@@ -8,46 +8,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from cluster.forked import ChildFailed, run_in_child
 from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_files import SnapshotName, Snapshotter
 from cluster.storage.snapshot_format import CorruptSnapshot
-from raft.messages import ConfState, Snapshot
+from tests.cluster.storage.snapshot_example import DIR, PIECES, SNAPSHOT, at, path_of, written
 from tests.support.disk import FakeDisk, PowerCut
-
-DIR = "/snap"
-SNAPSHOT = Snapshot(20, 3, ConfState((1, 2, 3), (4,)))
-PIECES = [b"first piece", b"", bytes(700), bytes(range(256))]
-
-
-def at(index: int, term: int = 3) -> Snapshot:
-    return Snapshot(index, term, SNAPSHOT.conf_state)
-
-
-def written(snapshot: Snapshot = SNAPSHOT) -> tuple[FakeDisk, Snapshotter]:
-    disk = FakeDisk()
-    snapshotter = Snapshotter(disk, DIR)
-    snapshotter.write(snapshot, b"header", PIECES)
-    return disk, snapshotter
-
-
-def path_of(snapshot: Snapshot) -> str:
-    return f"{DIR}/{SnapshotName.of(snapshot)}"
-
-
-@given(header=st.binary(), pieces=st.lists(st.binary(max_size=300)), index=st.integers(0, 2**64 - 1))
-def test_a_written_snapshot_can_be_read(header: bytes, pieces: list[bytes], index: int) -> None:
-    disk = FakeDisk()
-    snapshotter = Snapshotter(disk, DIR)
-    snapshotter.write(at(index), header, pieces)
-    reader = snapshotter.open_reader(at(index))
-    assert (reader.snapshot, reader.header, list(reader.pieces())) == (at(index), header, pieces)
-    assert list(reader.pieces()) == pieces
-    assert disk.paths() == [path_of(at(index))]
-    assert disk.open_handles == 0
 
 
 def test_the_file_name_contains_term_and_index() -> None:
@@ -88,48 +55,6 @@ def test_a_large_snapshot_is_synced_in_portions() -> None:
     disk = FakeDisk()
     Snapshotter(disk, DIR).write(SNAPSHOT, b"", [bytes(1 << 18)] * 20)
     assert [line.split()[0] for line in disk.log].count("fdatasync") == 6
-
-
-def test_every_changed_bit_is_detected() -> None:
-    disk, snapshotter = written()
-    original = disk.content(path_of(SNAPSHOT))
-    for offset in range(len(original)):
-        for bit in range(8):
-            data = bytearray(original)
-            data[offset] ^= 1 << bit
-            disk.put(path_of(SNAPSHOT), bytes(data))
-            with pytest.raises(CorruptSnapshot) as refusal:
-                snapshotter.check(SnapshotName.of(SNAPSHOT))
-            assert refusal.value.file == path_of(SNAPSHOT)
-            assert refusal.value.offset <= offset
-    assert disk.open_handles == 0
-
-
-def test_missing_and_additional_bytes_are_detected() -> None:
-    disk, snapshotter = written()
-    original = disk.content(path_of(SNAPSHOT))
-    for data in [*(original[:size] for size in range(len(original))), original + b"\0", original + original[16:]]:
-        disk.put(path_of(SNAPSHOT), data)
-        with pytest.raises(CorruptSnapshot):
-            snapshotter.check(SnapshotName.of(SNAPSHOT))
-
-
-def test_pieces_are_checked_before_they_are_returned() -> None:
-    disk, snapshotter = written()
-    data = bytearray(disk.content(path_of(SNAPSHOT)))
-    data[-300] ^= 1
-    disk.put(path_of(SNAPSHOT), bytes(data))
-    given_out = []
-    with pytest.raises(CorruptSnapshot, match="checksum"):
-        given_out += list(snapshotter.open_reader(SNAPSHOT).pieces())
-    assert given_out == []
-
-
-def test_a_renamed_snapshot_is_detected() -> None:
-    disk, snapshotter = written()
-    disk.rename(path_of(SNAPSHOT), path_of(at(21)))
-    with pytest.raises(CorruptSnapshot, match="this is snapshot"):
-        snapshotter.check(SnapshotName.of(at(21)))
 
 
 def test_a_missing_or_unreadable_file_counts_as_corrupt() -> None:

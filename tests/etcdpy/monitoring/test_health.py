@@ -6,6 +6,7 @@ import pytest
 
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member
+from tests.support.headers import NOSNIFF, TEXT, own_headers
 from tests.support.http_fakes import Api, run
 
 ALL_WELL = b"""[+]data_corruption ok
@@ -107,3 +108,27 @@ def test_the_port_for_metrics_is_open_and_has_no_keys() -> None:
             assert (await api.ask_metrics("GET", target)).status == 404
 
     run(scenario, auth_guest="none")
+
+
+def test_health() -> None:
+    async def scenario(api: Api) -> None:
+        answer = await api.ask("GET", "/health")
+        assert (answer.status, answer.body, own_headers(answer)) == (200, b'{"health":"true"}', [TEXT])
+        api.node.failure = RequestTimeout()
+        answer = await api.ask("GET", "/health")
+        assert (answer.status, answer.body, own_headers(answer)) == (503, b'{"health":"false"}\n', [TEXT, NOSNIFF])
+        api.node.failure = None
+        api.node.status = api.node.status._replace(lead=0)
+        assert (await api.ask("GET", "/health")).status == 503
+
+    run(scenario)
+
+
+def test_health_does_not_wait_longer_than_its_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.monitoring.health.HEALTH_SECONDS", 0.05)
+
+    async def scenario(api: Api) -> None:
+        api.node.held = []
+        assert (await api.ask("GET", "/health")).status == 503
+
+    run(scenario)

@@ -1,0 +1,66 @@
+"""A snapshot is read as it was written, and all damage is detected."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from cluster.storage.snapshot_files import SnapshotName, Snapshotter
+from cluster.storage.snapshot_format import CorruptSnapshot
+from tests.cluster.storage.snapshot_example import DIR, PIECES, SNAPSHOT, at, path_of, written
+from tests.support.disk import FakeDisk
+
+
+@given(header=st.binary(), pieces=st.lists(st.binary(max_size=300)), index=st.integers(0, 2**64 - 1))
+def test_a_written_snapshot_can_be_read(header: bytes, pieces: list[bytes], index: int) -> None:
+    disk = FakeDisk()
+    snapshotter = Snapshotter(disk, DIR)
+    snapshotter.write(at(index), header, pieces)
+    reader = snapshotter.open_reader(at(index))
+    assert (reader.snapshot, reader.header, list(reader.pieces())) == (at(index), header, pieces)
+    assert list(reader.pieces()) == pieces
+    assert disk.paths() == [path_of(at(index))]
+    assert disk.open_handles == 0
+
+
+def test_every_changed_bit_is_detected() -> None:
+    disk, snapshotter = written()
+    original = disk.content(path_of(SNAPSHOT))
+    for offset in range(len(original)):
+        for bit in range(8):
+            data = bytearray(original)
+            data[offset] ^= 1 << bit
+            disk.put(path_of(SNAPSHOT), bytes(data))
+            with pytest.raises(CorruptSnapshot) as refusal:
+                snapshotter.check(SnapshotName.of(SNAPSHOT))
+            assert refusal.value.file == path_of(SNAPSHOT)
+            assert refusal.value.offset <= offset
+    assert disk.open_handles == 0
+
+
+def test_missing_and_additional_bytes_are_detected() -> None:
+    disk, snapshotter = written()
+    original = disk.content(path_of(SNAPSHOT))
+    for data in [*(original[:size] for size in range(len(original))), original + b"\0", original + original[16:]]:
+        disk.put(path_of(SNAPSHOT), data)
+        with pytest.raises(CorruptSnapshot):
+            snapshotter.check(SnapshotName.of(SNAPSHOT))
+
+
+def test_pieces_are_checked_before_they_are_returned() -> None:
+    disk, snapshotter = written()
+    data = bytearray(disk.content(path_of(SNAPSHOT)))
+    data[-300] ^= 1
+    disk.put(path_of(SNAPSHOT), bytes(data))
+    given_out: list[bytes] = []
+    with pytest.raises(CorruptSnapshot, match="checksum"):
+        given_out.extend(snapshotter.open_reader(SNAPSHOT).pieces())
+    assert given_out == PIECES[:2]
+
+
+def test_a_renamed_snapshot_is_detected() -> None:
+    disk, snapshotter = written()
+    disk.rename(path_of(SNAPSHOT), path_of(at(21)))
+    with pytest.raises(CorruptSnapshot, match="this is snapshot"):
+        snapshotter.check(SnapshotName.of(at(21)))

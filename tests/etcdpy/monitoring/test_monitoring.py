@@ -1,0 +1,83 @@
+"""`/metrics`, `/debug/vars` and `/config/local/log`."""
+
+from __future__ import annotations
+
+import json
+import logging
+
+import pytest
+
+from tests.support.http_fakes import Api, run
+
+
+def test_metrics() -> None:
+    async def scenario(api: Api) -> None:
+        await api.ask("PUT", "/v2/keys/a", "value=1")
+        await api.ask("GET", "/v2/keys/nope?quorum=true")
+        answer = await api.ask("GET", "/metrics")
+        assert answer.header("Content-Type") == "text/plain; version=0.0.4; charset=utf-8"
+        lines = answer.body.decode().splitlines()
+        for line in (
+            'etcd_http_received_total{method="PUT"} 1.0',
+            'etcd_http_received_total{method="QGET"} 1.0',
+            'etcd_http_failed_total{code="404",method="QGET"} 1.0',
+            'etcd_http_successful_duration_seconds_count{method="PUT"} 1.0',
+            'etcd_debugging_store_writes_total{action="set"} 1.0',
+            "etcd_debugging_store_watchers 0.0",
+            "etcd_server_has_leader 1.0",
+            "etcd_server_is_leader 1.0",
+            "etcd_server_proposals_committed_total 5.0",
+            'etcd_server_id{server_id="2e1259d415f2a040"} 1.0',
+            'etcd_server_version{server_version="3.5.36"} 1.0',
+            'etcdpy_member_version{member="2e1259d415f2a040",version="0.2.0"} 1.0',
+            'etcdpy_member_version{member="7",version="0.1.0"} 1.0',
+            'etcdpy_cluster_version{version="0.2.0"} 1.0',
+        ):
+            assert line in lines
+        assert any(line.startswith("process_resident_memory_bytes ") for line in lines)
+        assert (await api.ask("POST", "/metrics")).status == 200
+
+    run(scenario)
+
+
+def test_debug_vars() -> None:
+    async def scenario(api: Api) -> None:
+        answer = await api.ask("GET", "/debug/vars")
+        assert answer.header("Content-Type") == "application/json; charset=utf-8"
+        shown = json.loads(answer.body)
+        assert list(shown) == ["cmdline", "file_descriptor_limit", "raft.status"]
+        assert shown["raft.status"]["term"] == 2
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(
+    ("body", "status", "message"),
+    [
+        ('{"Level":"DEBUG"}', 204, None),
+        ('{"level":"t"}', 204, None),
+        ('{"Level":"info"} x', 204, None),
+        ("", 400, "Invalid json body"),
+        ("[]", 400, "Invalid json body"),
+        ('{"Level":1}', 400, "Invalid json body"),
+        ('{"Level":"info"', 400, "Invalid json body"),
+        ("{}", 400, "Invalid log level "),
+        ('{"Level":"nope"}', 400, "Invalid log level nope"),
+    ],
+)
+def test_log_level(body: str, status: int, message: str | None) -> None:
+    level = logging.getLogger().level
+
+    async def scenario(api: Api) -> None:
+        answer = await api.ask("PUT", "/config/local/log", body, content_type=None)
+        assert answer.status == status
+        assert message is None or json.loads(answer.body) == {"message": message}
+
+    try:
+        run(scenario)
+        if status == 204:
+            assert logging.getLogger().level in (logging.DEBUG, logging.INFO)
+        else:
+            assert logging.getLogger().level == level
+    finally:
+        logging.getLogger().setLevel(level)
