@@ -80,7 +80,7 @@ class Member(Process):
 
     def wait_until_healthy(self) -> None:
         """Returns when it answers a quorum read. Raises RuntimeError with its log if it has ended instead."""
-        eventually(lambda: self._is_healthy() or None, f"healthy member {self.name}")
+        eventually(self._is_healthy, f"healthy member {self.name}")
 
     def _is_healthy(self) -> bool:
         if not self.is_running:
@@ -286,9 +286,9 @@ def _certificates(directory: Path) -> list[str]:
 
 
 def eventually(condition: Callable[[], Found | None], what: str, seconds: float = START_SECONDS) -> Found:
-    """Waits until the condition gives something other than None. Raises TimeoutError."""
+    """Waits until the result of the condition is true, and returns it. Raises TimeoutError."""
     deadline = time.monotonic() + seconds
-    while (found := condition()) is None:
+    while not (found := condition()):
         if time.monotonic() > deadline:
             raise TimeoutError(f"no {what} within {seconds} s")
         time.sleep(POLL_SECONDS)

@@ -128,7 +128,7 @@ class Host:
         """Waits until the registry is up to date, and notes what is wrong with it then."""
         try:
             eventually(lambda: entries(etcd) == self._working(), "correct registry", SETTLING_SECONDS)
-        except AssertionError:
+        except TimeoutError:
             found, expected = entries(etcd), self._working()
             self.report.dead.update(found - expected)
             self.report.missing.update(expected - found)

@@ -166,7 +166,7 @@ def test_containers_go_on_without_the_cluster(hosts: tuple[Daemon, Daemon], clus
     persist(beta, "start", "far")
     try:
         eventually(lambda: can_fetch(beta, "far", "near"), "page of `near` after the return of the cluster")
-    except AssertionError:
+    except TimeoutError:
         pytest.xfail("Docker sometimes doesn't ask other hosts for an address that it lacks (libnetwork issue 1671)")
 
 

@@ -6,14 +6,14 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Self
 
 import pytest
 
 from tests.support.docker import Daemon, Host, Network, why_impossible
+from tests.support.terminal import CTRL_C, Terminal
 
 ROOT = Path(__file__).parents[2]
 LAST_WORDS = "Ctrl-C stops and removes everything."
@@ -33,40 +33,19 @@ def checkout(tmp_path: Path) -> Path:
     return tmp_path
 
 
-class Terminal:
-    """A terminal in which a user runs `make registry`."""
-
-    def __init__(self, host: Host, checkout: Path) -> None:
-        command = host.command("env", "--unset=DOCKER_HOST", f"--chdir={checkout}", "make", "registry")
-        output = subprocess.PIPE
-        self._process = subprocess.Popen(
-            command, stdout=output, stderr=subprocess.STDOUT, text=True, start_new_session=True
-        )
-
-    def read_to(self, end: str) -> str:
-        """Returns the lines up to the one with this text, or all if there is no such line."""
-        assert self._process.stdout is not None
-        lines: list[str] = []
-        for line in self._process.stdout:
-            lines.append(line)
-            if end in line:
-                break
-        return "".join(lines)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        """Waits for the end of all processes that can write to the terminal."""
-        self._process.communicate()
-
-    def press(self, number: signal.Signals) -> None:
-        """Sends a signal to all processes in the foreground, as a terminal does."""
-        os.killpg(self._process.pid, number)
+@contextmanager
+def make_registry(host: Host, checkout: Path) -> Iterator[Terminal]:
+    """The block begins when all is running, and ends when all processes have ended."""
+    make = host.command("env", "--unset=DOCKER_HOST", f"--chdir={checkout}", "make", "registry")
+    # A terminal ends with its first process. This shell stays until all other processes have closed the pipe.
+    with Terminal(["sh", "-c", 'trap "" INT TERM; env --default-signal "$@" 2>&1 | cat', "-", *make]) as terminal:
+        terminal.wait_for(LAST_WORDS)
+        yield terminal
+        terminal.wait()
 
 
 def fetch(host: Host, screen: str) -> str:
-    (url,) = re.findall(r"its page at (\S+):\n", screen)
+    (url,) = re.findall(r"its page at (\S+):\r\n", screen)
     return host.execute("curl", "--silent", "--fail", url)
 
 
@@ -87,13 +66,13 @@ def docker() -> Iterator[Daemon]:
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_two_containers(docker: Daemon, checkout: Path, number: signal.Signals) -> None:
-    with Terminal(docker.host, checkout) as terminal:
-        screen = terminal.read_to(LAST_WORDS)
+    with make_registry(docker.host, checkout) as terminal:
+        screen = terminal.shown
         page, found = fetch(docker.host, screen), addresses(docker.host)
         web = docker.docker("inspect", "--format={{.NetworkSettings.IPAddress}}", "etcdpy-web")
-        terminal.press(number)
-        terminal.read_to("Stopping")
-        terminal.press(number)  # an impatient user
+        os.killpg(terminal.process.pid, number)
+        terminal.wait_for("Stopping")
+        os.killpg(terminal.process.pid, number)  # an impatient user
     assert "hello from web" in page
     assert found == [web]
     assert docker.docker("ps", "--all", "--quiet") == ""
@@ -103,10 +82,10 @@ def test_two_containers(docker: Daemon, checkout: Path, number: signal.Signals) 
 
 def test_two_processes_without_docker(checkout: Path) -> None:
     with Host("laptop") as host:
-        with Terminal(host, checkout) as terminal:
-            screen = terminal.read_to(LAST_WORDS)
+        with make_registry(host, checkout) as terminal:
+            screen = terminal.shown
             page, found = fetch(host, screen), addresses(host)
-            terminal.press(signal.SIGINT)
+            terminal.press(CTRL_C)
         assert "Docker can't be used here: " in screen
         assert "hello from laptop" in page
         assert found == ["127.0.0.1"]

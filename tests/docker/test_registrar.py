@@ -80,7 +80,7 @@ def entries(etcd: Client, directory: str = "/services") -> dict[str, str]:
 def becomes(etcd: Client, expected: dict[str, str], seconds: float = 20) -> None:
     try:
         eventually(lambda: entries(etcd) == expected, "entries", seconds)
-    except AssertionError:
+    except TimeoutError:
         assert entries(etcd) == expected, f"after {seconds} s"
 
 

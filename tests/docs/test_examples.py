@@ -162,4 +162,4 @@ def test_operations(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         for block in (*blocks, *documentation.examples("docs/operations.md", "sh", chapter="Changing URLs")):
             id_ = added_member(etcd) if "remove" in block else etcd.members()[0].id
             run_script(block.replace("8211f1d0f64f3269", id_), **variables)
-        eventually(lambda: "http://10.0.0.3:2480" in str(etcd.members()) or None, "changed URL")
+        eventually(lambda: "http://10.0.0.3:2480" in str(etcd.members()), "changed URL")

@@ -5,13 +5,10 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import pty
 import re
 import signal
 import ssl
-import subprocess
 import sys
-import threading
 import time
 import urllib.error
 import urllib.parse
@@ -23,6 +20,7 @@ from typing import Any
 import pytest
 
 from tests.support.ports import free_ports
+from tests.support.terminal import CTRL_C, Terminal
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 DEADLINE_SECONDS = 20.0
@@ -40,61 +38,15 @@ if __name__ == "__main__":
 PORTS = ("2379", "22379", "32379", "12380", "22380", "32380")
 
 
-class Terminal:
-    """`make run` in its own terminal. `screen` contains all its output."""
-
-    def __init__(self, directory: Path) -> None:
-        self._master, slave = pty.openpty()
-        self._process = subprocess.Popen(
-            ["make", "--old-file=.venv/ready", "run"],
-            cwd=directory,
-            stdin=slave,
-            stdout=slave,
-            stderr=slave,
-            start_new_session=True,
-            preexec_fn=_take_terminal,
-        )
-        os.close(slave)
-        self._output = bytearray()
-        self._reader = threading.Thread(target=self._read)
-        self._reader.start()
-
-    @property
-    def screen(self) -> str:
-        return re.sub(r"\x1b\[[0-9;]*m", "", self._output.decode(errors="replace"))
-
-    def press_ctrl_c(self) -> None:
-        os.write(self._master, b"\x03")
-
-    def wait(self) -> int:
-        code = self._process.wait(DEADLINE_SECONDS)
-        self._reader.join(DEADLINE_SECONDS)
-        return code
-
-    def close(self) -> None:
-        if self._process.poll() is None:
-            os.killpg(self._process.pid, signal.SIGTERM)
-            self._process.wait(DEADLINE_SECONDS)
-        self._reader.join(DEADLINE_SECONDS)
-        os.close(self._master)
-
-    def _read(self) -> None:
-        with contextlib.suppress(OSError):  # EIO: the last process has ended
-            while data := os.read(self._master, 65_536):
-                self._output += data
-
-
-def _take_terminal() -> None:
-    os.close(os.open(os.ttyname(0), os.O_RDWR))  # the first terminal that a session opens controls it
-
-
 @contextlib.contextmanager
 def make_run(directory: Path) -> Iterator[Terminal]:
-    terminal = Terminal(directory)
-    try:
-        yield terminal
-    finally:
-        terminal.close()
+    with Terminal(["env", f"--chdir={directory}", "make", "--old-file=.venv/ready", "run"]) as terminal:
+        try:
+            yield terminal
+        finally:
+            if terminal.process.poll() is None:
+                terminal.press(CTRL_C)
+                terminal.wait()
 
 
 @pytest.fixture
@@ -132,7 +84,8 @@ def is_healthy(directory: Path, url: str) -> bool:
 def wait_until(condition: Callable[[], bool], terminal: Terminal) -> None:
     deadline = time.monotonic() + DEADLINE_SECONDS
     while not condition():
-        assert time.monotonic() < deadline, terminal.screen
+        shown = terminal.shown  # a program waits if nobody reads its output
+        assert time.monotonic() < deadline, shown
         time.sleep(0.05)
 
 
@@ -141,14 +94,14 @@ def wait_until_healthy(directory: Path, urls: list[str], terminal: Terminal) -> 
 
 
 def stop(terminal: Terminal, directory: Path, urls: list[str]) -> None:
-    terminal.press_ctrl_c()
-    assert terminal.wait() == -signal.SIGINT, terminal.screen  # as usual for make and Ctrl-C
-    assert "***" not in terminal.screen
-    assert "Traceback" not in terminal.screen
+    terminal.press(CTRL_C)
+    assert terminal.wait() == -signal.SIGINT, terminal.shown  # as usual for make and Ctrl-C
+    assert "***" not in terminal.shown
+    assert "Traceback" not in terminal.shown
     for url in urls:
         with pytest.raises(urllib.error.URLError, match="refused"):
             call(directory, f"{url}/health")
-    wait_until(lambda: processes(directory) == [], terminal)
+    wait_until(lambda: processes(directory) == {}, terminal)
 
 
 @pytest.mark.timeout(120)
@@ -160,7 +113,7 @@ def test_make_run_stops_at_ctrl_c_and_keeps_the_data(checkout: tuple[Path, list[
             call(directory, f"{url}/v2/keys/number/{number}", "PUT", value=f"written {number}")
         wait_until_compiling(directory, terminal)
         stop(terminal, directory, urls)
-        assert terminal.screen.count("stopped (rc=0)") == 3, terminal.screen
+        assert terminal.shown.count("stopped (rc=0)") == 3, terminal.shown
     assert sorted(path.name for path in (directory / "data").iterdir()) == ["infra1", "infra2", "infra3"]
 
     with make_run(directory) as terminal:
@@ -171,16 +124,17 @@ def test_make_run_stops_at_ctrl_c_and_keeps_the_data(checkout: tuple[Path, list[
         stop(terminal, directory, urls)
 
 
-def processes(directory: Path) -> list[int]:
-    """The processes with a working directory in this one."""
-    found = []
+def processes(directory: Path) -> dict[int, int]:
+    """The processes with a working directory in this one, and their scheduling policies."""
+    found = {}
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has ended
             if (process / "cwd").readlink().is_relative_to(directory):
-                found.append(int(process.name))
+                found[int(process.name)] = os.sched_getscheduler(int(process.name))
     return found
 
 
 def wait_until_compiling(directory: Path, terminal: Terminal) -> None:
-    assert terminal.screen.count("Compiled modules are being built in the background, for the next start.") == 1
-    wait_until(lambda: os.SCHED_IDLE in map(os.sched_getscheduler, processes(directory)), terminal)
+    terminal.wait_for("for the next start.")
+    assert terminal.shown.count("Compiled modules are being built in the background, for the next start.") == 1
+    wait_until(lambda: os.SCHED_IDLE in processes(directory).values(), terminal)

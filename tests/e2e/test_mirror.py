@@ -102,7 +102,7 @@ def test_a_live_cluster_moves(clusters: tuple[Cluster, Cluster]) -> None:
                 mirror.wait_until_it_follows()
                 here.set("/_hidden/a", "2")
                 mirror.signal(signal.SIGINT)
-                eventually(lambda: "Cut-over" in mirror.log or None, "cut-over")
+                eventually(lambda: "Cut-over" in mirror.log, "cut-over")
             code, output = mirror.end()
         assert (code, output.startswith("Equal: ")) == (0, True), output + mirror.log
         assert contents(here) == contents(there)
@@ -154,7 +154,7 @@ def test_a_destination_with_keys_of_others_stays_as_it_is(etcd: Cluster, etcdpy:
             mirror.wait_until_it_follows()
             there.set("/theirs", "2")
             here.set("/b", "1")
-            eventually(lambda: "/b" in contents(there) or None, "copy")
+            eventually(lambda: "/b" in contents(there), "copy")
         with Mirror(etcd, etcdpy) as mirror:  # it was killed, and goes on
             assert mirror.end()[0] == 1
         assert "such as /theirs" in mirror.log
@@ -166,7 +166,7 @@ def test_the_cut_over_names_the_differences(etcd: Cluster, etcdpy: Cluster) -> N
         for key in ("/a", "/b", "/c"):
             here.set(key, "1")
         mirror.wait_until_it_follows()
-        eventually(lambda: len(there.ls()) == 3 or None, "copy")
+        eventually(lambda: len(there.ls()) == 3, "copy")
         there.set("/a", "2")
         there.delete("/b")
         there.set("/d", "1")
@@ -257,9 +257,9 @@ def test_both_sides_may_be_away_for_a_while(etcd: Cluster, etcdpy: Cluster) -> N
         etcdpy.members[0].kill()
         here.set("/b", "1")
         etcdpy.start()
-        eventually(lambda: "/b" in contents(there) or None, "copy")
+        eventually(lambda: "/b" in contents(there), "copy")
         etcd.members[0].kill()
         etcd.start()
         here.set("/c", "1")
-        eventually(lambda: "/c" in contents(there) or None, "copy")
+        eventually(lambda: "/c" in contents(there), "copy")
         assert mirror.cut_over()[0] == 0

@@ -62,8 +62,8 @@ class NewUser:
                 text=True,
             )
 
-    def try_to(self, command: str) -> str | None:
-        """Returns the output of a command, or None if it fails or prints an error."""
+    def try_to(self, command: str) -> subprocess.CompletedProcess[str] | None:
+        """Returns None if the command fails or prints an error."""
         done = subprocess.run(
             self.moved(command) + " --silent --show-error --max-time 10" if "curl" in command else command,
             shell=True,
@@ -74,10 +74,10 @@ class NewUser:
             timeout=20,
             check=False,
         )
-        return None if done.returncode or '"errorCode"' in done.stdout else done.stdout
+        return None if done.returncode or '"errorCode"' in done.stdout else done
 
     def run(self, command: str) -> str:
-        return eventually(lambda: self.try_to(command), f"success of {command}")
+        return eventually(lambda: self.try_to(command), f"success of {command}").stdout
 
     def process_ids(self) -> dict[str, int]:
         """The process ids of the last started members, from the terminal."""
@@ -128,7 +128,7 @@ def test_the_readme_from_make_run_to_the_last_command(tmp_path: Path) -> None:
         tour = Tour(user)
         for command in "".join(examples("sh")).splitlines():
             tour.do(command)
-        eventually(lambda: len(_STARTED.findall(user.output.read_text())) == 4 or None, "the killed one's return")
+        eventually(lambda: len(_STARTED.findall(user.output.read_text())) == 4, "the killed one's return")
         (tmp_path / "examples.py").write_text(user.moved("\n".join(programs)))
         assert user.run(".venv/bin/python examples.py").splitlines() == [
             "only one program runs this",

@@ -9,7 +9,8 @@ from typing import Any
 
 import aiohttp
 
-from tests.support.in_process import Answer, Cluster, MemberProcess, run
+from tests.support.cluster import Answer
+from tests.support.in_process import Cluster, MemberProcess, run
 from tests.support.passwords import basic
 from tests.support.waiting import until
 

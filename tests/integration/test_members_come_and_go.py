@@ -10,7 +10,8 @@ from pathlib import Path
 import aiohttp
 
 from etcdpy.golang.url import Url
-from tests.support.in_process import Answer, Cluster, MemberProcess, run
+from tests.support.cluster import Answer
+from tests.support.in_process import Cluster, MemberProcess, run
 from tests.support.ports import free_ports
 from tests.support.waiting import until
 

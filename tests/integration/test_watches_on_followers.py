@@ -6,7 +6,8 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-from tests.support.in_process import Answer, Cluster, MemberProcess, run
+from tests.support.cluster import Answer
+from tests.support.in_process import Cluster, MemberProcess, run
 from tests.support.waiting import until
 
 

@@ -9,13 +9,13 @@ import itertools
 import json
 import os
 import ssl
-import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 from urllib.parse import quote, urlencode
 
 from etcdpy.testing import cluster as testing
+from etcdpy.testing.cluster import eventually
 from etcdpy.testing.ports import HOST, reserved_ports
 
 __all__ = [
@@ -31,13 +31,11 @@ __all__ = [
 ]
 
 DEADLINE_SECONDS = 20.0
-POLL_SECONDS = 0.02
-
-Found = TypeVar("Found")
 
 
 class Answer(NamedTuple):
     status: int
+    headers: Any
     body: bytes
 
     @property
@@ -78,7 +76,7 @@ class Member(testing.Member):
         with contextlib.closing(self.connection(seconds)) as connection:
             connection.request(method, target, body, headers)
             response = connection.getresponse()
-            return Answer(response.status, response.read())
+            return Answer(response.status, response.headers, response.read())
 
     def get(self, key: str, **parameters: str) -> Answer:
         return self.request("GET", f"/v2/keys{quote(key)}?{urlencode(parameters)}")
@@ -151,12 +149,3 @@ def clean_environment() -> dict[str, str]:
     """The environment of this process, without variables that configure a member or a proxy."""
     proxies = {"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"}
     return {k: v for k, v in os.environ.items() if not k.startswith("ETCD") and k.upper() not in proxies}
-
-
-def eventually(condition: Callable[[], Found | None], what: str, seconds: float = DEADLINE_SECONDS) -> Found:
-    """Waits until `condition` returns something other than None and False. Returns that."""
-    deadline = time.monotonic() + seconds
-    while (found := condition()) is None or found is False:
-        assert time.monotonic() < deadline, f"no {what} within {seconds} s"
-        time.sleep(POLL_SECONDS)
-    return found

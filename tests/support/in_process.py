@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 from urllib.parse import quote, urlencode
 
 import aiohttp
@@ -24,24 +24,11 @@ from etcdpy.config.config import Config
 from etcdpy.golang.url import Url
 from etcdpy.server import Server, open_server
 from etcdpy.v2.store import snapshot
+from tests.support.cluster import Answer
 from tests.support.ports import free_ports
 from tests.support.waiting import until
 
 DEADLINE_SECONDS = 20.0
-
-
-class Answer(NamedTuple):
-    status: int
-    headers: Any
-    body: bytes
-
-    @property
-    def json(self) -> Any:
-        return json.loads(self.body)
-
-    @property
-    def node(self) -> Any:
-        return self.json["node"]
 
 
 class MemberProcess:

@@ -36,7 +36,7 @@ def test_a_member_is_ready_when_there_is_a_majority(tmp_path: Path) -> None:
         first.environment["NOTIFY_SOCKET"] = address
         first.start()
         assert receiver.recv(100).decode() == WAITING
-        eventually(lambda: "member started" in first.log_text.rpartition("peer lost")[2] or None, "started member")
+        eventually(lambda: "member started" in first.log_text.rpartition("peer lost")[2], "started member")
         receiver.settimeout(0)
         with pytest.raises(BlockingIOError):
             receiver.recv(100)

@@ -94,8 +94,8 @@ def test_nothing_is_left_of_a_test_run_that_was_killed(tmp_path: Path, number: i
     finally:
         running.kill()
         running.communicate()
-    eventually(lambda: all(is_gone(int(pid)) for pid in pids) or None, "end of the members")
-    eventually(lambda: not Path(directory).exists() or None, "end of their files")
+    eventually(lambda: all(is_gone(int(pid)) for pid in pids), "end of the members")
+    eventually(lambda: not Path(directory).exists(), "end of their files")
 
 
 @pytest.fixture(scope="module")
