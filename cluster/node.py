@@ -379,6 +379,8 @@ class ClusterNode:
     def _propose_entry(self, payload: bytes | ConfChange) -> None:
         """Raises ProposalDropped."""
         if isinstance(payload, ConfChange):
+            if not self.is_leader and self._applier.applied_term < self._raw.term:
+                raise ProposalDropped("a new leader drops changes until it has applied an entry of its term")
             self._raw.propose_conf_change(payload)
         else:
             self._raw.propose(with_prefix(self._clock.stamp_ns() if self.is_leader else self._raw.term, payload))

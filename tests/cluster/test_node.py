@@ -90,6 +90,18 @@ def test_commands_wait_for_a_leader() -> None:
     run(scenario)
 
 
+@pytest.mark.parametrize("through", [1, 2, 3])
+def test_a_membership_change_waits_until_the_new_leader_can_take_it(through: int) -> None:
+    async def scenario() -> None:
+        async with Cluster(3, request_timeout=5) as cluster:
+            answers: Answers = []
+            moved = Member(1, "", ("http://moved:1",))
+            cluster.nodes[through].change_membership(ConfChangeType.UPDATE, moved, answers.append)
+            assert await until(lambda: answers) == [None]
+
+    run(scenario)
+
+
 @pytest.mark.parametrize("through", ["leader", "follower"])
 def test_writes_during_a_failure_of_the_leader_are_applied_exactly_once(through: str) -> None:
     async def scenario() -> None:
