@@ -18,27 +18,22 @@ class NoPeerAnswers(Exception):
 
 
 async def fetch_membership(peer_urls: Sequence[str], own_urls: Sequence[str], dialler: Dialler) -> Membership:
-    """Asks until an answer contains the member with `own_urls`, because a peer may learn about a new member a little
-    later than others. After a timeout, it returns the last answer. Raises NoPeerAnswers."""
+    """Asks until an answer contains the member with `own_urls`, because the peers may be starting, too, or learn about
+    a new member a little late. After a timeout, it returns the last answer. Raises NoPeerAnswers."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + TIMEOUT_SECONDS
-    while True:
-        answers = await _ask_all(peer_urls, dialler)
-        for membership in answers:
-            if any(sorted(member.peer_urls) == sorted(own_urls) for member in membership.members):
-                return membership
-        if loop.time() > deadline:
-            return answers[-1]
+    answer: Membership | None = None
+    reasons: dict[str, str] = {}
+    while loop.time() < deadline:
+        for url in peer_urls:
+            try:
+                answer = await ask_members([url], dialler)
+            except DialError as error:
+                reasons[url] = str(error)
+                continue
+            if any(sorted(member.peer_urls) == sorted(own_urls) for member in answer.members):
+                return answer
         await asyncio.sleep(RETRY_SECONDS)
-
-
-async def _ask_all(peer_urls: Sequence[str], dialler: Dialler) -> list[Membership]:
-    answers, reasons = [], []
-    for url in peer_urls:
-        try:
-            answers.append(await ask_members([url], dialler))
-        except DialError as error:
-            reasons.append(str(error))
-    if not answers:
-        raise NoPeerAnswers("cannot fetch the cluster's members from any peer: " + "; ".join(reasons))
-    return answers
+    if answer is None:
+        raise NoPeerAnswers("cannot fetch the cluster's members from any peer: " + "; ".join(reasons.values()))
+    return answer
