@@ -60,6 +60,8 @@ async def serve(config: Config, connect: Connect = asyncio.open_connection) -> i
     directory = DataDir.open(config.data_dir, config.wal_dir)
     try:
         server = await open_server(config, directory, connect)
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, server.replica.ended.set)
         ready = asyncio.create_task(notify_when_ready(ClusterService(server.node, time.time).check_linearizable))
         try:
             await server.start()
@@ -181,9 +183,6 @@ class Server:
 
     async def run_until_stopped(self) -> int:
         """Returns the exit code after SIGTERM, SIGINT or removal. Raises the error that ended the replica's work."""
-        loop = asyncio.get_running_loop()
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, self.replica.ended.set)
         await self.replica.wait()
         return 0
 
