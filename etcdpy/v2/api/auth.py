@@ -99,7 +99,17 @@ class Auth:
 
     async def _as_administrator(self, request: Request, answer: Callable[..., Awaitable[Response]]) -> Response:
         """Calls `answer` if the user is an administrator. Turns errors into responses."""
-        user = await self._access_control.administrator(request.credentials)
+        credentials = request.credentials
+        if (
+            request.method != "GET"
+            and not self._state.enabled
+            and (credentials.authorization or credentials.common_name)
+        ):
+            try:  # the client may just have enabled authentication through another member
+                await awaited(self._service.node.read_index)
+            except ClusterError:
+                return message_response(500, "Internal Server Error", self._headers)
+        user = await self._access_control.administrator(credentials)
         if user is None:
             return _DENIED
         try:

@@ -1,0 +1,34 @@
+"""`/v2/auth` on a member that is behind the others. The conformance scenarios have the usual requests."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from tests.support.http_fakes import Api, run
+
+
+@pytest.mark.parametrize(("login", "status"), [(b"root:secret", 201), (b"root:wrong", 401)])
+def test_root_can_work_directly_after_enabling_authentication_through_another_member(
+    login: bytes, status: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario(api: Api) -> None:
+        await api.ask("PUT", "/v2/auth/users/root", '{"user":"root","password":"secret"}')
+
+        def after_catching_up(ask: Callable[..., None]) -> Callable[..., None]:
+            def asked(*arguments: Any) -> None:
+                if not api.node.machine.auth.enabled:
+                    api.node.machine.auth.enable(guest_is_open=True)
+                ask(*arguments)
+
+            return asked
+
+        for name in ("propose", "read_index"):
+            monkeypatch.setattr(api.node, name, after_catching_up(getattr(api.node, name)))
+        headers = f"Authorization: Basic {base64.b64encode(login).decode()}\r\n"
+        assert (await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app"}', headers=headers)).status == status
+
+    run(scenario)
