@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from playwright.sync_api import Browser, Page, expect
+from playwright.sync_api import Browser, Page, Route, expect
 
 from etcdpy.client import Client
 from tests.page.conftest import Visit
@@ -139,6 +139,13 @@ def users(client: Client, cluster: Cluster) -> Iterator[None]:
         root.roles.remove("app")
 
 
+def without_reads(route: Route) -> None:
+    if route.request.method == "GET":
+        route.abort()
+    else:
+        route.continue_()
+
+
 def log_in(page: Page, name: str, password: str) -> None:
     page.get_by_role("link", name="Log in").click()
     page.get_by_label("Name").fill(name)
@@ -170,10 +177,11 @@ def test_a_user_changes_keys_but_never_what_somebody_else_has_changed(
         root.set("/app/color", "green")
         page.get_by_role("button", name="Save").click()
         expect(page.get_by_role("alert")).to_contain_text("Nothing was changed")
-        assert root.get("/app/color").value == "green"
+        assert root.get("/app/color", quorum=True).value == "green"
+        page.route("**/v2/keys/app/color", without_reads)  # so Delete knows only the answer to Save
         page.get_by_role("button", name="Save").click()
         expect(page.get_by_role("alert")).to_contain_text("Saved")
-        assert root.get("/app/color").value == "blue"
+        assert root.get("/app/color", quorum=True).value == "blue"
         page.get_by_role("button", name="Delete").click()
         expect(page.get_by_role("treeitem", name="color")).to_have_count(0)
 
@@ -182,7 +190,7 @@ def test_a_user_changes_keys_but_never_what_somebody_else_has_changed(
         page.get_by_label("Value").fill("10 %\n")
         page.get_by_role("button", name="Create").click()
         expect(page.get_by_role("treeitem", name="size")).to_be_visible()
-        assert root.get("/app/size").value == "10 %\n"
+        assert root.get("/app/size", quorum=True).value == "10 %\n"
 
 
 def test_the_administrator_sees_all_users(visit: Visit, users: None) -> None:

@@ -37,14 +37,15 @@ function Folder({ place, login }) {
 function File({ place, version, login }) {
   const [node, setNode] = useState(null);
   const [error, setError] = useState(null);
+  const show = (next) => setNode((last) => (last?.modifiedIndex > next.modifiedIndex ? last : next));
   useEffect(() => {
     if (version === null) return;
-    ask(pathOf(place.key)).then(({ node }) => setNode(node), setError);
+    ask(pathOf(place.key)).then(({ node }) => show(node), setError);
   }, [place.key, version]);
   if (version === null) return html`<p class="note">This key doesn't exist any more.</p>`;
   if (!node) return html`<p class="note">${error ? error.message : "Loading…"}</p>`;
   return html`
-    ${mayWrite(login, node.key) ? html`<${Editor} node=${node} />` : html`<${Value} text=${node.value} />`}
+    ${mayWrite(login, node.key) ? html`<${Editor} node=${node} onSaved=${show} />` : html`<${Value} text=${node.value} />`}
     <dl>
       ${node.ttl && html`<dt>Expires in</dt><dd><${Countdown} until=${node.expiration} /></dd>`}
       <dt>Created</dt><dd>index ${node.createdIndex}</dd>

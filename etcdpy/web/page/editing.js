@@ -9,7 +9,7 @@ const KEY_EXISTS = 105;
 const NOT_EMPTY = 108;
 
 /** Changes or deletes a key. */
-export function Editor({ node }) {
+export function Editor({ node, onSaved }) {
   const [draft, setDraft] = useState(null);
   const [message, setMessage] = useState("");
   const { value, ttl, basedOn } = draft ?? { value: node.value, ttl: node.ttl ?? "", basedOn: node.modifiedIndex };
@@ -19,7 +19,8 @@ export function Editor({ node }) {
   const change = async (method, form, done) => {
     const path = method === "DELETE" ? `${pathOf(node.key)}?prevIndex=${basedOn}` : pathOf(node.key);
     try {
-      await ask(path, { method, form });
+      const answer = await ask(path, { method, form });
+      if (method === "PUT") onSaved(answer.node);
       setDraft(null);
       setMessage(done);
     } catch (error) {

@@ -1,6 +1,6 @@
 // The keys: a tree to browse and search, which is always up to date, and the details of one key.
 
-import { html, useEffect, useState } from "../libraries/htm/standalone.module.js";
+import { html, useEffect, useLayoutEffect, useState } from "../libraries/htm/standalone.module.js";
 import { ask } from "./api.js";
 import { repeat } from "./cluster.js";
 import { Details } from "./details.js";
@@ -17,7 +17,7 @@ export function Keys({ directory, login }) {
   const [text, setText] = useState("");
   const [chosen, setChosen] = useState(null);
   const found = useSearch(directory, text, live);
-  useEffect(() => {
+  useLayoutEffect(() => {
     setChosen(null);
     setText("");
   }, [directory]);
