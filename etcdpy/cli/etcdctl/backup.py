@@ -9,6 +9,8 @@ from etcdpy.cli.etcdctl.connection import Connection
 
 
 def backup(_: Connection, options: Options) -> None:
+    import logging
+
     from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
     from etcdpy.offline.backup import CannotBackUp, back_up
 
@@ -16,6 +18,7 @@ def backup(_: Connection, options: Options) -> None:
     for name in ("data-dir", "backup-dir"):
         if not options[name]:
             raise Failure(1, f"--{name} is needed")
+    logging.getLogger("cluster.storage.wal").setLevel(logging.ERROR)  # a running member's log may end within a record
     try:
         back_up(Path(options["data-dir"]), paths[0], Path(options["backup-dir"]), paths[1])
     except (CannotBackUp, DataCorrupt, DiskFull, StorageFailed, OSError) as error:
