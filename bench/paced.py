@@ -79,14 +79,15 @@ async def _send(
     outcome: asyncio.Future[None],
 ) -> float:
     started = perf_counter()
-    sent = 0
-    while not outcome.done() and not enough(perf_counter() - started):
-        for number in range(sent, int((perf_counter() - started) * rate)):
+    sent, seconds = 0, 0.0
+    while not outcome.done() and not enough(seconds):
+        seconds = perf_counter() - started
+        for number in range(sent, int(seconds * rate)):
             due = started + number / rate
             connections[number % len(connections)].send(payloads[number % len(payloads)], due)
             sent = number + 1
         await asyncio.sleep(_TICK_SECONDS)
-    return perf_counter() - started
+    return seconds
 
 
 async def _drain(connections: list[_PacedConnection], outcome: asyncio.Future[None]) -> None:
