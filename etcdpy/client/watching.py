@@ -186,6 +186,7 @@ class Watching:
             silent.close()
             return found
         # The history is too short for a new stream, but the old one still works and has the missing events.
+        self.close()
         self.stream, self._after = silent, after
         return self._accept(silent, json.loads(line))
 

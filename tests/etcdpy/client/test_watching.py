@@ -131,7 +131,9 @@ class Busy:
 
     def __init__(self) -> None:
         self.index = 10
-        self.events: list[bytes] = []
+        self.events: list[bytes | None] = []
+        """None is a time of silence."""
+        self.open_streams: set[int] = set()
 
     def play(self, flow: Flow[T]) -> T:
         try:
@@ -159,8 +161,9 @@ class Busy:
             self.index += 2000
             return answer({"action": "get", "node": self._node("present")}, index=self.index)
         if "waitIndex" in effect.request.target:
-            return Line(effect.endpoint, answer({"errorCode": 401, "message": "cleared"}, 400, index=self.index))
-        return Line(effect.endpoint, answer({}, index=self.index))
+            return Line(effect.endpoint, answer({"errorCode": 401, "message": "cleared"}, 400, index=self.index), self)
+        self.open_streams.add(self.index)
+        return Line(effect.endpoint, answer({}, index=self.index), self)
 
 
 class Line(NamedTuple):
@@ -168,9 +171,10 @@ class Line(NamedTuple):
 
     endpoint: Endpoint
     answer: Answer
+    member: Busy
 
     def close(self) -> None:
-        pass
+        self.member.open_streams.discard(self.answer.store_index)
 
 
 def test_a_watch_begins_although_the_history_is_shorter_than_a_read() -> None:
@@ -184,6 +188,11 @@ def test_a_watch_begins_although_the_history_is_shorter_than_a_read() -> None:
     event = member.play(watching.next())
     assert isinstance(event, Event)
     assert event.node.value == "later"
+
+    member.events.append(None)
+    assert isinstance(member.play(watching.next()), Event), "the silent stream still works, and has missed nothing"
+    watching.close()
+    assert not member.open_streams
 
 
 def test_a_resync_says_that_the_key_is_gone(etcd: Client) -> None:
