@@ -97,6 +97,7 @@ class Normaliser:
         for name, value in self._names.items():
             text = text.replace(value, name)
         text = re.sub(r"x{200,}", lambda found: f"{{x*{len(found[0])}}}", text)
+        text = re.sub(r'(\{"action":"expire".*)"ttl":-1,', r"\1", text)  # only if the key has expired a second late
         text = IN_ORDER_KEY.sub(lambda found: f"{{seq{self._relative(found[0])}}}", text)
         text = INDEX_FIELD.sub(lambda found: found[1] + self._relative(found[2]), text)
         text = CAUSE_INDEX.sub(lambda found: self._relative(found[1]) + found[2] + self._relative(found[3]), text)

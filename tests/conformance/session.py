@@ -16,7 +16,7 @@ from .wire import ANSWER_SECONDS, Answer, Closed, Wire
 
 SILENCE_SECONDS = 0.08
 CLOSE_SECONDS = 5.0
-DRAIN_SECONDS = 0.3
+DRAIN_SECONDS = 1.5
 EXPIRE_SECONDS = 10.0
 UNCOUNTED = ("getsSuccess", "getsFail", "watchers")
 FORM = "Content-Type: application/x-www-form-urlencoded"
@@ -143,14 +143,17 @@ class Session:
     def _do_raw(self, rest: str) -> Iterator[str]:
         with contextlib.closing(Wire(self._server.address)) as wire:
             wire.send(_bytes(self._fill(rest)))
-            yield from self._answers_until_quiet(wire, "HEAD" if rest.startswith("HEAD") else "GET")
+            method = "HEAD" if rest.startswith("HEAD") else "GET"
+            yield from self._answers_until_quiet(wire, method, rest.count(" HTTP/1."))
 
-    def _answers_until_quiet(self, wire: Wire, method: str) -> Iterator[str]:
+    def _answers_until_quiet(self, wire: Wire, method: str, requests: int) -> Iterator[str]:
         more = wire.holds_bytes_within(ANSWER_SECONDS)
         while more:
             answer = wire.read_answer(method)
             yield from self._normaliser.answer(answer)
-            more = wire.holds_bytes_within(CLOSE_SECONDS if answer.closes else SILENCE_SECONDS)
+            if not answer.status.startswith("100"):
+                requests -= 1
+            more = wire.holds_bytes_within(CLOSE_SECONDS if answer.closes or requests > 0 else SILENCE_SECONDS)
         yield "(closed)" if wire.closed else "(open)"
 
     def _do_peer(self, rest: str) -> Iterator[str]:

@@ -90,8 +90,9 @@ def test_in_order_keys(client: etcd.Client) -> None:
 
 
 def test_a_key_expires(client: etcd.Client) -> None:
-    assert client.write("/short", "x", ttl=1).ttl == 1
-    expired = client.watch("/short", timeout=10)
+    written = client.write("/short", "x", ttl=1)
+    assert written.ttl == 1
+    expired = client.watch("/short", index=written.modifiedIndex + 1, timeout=10)
     assert (expired.action, expired.key) == ("expire", "/short")
     assert "/short" not in client
 

@@ -118,7 +118,7 @@ def test_a_host_that_dies_loses_its_entry_and_its_names_can_be_taken(
     with configured(network, "gamma", FOR_HTTP, cluster) as gamma:
         entry = f"{gamma.address}:2375"
         first = eventually(lambda: written(cluster, NODES).get(entry), "entry of the host")
-        eventually(lambda: written(cluster, NODES)[entry] > first, "refreshed entry")
+        eventually(lambda: written(cluster, NODES).get(entry, 0) > first, "refreshed entry")
         serve(gamma, "moving")
         gamma.host.cut_power()
         eventually(lambda: entry not in written(cluster, NODES), "end of the entry", seconds=TTL + 1)

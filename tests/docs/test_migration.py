@@ -109,7 +109,7 @@ def test_clients_move_to_etcdpy_and_back_without_losing_a_write(tmp_path: Path) 
         client(old).write("/config/color", "red")
         with mirror(there, old, new, tmp_path) as process:
             with writer.running(old):
-                assert reader.read("/config/color").value == "red"
+                assert reader.read("/config/color", quorum=True).value == "red"
                 eventually(lambda: count(reader) > 20, "changes at the new cluster")
             assert cut_over(process).startswith("Equal: ")
         with writer.running(new):

@@ -41,10 +41,14 @@ def test_keys_and_directories(cluster: Cluster) -> None:
     assert etcdctl(cluster, "mk", "/made", "x")[0] == 4
     assert etcdctl(cluster, "mkdir", "/dir") == (0, "", "")
     assert etcdctl(cluster, "set", "/dir/a", "1") == (0, "1\n", "")
-    assert etcdctl(cluster, "ls", "--recursive", "--sort", "/") == (0, "/dir\n/dir/a\n/made\n/message\n", "")
+    assert etcdctl(cluster, "ls", "--quorum", "--recursive", "--sort", "/") == (
+        0,
+        "/dir\n/dir/a\n/made\n/message\n",
+        "",
+    )
     assert etcdctl(cluster, "rm", "/made") == (0, "PrevNode.Value: x\n", "")
     assert etcdctl(cluster, "rm", "--recursive", "/dir") == (0, "", "")
-    assert etcdctl(cluster, "get", "/made")[0] == 4
+    assert etcdctl(cluster, "get", "--quorum", "/made")[0] == 4
 
 
 def test_watch(cluster: Cluster) -> None:

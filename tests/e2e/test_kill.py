@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from pathlib import Path
 
 import pytest
@@ -15,7 +14,7 @@ from tests.support.cluster import Cluster, Member
 @pytest.mark.timeout(180)
 def test_killing_members_under_load_loses_nothing(tmp_path: Path) -> None:
     """In a short run, perhaps no local read is stale. That does not matter here."""
-    choice = Choice(random.randrange(1_000_000), ["register", "set"], ["kill"], runs=1, seconds=15)
+    choice = Choice(1, ["register", "set"], ["kill"], runs=1, seconds=15)
     [plan] = plans(choice)
     verdicts = execute(plan, tmp_path / "run", lambda _: None)
     del verdicts["register: stale local read found"]

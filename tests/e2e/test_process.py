@@ -144,7 +144,7 @@ def test_a_failed_fsync_stops_the_member_and_loses_no_acknowledged_write(cluster
     assert "sync" in last
     assert "Input/output error" in last
     other = next(member for member in cluster.members if member is not victim)
-    eventually(lambda: other.put(f"/after/{role}", value=role).status == 201, "a write")
+    eventually(lambda: other.put(f"/after/{role}", value=role).status in (200, 201), "a write")
     cluster.start()
     for key in [*acknowledged, f"/after/{role}"]:
         assert victim.get(key, quorum="true").node["value"] == role

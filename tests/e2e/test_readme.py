@@ -106,7 +106,7 @@ def new_user(directory: Path) -> Iterator[NewUser]:
 def _is_running(pid: int) -> bool:
     try:
         return Path(f"/proc/{pid}/cmdline").read_bytes() != b""
-    except FileNotFoundError:
+    except (FileNotFoundError, ProcessLookupError):
         return False
 
 

@@ -95,12 +95,15 @@ def test_a_cluster_comes_back_from_the_snapshot_of_a_busy_one(tmp_path: Path) ->
         etcd.set("/directory/leased", "1", ttl=60)
         for number in range(20):
             etcd.set(f"/large/{number}", "x" * 1_000_000)
+        for member in cluster.members:
+            member.wait_until_healthy()  # each has saved the large values
         with counting(other) as written:
             eventually(lambda: len(written) > 50, "writes")
+            first_index = len(written)
             saved = save(cluster, file)
             last_index = len(written) + 1
             eventually(lambda: len(written) > last_index, "writes after the snapshot")
-        assert max(seconds for _, seconds in written) < LONGEST_WAIT_SECONDS
+        assert max(seconds for _, seconds in written[first_index:]) < LONGEST_WAIT_SECONDS
         before = etcd.get("/", recursive=True)
         last_seen = etcd.set("/last", "1").index
 

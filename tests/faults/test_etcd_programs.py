@@ -7,6 +7,7 @@ import os
 import shutil
 import subprocess
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -28,7 +29,7 @@ def member() -> Iterator[Member]:
         [member] = cluster.members
         for number in range(KEYS):
             assert member.put(f"/k/{number}", value=str(number)).status == 201
-        eventually(lambda: len(snapshots(member)) > 2 and not unfinished(member), "three snapshots")
+            eventually(partial(has_made, member, (number + 1) // 20), "snapshot")
         yield member
 
 
@@ -36,8 +37,8 @@ def snapshots(member: Member) -> list[Path]:
     return sorted((member.data_dir / "member" / "snap").glob("0*.snap"))
 
 
-def unfinished(member: Member) -> list[Path]:
-    return list((member.data_dir / "member" / "snap").glob("*.tmp"))
+def has_made(member: Member, count: int) -> bool:
+    return member.log_text.count("snapshot made") >= count
 
 
 def files(member: Member) -> dict[str, str]:

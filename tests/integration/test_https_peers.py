@@ -64,9 +64,10 @@ def test_renewed_certificates_need_no_restart(tmp_path: Path) -> None:
             assert new.issue(member.name).files[0] == member.config.peer_cert_file
         bundle.write_bytes(new.path.read_bytes())
         for member in cluster.members:
-            for other in cluster.members:
-                for stream in list(other.server._transport._inbound.values()):
-                    stream.close()
+            streams = [stream for other in cluster.members for stream in other.server._transport._inbound.values()]
+            for stream in streams:
+                stream.close()
+            await asyncio.gather(*(stream.closed for stream in streams))
             await until(lambda: all_connected(cluster), "streams that came up again")
             assert (await member.put("/a", value=member.name)).status in (200, 201)
 

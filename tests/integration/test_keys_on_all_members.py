@@ -199,8 +199,8 @@ async def send_again_and_again(client: socket.socket, data: bytes) -> None:
 def test_keys_expire_on_all_members_under_the_same_index(tmp_path: Path) -> None:
     async def scenario(cluster: Cluster) -> None:
         for i, member in enumerate(cluster.members):
-            await member.put(f"/ttl/{i}", value="x", ttl="1")
-        await cluster.followers[0].put("/ttl/dir", dir="true", ttl="1")
+            await member.put(f"/ttl/{i}", value="x", ttl="3")
+        await cluster.followers[0].put("/ttl/dir", dir="true", ttl="3")
         await cluster.followers[1].put("/ttl/dir/below", value="x")
         since = str(cluster.leader.server.store.index + 1)
         seen = await asyncio.gather(*(expiries(member, since, 4) for member in cluster.members))

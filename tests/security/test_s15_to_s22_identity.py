@@ -203,6 +203,7 @@ def test_s19_a_watch_ends_when_its_permission_is_revoked(secured: Member, how: s
             (other, "/v2/keys/w/k?wait=true"),
         ):
             each.sendall(request("GET", target, headers=authorization("w:pw")))
+            each.recv(1, socket.MSG_PEEK)  # waits for the answer
             assert status_of(received(each, 0.5)) == 200
         secured.json(*changes[how], user="root:rp")
         secured.json("PUT", "/v2/keys/w/k?value=secret", user="root:rp")
@@ -217,6 +218,7 @@ def test_s19_a_watch_ends_when_its_permission_is_revoked(secured: Member, how: s
 def test_s19_a_guests_watch_ends_when_auth_is_enabled() -> None:
     with running() as member, member.connect() as connection:
         connection.sendall(request("GET", "/v2/keys/a?wait=true"))
+        connection.recv(1, socket.MSG_PEEK)  # waits for the answer
         assert status_of(received(connection, 0.5)) == 200
         member.secure()
         assert received(connection, 0.5).startswith(b"0\r\n\r\n")

@@ -111,7 +111,7 @@ def test_a_lock_object_can_be_used_again(etcd: Client) -> None:
 
 def test_waiting_has_an_end_while_no_member_answers() -> None:
     replies: Iterator[Reply] = iter([answer({"action": "create", "node": {"key": "/locks/a/1"}}, 201)])
-    flow = Lock(Session(["http://a:2379"], None, None, 0.1), "/locks/a", "name", ttl=10, wait=0.2).begin()
+    flow = Lock(Session(["http://a:2379"], None, None, 5.0), "/locks/a", "name", ttl=10, wait=0.2).begin()
     with pytest.raises(TimeoutError, match="refused"):
         Script(lambda url: next(replies, REFUSED)).play(flow)
 

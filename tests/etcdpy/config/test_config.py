@@ -6,7 +6,7 @@ import dataclasses
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpy.config.config import FLAGS, Config, Machine, PrintRequested, VersionRequested, parse
@@ -373,7 +373,6 @@ VARIABLES = st.one_of(
 )
 
 
-@settings(deadline=None)
 @given(st.lists(ARGUMENTS, max_size=6), st.dictionaries(VARIABLES, VALUES, max_size=3))
 def test_any_input_gives_a_configuration_or_a_config_error(arguments: list[str], environment: dict[str, str]) -> None:
     try:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpy.config.config import FLAGS, Config, Machine, PrintRequested, parse
@@ -197,7 +197,6 @@ SETTINGS = st.fixed_dictionaries(
 )
 
 
-@settings(deadline=None)
 @given(SETTINGS)
 def test_a_printed_configuration_is_the_same_as_a_file(flags: Mapping[str, str]) -> None:
     arguments = [f"--{name}={value}" for name, value in flags.items()]

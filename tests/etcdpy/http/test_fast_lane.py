@@ -577,13 +577,11 @@ def test_a_client_that_reads_again_stays_connected() -> None:
 def test_a_client_that_reads_slowly_stays_connected() -> None:
     async def scenario() -> None:
         bench = Bench()
-        bench.transport.unsent_bytes = 1_000_000
+        unsent = iter(range(1_000_005, 1_000_000, -1))
+        bench.transport.get_write_buffer_size = lambda: next(unsent, 1_000_000)  # type: ignore[method-assign]
         bench.connection.pause_writing()
-        for _ in range(3):
-            bench.transport.unsent_bytes -= 1
-            await until_a_later_client_is_cut_off()
-            assert not bench.transport.aborted
         await reached(lambda: bench.transport.aborted)
+        assert next(unsent, None) is None, "the client was still reading"
         bench.close()
 
     asyncio.run(scenario())

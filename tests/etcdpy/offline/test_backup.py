@@ -21,7 +21,7 @@ def back_up(source: Path, target: Path) -> subprocess.CompletedProcess[str]:
 
 
 def test_a_member_starts_from_the_backup_of_a_busy_one(tmp_path: Path) -> None:
-    with Cluster(members=3, flags=["--snapshot-count=200", "--max-snapshots=1"]) as cluster:
+    with Cluster(members=3, flags=["--snapshot-count=200", "--max-snapshots=1", "--election-timeout=2000"]) as cluster:
         with cluster.client() as etcd:
             etcd.set("/before", "1")
             ended = threading.Event()

@@ -72,7 +72,7 @@ def test_an_entry_whose_only_answer_was_lost_is_removed(etcd: Client, far: Clien
 
 
 def test_lost_answers_to_refreshes_and_changes_wake_nobody_twice(etcd: Client, far: Client, relay: Relay) -> None:
-    entry = entry_of(far, ttl=1)
+    entry = entry_of(far, ttl=3)
     far.run(entry.update())
     with etcd.watch(KEY) as watch:
         written = etcd.get(KEY)

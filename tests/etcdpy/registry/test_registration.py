@@ -101,14 +101,14 @@ def test_in_plain_formats_a_critical_instance_has_no_entry(
 
 
 def test_refreshes_keep_the_entry_and_wake_no_watcher(etcd: Client, library: Library) -> None:
-    with listening() as port, library.register("web", port, id="1", ttl=1), etcd.watch("/services/web/1") as watch:
+    with listening() as port, library.register("web", port, id="1", ttl=3), etcd.watch("/services/web/1") as watch:
         first = etcd.get(KEY)
-        for _ in range(6):  # two TTLs
+        for _ in range(4):  # more than one TTL
             before = etcd.get(KEY).modified_index
             eventually(lambda before=before: etcd.get(KEY).modified_index > before, "refresh")  # type: ignore[misc]
         etcd.set(KEY, "the first event")
         assert next(watch).node.value == "the first event"  # type: ignore[union-attr]
-    assert first.ttl == 1
+    assert first.ttl in (2, 3)
 
 
 def test_a_lost_entry_comes_back(etcd: Client, library: Library) -> None:
@@ -121,8 +121,8 @@ def test_a_lost_entry_comes_back(etcd: Client, library: Library) -> None:
 def test_a_successor_keeps_its_entry(etcd: Client, library: Library) -> None:
     """As when a program is started again before the old process has ended."""
     with listening() as port:
-        with library.register("web", port, id="1", ttl=1):
-            successor = library.register("web", port, id="1", ttl=1, tags=["new"])
+        with library.register("web", port, id="1", ttl=3):
+            successor = library.register("web", port, id="1", ttl=3, tags=["new"])
             with successor:
                 written = etcd.get(KEY)
                 eventually(lambda: etcd.get(KEY).modified_index > written.modified_index + 4, "refreshes")

@@ -80,7 +80,7 @@ def port() -> Iterator[int]:
 
 
 def start(url: str, port: int, program: str) -> subprocess.Popen[str]:
-    command = [sys.executable, "-c", BEGIN + program, url, str(port)]
+    command = [sys.executable, "-u", "-c", BEGIN + program, url, str(port)]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
     assert process.stdout.readline() == "ready\n"

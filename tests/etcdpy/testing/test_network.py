@@ -26,7 +26,7 @@ SILENT_SECONDS = 0.5
 
 @pytest.fixture(scope="module")
 def shared(needs_toxiproxy: None) -> Iterator[Cluster]:
-    with Cluster(members=3, toxiproxy=True) as cluster:
+    with Cluster(members=3, toxiproxy=True, flags=["--election-timeout=1000"]) as cluster:
         yield cluster
 
 

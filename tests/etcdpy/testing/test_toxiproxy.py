@@ -66,7 +66,7 @@ async def connected(link: Proxy) -> AsyncIterator[Callable[[bytes], Coroutine[An
 
     async def echo(data: bytes) -> bytes:
         writer.write(data)
-        async with asyncio.timeout(SILENT_SECONDS):
+        async with asyncio.timeout(20):
             try:
                 return await reader.readexactly(len(data))
             except asyncio.IncompleteReadError as ended:
@@ -133,7 +133,7 @@ def test_each_toxic_has_its_attributes(url: str, type_: str) -> None:
 async def test_data_is_lost_or_cut_off(toxiproxy: Toxiproxy, link: Proxy) -> None:
     async with connected(link) as echo, link.timeout(0):
         with pytest.raises(TimeoutError):
-            await echo(b"lost")
+            await asyncio.wait_for(echo(b"lost"), SILENT_SECONDS)
     async with link.limit_data(3), connected(link) as echo:
         assert await echo(b"hello") == b"hel"
 

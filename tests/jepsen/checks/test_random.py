@@ -22,7 +22,7 @@ SEEDS = st.integers(0, 1 << 32)
 
 @pytest.mark.parametrize("workload", USERS)
 @given(seed=SEEDS)
-@settings(max_examples=15, deadline=None)
+@settings(max_examples=15)
 def test_a_correct_server_passes(workload: str, seed: int) -> None:
     verdicts = judge(history_of(simulate(workload, seed)), workload)
     verdicts.pop("stale local read found", None)
@@ -159,7 +159,7 @@ OTHER_PROMISES = {
 
 @pytest.mark.parametrize("name", WRONG)
 @given(seed=SEEDS)
-@settings(max_examples=10, deadline=None)
+@settings(max_examples=10)
 def test_one_wrong_answer_is_found(name: str, seed: int) -> None:
     workload, plant = WRONG[name]
     history = history_of(simulate(workload, seed, count=80))
@@ -177,13 +177,13 @@ def _with(history: History, old: Operation, new: Operation) -> History:
 
 
 @given(seed=SEEDS)
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=40)
 def test_what_the_certificate_proves_the_search_confirms(seed: int) -> None:
     """Some reads are wrong. The search must find an order whenever the indexes name one."""
     draw = random.Random(seed)
     history = history_of(simulate("register", seed, count=10))
     writes = _known(history.operations, "write", "create")
-    assume(writes)
+    assume(writes and _known(history.operations, "read"))
     for read in draw.sample(_known(history.operations, "read"), 1):
         source = draw.choice(writes)
         history = _with(history, read, replace(read, key=source.key, value=source.asked, index=source.index))

@@ -187,7 +187,9 @@ class Program:
                 text = text.replace(value, name)
         for name in ("url", "peer_url"):
             text = text.replace(getattr(self._server, name), name)
-        return re.sub(r'"expiration":"[^"]+"|"ttl":\d+|TTL: \d+|\b[0-9a-f]{16}\b|(?<=etcdctl version: )\S+', "…", text)
+        return re.sub(
+            r'"expiration":"[^"]+"|"ttl":\d+|TTL: \d+|\b[0-9a-f]{10,16}\b|(?<=etcdctl version: )\S+', "…", text
+        )
 
 
 @pytest.fixture(scope="module")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from hypothesis import example, given, settings
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from etcdpy.registry.dns.wire import PTR, SRV, TCP_BYTES, A, encode_name
@@ -37,7 +37,6 @@ def seen(zone: Zone) -> dict[tuple[str, int], object]:
     return found
 
 
-@settings(deadline=None)
 @given(st.lists(st.tuples(KEYS, st.one_of(st.none(), VALUES)), max_size=12))
 @example([("web/v1", {"host": "example.org", "port": 80}), ("web/1", {"host": "web.services.internal", "port": 80})])
 def test_changes_leave_no_trace(changes: list[tuple[str, Any]]) -> None:

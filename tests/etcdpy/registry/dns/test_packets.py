@@ -12,7 +12,7 @@ import dns.opcode
 import dns.rcode
 import pytest
 from dns import flags
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpy.registry.dns.query import PLAIN_UDP_BYTES
@@ -173,13 +173,11 @@ def test_responses_and_fragments_get_no_answer() -> None:
         assert respond(QUERY[:size]) is None
 
 
-@settings(deadline=None)
 @given(st.binary(max_size=600))
 def test_random_bytes(packet: bytes) -> None:
     _check(packet)
 
 
-@settings(deadline=None)
 @given(st.data())
 def test_changed_queries(data: Any) -> None:
     packet = bytearray(QUERY)

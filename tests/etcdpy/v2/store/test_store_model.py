@@ -184,4 +184,4 @@ class StoreMachine(RuleBasedStateMachine):
 
 
 TestStoreAgainstModel = StoreMachine.TestCase
-TestStoreAgainstModel.settings = settings(max_examples=250, stateful_step_count=40, deadline=None)
+TestStoreAgainstModel.settings = settings(max_examples=250, stateful_step_count=40)

@@ -40,7 +40,7 @@ def test_many_deadlines_are_returned_in_order() -> None:
     assert heap.first() is None
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 @given(st.lists(st.tuples(st.integers(0, 40), st.integers(-3, 900)), max_size=60), st.integers(0, 2000))
 def test_first_returns_the_earliest_live_deadline(changes: list[tuple[int, int]], ballast: int) -> None:
     live = {f"/b{i}": (1000 + i, i, f"/b{i}") for i in range(ballast)}

@@ -365,7 +365,7 @@ WRITES = st.lists(
 )
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=150)
 @given(WRITES, st.sampled_from(["/", "/a", "/a/b", "/ab"]), st.booleans(), st.data())
 def test_a_resumed_watch_gets_all_remaining_events(
     writes: list[tuple[str, str]], path: str, recursive: bool, data: st.DataObject

@@ -278,4 +278,4 @@ def at_revision(txn: Txn, revision: int) -> Txn:
 
 
 TestStoreAgainstModel = StoreMachine.TestCase
-TestStoreAgainstModel.settings = settings(max_examples=250, stateful_step_count=40, deadline=None)
+TestStoreAgainstModel.settings = settings(max_examples=250, stateful_step_count=40)
