@@ -39,9 +39,14 @@ def make_registry(host: Host, checkout: Path) -> Iterator[Terminal]:
     make = host.command("env", "--unset=DOCKER_HOST", f"--chdir={checkout}", "make", "registry")
     # A terminal ends with its first process. This shell stays until all other processes have closed the pipe.
     with Terminal(["sh", "-c", 'trap "" INT TERM; env --default-signal "$@" 2>&1 | cat', "-", *make]) as terminal:
-        terminal.wait_for(LAST_WORDS)
-        yield terminal
-        terminal.wait()
+        try:
+            terminal.wait_for(LAST_WORDS)
+            yield terminal
+        except BaseException:
+            terminal.press(CTRL_C)
+            raise
+        finally:
+            terminal.wait()
 
 
 def fetch(host: Host, screen: str) -> str:

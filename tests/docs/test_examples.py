@@ -13,16 +13,17 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from etcdpy.client import Client
 from etcdpy.testing import Cluster
-from etcdpy.testing.cluster import eventually
+from etcdpy.testing.cluster import Member, eventually
 from etcdpy.testing.ports import reserved_ports
 from tests.support import documentation
+from tests.support.cluster import catch_up
 from tests.support.docker import Daemon, Network, why_impossible
 
 ROOT = Path(__file__).parents[2]
@@ -83,7 +84,7 @@ def test_a_network_that_breaks(needs_toxiproxy: None) -> None:
 def test_the_command(cluster: Cluster) -> None:
     script = on_free_ports(examples("docs/etcdpyctl.md", "sh"), cluster)
     # Commands without flags use the ports of `make run`. Here, a variable sets other ones.
-    output = run_script(script, ETCDCTL_ENDPOINTS=",".join(cluster.endpoints), ETCDCTL_CA_FILE="pki/ca.pem")
+    output = run_script(script, ETCDCTL_ENDPOINTS=cluster.endpoints[0], ETCDCTL_CA_FILE="pki/ca.pem")
     assert "only one host does this" in output
 
 
@@ -148,18 +149,23 @@ def test_configuration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert shown in run_script(commands)
 
 
-def added_member(etcd: Client) -> str:
-    """Returns the added member, which has no name yet. Some members may know it a moment later than others."""
-    return eventually(lambda: next((member.id for member in etcd.members() if not member.name), None), "new member")
+def is_connected_to_all(member: Member) -> bool:
+    """Before that, a member refuses to add another one."""
+    return member.log_text.count("peer connected") >= 2 and all(
+        one["name"] for one in member.ask("/v2/members")["members"]
+    )
 
 
 def test_operations(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Two chapters after the guide, which tests/docker/test_operations.py executes. The page contains example ids."""
     monkeypatch.chdir(tmp_path)
     with Cluster(members=3) as cluster, cluster.client() as etcd:
+        for member in cluster.members:
+            eventually(partial(is_connected_to_all, member), "connections to the others")
         variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints)}
         blocks = documentation.examples("docs/operations.md", "sh", chapter="Moving to other machines")
         for block in (*blocks, *documentation.examples("docs/operations.md", "sh", chapter="Changing URLs")):
-            id_ = added_member(etcd) if "remove" in block else etcd.members()[0].id
+            id_ = etcd.members()[0].id  # the added member, while there is one: members are sorted by their URLs
             run_script(block.replace("8211f1d0f64f3269", id_), **variables)
-        eventually(lambda: "http://10.0.0.3:2480" in str(etcd.members()), "changed URL")
+            catch_up(cluster)
+        assert "http://10.0.0.3:2480" in str(etcd.members())

@@ -22,7 +22,7 @@ import pytest
 from etcdpy.cli.etcdctl.snapshot import FORMS
 from etcdpy.client import Client
 from etcdpy.offline.snapshot_file import Status
-from tests.support.cluster import Cluster, clean_environment, eventually
+from tests.support.cluster import Cluster, catch_up, clean_environment, eventually
 
 ETCDPYCTL: Final = str(Path(sys.executable).with_name("etcdpyctl"))
 ETCDCTL: Final = shutil.which("etcdctl")
@@ -95,8 +95,7 @@ def test_a_cluster_comes_back_from_the_snapshot_of_a_busy_one(tmp_path: Path) ->
         etcd.set("/directory/leased", "1", ttl=60)
         for number in range(20):
             etcd.set(f"/large/{number}", "x" * 1_000_000)
-        for member in cluster.members:
-            member.wait_until_healthy()  # each has saved the large values
+        catch_up(cluster)
         with counting(other) as written:
             eventually(lambda: len(written) > 50, "writes")
             first_index = len(written)

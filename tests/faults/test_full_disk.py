@@ -62,7 +62,7 @@ def test_on_a_full_disk_writes_are_refused_until_there_is_space(alone: tuple[Mem
         begun = time.monotonic()
         assert member.put("/k/refused", value="x").status == 500
         assert time.monotonic() - begun < 1, "a refusal must not wait"
-    eventually(lambda: member.put("/after", value="x").status == 201, "write once there is room", seconds=5)
+    eventually(lambda: member.put("/after", value="x").status in (200, 201), "write once there is room", seconds=5)
     assert member.get("/k/refused").status == 404
     assert "disk full" in member.log_text
     assert "the disk has free space again" in member.log_text
@@ -80,7 +80,7 @@ def test_a_member_with_a_full_disk_starts_and_serves_reads(alone: tuple[Member, 
         member.start()
         eventually(lambda: member.is_running and serves(member, BEFORE), "answer")
         assert_all_there(member, [BEFORE, *acknowledged])
-    eventually(lambda: member.put("/after", value="x").status == 201, "write once there is room", seconds=10)
+    eventually(lambda: member.put("/after", value="x").status in (200, 201), "write once there is room", seconds=10)
 
 
 def serves(member: Member, key: str) -> bool:

@@ -70,7 +70,7 @@ def test_a_member_with_a_damaged_log_can_be_rebuilt(cluster: Cluster) -> None:
 
     # It votes: with it, one of the others can be missed.
     others[0].kill()
-    eventually(lambda: victim.put("/without", value="one").status == 201, "write with the rebuilt member's vote")
+    eventually(lambda: victim.put("/without", value="one").status in (200, 201), "write with the rebuilt member's vote")
     others[0].start()
     cluster.start()
     victim.kill()

@@ -11,7 +11,7 @@ from playwright.sync_api import Browser, Page, Route, expect
 
 from etcdpy.client import Client
 from tests.page.conftest import Visit
-from tests.support.cluster import Cluster
+from tests.support.cluster import Cluster, catch_up
 from tests.support.large_store import cluster_with_keys
 
 SOON_MS = 2000
@@ -131,12 +131,14 @@ def users(client: Client, cluster: Cluster) -> Iterator[None]:
     client.auth.enable()
     with cluster.client(username="root", password="r") as root:
         root.roles.revoke("guest", "/*", write=True)
+        catch_up(cluster)
         yield
         root.roles.grant("guest", "/*", write=True)
         root.auth.disable()
         for name in ("ann", "root"):
             root.users.remove(name)
         root.roles.remove("app")
+    catch_up(cluster)
 
 
 def without_reads(route: Route) -> None:

@@ -24,6 +24,7 @@ __all__ = [
     "Answer",
     "Cluster",
     "Member",
+    "catch_up",
     "clean_environment",
     "client_context",
     "eventually",
@@ -149,3 +150,9 @@ def clean_environment() -> dict[str, str]:
     """The environment of this process, without variables that configure a member or a proxy."""
     proxies = {"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"}
     return {k: v for k, v in os.environ.items() if not k.startswith("ETCD") and k.upper() not in proxies}
+
+
+def catch_up(cluster: testing.Cluster) -> None:
+    """Returns when every member has applied all acknowledged changes. A health check is a quorum read."""
+    for member in cluster.members:
+        member.wait_until_healthy()

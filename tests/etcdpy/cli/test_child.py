@@ -19,13 +19,15 @@ SIGNALS = [signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGUSR1, signal.
 COUNTING = f"""
 import os, signal, time
 received = []
+def say(*words):  # `print` is not safe in signal handlers
+    os.write(1, " ".join(map(str, words)).encode() + b"\\n")
 def receive(number, _):
     received.append(number)
-    print("got", number, flush=True)
+    say("got", number)
 for number in {[*map(int, SIGNALS)]}:
     signal.signal(number, receive)
-signal.signal(signal.SIGRTMAX, lambda *_: (print("all", *received, flush=True), os._exit(7)))
-print("ready", flush=True)
+signal.signal(signal.SIGRTMAX, lambda *_: (say("all", *received), os._exit(7)))
+say("ready")
 while True:
     time.sleep(0.05)  # `signal.pause` would miss a signal that comes just before it
 """
@@ -33,7 +35,7 @@ while True:
 
 
 def test_each_signal_is_passed_on_once() -> None:
-    with subprocess.Popen([*RUN, sys.executable, "-u", "-c", COUNTING], stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen([*RUN, sys.executable, "-c", COUNTING], stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
         for number in SIGNALS:
@@ -46,7 +48,7 @@ def test_each_signal_is_passed_on_once() -> None:
 
 def test_a_signal_for_the_whole_group_reaches_the_command_once() -> None:
     """Service managers send such signals."""
-    words = [*RUN, sys.executable, "-u", "-c", COUNTING]
+    words = [*RUN, sys.executable, "-c", COUNTING]
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
@@ -58,7 +60,7 @@ def test_a_signal_for_the_whole_group_reaches_the_command_once() -> None:
 
 @pytest.mark.parametrize(("key", "number"), [("\x03", 2), ("\x1c", 3)])
 def test_a_key_for_a_signal_reaches_the_command_once(key: str, number: int) -> None:
-    with Terminal([*RUN, sys.executable, "-u", "-c", COUNTING]) as terminal:
+    with Terminal([*RUN, sys.executable, "-c", COUNTING]) as terminal:
         terminal.wait_for("ready")
         terminal.process.send_signal(signal.SIGSTOP)  # so that a second signal would arrive after the first
         terminal.press(key)
@@ -66,11 +68,11 @@ def test_a_key_for_a_signal_reaches_the_command_once(key: str, number: int) -> N
         terminal.process.send_signal(signal.SIGCONT)
         terminal.process.send_signal(signal.SIGRTMAX)
         assert terminal.wait() == 7
-    assert terminal.shown.splitlines()[-1] == f"all {number}"
+    assert f"all {number}\r\n" in terminal.shown
 
 
 def test_a_signal_from_another_terminal_is_passed_on() -> None:
-    with Terminal([*RUN, sys.executable, "-u", "-c", COUNTING]) as terminal:
+    with Terminal([*RUN, sys.executable, "-c", COUNTING]) as terminal:
         terminal.wait_for("ready")
         terminal.process.send_signal(signal.SIGINT)
         terminal.wait_for("got 2\r\n")

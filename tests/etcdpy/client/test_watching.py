@@ -189,7 +189,7 @@ def test_a_watch_begins_although_the_history_is_shorter_than_a_read() -> None:
     assert isinstance(event, Event)
     assert event.node.value == "later"
 
-    member.events.append(None)
+    member.events += [None, b'{"errorCode": 401, "message": "cleared"}', b""]
     assert isinstance(member.play(watching.next()), Event), "the silent stream still works, and has missed nothing"
     watching.close()
     assert not member.open_streams

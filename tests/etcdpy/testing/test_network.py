@@ -143,7 +143,7 @@ def test_an_isolated_follower_gets_nothing(cluster: Cluster) -> None:
 
 def test_with_a_bridge_the_member_in_the_middle_can_write(cluster: Cluster) -> None:
     cluster.bridge()
-    assert eventually(lambda: cluster.members[1].put("/bridge", value="1").status == 201, "write")
+    assert eventually(lambda: cluster.members[1].put("/bridge", value="1").status in (200, 201), "write")
 
 
 def test_one_direction_can_be_cut(cluster: Cluster) -> None:

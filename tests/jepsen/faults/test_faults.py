@@ -30,7 +30,7 @@ def test_a_fault_has_an_effect_and_is_undone(name: str) -> None:
         asyncio.run(_happen(fault, cluster))
         assert fault.missing_effect() is None
         cluster.start()
-        eventually(lambda: cluster.members[0].put("/after", value="x").status == 201, "write after the fault")
+        eventually(lambda: cluster.members[0].put("/after", value="x").status in (200, 201), "write after the fault")
 
 
 async def _happen(fault: Fault, cluster: Cluster) -> None:

@@ -53,6 +53,8 @@ class Changer:
         elif choice < 0.6:
             await write(client, key, value)
         elif choice < 0.85:
+            if choice < 0.75:  # with an older value, the comparison nearly always fails
+                self._seen[key] = (await read(client, key)).value or "none"
             await compare_and_swap(client, key, self._seen.get(key, "none"), value)
         else:
             await delete(client, key)

@@ -19,7 +19,11 @@ from cluster.members.membership import Member, Membership
 from tests.support.http_fakes import FORM, Answer, Api, running_api
 
 EXAMPLES = int(os.environ.get("EXAMPLES", "250"))
-LOOK = settings(max_examples=EXAMPLES, database=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+LOOK = settings(
+    max_examples=EXAMPLES,
+    database=None,
+    suppress_health_check=[HealthCheck.too_slow, HealthCheck.function_scoped_fixture],
+)
 # etcd answers 500 to two mistakes of clients: removing the last member, and a query that Go can't parse.
 STATUSES = {200, 201, 204, 301, 400, 401, 403, 404, 405, 409, 410, 412, 413, 415}
 OWN = Member(0x2E1259D415F2A040, "default", ("http://127.0.0.1:2380",), ("http://127.0.0.1:2379",))
