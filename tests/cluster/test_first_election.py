@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 
 from cluster.first_election import TICKS_PER_TURN, FirstElection
-from tests.cluster.node_harness import Cluster
+from tests.cluster.node_harness import TICK_SECONDS, Cluster
+from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
 
@@ -56,3 +57,28 @@ def test_a_member_starts_no_election_if_there_is_a_leader() -> None:
             assert leader.status.term == term
 
     asyncio.run(scenario())
+
+
+def test_the_second_member_starts_its_election_after_the_turn_of_the_first() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            election = FirstElection(cluster.nodes[2])
+            for lead in [0] * TICKS_PER_TURN + [2]:
+                election.check()
+                await asyncio.sleep(TICK_SECONDS)
+                assert cluster.nodes[2].status.lead == lead
+
+    in_simulated_time(scenario())
+
+
+def test_a_member_keeps_its_turn_until_a_majority_is_connected() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            election = FirstElection(cluster.nodes[1])
+            for cut, lead in (({2, 3}, 0), ({3}, 1)):
+                cluster.network.cut = cut
+                election.check()
+                await asyncio.sleep(TICK_SECONDS)
+                assert cluster.nodes[1].status.lead == lead
+
+    in_simulated_time(scenario())

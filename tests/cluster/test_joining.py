@@ -8,7 +8,9 @@ from typing import Any
 
 from cluster.joining import fetch_membership
 from cluster.transport.dial import Dialler
+from tests.cluster.transport.transport_harness import Scripted, response
 from tests.support.in_process import Cluster, run
+from tests.support.simulated_time import in_simulated_time
 
 
 def test_a_peer_that_is_still_starting_is_asked_again(tmp_path: Path) -> None:
@@ -25,3 +27,15 @@ def test_a_peer_that_is_still_starting_is_asked_again(tmp_path: Path) -> None:
         assert [member.id for member in found.members] == [known.id]
 
     run(tmp_path, scenario, size=1)
+
+
+def test_a_peer_that_does_not_know_the_new_member_yet_is_asked_again() -> None:
+    old, new = b'{"id": 1, "peerURLs": ["http://old:1"]}', b'{"id": 2, "peerURLs": ["http://a:1", "http://b:1"]}'
+
+    async def scenario() -> None:
+        connect = Scripted(response(b"[%b]" % old), response(b"[%b, %b]" % (old, new)))
+        found = await fetch_membership(["http://old:1"], ["http://b:1", "http://a:1"], Dialler(connect=connect))
+        assert [member.id for member in found.members] == [1, 2]
+        assert len(connect.called_at) == 2
+
+    in_simulated_time(scenario())

@@ -36,11 +36,12 @@ def change(index: int, kind: ConfChangeType, member_id: int) -> Entry:
     return Entry(1, index, EntryType.CONF_CHANGE, confchange.encode(ConfChange(kind, member_id, context)))
 
 
-def begun(*entries: Entry, commit: int) -> FakeDisk:
+def begun(*entries: Entry, commit: int, is_learner: bool = False) -> FakeDisk:
     """The disk of member 2 of three, with these log entries."""
     disk = FakeDisk()
-    header = pack_value([Membership(7, map(member, (1, 2, 3))).pack(), 0])
-    first = Snapshot(1, 1, ConfState((1, 2, 3)))
+    membership = Membership(7, [member(1), member(OWN)._replace(is_learner=is_learner), member(3)])
+    header = pack_value([membership.pack(), 0])
+    first = Snapshot(1, 1, ConfState(membership.voters, (OWN,) if is_learner else ()))
     create_storage(disk, WAL_DIR, SNAP_DIR, Metadata(7, OWN), first, header, Ledger().dump())
     storage = open_storage(disk, WAL_DIR, SNAP_DIR, InlineSyncer(), Pause, CONFIG).storage
     finish(storage.save(HardState(1, 1, commit), entries, None, must_sync=True))
@@ -76,3 +77,9 @@ def test_a_pending_removal_of_the_member_is_ignored(commit: int) -> None:
     assert snapshot.conf_state == ConfState((OWN,))
     assert (membership.members, membership.removed) == ([member(OWN)], {1, 3})
     assert commands == ["a", "b"]
+
+
+def test_a_learner_becomes_the_voter_of_its_new_cluster() -> None:
+    snapshot, membership, commands = force(begun(command(2, "a"), commit=2, is_learner=True))
+    assert snapshot.conf_state.voters == membership.voters == (OWN,)
+    assert commands == ["a"]

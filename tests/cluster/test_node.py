@@ -9,16 +9,17 @@ from typing import Any
 
 import pytest
 
-from cluster.errors import NoSpace, RequestTimeout, RequestTooLarge, Stopped
+from cluster.errors import NoSpace, RequestTimeout, RequestTimeoutLeaderFailure, RequestTooLarge, Stopped
 from cluster.members.membership import Member
-from cluster.node import ClusterNode
+from cluster.node import MAX_WAITING_MESSAGES, ClusterNode
 from cluster.proposals import MAX_COMMAND_BYTES
 from cluster.storage.wal.record import MAX_PAYLOAD_BYTES
 from cluster.transport.frame import MAX_FRAME_BYTES
 from raft.config import Config
-from raft.messages import ConfChangeType
+from raft.messages import ConfChangeType, Message, MessageType
 from tests.cluster import node_harness
-from tests.cluster.node_harness import Cluster
+from tests.cluster.node_harness import TICK_SECONDS, Cluster
+from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
 LATE_SECONDS = 0.25
@@ -341,3 +342,48 @@ def test_a_commit_index_is_sent_with_the_next_entries_or_alone_after_a_delay() -
             await until(lambda: all(ledger.commands == [1, 2, 3] for ledger in cluster.ledgers.values()), "all know")
 
     run(scenario)
+
+
+def test_a_timeout_blames_the_leader_only_if_it_was_lost_during_the_request() -> None:
+    async def scenario() -> None:
+        async with Cluster(3, request_timeout=25 * TICK_SECONDS) as cluster:
+            await cluster.elect()
+            follower = cluster.follower()
+            cluster.network.cut.update(cluster.ids)
+            for expected in (RequestTimeoutLeaderFailure, RequestTimeout):
+                answers = propose(follower, "x")
+                await until(partial(len, answers))
+                assert type(answers[0]) is expected
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_the_leadership_is_transferred_to_the_member_with_the_newest_log(reverse: bool) -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            leader = await cluster.elect()
+            slow, quick = sorted(cluster.nodes.keys() - {leader.status.member_id}, reverse=reverse)
+            cluster.network.cut.add(slow)
+            await until(partial(len, propose(leader, "x")))
+            assert leader.transfer_leadership()
+            await asyncio.sleep(2 * TICK_SECONDS)
+            assert cluster.nodes[quick].is_leader
+
+    in_simulated_time(scenario())
+
+
+def test_messages_are_dropped_while_too_many_wait() -> None:
+    ignored = Message(MessageType.PROP, 1, 2)
+
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            node = cluster.nodes[1]
+            for _ in range(MAX_WAITING_MESSAGES - 1):
+                node.receive(ignored)
+            for term in (5, 6):
+                node.receive(Message(MessageType.HEARTBEAT, 1, 2, term))
+            await asyncio.sleep(TICK_SECONDS)
+            assert node.term == 5
+
+    in_simulated_time(scenario())

@@ -83,3 +83,14 @@ def test_all_waiting_reads_can_time_out() -> None:
     reads.confirm([ReadState(1, reads.begin_round(now=5.0))])
     reads.answer(applied_index=1)
     assert young == [None]
+
+
+def test_a_repeated_read_is_answered_once_and_then_forgotten() -> None:
+    reads = Reads()
+    answers = asked(reads, 1)
+    for index in (0, 1, 1):
+        reads.confirm([ReadState(index, reads.begin_round(now=0.0))])
+        reads.answer(applied_index=1)
+        reads.ask_again(sent_before=1.0)
+    assert answers == [None]
+    assert reads.take_expired(begun_before=1.0) == []

@@ -31,6 +31,12 @@ from cluster import (
     peer_handler,
     real_runtime,
 )
+from cluster.storage.syncer import InlineSyncer
+from tests.cluster.storage.storage_harness import CONFIG, SNAP_DIR, WAL_DIR
+from tests.cluster.transport.transport_harness import Scripted
+from tests.support.disk import FakeDisk
+from tests.support.simulated_time import in_simulated_time
+from tests.support.waiting import until
 
 DEADLINE_SECONDS = 20.0
 
@@ -118,3 +124,20 @@ def test_all_public_names_exist_for_programs_and_for_type_checkers() -> None:
         assert getattr(cluster, str(name)).__name__ == name
     with pytest.raises(AttributeError, match="no attribute 'Nothing'"):
         cluster.Nothing  # noqa: B018
+
+
+def test_a_member_that_starts_long_before_the_others_tries_again_to_publish_its_name() -> None:
+    async def scenario() -> None:
+        disk, initial = FakeDisk(), InitialCluster("a", {"a": ("http://a:1",), "b": ("http://b:1",)}, "counters")
+        create_first_member(disk, DataDir("/", WAL_DIR, SNAP_DIR, []), initial, Counter().dump())
+        files = open_storage(disk, WAL_DIR, SNAP_DIR, InlineSyncer(), config=CONFIG)
+        identity, dialler = Identity(files.metadata.cluster_id, files.metadata.member_id), Dialler(connect=Scripted())
+        transport = Transport(identity, dialler=dialler, snapshots=files.snapshots, random=random.Random(1))
+        runtime = real_runtime(asyncio.get_running_loop())._replace(random=random.Random(1))
+        replica = Replica(files, Counter(), transport, runtime, ReplicaConfig(name="a", request_timeout_seconds=0.2))
+        replica.start()
+        await until(lambda: replica.node.proposals_failed, "the first attempt times out")
+        await until(lambda: replica.node.proposals_pending, "another attempt")
+        await replica.stop()
+
+    in_simulated_time(scenario())

@@ -6,10 +6,13 @@ import asyncio
 
 import pytest
 
-from cluster.errors import NotEnoughStartedMembers
-from etcdpy.cluster_service import ClusterService
+from cluster.errors import NotEnoughStartedMembers, RequestTimeout
+from cluster.members.membership import Member
+from cluster.promotion import CAUGHT_UP_ENTRIES
+from etcdpy.cluster_service import TRANSFER_SECONDS, ClusterService
 from etcdpy.v2.store.store import Store
 from tests.support.http_fakes import FakeNode
+from tests.support.simulated_time import in_simulated_time
 
 URLS = ["http://127.0.0.1:1"]
 
@@ -41,3 +44,32 @@ def test_the_last_member_cannot_be_removed() -> None:
     with pytest.raises(NotEnoughStartedMembers):
         asyncio.run(cluster.remove_member(only.id))
     assert cluster.members == [only]
+
+
+@pytest.mark.parametrize(
+    ("name", "version", "lag", "expected"),
+    [
+        ("new", "0.2.0", CAUGHT_UP_ENTRIES, True),
+        ("new", "0.2.0", CAUGHT_UP_ENTRIES + 1, False),
+        ("new", None, 0, False),
+        ("", "0.2.0", 0, False),
+    ],
+)
+def test_a_learner_has_caught_up_if_it_has_started_is_connected_and_lacks_little(
+    name: str, version: str | None, lag: int, expected: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = FakeNode(Store())
+    monkeypatch.setattr(node, "member_versions", lambda: {7: version})
+    monkeypatch.setattr(node, "follower_lags", lambda: {7: lag})
+    assert ClusterService(node, lambda: 1.0).has_caught_up(Member(7, name, ())) == expected
+
+
+def test_a_transfer_of_the_leadership_fails_if_another_member_wins(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = FakeNode(Store())
+    monkeypatch.setattr(node, "transfer_leadership", lambda to: FakeNode.transfer_leadership(node, 8))
+
+    async def scenario() -> None:
+        with pytest.raises(RequestTimeout):
+            await asyncio.wait_for(ClusterService(node, lambda: 1.0).transfer_leadership(7), 2 * TRANSFER_SECONDS)
+
+    in_simulated_time(scenario())

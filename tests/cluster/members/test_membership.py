@@ -99,3 +99,13 @@ def test_publishing_by_an_unknown_member_changes_nothing() -> None:
     membership = Membership(9, [A])
     membership.publish(7, "x", ("http://x:1",))
     assert membership.members == [A]
+
+
+def test_loading_replaces_everything_and_counts_as_a_change() -> None:
+    """Otherwise, a member would not connect to those that it only knows from a snapshot."""
+    learner = Member(3, "", ("http://c:1",), is_learner=True, stays_learner=True)
+    membership = Membership(9, [A, B])
+    before = membership.version
+    membership.load(unpack_value(pack_value(Membership(9, [A, learner], removed=[B.id]).pack())))
+    assert (membership.members, membership.removed) == ([A, learner], {B.id})
+    assert membership.version > before

@@ -380,3 +380,12 @@ def test_old_files_are_deleted_later_if_the_directory_cannot_be_listed(monkeypat
     assert [name.index for name in driver.snapshotter.names()] == [20, 15, 10, 5, 0]
     driver.create_snapshot(25)
     assert [name.index for name in driver.snapshotter.names()] == [25, 20, 15]
+
+
+def test_installed_snapshots_free_the_space_of_old_files_without_a_restart() -> None:
+    driver = grown(30, DurableDriver(config=CONFIG._replace(segment_bytes=4096, segments_kept=1)))
+    oldest = segments(driver)[0]
+    for index in (100, 200, 300, 400):
+        driver.save(HardState(2, 0, index), (), Snapshot(index, 2, VOTERS))
+    assert [name.index for name in driver.snapshotter.names()] == [400, 300, 200]
+    assert [path for path in driver.disk.paths() if oldest in path] == []

@@ -3,21 +3,22 @@ from __future__ import annotations
 import asyncio
 import logging
 import struct
-from typing import Any
+from unittest.mock import Mock
 
 import msgpack
 import pytest
 
-from cluster.members.membership import Member as ClusterMember
-from cluster.members.membership import Membership
-from cluster.transport import dial, frame, inbound, outbound, peer
+from cluster.transport import frame, inbound, outbound, peer
 from cluster.transport.frame import encode_frame
+from cluster.transport.handshake import Identity, request_headers
 from raft.messages import Entry, Message, MessageType
 from tests.cluster.transport.transport_harness import (
     CLUSTER,
     LOOPS,
     Cluster,
     Member,
+    Scripted,
+    accept_and_ignore,
     answer,
     append,
     heartbeat,
@@ -25,8 +26,6 @@ from tests.cluster.transport.transport_harness import (
     serve,
     shake_hands,
     snap,
-    snapshot_at,
-    stop_reading,
     stream_head,
     until_closed,
 )
@@ -338,12 +337,6 @@ def test_pings_keep_an_incoming_connection_open(loop: str, monkeypatch: pytest.M
     run_on(loop, test)
 
 
-async def accept_and_ignore(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    await reader.readuntil(b"\r\n\r\n")
-    writer.write(b"HTTP/1.1 101 Switching Protocols\r\n\r\n")
-    stop_reading(writer)
-
-
 def test_messages_to_a_member_that_does_not_read_use_limited_memory(loop: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(outbound, "SEND_BUFFER_BYTES", 1 << 20)
 
@@ -361,43 +354,6 @@ def test_messages_to_a_member_that_does_not_read_use_limited_memory(loop: str, m
             assert connection is not None
             assert connection.get_write_buffer_size() < (1 << 20) + 101_000
             connection.abort()
-
-    run_on(loop, test)
-
-
-def test_a_connection_without_acknowledgements_is_closed(loop: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dial, "DEAD_AFTER_MS", 300)
-
-    async def test() -> None:
-        async with serve(accept_and_ignore) as url, Cluster(one := Member(1)):
-            one.transport.add_peer(2, [url])
-            await until(lambda: one.connected(2))
-            for _ in range(100):
-                one.transport.send([append(1, 2, bytes(200_000))])
-            await until(lambda: not one.connected(2), seconds=5)
-
-    run_on(loop, test)
-
-
-@pytest.mark.parametrize("said", [b"", b"HTTP/1.1 101", b"nonsense\r\n\r\n", b"HTTP/1.1 abc x\r\n\r\n", b"x" * 70_000])
-def test_a_peer_url_of_another_program_counts_as_unreachable(
-    loop: str, said: bytes, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(peer, "HANDSHAKE_SECONDS", 0.2)
-
-    async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await reader.readuntil(b"\r\n\r\n")
-        writer.write(said)
-        if said:
-            await reader.read()  # open until the caller closes it
-        writer.close()
-
-    async def test() -> None:
-        async with serve(handle) as url, Cluster(one := Member(1)):
-            one.transport.add_peer(2, [url])
-            await until(lambda: one.transport._peers[2]._logged)
-            assert not one.connected(2)
-            assert one.told_removed == 0
 
     run_on(loop, test)
 
@@ -506,70 +462,19 @@ def test_the_size_of_waiting_proposals_is_limited(loop: str, monkeypatch: pytest
     run_on(loop, test)
 
 
-class Redirected:
-    """Connects to another port than the one that is asked for, as through a proxy."""
-
-    def __init__(self, ports: dict[int, int]) -> None:
-        self.ports = ports
-        self.asked: list[int] = []
-
-    async def __call__(self, host: str, port: int, **options: Any) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        self.asked.append(port)
-        return await asyncio.open_connection(host, self.ports[port], **options)
-
-
-def test_one_function_opens_streams_snapshots_and_questions(loop: str) -> None:
-    async def test() -> None:
-        connect = Redirected({})
-        async with Cluster(one := Member(1, connect=connect)), Cluster(two := Member(2)):
-            connect.ports[1] = two.port
-            one.transport.add_peer(2, ["http://127.0.0.1:1"])
-            two.transport.add_peer(1, [one.url])
-            await until(lambda: one.connected(2))
-            assert set(connect.asked) == {1}
-
-            connect.asked.clear()
-            message = snap(1, 2)
-            one.files.files[snapshot_at()] = b"content"
-            one.transport.send([message])
-            await until(lambda: one.snapshots_sent == [(2, True)])
-            assert connect.asked == [1]
-
-            answers: list[Membership | None] = []
-            one.transport.ask_members(ClusterMember(2, "", ("http://127.0.0.1:1",)), answers.append)
-            await until(lambda: answers)
-            assert connect.asked == [1, 1]
-            assert answers[0] is not None
-            assert (answers[0].cluster_id, answers[0].members) == (CLUSTER, [])
-
-    run_on(loop, test)
-
-
-@pytest.mark.parametrize(
-    "said",
-    [
-        b"",
-        b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n[]",
-        b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]",
-        b"HTTP/1.1 200 OK\r\nX-Etcd-Cluster-Id: 1\r\nContent-Length: 3\r\n\r\n[1]",
-        b"HTTP/1.1 200 OK\r\nX-Etcd-Cluster-Id: x\r\nContent-Length: 2\r\n\r\n[]",
-        b"HTTP/1.1 404 Not Found\r\nX-Etcd-Cluster-Id: 1\r\nContent-Length: 2\r\n\r\n[]",
-        b"HTTP/1.1 200 OK\r\nX-Etcd-Cluster-Id: 1\r\nContent-Length: 99999999\r\n\r\n" + bytes(2 << 20),
-        b"garbage\r\n\r\n",
-    ],
-)
-def test_a_bad_answer_to_a_question_counts_as_none(loop: str, said: bytes) -> None:
-    async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await reader.readuntil(b"\r\n\r\n")
-        writer.write(said)
-        await writer.drain()
-        writer.close()
+def test_the_version_of_a_member_is_known_only_while_it_is_connected(loop: str) -> None:
+    """It may come back with an older program."""
 
     async def test() -> None:
-        async with Cluster(one := Member(1)), serve(handle) as url:
-            answers: list[Membership | None] = []
-            one.transport.ask_members(ClusterMember(2, "", (url,)), answers.append)
-            await until(lambda: answers)
-            assert answers == [None]
+        one = Member(1, connect=Scripted())
+        one.transport.add_peer(2, ["http://two:1"])
+        one.transport.start(one)
+        assert one.transport.check(request_headers(Identity(CLUSTER, 2, "0.7.1"), 1), None) == 2
+        stream = one.transport.accept_stream(2, Mock(), asyncio.Protocol())
+        assert one.transport.version_of(2) == "0.7.1"
+        stream.connection_lost(None)
+        await asyncio.sleep(0)
+        assert one.transport.version_of(2) is None
+        await one.transport.stop()
 
     run_on(loop, test)

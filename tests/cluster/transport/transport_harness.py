@@ -9,6 +9,7 @@ import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, BinaryIO, cast
+from unittest.mock import Mock
 
 import uvloop
 from aiohttp import web
@@ -276,3 +277,34 @@ async def serve(
         for writer in writers:
             writer.transport.abort()
         await asyncio.sleep(0.05)
+
+
+async def accept_and_ignore(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    await reader.readuntil(b"\r\n\r\n")
+    writer.write(b"HTTP/1.1 101 Switching Protocols\r\n\r\n")
+    stop_reading(writer)
+
+
+class Scripted:
+    """A `Connect` without sockets. Each call gets the next of `answers`. None refuses it, and so does their end."""
+
+    def __init__(self, *answers: bytes | None) -> None:
+        self.called_at: list[float] = []
+        self.readers: list[asyncio.StreamReader] = []
+        self.writers: list[Mock] = []
+        self._answers = iter(answers)
+
+    async def __call__(self, *address: Any, **options: Any) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        self.called_at.append(asyncio.get_running_loop().time())
+        said = next(self._answers, None)
+        if said is None:
+            raise ConnectionRefusedError
+        reader, writer = asyncio.StreamReader(), Mock(spec=asyncio.StreamWriter)
+        reader.feed_data(said)
+        self.readers.append(reader)
+        self.writers.append(writer)
+        return reader, writer
+
+
+def response(body: bytes) -> bytes:
+    return b"HTTP/1.1 200 OK\r\nX-Etcd-Cluster-Id: %x\r\nContent-Length: %d\r\n\r\n%b" % (CLUSTER, len(body), body)

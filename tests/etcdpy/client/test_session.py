@@ -150,6 +150,6 @@ def test_another_kind_of_server_is_asked_last() -> None:
 def test_a_slow_member_gets_more_time_after_each_round() -> None:
     script = Script(lambda url: SILENT)
     with pytest.raises(Unavailable):
-        script.play(session(A, timeout=2.0).ask(GET))
+        script.play(session(A, timeout=1.0).ask(GET))
     timeouts = [effect.first_byte for effect in script.effects if effect.request is GET]
     assert timeouts[1] > 1.5 * timeouts[0]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from unittest.mock import Mock
 
 import pytest
@@ -12,9 +12,20 @@ from aiohttp import web
 
 from etcdpy.http import waiting_bytes
 from etcdpy.http.app import App, Route
-from etcdpy.http.connection import Exchange, Sent, Server
+from etcdpy.http.connection import (
+    BODY_BYTES_PER_SECOND,
+    BODY_GRACE_SECONDS,
+    HEAD_SECONDS,
+    MAX_READ_AHEAD_BYTES,
+    Exchange,
+    Sent,
+    Server,
+)
+from etcdpy.http.request import Request
+from etcdpy.http.responses import Response
 from etcdpy.ports import AiohttpHandler
 from tests.support.http_fakes import Api, request_bytes, run
+from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
 HEAD = b"PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n"
@@ -119,3 +130,79 @@ def test_a_client_that_has_read_everything_stays_connected(monkeypatch: pytest.M
 
     asyncio.run(scenario())
     assert not transport.abort.called
+
+
+@contextlib.contextmanager
+def connected() -> Iterator[tuple[Callable[[bytes], None], Mock]]:
+    """A function that sends to a server that echoes bodies, and the transport of that server."""
+
+    async def echo(request: Request) -> Response:
+        return Response(200, "", await request.read(1 << 20))
+
+    transport = Mock(
+        spec=asyncio.Transport, is_closing=lambda: False, get_write_buffer_size=lambda: 0, get_extra_info={}.get
+    )
+    connection = Server(App({"/": Route((), echo)}).serve, waiting_bytes.WaitingBytes())()
+    connection.connection_made(transport)
+    yield connection.data_received, transport
+    connection.connection_lost(None)
+
+
+def statuses(transport: Mock) -> list[int]:
+    return [int(call.args[0].split()[1]) for call in transport.write.call_args_list]
+
+
+def test_each_head_has_its_own_deadline_and_more_bytes_do_not_extend_it() -> None:
+    async def scenario() -> None:
+        with connected() as (send, transport):
+            for piece in (b"GET / HTTP/1.1\r\n", b"Host: x\r\n", b"\r\n"):
+                send(piece)
+            await asyncio.sleep(2 * HEAD_SECONDS)
+            for piece in (b"G", b"E", b"T"):
+                assert not transport.close.called
+                send(piece)
+                await asyncio.sleep(0.4 * HEAD_SECONDS)
+            assert transport.close.called
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("per_second", "status"), [(BODY_BYTES_PER_SECOND, 200), (BODY_BYTES_PER_SECOND // 10, 408)])
+def test_a_body_may_take_long_if_it_arrives_fast_enough(per_second: int, status: int) -> None:
+    async def scenario() -> None:
+        seconds = int(2 * BODY_GRACE_SECONDS)
+        with connected() as (send, transport):
+            send(request_bytes("PUT", "/", headers=f"Content-Length: {seconds * per_second}\r\n"))
+            for _ in range(seconds):
+                send(b"a" * per_second)
+                await asyncio.sleep(1)
+            assert statuses(transport) == [status]
+
+    in_simulated_time(scenario())
+
+
+def test_a_client_that_sends_too_many_requests_ahead_must_wait_for_the_answers() -> None:
+    async def scenario() -> None:
+        request = request_bytes("GET", "/", headers=f"X-Odd: {'a' * 4000}\r\n", closes=False)
+        count = MAX_READ_AHEAD_BYTES // len(request) + 2
+        with connected() as (send, transport):
+            send(request * count)
+            transport.pause_reading.assert_called_once()
+            await asyncio.sleep(1)
+            transport.resume_reading.assert_called()
+            assert statuses(transport) == [200] * count
+
+    in_simulated_time(scenario())
+
+
+def test_a_long_response_in_http_1_0_ends_with_its_connection() -> None:
+    """It has neither a length nor chunks."""
+
+    async def scenario() -> None:
+        with connected() as (send, transport):
+            send(b"PUT / HTTP/1.0\r\nConnection: keep-alive\r\nContent-Length: 3000\r\n\r\n" + b"a" * 3000)
+            await asyncio.sleep(1)
+            assert statuses(transport) == [200]
+            assert transport.close.called
+
+    in_simulated_time(scenario())

@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from etcdpy.http.fast_lane import (
+    BODY_SECONDS,
     MAX_BUFFERED_BYTES,
     MAX_REMEMBERED,
     MAX_REMEMBERED_BYTES,
@@ -23,6 +24,7 @@ from etcdpy.http.responses import Response
 from etcdpy.http.stream import LongPoll
 from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.login.credentials import Credentials
+from tests.support.simulated_time import in_simulated_time
 
 pytestmark = pytest.mark.plain  # it changes the constants, which are compiled
 
@@ -592,3 +594,30 @@ async def reached(condition: Callable[[], object]) -> None:
     while not condition():
         assert asyncio.get_running_loop().time() < deadline
         await asyncio.sleep(0.005)
+
+
+def test_each_request_of_a_connection_has_its_own_credentials() -> None:
+    """A proxy sends the requests of many users on one connection."""
+
+    def test(bench: Bench) -> None:
+        logins = ["Basic YTpi", "Basic eDp5", "Basic YTpi"]
+        for login in logins:
+            bench.receive(get(headers=f"Host: h\r\nAuthorization: {login}\r\n"))
+        assert [given.authorization.decode() for given in bench.keys.credentials] == logins
+
+    in_loop(test)
+
+
+def test_the_deadline_of_a_body_ends_when_it_is_complete() -> None:
+    """Otherwise, the other lane could answer the next request first."""
+
+    async def scenario() -> None:
+        bench = Bench()
+        bench.keys.answer = None
+        bench.receive(put()[:-3])
+        bench.receive(put()[-3:] + get())
+        await asyncio.sleep(2 * BODY_SECONDS)
+        assert bench.slow == []
+        bench.close()
+
+    in_simulated_time(scenario())

@@ -367,3 +367,13 @@ def test_unknown_and_known_users_take_the_same_time() -> None:
     assert passwords._dummy_hash.startswith(b"$2b$05$")
     bcrypt.checkpw(b"x", passwords._dummy_hash)  # raises if it is not a valid hash
     passwords.close()
+
+
+def test_a_client_that_leaves_does_not_block_others_with_the_same_credentials() -> None:
+    async def scenario(bench: Bench) -> None:
+        first, leaving, last = (bench.verifier.user_of(basic("alice", "right")) for _ in range(3))
+        leaving.cancel()
+        assert await first == "alice"
+        assert last.result() == "alice"
+
+    run(scenario)

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from datetime import UTC, datetime
 
 import pytest
 
-from cluster.transport.dial import Answer
-from etcdpy.monitoring.probing import PATH, PeerProbes
-from tests.support.http_fakes import Api, run
+from cluster.transport.dial import Answer, DialError
+from etcdpy.cluster_service import ClusterService
+from etcdpy.monitoring.probing import PATH, PROBE_SECONDS, PeerProbes
+from etcdpy.v2.store.store import Store
+from tests.support.http_fakes import Api, FakeNode, run
+from tests.support.simulated_time import in_simulated_time
 
 NOW = 1_700_000_000.0
 
@@ -47,3 +51,26 @@ def test_members_tell_each_other_their_time() -> None:
         assert abs(datetime.fromisoformat(shown["Now"]) - datetime.now(UTC)).total_seconds() < 60
 
     run(scenario)
+
+
+def test_another_member_is_probed_at_the_url_that_works_until_it_is_removed() -> None:
+    async def ask(url: str, path: str) -> Answer:
+        if url == "http://down:1":
+            raise DialError("connection refused")
+        if url == "http://silent:1":
+            await asyncio.Event().wait()
+        return answer(NOW, seconds=0.5)
+
+    async def scenario() -> None:
+        cluster, probes = ClusterService(FakeNode(Store()), lambda: NOW), PeerProbes()
+        other = await cluster.add_member(["http://down:1", "http://silent:1", "http://up:1"])
+        watching = asyncio.create_task(probes.watch(cluster, ask))
+        await asyncio.sleep(3 * PROBE_SECONDS)
+        assert list(probes.round_trips) == list(probes.clock_differences) == [other.id]
+        await cluster.remove_member(other.id)
+        await asyncio.sleep(3 * PROBE_SECONDS)
+        assert not probes.round_trips
+        assert not probes.clock_differences
+        watching.cancel()
+
+    in_simulated_time(scenario())

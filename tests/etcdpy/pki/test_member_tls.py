@@ -4,10 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.config.config import parse
+from etcdpy.config.config import Config, parse
 from etcdpy.pki.certificates import hosts_of
 from etcdpy.pki.files import read_certificate
 from etcdpy.pki.member_tls import make_tls
+from tests.support.certificates import Authority
 
 
 def test_the_ports_for_metrics_share_the_generated_certificate_of_the_client_port(tmp_path: Path) -> None:
@@ -37,3 +38,28 @@ def test_a_generated_certificate_is_valid_for_the_advertised_hosts_and_for_local
     make_tls(parse([*flags, "--auto-tls"], {}), str(tmp_path))
     certificate = read_certificate(tmp_path / "fixtures" / "client" / "cert.pem")
     assert set(hosts_of(certificate)) == {"localhost", "127.0.0.1", "::1", "etcd"}
+
+
+def test_each_port_gets_the_restrictions_of_its_flags(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    certificate, key = authority.issue("member").files
+    suites = ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",)
+    config = Config(
+        cert_file=certificate,
+        key_file=key,
+        trusted_ca_file=str(authority.path),
+        client_cert_allowed_hostname="client.example",
+        peer_cert_file=certificate,
+        peer_key_file=key,
+        peer_trusted_ca_file=str(authority.path),
+        peer_cert_allowed_cn="member",
+        peer_cert_allowed_hostname="peer.example",
+        tls_min_version="TLS1.3",
+        tls_max_version="TLS1.3",
+        cipher_suites=suites,
+    )
+    clients, peers, metrics = (tls.config for tls in make_tls(config, str(tmp_path)) if tls is not None)
+    assert (clients.verify_clients, clients.allowed_cn, clients.allowed_hostname) == (True, None, "client.example")
+    assert (peers.verify_clients, peers.allowed_cn, peers.allowed_hostname) == (True, "member", "peer.example")
+    for port in (clients, peers, metrics):
+        assert (port.min_version, port.max_version, port.cipher_suites) == ("TLS1.3", "TLS1.3", suites)

@@ -236,3 +236,27 @@ def test_closing_the_ports_ends_silent_connections_and_unfinished_handshakes(tls
             assert await is_closed(later)
 
     uvloop.run(scenario())
+
+
+def test_the_kernel_looks_for_clients_that_have_disappeared(tls: Tls | None, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise, their watches would never end."""
+    options: list[int] = []
+
+    def answer(echo: Echo, data: bytes) -> None:
+        options.append(echo.transport.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE))
+        echo.transport.write(data)
+
+    async def scenario(connect: Clients) -> None:
+        client = await connect()
+        assert await is_served(client)
+        client.shutdown(socket.SHUT_WR)
+        assert await is_closed(client)
+
+    monkeypatch.setattr(Echo, "data_received", answer)
+    run(tls, scenario)
+    assert options[0]
+
+
+def test_clients_leave_descriptors_for_peers() -> None:
+    set_limit(600)
+    assert limit_for_clients() < limit_for_peers() < 600

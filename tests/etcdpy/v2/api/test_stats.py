@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+from unittest.mock import Mock
 
+import pytest
+
+from cluster.transport.stats import TransportStats
+from etcdpy.cluster_service import ClusterService
+from etcdpy.v2.api.stats import Stats
+from etcdpy.v2.store.store import Store
 from tests.support.headers import JSON, own_headers
-from tests.support.http_fakes import Api, run
+from tests.support.http_fakes import Api, FakeNode, run
 
 
 def test_stats() -> None:
@@ -32,3 +40,11 @@ def test_stats() -> None:
         assert own_headers(answer) == [JSON]
 
     run(scenario)
+
+
+@pytest.mark.parametrize(("seconds", "uptime"), [(10, "10s"), (60.0625, "1m0.0625s"), (3605, "1h0m5s")])
+def test_the_uptime_of_the_leader_begins_with_its_election(seconds: float, uptime: str) -> None:
+    node = FakeNode(store := Store())
+    node.leader_changes, node.lead_elected_at = 1, 100.0
+    stats = Stats(ClusterService(node, lambda: 1.0), store, "", TransportStats(), lambda: 100.0 + seconds, node.now_ns)
+    assert json.loads(asyncio.run(stats.of_self(Mock())).body)["leaderInfo"]["uptime"] == uptime

@@ -1,0 +1,185 @@
+"""Calls to other members: their time and size are limited, and they leave no connection open."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from cluster.members.membership import Member as ClusterMember
+from cluster.members.membership import Membership
+from cluster.transport import dial, peer
+from cluster.transport.dial import CONNECT_SECONDS, MAX_ANSWER_BYTES, DialError, Dialler
+from tests.cluster.transport.transport_harness import (
+    CLUSTER,
+    LOOPS,
+    Cluster,
+    Member,
+    Scripted,
+    accept_and_ignore,
+    append,
+    response,
+    run_on,
+    serve,
+    snap,
+    snapshot_at,
+)
+from tests.support.simulated_time import in_simulated_time
+from tests.support.waiting import until
+
+URL = "http://two:1"
+
+
+def test_neither_a_question_nor_a_rejected_request_leaves_its_connection_open() -> None:
+    async def test() -> None:
+        connect = Scripted(response(b"[]"), b"HTTP/1.1 503 not running\r\n\r\n")
+        dialler = Dialler(connect=connect)
+        await dialler.get(URL, "/members")
+        with pytest.raises(DialError, match="503 not running"):
+            await dialler.request(URL, "GET", "/", {}, expect=101)
+        assert [writer.transport.abort.called for writer in connect.writers] == [True, True]
+
+    in_simulated_time(test())
+
+
+def test_the_size_of_an_answer_is_limited() -> None:
+    async def test() -> None:
+        dialler = Dialler(connect=Scripted(response(bytes(MAX_ANSWER_BYTES)), response(bytes(MAX_ANSWER_BYTES + 1))))
+        assert len((await dialler.get(URL, "/members")).body) == MAX_ANSWER_BYTES
+        with pytest.raises(DialError, match="answer larger than"):
+            await dialler.get(URL, "/members")
+
+    in_simulated_time(test())
+
+
+def test_connecting_to_a_silent_host_is_given_up() -> None:
+    async def connect(*address: Any, **options: Any) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        await asyncio.sleep(2 * CONNECT_SECONDS)
+        raise AssertionError("the caller still waits")
+
+    async def test() -> None:
+        with pytest.raises(DialError, match="no answer in time"):
+            await Dialler(connect=connect).get(URL, "/members")
+
+    in_simulated_time(test())
+
+
+def test_an_https_url_is_never_called_without_tls() -> None:
+    async def test() -> None:
+        connect = Scripted(response(b"[]"))
+        with pytest.raises(DialError, match="no TLS configured"):
+            await Dialler(connect=connect).get("https://two:1", "/members")
+        assert connect.called_at == []
+
+    in_simulated_time(test())
+
+
+@pytest.mark.parametrize("loop", LOOPS)
+def test_a_connection_without_acknowledgements_is_closed(loop: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(dial, "DEAD_AFTER_MS", 300)
+
+    async def test() -> None:
+        async with serve(accept_and_ignore) as url, Cluster(one := Member(1)):
+            one.transport.add_peer(2, [url])
+            await until(lambda: one.connected(2))
+            for _ in range(100):
+                one.transport.send([append(1, 2, bytes(200_000))])
+            await until(lambda: not one.connected(2), seconds=5)
+
+    run_on(loop, test)
+
+
+@pytest.mark.parametrize("said", [b"", b"HTTP/1.1 101", b"nonsense\r\n\r\n", b"HTTP/1.1 abc x\r\n\r\n", b"x" * 70_000])
+@pytest.mark.parametrize("loop", LOOPS)
+def test_a_peer_url_of_another_program_counts_as_unreachable(
+    loop: str, said: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(peer, "HANDSHAKE_SECONDS", 0.2)
+
+    async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(said)
+        if said:
+            await reader.read()  # open until the caller closes it
+        writer.close()
+
+    async def test() -> None:
+        async with serve(handle) as url, Cluster(one := Member(1)):
+            one.transport.add_peer(2, [url])
+            await until(lambda: one.transport._peers[2]._logged)
+            assert not one.connected(2)
+            assert one.told_removed == 0
+
+    run_on(loop, test)
+
+
+class Redirected:
+    """Connects to another port than the one that is asked for, as through a proxy."""
+
+    def __init__(self, ports: dict[int, int]) -> None:
+        self.ports = ports
+        self.asked: list[int] = []
+
+    async def __call__(self, host: str, port: int, **options: Any) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        self.asked.append(port)
+        return await asyncio.open_connection(host, self.ports[port], **options)
+
+
+@pytest.mark.parametrize("loop", LOOPS)
+def test_one_function_opens_streams_snapshots_and_questions(loop: str) -> None:
+    async def test() -> None:
+        connect = Redirected({})
+        async with Cluster(one := Member(1, connect=connect)), Cluster(two := Member(2)):
+            connect.ports[1] = two.port
+            one.transport.add_peer(2, ["http://127.0.0.1:1"])
+            two.transport.add_peer(1, [one.url])
+            await until(lambda: one.connected(2))
+            assert set(connect.asked) == {1}
+
+            connect.asked.clear()
+            message = snap(1, 2)
+            one.files.files[snapshot_at()] = b"content"
+            one.transport.send([message])
+            await until(lambda: one.snapshots_sent == [(2, True)])
+            assert connect.asked == [1]
+
+            answers: list[Membership | None] = []
+            one.transport.ask_members(ClusterMember(2, "", ("http://127.0.0.1:1",)), answers.append)
+            await until(lambda: answers)
+            assert connect.asked == [1, 1]
+            assert answers[0] is not None
+            assert (answers[0].cluster_id, answers[0].members) == (CLUSTER, [])
+
+    run_on(loop, test)
+
+
+@pytest.mark.parametrize(
+    "said",
+    [
+        b"",
+        b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n[]",
+        b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]",
+        b"HTTP/1.1 200 OK\r\nX-Etcd-Cluster-Id: 1\r\nContent-Length: 3\r\n\r\n[1]",
+        b"HTTP/1.1 200 OK\r\nX-Etcd-Cluster-Id: x\r\nContent-Length: 2\r\n\r\n[]",
+        b"HTTP/1.1 404 Not Found\r\nX-Etcd-Cluster-Id: 1\r\nContent-Length: 2\r\n\r\n[]",
+        b"HTTP/1.1 200 OK\r\nX-Etcd-Cluster-Id: 1\r\nContent-Length: 99999999\r\n\r\n" + bytes(2 << 20),
+        b"garbage\r\n\r\n",
+    ],
+)
+@pytest.mark.parametrize("loop", LOOPS)
+def test_a_bad_answer_to_a_question_counts_as_none(loop: str, said: bytes) -> None:
+    async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(said)
+        await writer.drain()
+        writer.close()
+
+    async def test() -> None:
+        async with Cluster(one := Member(1)), serve(handle) as url:
+            answers: list[Membership | None] = []
+            one.transport.ask_members(ClusterMember(2, "", (url,)), answers.append)
+            await until(lambda: answers)
+            assert answers == [None]
+
+    run_on(loop, test)

@@ -1,0 +1,68 @@
+"""Websites can't use a browser to reach a member."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdpy.golang.url import Url
+from etcdpy.http.guard import Guard
+from tests.support.http_fakes import Api, parse_answer, request_bytes, run
+
+
+async def status(api: Api, host: str, target: str = "/v2/keys", port: int = 0) -> int:
+    """The second request only ends the connection. The fast lane would not answer one that does."""
+    first = f"GET {target} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode()
+    return parse_answer(await api.raw(first + request_bytes("GET", target), port)).status
+
+
+@pytest.mark.parametrize(
+    ("host", "is_safe"),
+    [
+        ("etcd:2379", True),
+        ("App.Localhost.:2379", True),
+        ("10.0.0.1:2379", True),
+        ("[::1]:2379", True),
+        ("evil.example", False),
+        ("evil.notlocalhost", False),
+        ("localhost.evil.example", False),
+        ("127.0.0.1.evil.example", False),
+    ],
+)
+def test_loopback_allows_only_names_that_no_website_can_own(host: str, is_safe: bool) -> None:
+    assert Guard().is_safe_host(host, on_loopback=True) == is_safe
+    assert Guard().is_safe_host(host, on_loopback=False)
+
+
+def test_a_member_answers_to_its_advertised_name_but_not_to_that_of_a_website() -> None:
+    async def scenario(api: Api) -> None:
+        for host, expected in (("etcd.example:2379", 200), ("evil.example:2379", 403)):
+            assert await status(api, host) == expected
+            assert await status(api, host, "/health", api.metrics_port) == expected
+
+    run(scenario, advertise_client_urls=(Url("http", "etcd.example", 2379),))
+
+
+def test_a_list_of_hosts_allows_exactly_its_names() -> None:
+    async def scenario(api: Api) -> None:
+        for host, expected in (("etcd.example:2379", 200), ("other:2379", 403)):
+            assert await status(api, host) == expected
+            assert await status(api, host, "/health", api.metrics_port) == expected
+
+    run(scenario, host_whitelist=frozenset(["etcd.example"]))
+
+
+@pytest.mark.parametrize(
+    ("cors", "origin", "site", "allowed"),
+    [
+        ("*", "http://a.example", "", "GET PUT DELETE"),
+        ("*", "http://a.example", "cross-site", "GET"),
+        ("*", "http://etcd:8080", "same-site", "GET"),
+        ("http://a.example", "http://b.example", "", "GET"),
+        ("http://a.example", "http://a.example", "cross-site", "GET PUT DELETE POST"),
+        ("http://a.example", "http://etcd:2379", "same-origin", "GET PUT DELETE POST"),
+        ("http://a.example", "", "", "GET PUT DELETE POST"),
+    ],
+)
+def test_the_methods_that_a_web_page_may_use(cors: str, origin: str, site: str, allowed: str) -> None:
+    guard, methods = Guard(origins=frozenset([cors])), ("GET", "PUT", "DELETE", "POST")
+    assert [method for method in methods if guard.is_safe_origin(method, origin, site, "etcd:2379")] == allowed.split()

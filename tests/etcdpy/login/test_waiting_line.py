@@ -1,0 +1,23 @@
+"""Logins that wait for the rate limit."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from etcdpy.login.rate_limit import PER_ADDRESS, RateLimit
+from etcdpy.login.waiting_line import WaitingLine
+from tests.support.simulated_time import in_simulated_time
+
+
+def test_the_waiting_logins_of_all_addresses_have_one_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.login.waiting_line.MAX_WAITING", 5)
+
+    async def scenario() -> None:
+        line = WaitingLine(RateLimit(asyncio.get_running_loop().time))
+        users = [f"u{number}" for number in range(int(PER_ADDRESS.burst) + 4)]
+        logins = [line.admit(user, address) for address in ("1.1.1.1", "2.2.2.2") for user in users]
+        assert sum(await asyncio.gather(*logins)) == 2 * PER_ADDRESS.burst + 5
+
+    in_simulated_time(scenario())

@@ -1,0 +1,56 @@
+"""Each metric of the member shows its own number."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from etcdpy.cluster_service import ClusterService
+from etcdpy.monitoring.metrics import MemberMetrics
+from etcdpy.monitoring.sources import Sources
+from etcdpy.v2.store.store import Store
+from raft.messages import Role
+from tests.support.http_fakes import FakeNode
+
+
+def values(node: FakeNode, sources: Sources) -> dict[str, float]:
+    families = MemberMetrics(ClusterService(node, lambda: 1.0), sources).collect()
+    return {sample.name: sample.value for family in families for sample in family.samples}
+
+
+def test_a_follower_that_is_behind() -> None:
+    node = FakeNode(Store())
+    node.status = node.status._replace(role=Role.FOLLOWER, lead=7, raft_index=9, applied_index=6)
+    node.proposals_pending, node.proposals_failed, node.leader_changes = 2, 3, 4
+    expected = {
+        "has_leader": 1,
+        "is_leader": 0,
+        "proposals_committed_total": 9,
+        "proposals_applied_total": 6,
+        "proposals_pending": 2,
+        "proposals_failed_total": 3,
+        "leader_changes_seen_total": 4,
+    }
+    shown = values(node, Sources())
+    for name, value in expected.items():
+        assert shown[f"etcd_server_{name}"] == value, name
+
+
+def test_the_sizes_of_the_log_and_the_snapshots_are_those_of_all_their_files(tmp_path: Path) -> None:
+    sources = Sources(log_directory=f"{tmp_path}/wal", snapshot_directory=f"{tmp_path}/snap")
+    for name, size in (("wal/1", 100), ("wal/2", 20), ("snap/1", 3)):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_bytes(bytes(size))
+        sources.disk_usage.measure()
+    shown = values(FakeNode(Store()), sources)
+    assert (shown["etcdpy_log_size_bytes"], shown["etcdpy_snapshots_size_bytes"]) == (120, 3)
+    assert shown["etcdpy_disk_free_bytes"] > 0
+
+
+def test_all_fsyncs_are_measured_and_a_slow_one_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    sources = Sources()
+    for seconds in (0.05, 0.5):
+        sources.log_synced(seconds)
+    assert [vars(line)["fields"]["took"] for line in caplog.records] == ["0.500s"]
+    assert values(FakeNode(Store()), sources)["etcd_disk_wal_fsync_duration_seconds_sum"] == pytest.approx(0.55)

@@ -1,0 +1,38 @@
+"""Connections whose clients have sent nothing yet."""
+
+from __future__ import annotations
+
+import asyncio
+from unittest.mock import Mock
+
+from etcdpy.process.silent import SILENT_SECONDS, FirstByte, SilentConnections
+from tests.support.simulated_time import in_simulated_time
+
+
+def test_each_silent_connection_is_closed_after_its_own_time() -> None:
+    async def scenario() -> None:
+        silent, now = SilentConnections(10), asyncio.get_running_loop().time
+        deadlines: list[float] = []
+        closed: list[float] = []
+        for pause in (0.5, 2.0, 2.0):
+            silent.add(object(), lambda: closed.append(now()))
+            deadlines.append(now() + SILENT_SECONDS)
+            await asyncio.sleep(pause * SILENT_SECONDS)
+        assert closed == deadlines
+
+    in_simulated_time(scenario())
+
+
+def test_clients_that_have_left_take_no_room() -> None:
+    """The health checks of load balancers only connect."""
+
+    async def scenario() -> None:
+        silent, close = SilentConnections(2), Mock()
+        silent.add("still there", close)
+        for _ in range(3):
+            connection = FirstByte(asyncio.Protocol, silent, descriptors=100)
+            connection.connection_made(Mock(get_extra_info={"socket": Mock(fileno=lambda: 5)}.get))
+            connection.connection_lost(None)
+        close.assert_not_called()
+
+    in_simulated_time(scenario())

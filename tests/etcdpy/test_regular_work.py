@@ -1,0 +1,54 @@
+"""The flags decide when a member compacts, and when it ends leases."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from unittest.mock import Mock
+
+import pytest
+
+from etcdpy.config.config import parse
+from etcdpy.regular_work import add_regular_work
+from etcdpy.v2.store.store import Store
+from etcdpy.v3.commands import Put
+from etcdpy.v3.upkeep import COMPACTION_TICKS
+from tests.support.http_fakes import FakeNode
+
+SECOND = 10**9
+
+
+class Leader(FakeNode):
+    is_leader = True
+
+    def __init__(self, *flags: str) -> None:
+        super().__init__(Store())
+        self.store = self.state.v3.store
+        self._checks: list[Callable[[], object]] = []
+        add_regular_work(Mock(node=self, at_each_tick=self._checks.append), self.state, parse(list(flags), {}), Mock())
+
+    def tick_after(self, seconds: int, ticks: int = 1) -> None:
+        self.time_ns += seconds * SECOND
+        for check in self._checks * ticks:
+            check()
+
+
+@pytest.mark.parametrize(
+    ("mode", "retention", "kept"), [("periodic", "30m", 3), ("periodic", "1", 6), ("revision", "2", 2)]
+)
+def test_the_retention_is_a_time_or_a_number_of_revisions(mode: str, retention: str, kept: int) -> None:
+    """A client writes every ten minutes."""
+    leader = Leader(f"--auto-compaction-mode={mode}", f"--auto-compaction-retention={retention}")
+    for _ in range(10):
+        leader.store.put(Put(b"a", b"1"))
+        leader.tick_after(600, COMPACTION_TICKS)
+    assert leader.store.revision - leader.store.keys.compacted == kept
+
+
+def test_a_new_leader_gives_an_expired_lease_its_election_timeout_and_a_third_of_the_ttl() -> None:
+    leader = Leader("--election-timeout=5000")
+    leader.store.grant_lease(7, 30, leader.time_ns)
+    leader.tick_after(100)
+    leader.tick_after(14)
+    assert leader.store.keys.leases.get(7)
+    leader.tick_after(2)
+    assert not leader.store.keys.leases.get(7)
