@@ -34,7 +34,11 @@ class AuditLog(WatchedFileHandler):
         """`action` is `REFUSED` if the user had no permission. `index` is the store's index after the change."""
         moment = datetime.datetime.now(datetime.UTC).replace(tzinfo=None).isoformat(timespec="milliseconds") + "Z"
         fields = {"time": moment, "user": user, "address": address, "action": action, "key": key, "index": index}
-        self.emit(logging.makeLogRecord({"msg": json.dumps(fields)}))
+        record = logging.makeLogRecord({"msg": json.dumps(fields)})
+        try:
+            self.emit(record)
+        except OSError:  # `emit` handles errors of writing, but not those of opening a new file
+            self.handleError(record)
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - the name of logging
         """Clients are still served, for example while the disk is full."""

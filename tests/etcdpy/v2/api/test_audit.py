@@ -96,3 +96,21 @@ def test_clients_are_served_without_space_for_the_log(caplog: pytest.LogCaptureF
 
     asyncio.run(scenario())
     assert caplog.messages == ["a line is missing in the audit log"]
+
+
+def test_clients_are_served_while_a_rotated_log_cannot_be_opened(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    path = tmp_path / "audit"
+
+    async def scenario() -> None:
+        async with running_api(audit_log=str(path)) as api:
+            path.rename(tmp_path / "audit.1")
+            path.mkdir()
+            assert (await api.ask("PUT", "/v2/keys/a", "value=1")).status == 201
+            path.rmdir()
+            await api.ask("PUT", "/v2/keys/b", "value=1")
+
+    asyncio.run(scenario())
+    assert "a line is missing in the audit log" in caplog.text
+    assert [change[2] for change in changes(path)] == ["/b"]
