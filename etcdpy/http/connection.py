@@ -234,7 +234,7 @@ class Connection(web.RequestHandler):
         """Returns False if the head is incomplete."""
         if self._received[0] in b"\r\n":  # empty lines before a request are ignored
             self._received = self._received.lstrip(b"\r\n")
-        end = self._head.end(self._received)
+        end = self._head.end(self._received) if self._received else 0
         if not end:
             self._expect_head()
             return False

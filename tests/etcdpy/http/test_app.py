@@ -324,6 +324,13 @@ def test_unusual_request_lines_between_normal_ones() -> None:
     run(scenario)
 
 
+def test_an_empty_line_after_a_body_is_ignored() -> None:
+    async def scenario(api: Api) -> None:
+        assert await exchange(api, WITH_BODY + b"\r\n", PLAIN) == [b"201", b"200"]
+
+    run(scenario)
+
+
 def test_a_body_that_looks_like_a_request_line_is_not_parsed() -> None:
     """The line arrives as the late rest of a body, and as a header value in a new packet."""
 
