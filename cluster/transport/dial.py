@@ -170,7 +170,7 @@ async def _read_answer(reader: asyncio.StreamReader) -> Answer:
             parser.feed_data(data)
             if len(answer.body) > MAX_ANSWER_BYTES:
                 raise DialError(f"answer larger than {MAX_ANSWER_BYTES} bytes")
-    except httptools.HttpParserError:
+    except (httptools.HttpParserError, httptools.HttpParserUpgrade):
         raise DialError("answer is not HTTP/1.1") from None
     except OSError as error:
         raise DialError(describe(error)) from None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import Any
 
 import pytest
@@ -165,15 +166,17 @@ def test_one_function_opens_streams_snapshots_and_questions(loop: str) -> None:
         b"HTTP/1.1 404 Not Found\r\nX-Etcd-Cluster-Id: 1\r\nContent-Length: 2\r\n\r\n[]",
         b"HTTP/1.1 200 OK\r\nX-Etcd-Cluster-Id: 1\r\nContent-Length: 99999999\r\n\r\n" + bytes(2 << 20),
         b"garbage\r\n\r\n",
+        b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: other\r\n\r\n",
     ],
+    ids=len,
 )
 @pytest.mark.parametrize("loop", LOOPS)
 def test_a_bad_answer_to_a_question_counts_as_none(loop: str, said: bytes) -> None:
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(said)
-        await writer.drain()
-        writer.close()
+        with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+            await writer.drain()
 
     async def test() -> None:
         async with Cluster(one := Member(1)), serve(handle) as url:
