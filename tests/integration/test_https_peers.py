@@ -67,7 +67,7 @@ def test_renewed_certificates_need_no_restart(tmp_path: Path) -> None:
             streams = [stream for other in cluster.members for stream in other.server._transport._inbound.values()]
             for stream in streams:
                 stream.close()
-            await asyncio.gather(*(stream.closed for stream in streams))
+            await asyncio.wait([stream.closed for stream in streams])
             await until(lambda: all_connected(cluster), "streams that came up again")
             assert (await member.put("/a", value=member.name)).status in (200, 201)
 

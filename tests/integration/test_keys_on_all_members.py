@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.in_process import DEADLINE_SECONDS, Answer, Cluster, MemberProcess, run
+from tests.support.cluster import Answer
+from tests.support.in_process import DEADLINE_SECONDS, Cluster, MemberProcess, run
 from tests.support.waiting import until
 
 
