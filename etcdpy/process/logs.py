@@ -54,6 +54,14 @@ def configure(level: str, log_format: str) -> None:
         old.close()
     root.addHandler(handler)
     root.setLevel(LEVELS[level])
+    logging.getLogger("asyncio").addFilter(lambda record: not _is_abandoned_handshake(record))
+
+
+def _is_abandoned_handshake(record: logging.LogRecord) -> bool:
+    """uvloop reports an error if we cancel a new TLS connection while the other side closes it. This is normal when
+    several members stop at once."""
+    is_reset = bool(record.exc_info and record.exc_info[0] is ConnectionResetError)
+    return is_reset and str(record.msg).startswith("Future exception was never retrieved")
 
 
 def escape(text: str) -> str:

@@ -283,3 +283,31 @@ def test_all_levels_of_etcd_are_supported(level: str) -> None:
     finally:
         root.handlers[0].close()
         root.handlers, root.level = handlers, before
+
+
+CANCELLED_CONNECTIONS = """
+import asyncio, socket, ssl, uvloop
+from etcdpy.process.logs import configure
+
+async def main():
+    for turns in range(5):
+        with socket.create_server(("127.0.0.1", 0)) as peer:
+            tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            connecting = asyncio.create_task(asyncio.open_connection(*peer.getsockname(), ssl=tls))
+            await asyncio.sleep(0)
+            peer.accept()[0].close()
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        connecting.cancel()
+        await asyncio.gather(connecting, return_exceptions=True)
+    asyncio.Future().set_exception(ValueError("a real mistake"))
+
+configure("info", "text")
+uvloop.run(main())
+"""
+
+
+def test_members_that_stop_while_they_connect_to_each_other_log_no_error() -> None:
+    done = subprocess.run([sys.executable, "-c", CANCELLED_CONNECTIONS], capture_output=True, text=True, check=True)
+    assert "ConnectionResetError" not in done.stderr
+    assert "a real mistake" in done.stderr
