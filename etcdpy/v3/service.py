@@ -47,7 +47,7 @@ class Service:
         self.quota = quota
         self._member_id = cluster.node.status.member_id
         self._is_capable = False
-        self._first_refusal_at = time.monotonic() + START_SECONDS
+        self._first_refusal_at = 0.0
         self._renewals: dict[int, list[asyncio.Future[int]]] = {}
 
     def header(self, revision: int = 0) -> Fields:
@@ -80,8 +80,9 @@ class Service:
             raise RequestError(LEARNER_REFUSES)
 
     async def check_version(self) -> None:
-        """Waits a moment until `is_capable`. Raises RequestError."""
+        """The first requests wait a moment until `is_capable`. Raises RequestError."""
         while not self.is_capable:
+            self._first_refusal_at = self._first_refusal_at or time.monotonic() + START_SECONDS
             if time.monotonic() > self._first_refusal_at:
                 raise RequestError(NOT_CAPABLE)
             await asyncio.sleep(POLL_SECONDS)

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from typing import Final
+
+import pytest
 
 from cluster.members.membership import Membership
 from tests.support.http_fakes import Api, run, running_api
@@ -61,6 +64,20 @@ def test_while_there_may_be_old_members_only_their_list_and_the_status_work() ->
             assert len((await result(api, "cluster/member/list", {}))["members"]) == 1
             assert (await result(api, "maintenance/status", {}))["version"].startswith("3.5.")
             api.node.cluster_version = "0.2.0"
+            assert await result(api, "kv/put", {"key": "a"}) == {}
+
+    asyncio.run(main())
+
+
+def test_the_first_request_waits_for_the_version_also_if_the_other_members_started_much_later(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def main() -> None:
+        async with running_api() as api:
+            api.node.cluster_version = "0.1.0"
+            now = time.monotonic
+            monkeypatch.setattr(time, "monotonic", lambda: now() + 60)
+            asyncio.get_running_loop().call_later(0.2, setattr, api.node, "cluster_version", "0.2.0")
             assert await result(api, "kv/put", {"key": "a"}) == {}
 
     asyncio.run(main())
