@@ -13,14 +13,12 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from etcdpy.testing import Cluster
-from etcdpy.testing.cluster import Member, eventually
 from etcdpy.testing.ports import reserved_ports
 from tests.support import documentation
 from tests.support.cluster import catch_up
@@ -149,19 +147,10 @@ def test_configuration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert shown in run_script(commands)
 
 
-def is_connected_to_all(member: Member) -> bool:
-    """Before that, a member refuses to add another one."""
-    return member.log_text.count("peer connected") >= 2 and all(
-        one["name"] for one in member.ask("/v2/members")["members"]
-    )
-
-
 def test_operations(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Two chapters after the guide, which tests/docker/test_operations.py executes. The page contains example ids."""
     monkeypatch.chdir(tmp_path)
     with Cluster(members=3) as cluster, cluster.client() as etcd:
-        for member in cluster.members:
-            eventually(partial(is_connected_to_all, member), "connections to the others")
         variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints)}
         blocks = documentation.examples("docs/operations.md", "sh", chapter="Moving to other machines")
         for block in (*blocks, *documentation.examples("docs/operations.md", "sh", chapter="Changing URLs")):

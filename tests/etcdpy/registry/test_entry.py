@@ -45,9 +45,9 @@ def entry_of(client: Client, ttl: int | None = 30) -> Entry:
 
 
 def test_it_is_refreshed_at_a_third_of_the_ttl(etcd: Client) -> None:
-    entry = entry_of(etcd, ttl=15)
-    assert 4.5 < etcd.run(entry.update()) <= 5
-    assert etcd.get(KEY).ttl == 15
+    entry = entry_of(etcd, ttl=150)
+    assert 45 < etcd.run(entry.update()) <= 50
+    assert etcd.get(KEY).ttl in (149, 150)
 
 
 def test_a_lost_answer_to_the_first_write(etcd: Client, far: Client, relay: Relay) -> None:

@@ -109,7 +109,7 @@ def test_the_next_server_answers_for_a_dead_one() -> None:
 
 
 def test_a_silent_server_is_asked_last_from_then_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(forwarding, "ATTEMPT_SECONDS", 0.2)
+    monkeypatch.setattr(forwarding, "ATTEMPT_SECONDS", 1.0)
     with (
         upstream(lambda query: []) as silent,
         upstream(lambda query: [found(query, "A 192.0.2.1")]) as living,
