@@ -300,6 +300,7 @@ class Scripted:
         if said is None:
             raise ConnectionRefusedError
         reader, writer = asyncio.StreamReader(), Mock(spec=asyncio.StreamWriter)
+        writer.transport.write.return_value = None  # compiled modules check this
         reader.feed_data(said)
         self.readers.append(reader)
         self.writers.append(writer)
