@@ -100,20 +100,15 @@ class Auth:
     async def _as_administrator(self, request: Request, answer: Callable[..., Awaitable[Response]]) -> Response:
         """Calls `answer` if the user is an administrator. Turns errors into responses."""
         credentials = request.credentials
-        if (
-            request.method != "GET"
-            and not self._state.enabled
-            and (credentials.authorization or credentials.common_name)
-        ):
-            try:  # the client may just have enabled authentication through another member
-                await awaited(self._service.node.read_index)
-            except ClusterError:
-                return message_response(500, "Internal Server Error", self._headers)
-        user = await self._access_control.administrator(credentials)
-        if user is None:
-            return _DENIED
+        logs_in = credentials.authorization or credentials.common_name
         try:
-            return await answer(user=user)
+            if logs_in and request.method != "GET" and not self._state.enabled:
+                # The client may just have enabled authentication through another member.
+                await awaited(self._service.node.read_index)
+            user = await self._access_control.administrator(credentials)
+            return _DENIED if user is None else await answer(user=user)
+        except ClusterError:
+            return message_response(500, "Internal Server Error", self._headers)
         except (Refused, AuthError) as refusal:
             return message_response(refusal.status, refusal.message, self._headers)
 
@@ -183,8 +178,6 @@ class Auth:
             result = await awaited(partial(self._service.write, OnBehalf(access, command)))
         except EtcdError:
             return _DENIED
-        except ClusterError:
-            return message_response(500, "Internal Server Error", self._headers)
         if isinstance(result, PutUser):
             return self._shown(put_user_json(result.user), 201 if result.created else 200)
         if isinstance(result, Role):

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from tests.support.http_fakes import Api, run
+from tests.support.passwords import basic
 
 
-@pytest.mark.parametrize(("login", "status"), [(b"root:secret", 201), (b"root:wrong", 401)])
+@pytest.mark.parametrize(("password", "status"), [("secret", 201), ("wrong", 401)])
 def test_root_can_work_directly_after_enabling_authentication_through_another_member(
-    login: bytes, status: int, monkeypatch: pytest.MonkeyPatch
+    password: str, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario(api: Api) -> None:
         await api.ask("PUT", "/v2/auth/users/root", '{"user":"root","password":"secret"}')
@@ -28,7 +28,7 @@ def test_root_can_work_directly_after_enabling_authentication_through_another_me
 
         for name in ("propose", "read_index"):
             monkeypatch.setattr(api.node, name, after_catching_up(getattr(api.node, name)))
-        headers = f"Authorization: Basic {base64.b64encode(login).decode()}\r\n"
+        headers = f"Authorization: {basic('root', password)}\r\n"
         assert (await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app"}', headers=headers)).status == status
 
     run(scenario)
