@@ -56,8 +56,7 @@ class Applier:
         self._version = version
 
     def apply(self, committed_entries: Sequence[Entry]) -> None:
-        """Applies entries that follow one another and the position. Raises ProgramTooOld at an entry of a newer
-        program, and nothing else."""
+        """Applies the next entries after `applied_index`. Raises only ProgramTooOld, at an entry of a newer program."""
         for entry in committed_entries:
             if entry.type == EntryType.CONF_CHANGE:
                 self._apply_conf_change(entry)
@@ -72,27 +71,20 @@ class Applier:
         position = Position(entry.index, entry.term, self.stamp_ns)
         results: Sequence[Any] = [None]
         if kind == Kind.COMMANDS:
-            results = self._apply_commands(body, position)
+            try:
+                results = self._state_machine.apply(body, position)
+            except UnknownCommand as unknown:
+                raise self._version.explain(unknown) from None
+            self.applied_commands += len(body)
         elif kind == Kind.ATTRIBUTES:
-            self._publish(body, position)
+            member_id, name, client_urls = body
+            self._membership.publish(member_id, name, tuple(client_urls))
+            self._state_machine.membership_changed(position)
         elif kind == Kind.VERSION:
             self._version.change(body)
         else:
             raise self._version.explain(UnknownCommand(f"unknown entry {kind}"))
         self._proposals.answer(proposal_id, results)
-
-    def _apply_commands(self, commands: list[Any], position: Position) -> Sequence[Any]:
-        try:
-            results = self._state_machine.apply(commands, position)
-        except UnknownCommand as unknown:
-            raise self._version.explain(unknown) from None
-        self.applied_commands += len(commands)
-        return results
-
-    def _publish(self, body: list[Any], position: Position) -> None:
-        member_id, name, client_urls = body
-        self._membership.publish(member_id, name, tuple(client_urls))
-        self._state_machine.membership_changed(position)
 
     def _apply_conf_change(self, entry: Entry) -> None:
         change = confchange.decode(entry.data)
@@ -118,7 +110,7 @@ class Applier:
         return pack_value([self._membership.pack(), self.stamp_ns, *version])
 
     def restore(self, snapshot: Snapshot | None) -> None:
-        """Replaces the whole state by the snapshot. It may or may not contain waiting proposals, so their results are
+        """Replaces the whole state by the snapshot. The snapshot may contain waiting proposals, so their results are
         unknown. Raises ProgramTooOld."""
         if snapshot is None:
             return

@@ -1,7 +1,7 @@
 """Errors of requests to the cluster, with the texts of etcd 3.4 (etcdserver/errors.go).
 
-After most of them, the result of a write is unknown: it may still be committed. The other classes say "It had no
-effect".
+After most of them, the result of a write is unknown: it may still be committed. The docstrings name the errors
+after which a request has certainly had no effect.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class NotEnoughStartedMembers(ClusterError):
 
 
 class NotCapable(ClusterError):
-    """The request needs a newer version of the cluster. Refused before it was proposed: it did not happen."""
+    """The request needs a newer version of the cluster. It was refused before it was proposed, and had no effect."""
 
     text = "etcdserver: not capable"
 

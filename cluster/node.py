@@ -32,7 +32,7 @@ from cluster.reads import ReadDone, Reads
 from cluster.ready import StoragePort, TransportPort, process_ready
 from cluster.runtime import Timer
 from raft.errors import InvalidMessage, ProposalDropped
-from raft.messages import NONE, ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType, Ready, Role
+from raft.messages import NONE, ConfChange, ConfChangeType, EntryType, Message, MessageType, Ready, Role
 from raft.rawnode import RawNode
 
 log = logging.getLogger(__name__)
@@ -228,10 +228,23 @@ class ClusterNode:
 
     def tick(self) -> None:
         """Call this after each heartbeat interval. Several ticks during a slow save count only once. Otherwise, this
-        member would start an election because of its own slow disk."""
+        member would start an election because of its own slow disk.
+
+        Old requests time out here, and not in the task, because the task may be waiting for the disk."""
         self._ticked = True
-        self._expire()
+        now = self._monotonic()
+        begun_before = now - self._config.request_timeout
+        self._reads.ask_again(sent_before=now - self._config.election_timeout)
+        for reading in self._reads.take_expired(begun_before):
+            reading.done(self._timeout(reading.begun))
+        self._proposals.expire(begun_before, self._timeout)
         self._wake()
+
+    def _timeout(self, begun: float) -> ClusterError:
+        lead_lost_at = self.lead_elected_at - 2 * self._config.election_timeout
+        if lead_lost_at < begun < self.lead_elected_at:
+            return RequestTimeoutLeaderFailure()
+        return RequestTimeout()
 
     def report_unreachable(self, member_id: int) -> None:
         """Call this if messages to the member were lost."""
@@ -279,7 +292,9 @@ class ClusterNode:
                 await self.work()
         finally:
             self.stopping = True
-            self._fail_all(Stopped())
+            self._proposals.fail_all(Stopped())
+            for reading in self._reads.take_expired(float("inf")):
+                reading.done(Stopped())
 
     def _wake(self) -> None:
         """Like `asyncio.Event.set`, but faster, because this code is compiled and only one task waits."""
@@ -404,42 +419,15 @@ class ClusterNode:
             self._clock.set_by_voter(message.stamp_ns)
 
     def _step_forwarded(self, message: Message) -> None:
-        """Ignores proposals for another term (see `proposals`)."""
+        """Proposes a follower's entries, with the leader's time. Ignores those for another term (see `proposals`)."""
         if not self.is_leader:
             return
         for entry in message.entries:
-            if entry.type == EntryType.NORMAL and prefix_of(entry.data) != self._raw.term:
-                continue
-            self._append_forwarded(message.sender, entry)
-
-    def _append_forwarded(self, sender: int, entry: Entry) -> None:
-        data = entry.data
-        if entry.type == EntryType.NORMAL:
-            data = with_prefix(self._clock.stamp_ns(), data[PREFIX_SIZE:])
-        stamped = Message(MessageType.PROP, self._config.member_id, sender, entries=(entry._replace(data=data),))
-        try:
-            self._raw.step(stamped)
-        except (ProposalDropped, InvalidMessage):
-            log.debug("forwarded proposal dropped")
-
-    # Timeouts
-
-    def _expire(self) -> None:
-        """Ends old requests. Ticks call this, and not the task, because the task may be waiting for the disk."""
-        now = self._monotonic()
-        begun_before = now - self._config.request_timeout
-        self._reads.ask_again(sent_before=now - self._config.election_timeout)
-        for reading in self._reads.take_expired(begun_before):
-            reading.done(self._timeout(reading.begun))
-        self._proposals.expire(begun_before, self._timeout)
-
-    def _timeout(self, begun: float) -> ClusterError:
-        lead_lost_at = self.lead_elected_at - 2 * self._config.election_timeout
-        if lead_lost_at < begun < self.lead_elected_at:
-            return RequestTimeoutLeaderFailure()
-        return RequestTimeout()
-
-    def _fail_all(self, error: ClusterError) -> None:
-        self._proposals.fail_all(error)
-        for reading in self._reads.take_expired(float("inf")):
-            reading.done(error)
+            if entry.type == EntryType.NORMAL:
+                if prefix_of(entry.data) != self._raw.term:
+                    continue
+                entry = entry._replace(data=with_prefix(self._clock.stamp_ns(), entry.data[PREFIX_SIZE:]))
+            try:
+                self._raw.step(Message(MessageType.PROP, self._config.member_id, message.sender, entries=(entry,)))
+            except (ProposalDropped, InvalidMessage):
+                log.debug("forwarded proposal dropped")

@@ -110,8 +110,11 @@ class Proposals:
         """Returns all due proposals in order. The caller must pass each one to `wait` or to `postpone`."""
         if not self._asked and not self._due:
             return ()
-        due = self._due + [self._join(batch) for batch in self._take_batches()]
-        self._due = []
+        due, self._due = self._due, []
+        for batch in self._take_batches():
+            proposal_id = self.next_id()
+            payload = pack_commands(proposal_id, [asked.packed for asked in batch])
+            due.append(Proposal(proposal_id, payload, [asked.done for asked in batch], batch[0].begun))
         return due
 
     def _take_batches(self) -> list[list[Asked]]:
@@ -126,11 +129,6 @@ class Proposals:
             batches[-1].append(one)
             size += len(one.packed)
         return batches
-
-    def _join(self, batch: list[Asked]) -> Proposal:
-        proposal_id = self.next_id()
-        payload = pack_commands(proposal_id, [asked.packed for asked in batch])
-        return Proposal(proposal_id, payload, [asked.done for asked in batch], batch[0].begun)
 
     def postpone(self, proposal: Proposal) -> None:
         """Makes the proposal due again, because raft didn't accept it."""

@@ -191,7 +191,8 @@ class Replica:
                     await asyncio.sleep(0.005)
 
     def _publish(self) -> None:
-        """This happens at each start, as in etcd. The other members' data is in the log, which is not applied yet."""
+        """Publishes at each start, as in etcd. A comparison with the membership would be wrong, because the log may
+        contain newer values, and is not applied yet."""
         own = Member(self.id, self._config.name, (), self._config.client_urls)
         self.node.publish(own, self._published)
 
@@ -248,7 +249,7 @@ class Replica:
         if self.node.is_leader:
             return
         if not self.removed:
-            log.warning("this member was removed from the cluster and stops; its data directory is of no more use")
+            log.warning("this member was removed from the cluster and stops; its data directory can be deleted")
         self.removed = True
         self.ended.set()
 

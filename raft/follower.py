@@ -72,9 +72,8 @@ def handle_heartbeat(raft: Raft, message: Message) -> None:
         raise InvalidMessage(f"commit index {message.commit} is after the last entry {raft.log.last_index}")
     raft.log.commit_to(message.commit)
     raft.received_commit = max(raft.received_commit, message.commit)
-    commit = (
-        raft.saved.commit
-    )  # the saved one, because a removed leader may stop once a majority has its removal on disk
+    # The answer has the saved commit index, because a removed leader may stop once a majority has its removal on disk.
+    commit = raft.saved.commit
     answer = Message(HEARTBEAT_RESP, message.sender, raft.id, raft.term, commit=commit, context=message.context)
     if raft.saved.term == raft.term:
         raft.send(answer)

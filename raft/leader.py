@@ -265,20 +265,15 @@ def has_messages_due(raft: Raft, announce: bool) -> bool:
 def compose_messages(raft: Raft, announce: bool) -> None:
     if raft.appends_due:
         _send_appends(raft, announce)
-    reads_begun = _begin_reads(raft)
+    reads_begin = bool(raft.read_rounds.waiting) and raft.committed_in_term
+    if reads_begin:
+        raft.read_rounds.begin(raft.log.commit)
+        _answer_confirmed_reads(raft)  # needs no heartbeats if the leader is the only voter
     if raft.heartbeat_due:
         raft.heartbeat_due = False
         _send_heartbeats(raft, learners_too=True)
-    elif reads_begun:
+    elif reads_begin:
         _send_heartbeats(raft, learners_too=False)
-
-
-def _begin_reads(raft: Raft) -> bool:
-    if not raft.read_rounds.waiting or not raft.committed_in_term:
-        return False
-    raft.read_rounds.begin(raft.log.commit)
-    _answer_confirmed_reads(raft)  # needs no heartbeats if the leader is the only voter
-    return True
 
 
 def _send_commit(raft: Raft, message: Message) -> None:

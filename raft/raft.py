@@ -111,7 +111,7 @@ class Raft:
 
     @property
     def committed_in_term(self) -> bool:
-        """Whether this leader has committed an entry of its own term. Only then it knows all committed entries
+        """Whether this leader has committed an entry of its own term. Only then does it know all committed entries
         (section 8)."""
         return self.log.commit >= self.term_start
 

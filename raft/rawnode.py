@@ -3,8 +3,7 @@
 `RawNode` has no clock, random source or I/O of its own. It is not thread-safe. The caller repeats these steps:
 
 1. Call `tick()` at a regular interval, `step()` for each message from another member, and `propose()` and
-`read_index()`
-   for clients.
+   `read_index()` for clients.
 2. While `has_ready()` is true, call `ready()`, do its work, and call `advance()`. README.md explains the work.
 
 After a crash, create a new `RawNode` from the same storage. If a save fails, stop the member, and don't try again.
@@ -118,6 +117,13 @@ class RawNode:
 
     def status(self) -> Status:
         raft, log = self._raft, self._raft.log
+        progress = {}
+        if raft.role == LEADER:
+            for peer in raft.tracker.peers:
+                is_learner = peer.id in raft.tracker.conf_state.learners
+                progress[peer.id] = ProgressStatus(
+                    peer.match, peer.next, peer.state, peer.recent_active, peer.pending_snapshot, is_learner
+                )
         return Status(
             id=raft.id,
             term=raft.term,
@@ -129,17 +135,8 @@ class RawNode:
             last_index=log.last_index,
             lead_transferee=raft.lead_transferee,
             conf_state=raft.tracker.conf_state,
-            progress=self._progress() if raft.role == LEADER else {},
+            progress=progress,
         )
-
-    def _progress(self) -> dict[int, ProgressStatus]:
-        learners = self._raft.tracker.conf_state.learners
-        return {
-            peer.id: ProgressStatus(
-                peer.match, peer.next, peer.state, peer.recent_active, peer.pending_snapshot, peer.id in learners
-            )
-            for peer in self._raft.tracker.peers
-        }
 
     # Events.
 
@@ -300,7 +297,7 @@ class RawNode:
         return self._soft_state
 
     def advance(self, ready: Ready) -> None:
-        """Reports that all work in `ready` is done. Only now, this member counts its own vote and its own entries."""
+        """Reports that all work in `ready` is done. Only now does this member count its own vote and entries."""
         if ready is not self._outstanding:
             raise ReadyOutstanding("advance() must get the Ready that ready() returned last")
         self._outstanding = None

@@ -1,4 +1,4 @@
-"""The interface through which raft reads the saved log, and an implementation in memory for tests and examples.
+"""The interface through which raft reads the saved log, and an implementation in memory.
 
 Raft never writes to a `Storage`: the caller saves the data of each `Ready`. The log contains the entries
 `first_index..last_index`. It begins after the entry of a snapshot, or earlier. Saved entries must be visible before the
@@ -102,16 +102,13 @@ class MemoryStorage:
             self._before = (snapshot.index, snapshot.term)
             self._entries.clear()
         if entries:
-            self._append(entries)
+            keep = entries[0].index - self.first_index
+            if not 0 <= keep <= len(self._entries):
+                raise StorageError(f"entry {entries[0].index} does not follow {self.first_index}..{self.last_index}")
+            del self._entries[keep:]
+            self._entries.extend(entries)
         if hard_state is not None:
             self._hard_state = hard_state
-
-    def _append(self, entries: Sequence[Entry]) -> None:
-        keep = entries[0].index - self.first_index
-        if not 0 <= keep <= len(self._entries):
-            raise StorageError(f"entry {entries[0].index} does not follow {self.first_index}..{self.last_index}")
-        del self._entries[keep:]
-        self._entries.extend(entries)
 
     def create_snapshot(self, index: int, conf_state: ConfState) -> Snapshot:
         """Records that the caller has saved its state at `index`. The log does not change."""

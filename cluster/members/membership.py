@@ -96,14 +96,9 @@ class Membership:
             raise MemberNotFound(f"{change.node_id:x}")
         if change.type == ConfChangeType.REMOVE:
             return
-        if known and change.type != ConfChangeType.UPDATE and not self._is_promotion(change):
+        is_promotion = known and change.type == ConfChangeType.ADD_VOTER and self._members[change.node_id].is_learner
+        if known and change.type != ConfChangeType.UPDATE and not is_promotion:
             raise MemberExists(f"{change.node_id:x}")
-        self._check_urls(member)
-
-    def _is_promotion(self, change: ConfChange) -> bool:
-        return change.type == ConfChangeType.ADD_VOTER and self._members[change.node_id].is_learner
-
-    def _check_urls(self, member: Member) -> None:
         taken = {url for other in self._members.values() if other.id != member.id for url in other.peer_urls}
         if taken.intersection(member.peer_urls):
             raise PeerUrlExists(" ".join(sorted(taken.intersection(member.peer_urls))))

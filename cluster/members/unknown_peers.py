@@ -71,16 +71,13 @@ class UnknownPeers:
         if membership is not None and membership.cluster_id == self._membership.cluster_id:
             check.answered += 1
             member = membership.get(check.peer)
+        reached_majority = check.answered + 1 >= majority(check.asked + 1)  # this member counts, too
         if member is not None:
             self._accept(check.peer, member.peer_urls, "unknown peer accepted: another member knows it")
-        elif not check.open:
-            self._end_unconfirmed(check)
-
-    def _end_unconfirmed(self, check: _Check) -> None:
-        reached = check.answered + 1
-        if not self._transport.uses_certificates and reached < majority(check.asked + 1):
-            message = "unknown peer accepted: too few members reachable to verify it"
-            self._accept(check.peer, check.stated_urls, message)
+        elif check.open:
+            return
+        elif not self._transport.uses_certificates and not reached_majority:
+            self._accept(check.peer, check.stated_urls, "unknown peer accepted: too few members reachable to verify it")
         else:
             self._running = None
             self._not_before = self._monotonic() + PAUSE_SECONDS

@@ -15,6 +15,8 @@ import logging
 import os
 import stat
 
+from cluster.storage.disk import RealDisk
+
 log = logging.getLogger(__name__)
 
 _LOCK = "lock"
@@ -66,7 +68,7 @@ class DataDir:
         if not self.wal_dir.startswith(member + os.sep):
             places.append(_free_name(os.path.join(self.wal_dir, "aside")))
             _move_files(self.wal_dir, places[1])
-        _sync(self.path)
+        RealDisk().fsync_dir(self.path)
         for directory in (member, self.snap_dir, self.wal_dir):
             _make_private(directory)
         return places
@@ -104,15 +106,7 @@ def _make_durably(path: str) -> None:
     except FileExistsError:
         if not os.path.isdir(path):
             raise
-    _sync(parent)
-
-
-def _sync(directory: str) -> None:
-    handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)
+    RealDisk().fsync_dir(parent)
 
 
 def _free_name(stem: str) -> str:
@@ -125,7 +119,7 @@ def _move_files(source: str, target: str) -> None:
         if entry.is_file(follow_symlinks=False) and entry.name != _LOCK:
             os.rename(entry.path, os.path.join(target, entry.name))
     for directory in (target, source):
-        _sync(directory)
+        RealDisk().fsync_dir(directory)
 
 
 def _lock(directory: str) -> int:

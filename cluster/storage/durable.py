@@ -186,7 +186,9 @@ class DurableStorage:
         if installed is not None:
             self._purge()
         elif created is not None:
-            self._adopt(created)
+            self._memory.create_snapshot(created.index, created.conf_state)
+            self.compact(self._compaction_index(created.index))
+            self._purge()
         if self._wal.needs_room:
             self.probe()
 
@@ -219,13 +221,8 @@ class DurableStorage:
         if snapshot.index > self.last_snapshot.index:
             self._created = snapshot
 
-    def _adopt(self, created: Snapshot) -> None:
-        self._memory.create_snapshot(created.index, created.conf_state)
-        self.compact(self._compaction_index(created.index))
-        self._purge()
-
     def _compaction_index(self, index: int) -> int:
-        """The last index that can be deleted from memory, with respect to slow followers."""
+        """The last index that can be deleted from memory. Later entries stay for slow followers."""
         room = self._config.catch_up_bytes
         oldest = max(self.first_index, index - self._config.catch_up_entries + 1)
         if oldest > index:
@@ -292,7 +289,7 @@ _DONE: Final = _Done()
 
 
 class OpenedStorage(NamedTuple):
-    """`snapshot` is the newest one, from which the state is restored. `snapshots` manages the files of all
+    """`snapshot` is the newest one, from which the state is restored. `snapshots` has the files of all
     snapshots."""
 
     storage: DurableStorage
@@ -352,30 +349,28 @@ def open_storage(
     snapshot = reader.snapshot
     wal = WAL.resume(disk, wal_dir, replayed, tail, segment_bytes=config.segment_bytes)
     keep_etcd_out(disk, snap_dir)
+    hard_state = replayed.hard_state
+    if hard_state.term < snapshot.term:  # only before the first save, so there was no vote in that term
+        hard_state = HardState(snapshot.term)
     memory = MemoryStorage(snapshot.conf_state)
-    memory.save(_not_behind(replayed, snapshot), replayed.entries, snapshot)
+    memory.save(hard_state._replace(commit=max(hard_state.commit, snapshot.index)), replayed.entries, snapshot)
     storage = DurableStorage(wal, snapshotter, syncer, memory, pause, config)
     clock_file = ClockFile(disk, os.path.join(os.path.dirname(snap_dir), "clock"), syncer)
     return OpenedStorage(storage, replayed.metadata, reader, snapshotter, clock_file)
 
 
-def _not_behind(replayed: ReplayedLog, snapshot: Snapshot) -> HardState:
-    """Returns the hard state, but with a commit index and a term that are not older than the snapshot."""
-    hard_state = replayed.hard_state
-    if hard_state.term < snapshot.term:  # only before the first save, so there was no vote in that term
-        hard_state = HardState(snapshot.term)
-    return hard_state._replace(commit=max(hard_state.commit, snapshot.index))
-
-
 def _choose_snapshot(disk: Disk, wal_dir: str, snapshotter: Snapshotter) -> tuple[SnapshotReader, ReplayedLog, Tail]:
-    """Returns the newest undamaged snapshot with a mark in the log, and the log after it. Only then, damaged snapshots
-    are renamed, and newer ones without a mark are deleted, because `_purge` would count them."""
+    """Returns the newest undamaged snapshot with a mark in the log, and the log after it. If there is one, it
+    renames damaged snapshots, and deletes newer ones without a mark, because `_purge` would count them."""
     damaged: dict[SnapshotName, CorruptSnapshot] = {}
-    unknown: list[SnapshotName] = []
+    unmarked: list[SnapshotName] = []
     for name in snapshotter.names():
-        replayed, tail = _read_after(disk, wal_dir, name.index, damaged)
-        if not _is_known(name, replayed):
-            unknown.append(name)
+        try:
+            replayed, tail = read_log(disk, wal_dir, after=name.index)
+        except CorruptLog as error:  # if the log after a newer snapshot was valid, that snapshot's damage is the reason
+            raise next(iter(damaged.values()), error) from error
+        if name.index > LAST_FIRST_INDEX and not any((mark.index, mark.term) == name for mark in replayed.marks):
+            unmarked.append(name)
             continue
         if replayed.base > name.index:
             break
@@ -384,28 +379,11 @@ def _choose_snapshot(disk: Disk, wal_dir: str, snapshotter: Snapshotter) -> tupl
         except CorruptSnapshot as damage:
             damaged[name] = damage
             continue
-        _set_aside(snapshotter, damaged)
-        snapshotter.remove(unknown)
+        for newer, reason in damaged.items():
+            log.error("damaged snapshot renamed; the member starts with an older one and the log: %s", reason)
+            snapshotter.set_aside(newer)
+        snapshotter.remove(unmarked)
         return reader, replayed, tail
     raise next(
         iter(damaged.values()), CorruptSnapshot(snapshotter.directory, 0, "the snapshot before the log is missing")
     )
-
-
-def _read_after(
-    disk: Disk, wal_dir: str, index: int, damaged: dict[SnapshotName, CorruptSnapshot]
-) -> tuple[ReplayedLog, Tail]:
-    try:
-        return read_log(disk, wal_dir, after=index)
-    except CorruptLog as error:  # the log after a newer snapshot was valid, so the damaged snapshot is the reason
-        raise next(iter(damaged.values()), error) from error
-
-
-def _is_known(name: SnapshotName, replayed: ReplayedLog) -> bool:
-    return name.index <= LAST_FIRST_INDEX or any((mark.index, mark.term) == name for mark in replayed.marks)
-
-
-def _set_aside(snapshotter: Snapshotter, damaged: dict[SnapshotName, CorruptSnapshot]) -> None:
-    for name, damage in damaged.items():
-        log.error("damaged snapshot renamed; the member starts with an older one and the log: %s", damage)
-        snapshotter.set_aside(name)

@@ -10,7 +10,7 @@ files and deletes old snapshots. Two files in the directory of snapshots stop bo
   valid snapshot. Then they look for a log that begins at index 0. A log of etcdpy never does, so they end with "wal:
   file not found".
 
-The previous release ignores both files.
+Version 0.1 ignores both files.
 """
 
 from __future__ import annotations

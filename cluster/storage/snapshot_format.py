@@ -18,21 +18,11 @@ from raft.messages import ConfState, Snapshot
 
 FORMAT_VERSION = 1
 
-
 _MAGIC = b"etcdpy snapshot\n"
-
-
 _FRAME = struct.Struct("<II")
-
-
 _LENGTH = struct.Struct("<I")
-
-
 _COUNT = struct.Struct("<Q")
-
-
 _END = 0xFFFFFFFF
-
 
 _SYNC_EVERY_BYTES = 1 << 20
 """An fsync of the log waits for the data that is being synced: 12 ms for 8 MiB, and 4 ms for 1 MiB."""

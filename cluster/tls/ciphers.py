@@ -24,12 +24,9 @@ _WEAK_PARTS = ("_RC4_", "_3DES_", "_CBC_", "TLS_RSA_")
 
 def openssl_ciphers(names: Sequence[str]) -> str:
     """OpenSSL's names of these suites, in the same order. Without `names`, all allowed suites. Raises ValueError."""
-    chosen = [_TLS_1_2[name] for name in names if not _is_tls_1_3(name)]
+    for name in names:
+        if name not in _TLS_1_2 and name not in _TLS_1_3:
+            is_weak = name.startswith("TLS_") and any(part in name for part in _WEAK_PARTS)
+            raise ValueError(f"{'insecure' if is_weak else 'unexpected'} TLS cipher suite {name[:100]!r}")
+    chosen = [_TLS_1_2[name] for name in names if name in _TLS_1_2]
     return ":".join(dict.fromkeys(chosen or _TLS_1_2.values()))
-
-
-def _is_tls_1_3(name: str) -> bool:
-    if name not in _TLS_1_2 and name not in _TLS_1_3:
-        is_weak = name.startswith("TLS_") and any(part in name for part in _WEAK_PARTS)
-        raise ValueError(f"{'insecure' if is_weak else 'unexpected'} TLS cipher suite {name[:100]!r}")
-    return name in _TLS_1_3

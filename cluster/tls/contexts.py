@@ -101,7 +101,10 @@ def _context(config: TlsConfig, protocol: int, verify: bool) -> ssl.SSLContext:
         context.set_ciphers(openssl_ciphers(config.cipher_suites))
     except ValueError as error:
         raise TlsError(str(error)) from None
-    _load_certificate(context, config)
+    try:
+        context.load_cert_chain(config.cert_file, config.key_file, password=_no_password)
+    except (OSError, ValueError) as error:
+        raise TlsError(f"cannot use {config.cert_file} with {config.key_file}: {_reason(error)}") from None
     if verify:
         _load_authorities(context, config.trusted_ca_file, protocol)
     return context
@@ -109,13 +112,6 @@ def _context(config: TlsConfig, protocol: int, verify: bool) -> ssl.SSLContext:
 
 def _version(name: str) -> ssl.TLSVersion:
     return {"TLS1.2": ssl.TLSVersion.TLSv1_2, "TLS1.3": ssl.TLSVersion.TLSv1_3}[name]
-
-
-def _load_certificate(context: ssl.SSLContext, config: TlsConfig) -> None:
-    try:
-        context.load_cert_chain(config.cert_file, config.key_file, password=_no_password)
-    except (OSError, ValueError) as error:
-        raise TlsError(f"cannot use {config.cert_file} with {config.key_file}: {_reason(error)}") from None
 
 
 def _no_password() -> str:

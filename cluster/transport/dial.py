@@ -21,9 +21,8 @@ from cluster.tls.contexts import Tls
 MAX_HEAD_BYTES = 16 << 10
 MAX_ANSWER_BYTES = 1 << 20
 DEAD_AFTER_MS = 5000
-CONNECT_SECONDS = (
-    2.0  # short: the kernel repeats a lost SYN only after increasing pauses, even if the network works again
-)
+CONNECT_SECONDS = 2.0
+"""Short, because the kernel repeats a lost SYN only after increasing pauses, even if the network works again."""
 
 
 Connect = Callable[..., Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]

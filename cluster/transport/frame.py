@@ -139,11 +139,8 @@ class FrameReader:
             if size:
                 messages.append(decode_message(bytes(source[body : body + size])))
             start = body + size
-        self._keep(source, start)
-        return messages
-
-    def _keep(self, source: bytes | bytearray, start: int) -> None:
         if source is self._pending:
             del self._pending[:start]
         else:
             self._pending += source[start:]
+        return messages

@@ -37,9 +37,7 @@ class Outbound:
         """Uses this connection from now on. First, it sends the waiting proposals."""
         self._transport = transport
         if transport.get_extra_info("sslcontext") is None:
-            transport.set_write_buffer_limits(
-                high=0
-            )  # makes uvloop send immediately, not at the end of the loop iteration
+            transport.set_write_buffer_limits(high=0)  # uvloop then sends at once, not at the end of the loop iteration
         if self._waiting:
             waiting, self._waiting = self._waiting, bytearray()
             self._write(transport, waiting)
@@ -82,7 +80,7 @@ class Outbound:
             self._drop(dropped, _heartbeats(messages))
 
     def _drop(self, count: int, heartbeats: int = 0) -> None:
-        """`heartbeats` of the dropped messages are heartbeats."""
+        """Counts `count` dropped messages, including `heartbeats` heartbeats."""
         self.dropped += count
         self._stats.heartbeats_dropped += heartbeats
         self._stats.follower(self._member_id).failed(count)

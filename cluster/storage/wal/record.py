@@ -19,13 +19,15 @@ installed]`.
 The format makes it possible to distinguish a write that a power cut has interrupted from damage:
 
 - A disk writes a sector of 512 bytes completely or not at all. Each record has its own sectors, and they contained
-zeros before.
-  So after a power cut, some sectors of the last record are all zeros.
+  zeros before. So after a power cut, some sectors of the last record are all zeros.
 - A complete record has no such sector, because of the marker, the mask and the end byte. So a bad record without one is
-damaged. - The chain value protects the header, so that a damaged length is never used. - The CRC protects a single
-record. It includes the position, so that a copy of a record inside a value is never read as one. - The barrier bit says
-that all earlier records were synced before this one was written. So a bad record before it is damaged. - The space for
-a record is filled with zeros before it is used. So a file that ends early is damaged.
+  damaged.
+- The chain value protects the header, so that a damaged length is never used.
+- The CRC protects a single record. It includes the position, so that a copy of a record inside a value is never read as
+  one.
+- The barrier bit says that all earlier records were synced before this one was written. So a bad record before it is
+  damaged.
+- The space for a record is filled with zeros before it is used. So a file that ends early is damaged.
 """
 
 from __future__ import annotations
@@ -127,7 +129,9 @@ def encode_record(
         raise RecordTooLarge(f"a record of {length} bytes exceeds the limit of {MAX_PAYLOAD_BYTES}")
     mask = 0
     if length >= SECTOR_BYTES and _ZERO_SECTOR in payload:
-        mask = _choose_mask(payload)
+        # The mask is a byte that the payload does not repeat for a whole sector. If it repeats all 256 bytes, the mask
+        # is 0. If such a record is the last one and damaged, it may count as torn.
+        mask = next((byte for byte in range(256) if bytes([byte]) * SECTOR_BYTES not in payload), 0)
         payload = _apply_mask(payload, mask)
     checked = _CHECKED_HEADER.pack(MARKER, kind | _BARRIER if barrier else kind, mask, length)
     crc = _CRC.pack(_crc_of(checked, payload, sequence, offset))
@@ -138,12 +142,6 @@ def encode_record(
 
 def _crc_of(checked: bytes | memoryview, payload: bytes | memoryview, sequence: int, offset: int) -> int:
     return zlib.crc32(payload, zlib.crc32(checked, zlib.crc32(_PLACE.pack(sequence, offset))))
-
-
-def _choose_mask(payload: bytes) -> int:
-    """A byte that the payload does not repeat for a whole sector. If a payload repeats all 256 bytes in this way, the
-    mask is 0. If such a record is the last one and damaged, it may count as torn."""
-    return next((mask for mask in range(256) if bytes([mask]) * SECTOR_BYTES not in payload), 0)
 
 
 def _apply_mask(payload: bytes, mask: int) -> bytes:

@@ -203,17 +203,14 @@ class _Replay:
 
     def add(self, save: Save) -> None:
         if save.mark is not None:
-            self._add_mark(save.mark)
+            self._marks.append(save.mark)
+            if save.mark.installed:
+                self._entries.clear()
+                self._base = max(self._base, save.mark.index)
         for entry in save.entries:
             self._add_entry(entry)
         if save.hard_state is not None:
             self._hard_state = save.hard_state
-
-    def _add_mark(self, mark: Mark) -> None:
-        self._marks.append(mark)
-        if mark.installed:
-            self._entries.clear()
-            self._base = max(self._base, mark.index)
 
     def _add_entry(self, entry: Entry) -> None:
         """Adds an entry, and removes all earlier ones with the same index or a higher one."""

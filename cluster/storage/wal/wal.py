@@ -145,7 +145,10 @@ class WAL:
                 copy,
             )
         write_again(disk, path, tail.synced_end, tail.offset)
-        _remove_temporary(disk, directory)
+        for name in disk.listdir(directory):
+            if name.endswith(TEMPORARY_SUFFIX):
+                with writing(os.path.join(directory, name)):
+                    disk.unlink(os.path.join(directory, name))
         with syncing(directory):
             disk.fsync_dir(directory)
         next_index = replayed.base + len(replayed.entries) + 1
@@ -304,19 +307,15 @@ class WAL:
             return
         try:
             if self.needs_room:
-                self._extend()
+                is_short = self._current.allocated < min(self._offset + ROOM_AHEAD_BYTES, self._segment_bytes)
+                file = self._current if is_short else (self._next or self._create_next())
+                file.extend()
             self.full = False
         except DiskFull:
             self.full = True
         except StorageFailed as failure:
             self.failed = failure
             self.full = False  # so that callers don't wait for space, and the next write raises the error
-
-    def _extend(self) -> None:
-        if self._current.allocated < min(self._offset + ROOM_AHEAD_BYTES, self._segment_bytes):
-            self._current.extend()
-        else:
-            (self._next or self._create_next()).extend()
 
     def release(self, index: int, keep: int) -> None:
         """Removes the oldest segments while there are more than `keep`. Keeps all segments with an entry after `index`,
@@ -366,13 +365,6 @@ def _name_durably(disk: Disk, temporary_path: str, path: str) -> None:
         disk.fsync_dir(os.path.dirname(path))
 
 
-def _remove_temporary(disk: Disk, directory: str) -> None:
-    for name in disk.listdir(directory):
-        if name.endswith(TEMPORARY_SUFFIX):
-            with writing(os.path.join(directory, name)):
-                disk.unlink(os.path.join(directory, name))
-
-
 def _next_index(old: int, entries: Sequence[Entry], mark: Mark | None) -> int:
     if entries:
         return entries[-1].index + 1
@@ -386,14 +378,11 @@ def _payloads(hard_state: HardState | None, entries: Sequence[Entry], mark: Mark
     start, size = 0, 0
     for position, entry in enumerate(entries):
         if size and size + len(entry.data) > MAX_SAVE_BYTES:
-            payloads.append(encode_save(_limited(hard_state, entry.index - 1), entries[start:position], mark))
+            limited = hard_state
+            if hard_state is not None:
+                limited = hard_state._replace(commit=min(hard_state.commit, entry.index - 1))
+            payloads.append(encode_save(limited, entries[start:position], mark))
             start, size, mark = position, 0, None
         size += len(entry.data)
     payloads.append(encode_save(hard_state, entries[start:] if start else entries, mark))
     return payloads
-
-
-def _limited(hard_state: HardState | None, last_index: int) -> HardState | None:
-    if hard_state is None:
-        return None
-    return hard_state._replace(commit=min(hard_state.commit, last_index))
