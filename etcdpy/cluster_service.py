@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol
 from cluster.errors import NotEnoughStartedMembers, RequestTimeout
 from cluster.members.membership import Member, Membership, compute_member_id
 from cluster.promotion import CAUGHT_UP_ENTRIES
-from raft.messages import ConfChangeType, Role
+from raft.messages import ConfChangeType
 
 TRANSFER_SECONDS: Final = 5.0
 POLL_SECONDS: Final = 0.01
@@ -29,8 +29,6 @@ class NodeStatus(Protocol):
     @property
     def term(self) -> int: ...
     @property
-    def role(self) -> int: ...
-    @property
     def raft_index(self) -> int: ...
     @property
     def applied_index(self) -> int: ...
@@ -42,6 +40,8 @@ class Node(Protocol):
     @property
     def status(self) -> NodeStatus: ...
 
+    @property
+    def is_leader(self) -> bool: ...
     @property
     def term(self) -> int: ...
     @property
@@ -111,7 +111,7 @@ class ClusterService:
 
     @property
     def is_leader(self) -> bool:
-        return self.node.status.role == Role.LEADER
+        return self.node.is_leader
 
     async def add_member(self, peer_urls: Sequence[str], *, stays_learner: bool = False) -> Member:
         """The new member votes once it has caught up; with `stays_learner` only after `promote_member`. Raises

@@ -1,4 +1,4 @@
-"""What the versioned store needs from time to time: ending leases, compacting, and freeing memory.
+"""The regular work of the versioned store: ending leases, compacting, and freeing memory.
 
 The leader proposes commands for the first two, so all members agree. Each member frees its own memory, in portions of
 less than a millisecond.
@@ -14,17 +14,16 @@ from cluster.errors import ClusterError
 from etcdpy.cluster_service import Node
 from etcdpy.v3.commands import Compact, LeaseExpire
 from etcdpy.v3.store.store import Store
-from raft.messages import Role
 
 EXPIRED_AT_ONCE: Final = 1000
 REPEAT_TICKS: Final = 10
 """A proposal without a result is repeated after this time."""
 
 TRIMMED_AT_ONCE: Final = 200
-"""Old versions, so that other clients don't wait longer than a millisecond."""
+"""A member frees this many old versions at a time, so that clients don't wait longer than a millisecond."""
 
 COMPACTION_TICKS: Final = 100
-"""How often the revision is noted, and compared with the retention."""
+"""After this many ticks, a member notes the revision, and checks whether a compaction is due."""
 
 PERIODIC: Final = "periodic"
 
@@ -53,7 +52,7 @@ class Upkeep:
         self._ticks = 0
         self._ticks_to_wait = 0
         self._revisions: deque[tuple[int, int]] = deque()
-        """The revision at some times, from the oldest one that counts."""
+        """Pairs of a time and the revision at that time, for the time of the retention."""
         self._trims = False
 
     def check(self) -> None:
@@ -66,7 +65,7 @@ class Upkeep:
         self._expire_leases()
 
     def _expire_leases(self) -> None:
-        if self._node.status.role != Role.LEADER:
+        if not self._node.is_leader:
             self._leader_since_ns = 0
             return
         now_ns = self._node.now_ns()
@@ -93,7 +92,7 @@ class Upkeep:
             target = 0
             while self._revisions[0][0] <= now_ns - self._retention:
                 target = self._revisions.popleft()[1]
-        if self._node.status.role == Role.LEADER and target > max(self._store.keys.compacted, 1):
+        if self._node.is_leader and target > max(self._store.keys.compacted, 1):
             self._node.propose(Compact(target), lambda result: None)
 
     def _trim(self) -> None:

@@ -43,6 +43,10 @@ class FakeNode:
         self.held: list[Callable[[], None]] | None = None
 
     @property
+    def is_leader(self) -> bool:
+        return self.status.role == Role.LEADER
+
+    @property
     def term(self) -> int:
         return self.status.term
 
