@@ -24,7 +24,7 @@ _OF_THIS_PROCESS: Final = {
     *(signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV, signal.SIGSYS, signal.SIGTRAP),
     *(signal.SIGPIPE, signal.SIGXFSZ),
 }
-"""Job control and faults. They concern each process for itself."""
+"""Signals for job control and faults. They concern only this process, so they are not passed on."""
 _WAITED_FOR: Final = signal.valid_signals() - _OF_THIS_PROCESS
 _OF_TERMINALS: Final = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
 """A terminal sends these to all processes in the foreground."""
@@ -87,11 +87,15 @@ class Child:
     def wait(self, seconds: float = FOREVER) -> int | None:
         """Returns the exit code as in a shell, or None if the command still runs after this time."""
         deadline = time.monotonic() + seconds
-        while self._code is None and not self._has_ended():
+        while self._code is None and not self._collect_exit_code():
             received = signal.sigtimedwait(_WAITED_FOR, max(deadline - time.monotonic(), 0.0))
             if received is None:
                 return None
-            self._pass_on(received)
+            is_from_terminal = received.si_code > 0 and received.si_signo in _OF_TERMINALS
+            if received.si_signo != signal.SIGCHLD and not is_from_terminal:
+                os.kill(self.pid, received.si_signo)
+            if received.si_signo == signal.SIGTERM:
+                self.leaves.set()
         return self._code
 
     def stop(self) -> None:
@@ -100,7 +104,8 @@ class Child:
         if self.wait(GRACE_SECONDS) is None:
             guard.signal_tree(self.pid, signal.SIGKILL)
 
-    def _has_ended(self) -> bool:
+    def _collect_exit_code(self) -> bool:
+        """Returns False if the command still runs."""
         if os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None:
             return False
         self._guard.end()  # while no other process can have this id
@@ -108,13 +113,6 @@ class Child:
         self._code = code if code >= 0 else 128 - code
         self.leaves.set()
         return True
-
-    def _pass_on(self, received: signal.struct_siginfo) -> None:
-        is_from_terminal = received.si_code > 0 and received.si_signo in _OF_TERMINALS
-        if received.si_signo != signal.SIGCHLD and not is_from_terminal:
-            os.kill(self.pid, received.si_signo)
-        if received.si_signo == signal.SIGTERM:
-            self.leaves.set()
 
 
 class _Guard:

@@ -100,21 +100,16 @@ def dns(target: Target, **options: Any) -> None:
     """Answer DNS queries with the registered services.
 
     `web.services.internal` has the addresses of all passing instances of the service `web`. The records come from a
-    copy in memory, so queries are also answered while the cluster is away.
+    copy in memory, so queries are also answered while the cluster is unreachable.
     """
     settings = Settings(**options)
     for server in settings.forward:
-        if any(_reaches(server, address) for address in settings.listen):
+        same_port = [own for own in settings.listen if (own.port, own.family) == (server.port, server.family)]
+        if any(own.host == server.host or (own.is_any and server.is_own) for own in same_port):
             raise click.ClickException(f"--forward {server}: this is the address of this server itself")
     descriptors.raise_limit()
     logging.basicConfig(format="etcdpyctl: %(message)s")
     asyncio.run(_run(target, settings))
-
-
-def _reaches(server: Address, listening: Address) -> bool:
-    if server.port != listening.port or server.family != listening.family:
-        return False
-    return server.host == listening.host or (listening.is_any and server.is_own)
 
 
 async def _run(target: Target, settings: Settings) -> None:

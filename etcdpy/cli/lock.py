@@ -13,7 +13,6 @@ from etcdpy.cli.child import Child, CommandWithChild
 from etcdpy.cli.connecting import client_of, connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.client import LeaseLost
-from etcdpy.client.blocking.recipes import HeldLock
 
 LOOK_EVERY_SECONDS = 0.1
 
@@ -39,7 +38,10 @@ def lock(target: Target, name: str, command: tuple[str, ...], ttl: int, wait: fl
     with client_of(target) as etcd:
         try:
             with etcd.lock(path, ttl=ttl, wait=wait) as held:
-                code = _run(command, held)
+                child = Child(command, {**os.environ, "ETCDPY_LOCK_TOKEN": str(held.token)})
+                while (code := child.wait(LOOK_EVERY_SECONDS)) is None:
+                    if not held.held:
+                        child.stop()
         except TimeoutError as error:
             raise click.ClickException(str(error)) from None
         except LeaseLost:
@@ -50,12 +52,3 @@ def lock(target: Target, name: str, command: tuple[str, ...], ttl: int, wait: fl
 def _leave(number: int, _: FrameType | None) -> None:
     """Ends the program like Ctrl-C does, so that its entry doesn't keep the lock from others."""
     sys.exit(128 + number)
-
-
-def _run(command: tuple[str, ...], held: HeldLock) -> int:
-    """Returns the exit code. If the lock is lost, the command is stopped."""
-    child = Child(command, {**os.environ, "ETCDPY_LOCK_TOKEN": str(held.token)})
-    while (code := child.wait(LOOK_EVERY_SECONDS)) is None:
-        if not held.held:
-            child.stop()
-    return code

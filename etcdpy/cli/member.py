@@ -43,14 +43,11 @@ def rebuild_command(
     id and the same peer URLs. Its old files are kept. Afterwards, start the member with its usual command line: it
     copies the data from the other members. If this command is interrupted, run it again.
     """
+    # Imported late, so that other commands don't load these parts of the server.
     from cluster.storage.data_dir import DataDir
     from cluster.storage.disk import RealDisk
     from etcdpy.offline.members_api import ApiError, MembersApi
-    from etcdpy.offline.rebuild import (
-        CannotRebuild,
-        give_to_owner,
-        rebuild,
-    )  # loads much of the server, so other commands don't
+    from etcdpy.offline.rebuild import CannotRebuild, give_to_owner, rebuild
 
     with _failures():
         api = MembersApi(endpoints.split(","), _tls(cacert, cert, key), _credentials(user))

@@ -49,8 +49,8 @@ def mirror(target: Target, source: str, destination: str, hidden: tuple[str, ...
     SOURCE and DESTINATION are client URLs, separated by commas. Both can be etcd with the v2 API, or etcdpy. After an
     interruption, the same command continues.
 
-    Ctrl-C or SIGTERM is the cut-over: the command applies what is left, and compares both sides. The exit code is 0 if
-    they are equal.
+    Ctrl-C or SIGTERM is the cut-over: the command copies the last changes, and compares both sides. The exit code is 0
+    if they are equal.
     """
     outcome = asyncio.run(_run(target, source, destination, hidden, passwords_file))
     for warning in outcome.warnings:
@@ -66,7 +66,7 @@ def mirror(target: Target, source: str, destination: str, hidden: tuple[str, ...
 async def _run(
     target: Target, source: str, destination: str, hidden: tuple[str, ...], passwords_file: Path | None
 ) -> Outcome:
-    """Clients are closed at the end, also after an error."""
+    """Runs the mirror until its cut-over."""
     from_ = target._replace(endpoints=tuple(source.split(",")), timeout=READ_SECONDS)
     to = target._replace(endpoints=tuple(destination.split(",")))
     async with async_client_of(from_) as reader, async_client_of(await _with_password(to, passwords_file)) as writer:

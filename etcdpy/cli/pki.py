@@ -12,7 +12,6 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import click
-from cryptography.x509 import Certificate
 
 from etcdpy.pki import certificates
 from etcdpy.pki.certificates import Description, KeyPair, Kind, Period, PkiError
@@ -74,7 +73,9 @@ def issue(kind: str, names: Sequence[str], hosts: Sequence[str], directory: Path
         authority = read_pair(_authority_files(directory))
         for name in names:
             pair = certificates.issue(authority, Kind(kind), name, hosts, Period.from_now(_now(), days))
-            files = PairFiles.of(directory / f"{kind}-{_file_name(name)}.pem")
+            if name.startswith(".") or "/" in name or "\0" in name or name.endswith("-key"):
+                raise PkiError(f"the name can't be used in a file name: {name!r}")
+            files = PairFiles.of(directory / f"{kind}-{name}.pem")
             write_pair(files, pair, replace=force)
             _print(files.certificate, pair)
 
@@ -93,7 +94,12 @@ def renew(files: Sequence[Path], directory: Path, days: int | None) -> None:
     with _failures():
         authority = read_pair(_authority_files(directory))
         for path in files:
-            renewed = _renewed(authority, read_certificate(path), days)
+            old = read_certificate(path)
+            period = Period.from_now(_now(), days or (old.not_valid_after_utc - old.not_valid_before_utc).days)
+            if old.public_key() == authority.key.public_key():
+                renewed = certificates.renew_authority(authority, period)
+            else:
+                renewed = certificates.renew(authority, old, period)
             write_certificate(path, renewed)
             _print(path, KeyPair(renewed, authority.key))
 
@@ -107,33 +113,15 @@ def show(files: Sequence[Path], directory: Path) -> None:
     Without FILE, it shows all certificates in the directory.
     """
     with _failures():
-        paths = files or _certificate_files(directory)
+        paths = files or sorted(path for path in directory.glob("*.pem") if not path.stem.endswith("-key"))
         if not paths:
             raise PkiError(f"no certificates in {directory}")
         for path in paths:
             click.echo(_text(path, certificates.describe(read_certificate(path))))
 
 
-def _renewed(authority: KeyPair, certificate: Certificate, days: int | None) -> Certificate:
-    lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
-    period = Period.from_now(_now(), days or lifetime.days)
-    if certificate.public_key() == authority.key.public_key():
-        return certificates.renew_authority(authority, period)
-    return certificates.renew(authority, certificate, period)
-
-
-def _certificate_files(directory: Path) -> list[Path]:
-    return sorted(path for path in directory.glob("*.pem") if not path.stem.endswith("-key"))
-
-
 def _authority_files(directory: Path) -> PairFiles:
     return PairFiles.of(directory / "ca.pem")
-
-
-def _file_name(name: str) -> str:
-    if name.startswith(".") or "/" in name or "\0" in name or name.endswith("-key"):
-        raise PkiError(f"the name can't be used in a file name: {name!r}")
-    return name
 
 
 def _print(path: Path, pair: KeyPair) -> None:

@@ -54,11 +54,8 @@ def read_uri(uri: str, format: str | None) -> Registry:
         prefix = f"/{place}" if place or kind is Format.REGISTRATOR else default_prefix(kind)
     else:
         raise ValueError(f"{uri!r}: expected etcd://HOST:PORT/PREFIX or skydns2://HOST:PORT/DOMAIN")
-    return Registry(tuple(_with_port(host) for host in hosts.split(",") if host), prefix, kind)
-
-
-def _with_port(host: str) -> str:
-    return host if re.search(r":\d+$", host) else f"{host}:{DEFAULT_PORT}"
+    with_ports = (host if re.search(r":\d+$", host) else f"{host}:{DEFAULT_PORT}" for host in hosts.split(",") if host)
+    return Registry(tuple(with_ports), prefix, kind)
 
 
 class RegistratorCommand(click.Command):
@@ -102,9 +99,9 @@ def _plain_text(_: click.Context, __: click.Parameter, tags: str) -> str:
 @click.option("--useIpFromLabel", "label", default="", metavar="LABEL", help="The label with a container's address.")
 @click.option("--tags", default="", callback=_plain_text, help="More tags for all services, separated by commas.")
 @click.option("--format", type=click.Choice([one.value for one in Format]), help="Default: the format of registrator.")
-@click.option("--ttl", type=WHOLE, default=60, show_default=True, help="Seconds. With 0, entries don't expire.")
+@click.option("--ttl", type=WHOLE, default=60, show_default=True, help="TTL in seconds. 0: entries don't expire.")
 @click.option("--ttl-refresh", type=WHOLE, help="Seconds between two refreshes. Default: a third of the TTL.")
-@click.option("--resync", type=WHOLE, default=0, help="Compare everything at least every so many seconds.")
+@click.option("--resync", type=WHOLE, default=0, help="Seconds between two comparisons of all containers and entries.")
 @click.option("--cleanup", type=bool, expose_value=False, help="Always on: remove the entries of ended containers.")
 @click.option(
     "--deregister",
@@ -113,7 +110,13 @@ def _plain_text(_: click.Context, __: click.Parameter, tags: str) -> str:
     show_default=True,
     help="With on-success, the entry of a container that failed stays until its TTL ends.",
 )
-@click.option("--retry-attempts", type=click.IntRange(-1), metavar="N", default=0, help="At the start. -1: no limit.")
+@click.option(
+    "--retry-attempts",
+    type=click.IntRange(-1),
+    metavar="N",
+    default=0,
+    help="More attempts to connect at the start. -1: no limit.",
+)
 @click.option("--retry-interval", type=click.IntRange(1), metavar="MS", default=2000, help="Time between attempts.")
 @connects
 def registrar(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 import click
@@ -117,11 +117,8 @@ def _look(target: Target, url: str) -> Sample | None:
             seconds += float(number)
     reads = sum(counts.get(method, 0.0) for method in READS)
     role = "leader" if state == "StateLeader" else "follower"
-    return Sample(time.monotonic(), role, reads, sum(counts.values()) - reads, seconds, *_of_store(store))
-
-
-def _of_store(store: Mapping[str, int]) -> tuple[int, int]:
-    return store["watchers"], store["expireCount"]
+    writes = sum(counts.values()) - reads
+    return Sample(time.monotonic(), role, reads, writes, seconds, store["watchers"], store["expireCount"])
 
 
 def _row(name: str, url: str, before: Sample | None, now: Sample | None) -> Row:

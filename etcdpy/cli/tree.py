@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import click
 
 from etcdpy.cli.connecting import client_of, connects
@@ -19,23 +17,18 @@ LONGEST_VALUE = 60
 def tree(target: Target, key: str) -> None:
     """Show a directory and everything in it."""
     with client_of(target) as etcd:
-        node = etcd.get(key, recursive=True, sorted=True)
-    click.echo(_styled(node, node.key))
-    for line in _lines(node):
-        click.echo(line)
-
-
-def _lines(top: Node) -> Iterator[str]:
+        top = etcd.get(key, recursive=True, sorted=True)
+    click.echo(_styled(top, top.key))
     waiting = [(node, "", node is top.nodes[-1]) for node in reversed(top.nodes)]
     while waiting:
         node, indent, is_last = waiting.pop()
-        yield f"{indent}{'└── ' if is_last else '├── '}{_styled(node, node.key.rpartition('/')[2])}"
+        click.echo(f"{indent}{'└── ' if is_last else '├── '}{_styled(node, node.key.rpartition('/')[2])}")
         below = indent + ("    " if is_last else "│   ")
         waiting += [(child, below, child is node.nodes[-1]) for child in reversed(node.nodes)]
 
 
 def _styled(node: Node, name: str) -> str:
-    """Colours, which click removes if the output is not a terminal."""
+    """The line for a node. click removes its colours if the output is not a terminal."""
     lifetime = "" if node.ttl is None else click.style(f"  ({node.ttl} s)", fg="yellow")
     name = printable(name)
     if node.dir:

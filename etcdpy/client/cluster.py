@@ -81,7 +81,7 @@ def permissions(pattern: str, *, read: bool, write: bool) -> dict[str, Any]:
     """Raises ValueError if both `read` and `write` are false."""
     if not (read or write):
         raise ValueError("a permission needs read=True, write=True or both")
-    return {"kv": {"read": [pattern] * read, "write": [pattern] * write}}
+    return {"kv": {"read": [pattern] if read else [], "write": [pattern] if write else []}}
 
 
 def remove(session: Session, kind: str, name: str) -> Flow[None]:

@@ -84,9 +84,6 @@ class LeaseLost(EtcdError):
     """A lock, an election or a lease ended before its holder released it."""
 
 
-RAFT_INTERNAL_ERROR = 300
-DURING_LEADER_ELECTION = 301
-
 BY_CODE: dict[int, type[EtcdError]] = {
     100: KeyNotFound,
     101: CompareFailed,

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from etcdpy.client.endpoints import Endpoint, Endpoints
-from etcdpy.client.errors import EtcdError, Unavailable, UnknownOutcome, from_body
+from etcdpy.client.errors import Unavailable, UnknownOutcome, from_body
 from etcdpy.client.flow import Exchange, Flow, Open, Sleep, Stream, now
 from etcdpy.client.http import Answer, ConnectionFailed, Request
 
@@ -74,8 +74,11 @@ class Session:
                 self.endpoints.answered(endpoint)
                 return answer
             error = from_body(answer.status, answer.json())
+            if request.writes and any(text in f"{error.message} {error.cause}" for text in REFUSALS):
+                raise error
             if request.writes:
-                raise _write_error(error)
+                cause = error.cause or error.message
+                raise UnknownOutcome("the write may have happened", error.code, cause, error.index)
             search.failed(endpoint, str(error), worth_waiting=True)
 
     def ask_json(self, request: Request) -> Flow[Any]:
@@ -180,10 +183,3 @@ class _Search:
         endpoint.failed(now())
         self._failures[endpoint.url] = reason
         self._is_worth_waiting |= worth_waiting
-
-
-def _write_error(error: EtcdError) -> EtcdError:
-    """The error for a write with a status of 500 or more: some mean a refusal, others an unknown result."""
-    if any(text in f"{error.message} {error.cause}" for text in REFUSALS):
-        return error
-    return UnknownOutcome("the write may have happened", error.code, error.cause or error.message, error.index)

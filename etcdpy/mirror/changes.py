@@ -66,7 +66,7 @@ def between(source: Tree, destination: Tree) -> list[Change]:
 
 
 def of_events(events: Iterable[Event], time: float) -> list[Change]:
-    """What several events have changed together. `time` is the time at which they arrived. A directory that was made
+    """The combined effect of several events. `time` is the time at which they arrived. A directory that was made
     for a key which is gone again may be missing, until the trees are compared."""
     removed: dict[str, bool] = {}
     """Whether a directory was removed. A file that was removed and written again is only written: it never vanishes."""

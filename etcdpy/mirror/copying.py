@@ -59,7 +59,7 @@ class Copying:
         self.since = float("inf")
 
     async def write(self, changes: list[Change]) -> None:
-        """Removals come first."""
+        """Makes the changes at the destination. Removals must come first."""
         self.left = len(changes)
         for block in _blocks(changes):
             await self.destination.write(block, self.seen)
@@ -68,7 +68,7 @@ class Copying:
 
     @property
     def seconds_until_look(self) -> float:
-        """Until `keep_alive` has something to do."""
+        """The time until `keep_alive` has something to do."""
         left = self.destination.lifetimes.seconds_left(now())
         return max(left, self._looked_at + LOOK_EVERY_SECONDS - now(), 0.0)
 
@@ -79,7 +79,9 @@ class Copying:
         due = self.destination.lifetimes.due(now())
         for root in self.applied:
             keys = [key for key in due if is_listed(key, root)]
-            for block in _blocks(await self._renewals(keys) if keys else []):
+            if not keys:
+                continue
+            for block in _blocks(await self._renewals(keys)):
                 await self.destination.write(block, self.seen)
         self._looked_at = now()
 
@@ -107,13 +109,10 @@ class Copying:
         try:
             present = await look(self._source, keys)
         except EtcdError:
-            return [*self._held(keys)]
+            held_until = now() + HOLD_SECONDS
+            entries = {key: self.destination.lifetimes[key].entry for key in keys}
+            return [Renew(key, one._replace(ends=max(one.ends or 0.0, held_until))) for key, one in entries.items()]
         return [change for key in keys for change in self._renewal(key, present)]
-
-    def _held(self, keys: list[str]) -> Iterator[Change]:
-        for key in keys:
-            entry = self.destination.lifetimes[key].entry
-            yield Renew(key, entry._replace(ends=max(entry.ends or 0.0, now() + HOLD_SECONDS)))
 
     def _renewal(self, key: str, present: Tree) -> Iterator[Change]:
         lifetimes, entry = self.destination.lifetimes, present.get(key)

@@ -1,4 +1,4 @@
-"""The end of a mirror: it applies what is left, and compares both sides."""
+"""The end of a mirror: it copies the last changes, and compares both sides."""
 
 from __future__ import annotations
 
@@ -27,8 +27,6 @@ class Outcome(NamedTuple):
     source_index: int
     """The source's index at the time of the comparison."""
     differences: tuple[str, ...]
-    has_authentication: bool
-    """Whether the cut-over has enabled authentication at the destination."""
     warnings: tuple[str, ...]
 
 
@@ -46,7 +44,7 @@ class _Pass(NamedTuple):
 
 
 async def cut_over(source: AsyncClient, copying: Copying, logins: Logins, deadline: float) -> Outcome:
-    """Clients may still write at the source. It ends when nothing is left, or at the deadline."""
+    """Clients may still write at the source, so this copies until no changes are left, or until the deadline."""
     while not (found := await _bring_up_to_date(source, copying, deadline)).is_last and now() < deadline:
         pass
     lines = [*differences(found.source, found.destination, now())]
@@ -57,7 +55,8 @@ async def cut_over(source: AsyncClient, copying: Copying, logins: Logins, deadli
     warnings = [f"{account} exists only at the destination" for account in logins.foreign]
     if ordered := min(filter(IN_ORDER_KEY.search, found.source), default=""):
         warnings.append(f"in-order keys, such as {ordered}, lose their order: empty these queues and locks before use")
-    return Outcome(len(found.source), copying.seen, tuple(lines), await logins.enable(), tuple(warnings))
+    await logins.enable()
+    return Outcome(len(found.source), copying.seen, tuple(lines), tuple(warnings))
 
 
 async def _bring_up_to_date(client: AsyncClient, copying: Copying, deadline: float) -> _Pass:

@@ -34,7 +34,7 @@ TRANSIENT: Final = ("too many requests", "no space left", "space exceeded", "not
 """These refusals end when an operator has helped."""
 
 MOST_PAIRS: Final = 1000
-"""With more indexes of others, the record forgets those that no key has any more."""
+"""If the record has more ranges of other clients' indexes, it forgets those that no key has any more."""
 
 
 class Destination:
@@ -46,8 +46,8 @@ class Destination:
         log: Callable[[str], None],
         is_late: Callable[[], bool],
     ) -> None:
-        """`present` is the record at the destination, or a new one without an index. What fails is repeated until
-        `is_late`."""
+        """`present` is the record at the destination, or a new one without an index. Failed requests are repeated
+        until `is_late` returns True."""
         self.lifetimes = Lifetimes()
         self.written = 0
         """The number of changes so far."""
@@ -127,7 +127,9 @@ class Destination:
             try:
                 result = await self._client.run(flow())
             except EtcdError as error:
-                if not _is_transient(error) or self._is_late():
+                is_unanswered = isinstance(error, (Unavailable, UnknownOutcome))
+                is_transient = is_unanswered or any(text in str(error) for text in TRANSIENT)
+                if not is_transient or self._is_late():
                     raise
                 self.trouble = str(error)
                 await asyncio.sleep(RETRY_SECONDS)
@@ -147,7 +149,3 @@ def _save(session: Session, wanted: Record, previous: int) -> Flow[int]:
         if found is not None and found.encode() == wanted.saved(found.saved_at).encode():
             return found.saved_at  # an earlier attempt has succeeded, although its answer was lost
         raise Refused(f"another mirror writes to this destination, or has changed its key {KEY}") from None
-
-
-def _is_transient(error: EtcdError) -> bool:
-    return isinstance(error, (Unavailable, UnknownOutcome)) or any(text in str(error) for text in TRANSIENT)

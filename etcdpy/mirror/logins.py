@@ -12,7 +12,7 @@ from etcdpy.mirror.passwords import add_passwords, read_passwords
 from etcdpy.mirror.refused import Refused
 
 GUEST: Final = Role("guest", (), ())
-"""The role of clients without a name. A server that gets authentication allows it everything, unless it exists."""
+"""The role of clients that don't log in. If it is missing, enabling authentication creates it with all permissions."""
 
 
 class Logins:
@@ -67,12 +67,10 @@ class Logins:
         """Whether the source has authentication, and the destination doesn't have it yet."""
         return await self._source.auth.enabled() and not await self._destination.auth.enabled()
 
-    async def enable(self) -> bool:
-        """Enables authentication at the destination if it is on at the source. Returns whether it was off before."""
-        if not await self._source.auth.enabled() or await self._destination.auth.enabled():
-            return False
-        await self._destination.auth.enable()
-        return True
+    async def enable(self) -> None:
+        """Enables authentication at the destination if it is on at the source."""
+        if await self.are_missing():
+            await self._destination.auth.enable()
 
     async def _take(self, step: Step) -> None:
         await self._destination.run(take(self._destination.session, step))

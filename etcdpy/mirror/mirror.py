@@ -88,14 +88,14 @@ class Mirror:
         for arrival in arrivals:
             await _take_over(destination, arrival, is_new=present is None)
         await destination.save(known.seen)
-        await self._check_difference(process)
+        await self._refuse_same_cluster(process)
         await self._logins.copy(destination)
         if await self._logins.are_missing():
             self._log("Warning: until the move, the destination has no authentication, and everybody can read its keys")
         return Copying(self._source, destination, self._roots, known.seen), arrivals
 
-    async def _check_difference(self, process: str) -> None:
-        """Two clusters can have the same id, and one cluster many URLs. So it looks for the record at the source."""
+    async def _refuse_same_cluster(self, process: str) -> None:
+        """Two clusters can have the same id, and one cluster many URLs. So this looks for our record at the source."""
         found = None
         with suppress(ValueError):
             found = await self._source.run(record.load(self._source.session))

@@ -1,9 +1,9 @@
-"""What a mirror remembers at the destination, in a hidden key. So the same command can go on after it was killed, also
+"""The state of a mirror, in a hidden key at the destination. So the same command can go on after it was killed, also
 on another machine.
 
-**Whose key is this?** Each key has the index of its last change. The mirror knows the indexes of its own changes. The
-record has the other ones, up to the index at which it was saved. Before the mirror writes keys, it saves their names in
-the record. So it knows after a crash which of the newer keys are its own."""
+**The mirror recognises its own keys.** Each key has the index of its last change. The mirror knows the indexes of its
+own changes. The record has the other ones, up to the index at which it was saved. Before the mirror writes keys, it
+saves their names in the record. So it knows after a crash which of the newer keys are its own."""
 
 from __future__ import annotations
 

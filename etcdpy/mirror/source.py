@@ -33,7 +33,7 @@ async def read_tree(client: AsyncClient, root: str) -> Reading:
 
 
 async def look(client: AsyncClient, keys: Collection[str]) -> Tree:
-    """What is at these keys now. Directories are there with their contents. Raises Unavailable."""
+    """Reads these keys, and directories with their contents. Raises Unavailable."""
     found: Tree = {}
 
     async def look_at(key: str) -> None:

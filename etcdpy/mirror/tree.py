@@ -15,7 +15,7 @@ READ_SECONDS = 60.0
 
 
 class Entry(NamedTuple):
-    """What is at a key. `value` is None for a directory. `ends` is the time at which the key expires, as `now` of
+    """The content of a key. `value` is None for a directory. `ends` is the time at which the key expires, as `now` of
     `etcdpy.client.flow` counts it."""
 
     value: str | None

@@ -52,7 +52,7 @@ def back_up(data_dir: Path, wal_dir: Path | None, backup_dir: Path, backup_wal_d
 
 
 def _copy(source: Path, target: Path, pattern: str) -> None:
-    """Replaces what an earlier attempt has left."""
+    """Copies the matching files, and first deletes those of an earlier attempt."""
     for file in target.glob(pattern):
         file.unlink()
     for file in sorted(source.glob(pattern)):

@@ -19,7 +19,7 @@ from typing import NamedTuple
 from cluster.bootstrap import InitialCluster, create_joining_member
 from cluster.members.membership import Member, Membership
 from cluster.storage.data_dir import DataDir
-from cluster.storage.disk import Disk, opened
+from cluster.storage.disk import Disk, opened, replace_file
 from cluster.storage.wal.identity import read_metadata
 from cluster.storage.wal.repair import Metadata
 from etcdpy.offline.members_api import ClusterMembers, MembersApi
@@ -48,10 +48,12 @@ def rebuild(disk: Disk, directory: DataDir, api: MembersApi, name: str | None, t
     ApiError, OSError and the storage's errors.
     """
     plan = _plan(disk, directory, api.members(), name)
-    _save(disk, directory, plan)
-    for member in _occupants(plan, api.members().members):
-        api.remove(member.id)
-        tell(f"member {member.id:x} {plan.name} removed from the cluster")
+    fields = {**plan._asdict(), "member_id": f"{plan.member_id:x}"}
+    replace_file(disk, _plan_path(directory), json.dumps(fields).encode())
+    for member in api.members().members:
+        if member.id == plan.member_id or set(member.peer_urls).intersection(plan.peer_urls):
+            api.remove(member.id)
+            tell(f"member {member.id:x} {plan.name} removed from the cluster")
     for place in directory.set_aside():
         tell(f"old files moved to {place}")
     added = api.add(plan.peer_urls)
@@ -67,7 +69,7 @@ def rebuild(disk: Disk, directory: DataDir, api: MembersApi, name: str | None, t
 
 
 def give_to_owner(directory: DataDir) -> None:
-    """If root has rebuilt the member, gives the new files to the owner of the data directory, who starts the member."""
+    """If root has rebuilt the member, gives the new files to the data directory's owner, which the member runs as."""
     owner = os.stat(directory.path)
     if os.geteuid() != 0 or owner.st_uid == 0:
         return
@@ -109,14 +111,6 @@ def _find(members: Sequence[Member], metadata: Metadata | None, name: str | None
     return found[0]
 
 
-def _occupants(plan: Plan, members: Sequence[Member]) -> list[Member]:
-    return [
-        member
-        for member in members
-        if member.id == plan.member_id or set(member.peer_urls).intersection(plan.peer_urls)
-    ]
-
-
 def _plan_path(directory: DataDir) -> str:
     return os.path.join(directory.path, _PLAN)
 
@@ -130,16 +124,3 @@ def _load(disk: Disk, directory: DataDir) -> Plan | None:
         fields = json.loads(disk.pread(handle, disk.size(handle), 0))
         return Plan(int(fields["member_id"], 16), fields["name"], tuple(fields["peer_urls"]))
     return None
-
-
-def _save(disk: Disk, directory: DataDir, plan: Plan) -> None:
-    path = _plan_path(directory)
-    fields = {**plan._asdict(), "member_id": f"{plan.member_id:x}"}
-    handle = disk.create(f"{path}.tmp")
-    try:
-        disk.pwrite(handle, json.dumps(fields).encode(), 0)
-        disk.fdatasync(handle)
-    finally:
-        disk.close(handle)
-    disk.rename(f"{path}.tmp", path)
-    disk.fsync_dir(directory.path)

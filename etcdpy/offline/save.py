@@ -1,7 +1,7 @@
 """Saves a snapshot of a running cluster to a file.
 
 The file gets its name when it is complete, checked and synced. Before that, it has no name, so nothing stays if this
-process is killed. Only on file systems that can't do this, such as NFS, it has a temporary name.
+process is killed. On file systems that can't do this, such as NFS, it has a temporary name instead.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnec
 from pathlib import Path
 from typing import IO, Final
 
+from cluster.storage.disk import RealDisk
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.offline.snapshot_file import InvalidSnapshot, Status, read_status
 
@@ -120,7 +121,7 @@ def _new_file(file: Path) -> Iterator[tuple[IO[bytes], Path]]:
             if path != temporary:
                 _name(handle, temporary)
         temporary.rename(file)
-        _sync_directory(file.parent)
+        RealDisk().fsync_dir(str(file.parent))
     except BaseException:
         temporary.unlink(missing_ok=True)
         raise
@@ -133,11 +134,3 @@ def _name(handle: int, path: Path) -> None:
         os.link(str(handle), path, src_dir_fd=files, follow_symlinks=True)
     finally:
         os.close(files)
-
-
-def _sync_directory(path: Path) -> None:
-    handle = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)

@@ -116,15 +116,11 @@ class Changes:
         """Returns None if the reader knows everything."""
         while self._news:
             key = next(iter(self._news))
-            if change := self._change(key, self._news.pop(key)):
-                return change
+            old, new = self._seen.pop(key, None), self._news.pop(key)
+            if new is not None and (self._all or new.health == PASSING):
+                self._seen[key] = new
+                if new != old:
+                    return Change("changed" if old else "added", new)
+            elif old:
+                return Change("removed", old)
         return None
-
-    def _change(self, key: str, new: Instance | None) -> Change | None:
-        old = self._seen.pop(key, None)
-        if new is None or not (self._all or new.health == PASSING):
-            return Change("removed", old) if old else None
-        self._seen[key] = new
-        if old == new:
-            return None
-        return Change("changed" if old else "added", new)

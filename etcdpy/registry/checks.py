@@ -1,4 +1,4 @@
-"""The checks of an instance: is anybody listening, and does it work?"""
+"""The checks that show whether an instance listens and works."""
 
 from __future__ import annotations
 

@@ -31,17 +31,14 @@ class Choice:
         if order == "random":
             return random.choice(instances)
         if order == "nearest":
-            instances = self._nearest(instances)
+            distances = [self._distance(instance) for instance in instances]
+            nearest = min(distances)
+            instances = [one for one, distance in zip(instances, distances, strict=True) if distance == nearest]
         self._turn += 1
         return instances[self._turn % len(instances)]
 
-    def _nearest(self, instances: list[Instance]) -> list[Instance]:
-        """The instances on this host, or else in this network, or else all."""
-        distances = [self._distance(instance) for instance in instances]
-        nearest = min(distances)
-        return [instance for instance, distance in zip(instances, distances, strict=True) if distance == nearest]
-
     def _distance(self, instance: Instance) -> int:
+        """0 on this host, 1 in this network, and 2 elsewhere."""
         if instance.host == self._host or instance.address == self._address:
             return 0
         return 1 if _network(instance.address) == _network(self._address) else 2

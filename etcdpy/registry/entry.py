@@ -1,6 +1,6 @@
 """One key in the store with a value, and the flows that keep it alive: the entry of an instance.
 
-**Whose entry is it?** Each `set` gives a key a new `created_index`, and refreshes keep it. So the entry is ours as long
+Each `set` gives a key a new `created_index`, and refreshes keep it. So the entry belongs to this process as long
 as it has the `created_index` of our write. A successor with the same id takes the key over. Then this process changes
 nothing until the key is free again."""
 
@@ -29,7 +29,7 @@ LOOK_SECONDS: Final = 20.0
 """An entry without a TTL can be deleted, too. So this process reads it at these intervals."""
 
 REMOVE_SECONDS: Final = 3.0
-"""The program waits so long at its end. An election of a leader takes about a second."""
+"""At its end, the program waits this long for the removal. An election of a leader takes about a second."""
 
 ATTEMPT_SECONDS: Final = 1.0
 """Within this time, one member must remove the entry. Otherwise, the next one is asked."""
@@ -110,7 +110,7 @@ class Entry:
         if value is None:
             try:
                 yield from self._remove()
-            finally:  # a failed removal may have had an effect, so a new value must look
+            finally:  # a failed removal may have had an effect, so the next update must not wait
                 self._due_at = 0.0
             return
         if self._modified and (value != self._written or now() >= self._due_at):
@@ -143,7 +143,12 @@ class Entry:
         while self._modified:
             asked = now()
             try:
-                index = yield from self._write_again(value)
+                index = self._modified
+                if value != self._written:
+                    index = (yield from put(self._session, self.key, value, self._ttl, prevIndex=str(index))).index
+                elif self._ttl is not None:
+                    refreshing = refresh(self._session, self.key, self._ttl, previous_index=index, timeout=self._every)
+                    index = (yield from refreshing).index
             except KeyNotFound:
                 self._lost()
             except CompareFailed:
@@ -152,17 +157,6 @@ class Entry:
                 self._written = value
                 self._lives_from(asked, index)
                 return
-
-    def _write_again(self, value: str) -> Flow[int]:
-        if value != self._written:
-            event = yield from put(self._session, self.key, value, self._ttl, prevIndex=str(self._modified))
-        elif self._ttl is not None:
-            event = yield from refresh(
-                self._session, self.key, self._ttl, previous_index=self._modified, timeout=self._every
-            )
-        else:
-            return self._modified
-        return event.index
 
     def _lives_from(self, asked: float, index: int) -> None:
         self._modified = index

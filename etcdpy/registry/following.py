@@ -24,7 +24,7 @@ LONGEST_PAUSE_SECONDS: Final = 30.0
 
 
 class Contents(Protocol):
-    """What is copied from the store, such as a `Catalogue`."""
+    """A copy of a part of the store, such as a `Catalogue`."""
 
     def replace(self, key: str, node: Node | None) -> None:
         """Replaces everything at and below the key by its present state, which is None if the key doesn't exist."""
@@ -66,7 +66,10 @@ class Following:
                 with contextlib.suppress(ConnectionFailed):
                     return (yield from self._freshness.observe(self._watching.next()))
                 self.close()
-                yield Sleep(self._pause())
+                # Usually there is no pause. But if the cluster is too busy to answer the questions of a thousand
+                # readers, it must not get a thousand large reads as well, again and again.
+                self._losses = 0 if self.current_at > self._read_at else self._losses + 1
+                yield Sleep(random.uniform(0.0, min(2.0 ** max(self._losses - 1, 0) - 1, LONGEST_PAUSE_SECONDS)))
             return (yield from self._read())
         except ClientClosed:
             raise
@@ -86,12 +89,6 @@ class Following:
         if self._watching:
             self._watching.close()
             self._watching = None
-
-    def _pause(self) -> float:
-        """Usually there is none. But if the cluster is too busy to answer the questions of a thousand readers, it must
-        not get a thousand large reads as well, again and again."""
-        self._losses = 0 if self.current_at > self._read_at else self._losses + 1
-        return random.uniform(0.0, min(2.0 ** max(self._losses - 1, 0) - 1, LONGEST_PAUSE_SECONDS))
 
     def _read(self) -> Flow[Resync]:
         self._read_at = asked = now()

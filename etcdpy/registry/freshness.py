@@ -1,4 +1,4 @@
-"""How old is a copy that a watch keeps up to date?
+"""Finds the age of a copy that a watch keeps up to date.
 
 A watch is silent while nothing changes, and so is a dead connection. So from time to time, the member that sends the
 events must answer a quorum read. This proves that the member is in contact with the majority, and its answer contains
@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 from weakref import WeakKeyDictionary
 
 from etcdpy.client.endpoints import Endpoint
-from etcdpy.client.flow import Effect, Exchange, Flow, Open, Receive, Stream, now
+from etcdpy.client.flow import Exchange, Flow, Open, Receive, Stream, now
 from etcdpy.client.http import ConnectionFailed, Request
 from etcdpy.client.keys import path_of
 from etcdpy.client.session import Session
@@ -29,7 +29,7 @@ ANSWER_SECONDS: Final = 5.0
 thousand new connections would not help it."""
 
 LOST_SECONDS: Final = 10.0
-"""The same if the member answers for so long that it has no contact with the majority."""
+"""The watch also moves if its member has no contact with the majority for this long."""
 
 QUIET_SECONDS: Final = 0.02
 """After the answer, the earlier events have arrived if the watch is silent for this time."""
@@ -77,7 +77,10 @@ class Freshness:
             effect = next(watching)
             while True:
                 try:
-                    result = yield from self._perform(effect)
+                    if isinstance(effect, Receive) and effect.seconds > ASK_SECONDS:
+                        result = yield from self._receive(effect.stream)
+                    else:
+                        result = yield effect
                 except ConnectionFailed as failure:
                     if isinstance(effect, Open | Receive):
                         raise
@@ -98,11 +101,6 @@ class Freshness:
         """The copy contains all events up to this index."""
         if self._claim and index >= self._claim[1]:
             self.current_at, self._claim = self._claim[0], None
-
-    def _perform(self, effect: Effect) -> Flow[Any]:
-        if isinstance(effect, Receive) and effect.seconds > ASK_SECONDS:
-            return (yield from self._receive(effect.stream))
-        return (yield effect)
 
     def _receive(self, stream: Stream) -> Flow[bytes | None]:
         if stream is not self._stream:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import threading
 from collections.abc import Callable
@@ -38,7 +39,9 @@ class Policy:
     def __post_init__(self) -> None:
         for name in ("interval", "timeout", "remove_after"):
             value = getattr(self, name)
-            if not (value is None and name == "remove_after") and not _is_positive(value):
+            if value is None and name == "remove_after":
+                continue
+            if not isinstance(value, int | float) or isinstance(value, bool) or not 0 < value < float("inf"):
                 raise ValueError(f"{name} {value!r}: expected a number of seconds above 0")
         for name in ("passes", "failures"):
             value = getattr(self, name)
@@ -117,26 +120,17 @@ class Checking:
             self._thread.join(STOP_SECONDS)
 
     def _run(self, changed: Callable[[], object]) -> None:
-        while not self._has_ended(self._seconds()):
+        while True:
+            removed_at = self._checkup.removed_at if self.instance else float("inf")
+            with contextlib.suppress(Empty):
+                self._end.get(timeout=max(min(self._checks_at, removed_at) - now(), 0.0))
+                return  # `stop` was called
             before = self.instance
             self.run_once()
             if self.instance != before and not self._is_cancelled():
                 state = self._checkup.health if self.instance else "removed, because it is critical for too long"
                 log.warning("%s %s is %s", self._described.name, self._described.id, state)
                 changed()
-
-    def _seconds(self) -> float:
-        """Until the next check, or until the instance must be removed."""
-        removed_at = self._checkup.removed_at if self.instance else float("inf")
-        return max(min(self._checks_at, removed_at) - now(), 0.0)
-
-    def _has_ended(self, seconds: float) -> bool:
-        """Waits for `stop`, at most for this time."""
-        try:
-            self._end.get(timeout=seconds)
-        except Empty:
-            return False
-        return True
 
     def _is_cancelled(self) -> bool:
         return not self._end.empty()
@@ -150,7 +144,3 @@ class Checking:
             log.info("%s %s failed a check: %s", self._described.name, self._described.id, failure)
             return False
         return True
-
-
-def _is_positive(value: object) -> bool:
-    return isinstance(value, int | float) and not isinstance(value, bool) and 0 < value < float("inf")

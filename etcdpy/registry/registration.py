@@ -115,8 +115,8 @@ class Registration(_Registered[Client]):
     """Inside the `with` block, others find this instance by the name of its service.
 
     A thread refreshes the entry, and writes it again if it was lost. The entry is removed at the end of the block, and
-    when SIGTERM arrives. If the program dies, the entry ends after `ttl` seconds. While the cluster is away, the
-    program goes on, and the entry follows when the cluster is back."""
+    when SIGTERM arrives. If the program dies, the entry ends after `ttl` seconds. While the cluster is unreachable,
+    the program goes on, and the entry is updated when the cluster is back."""
 
     def __enter__(self) -> Self:
         self._begin()

@@ -62,7 +62,7 @@ class Member(Process):
         return f"<Member {self.name} {self.endpoint}>"
 
     def stop(self) -> int:
-        """Ends it in order: a leader hands over before. Returns the exit code."""
+        """Stops the member cleanly: a leader first transfers its leadership. Returns the exit code."""
         return self._end(signal.SIGTERM)
 
     def restart(self) -> None:
@@ -72,7 +72,7 @@ class Member(Process):
         self.wait_until_healthy()
 
     def pause(self) -> None:
-        """Its process stands still, and its connections stay open."""
+        """Pauses the member's process. Its connections stay open."""
         os.kill(self.pid, signal.SIGSTOP)
 
     def resume(self) -> None:
@@ -219,7 +219,7 @@ class Cluster:
         self.network.slow(ms)
 
     def heal(self) -> None:
-        """All is as at the start. This also removes your own toxics."""
+        """Removes all disturbances, also your own toxics."""
         self.network.heal()
 
     def _names(self, members: Iterable[Member | str]) -> list[str]:
@@ -236,6 +236,7 @@ class Cluster:
         return names
 
     def _member(self, name: str, endpoint: str, peer_url: str) -> Member:
+        """A subclass can create its own kind of member here."""
         return Member(name, self.directory, endpoint, peer_url, self.ca)
 
     def _find_leader(self) -> Member | None:

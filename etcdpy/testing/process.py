@@ -29,12 +29,12 @@ class Process:
 
     @property
     def pid(self) -> int:
-        """Of its process now, or of the last one."""
+        """The id of the running process, or of the last one."""
         assert self._process is not None, f"{self.name} was never started"
         return self._process.pid
 
     def start(self) -> None:
-        """Returns at once."""
+        """Starts the program unless it is running, and returns at once."""
         if self.is_running:
             return
         with self.log.open("ab") as log:

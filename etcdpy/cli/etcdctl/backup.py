@@ -35,7 +35,7 @@ COMMANDS = {
             Flag(("wal-dir",), str, "Path to the etcd wal dir"),
             Flag(("backup-dir",), str, "Path to the backup dir"),
             Flag(("backup-wal-dir",), str, "Path to the backup wal dir"),
-            Flag(("with-v3",), bool, "Backup v3 backend data (there is none)"),
+            Flag(("with-v3",), bool, "Backup v3 backend data (always included)"),
         ),
     )
 }

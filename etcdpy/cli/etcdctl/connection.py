@@ -56,7 +56,9 @@ class Connection:
     def ask(self, request: Request) -> Answer:
         """Raises an exception for an error response."""
         if self.target.debug:
-            print(f"cURL Command: {_curl(self.target.endpoints[0], request)}", file=sys.stderr)
+            url = self.target.endpoints[0] + request.target
+            data = f" -d {request.body!r}" if request.body else ""
+            print(f"cURL Command: curl -X {request.method} {url}{data}", file=sys.stderr)
         return self.run(self._checked(request))
 
     def _checked(self, request: Request) -> Flow[Answer]:
@@ -93,11 +95,6 @@ def ask_password(prompt: str) -> str:
         return getpass(prompt)
     except EOFError:  # Ctrl-D
         return ""
-
-
-def _curl(endpoint: str, request: Request) -> str:
-    data = f" -d {request.body!r}" if request.body else ""
-    return f"curl -X {request.method} {endpoint}{request.target}{data}"
 
 
 def describe(error: EtcdError) -> str:

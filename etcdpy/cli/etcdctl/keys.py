@@ -42,14 +42,10 @@ def ls(etcd: Connection, options: Options) -> None:
     node = answer.json()["node"]
     if not node.get("dir"):
         put(node["key"])
-    _list(node.get("nodes") or (), "/" if options["p"] else "")
-
-
-def _list(nodes: Any, mark: str) -> None:
-    waiting = list(reversed(nodes))
+    waiting = list(reversed(node.get("nodes") or ()))
     while waiting:
         node = waiting.pop()
-        put(node["key"] + (mark if node.get("dir") else ""))
+        put(node["key"] + ("/" if node.get("dir") and options["p"] else ""))
         waiting += reversed(node.get("nodes") or ())
 
 

@@ -67,7 +67,7 @@ DEFAULT_ENDPOINTS: Final = "http://127.0.0.1:2379,http://127.0.0.1:4001"
 DEFAULT_SECONDS: Final = 5.0
 CHECKOUT_CA: Final = Path("pki", "ca.pem")
 CHECKOUT_ENDPOINTS: Final = "https://127.0.0.1:2379,https://127.0.0.1:22379,https://127.0.0.1:32379"
-"""The files of the cluster that `make run` starts."""
+"""The CA and the client URLs of the cluster that `make run` starts."""
 
 
 def find(words: Sequence[str]) -> tuple[Command | None, Sequence[str]]:
@@ -130,7 +130,8 @@ def run(flags: Options, environment: Mapping[str, str], *, in_checkout: bool) ->
         print(_group_help(words[0]))
         return 0
     if command is None:
-        print(f"No help topic for '{words[words[0] in GROUPS]}'", file=sys.stderr)
+        unknown = words[1] if words[0] in GROUPS else words[0]
+        print(f"No help topic for '{unknown}'", file=sys.stderr)
         return UNKNOWN_COMMAND
     name = " ".join(words[: len(words) - len(rest)])
     try:
@@ -266,4 +267,6 @@ def main(arguments: Sequence[str], environment: Mapping[str, str]) -> int:
 
 def with_help(words: list[str]) -> list[str]:
     """`help get` means `get --help`."""
-    return [*words[1:], "--help"] * (len(words) > 1) if words and words[0] in ("help", "h") else words
+    if not words or words[0] not in ("help", "h"):
+        return words
+    return [*words[1:], "--help"] if len(words) > 1 else []

@@ -27,7 +27,8 @@ def watch(etcd: Connection, options: Options) -> None:
             continue
         if options["recursive"]:
             put(f"[{event.action}] {event.node.key}")
-        print_event(_fields(event), index, etcd.output)
+        previous = None if event.previous is None else _node(event.previous)
+        print_event({"action": event.action, "node": _node(event.node), "prevNode": previous}, index, etcd.output)
         if not options["forever"]:
             return
 
@@ -89,13 +90,6 @@ def _check_history(etcd: Connection, key: str, after: int) -> None:
     if stream.answer.status != 200:
         raise from_body(stream.answer.status, etcd.run(read_rest(stream)))
     stream.close()
-
-
-def _fields(event: Event) -> dict[str, object]:
-    found: dict[str, object] = {"action": event.action, "node": _node(event.node)}
-    if event.previous is not None:
-        found["prevNode"] = _node(event.previous)
-    return found
 
 
 def _node(node: Node) -> dict[str, object]:

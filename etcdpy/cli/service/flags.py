@@ -61,14 +61,14 @@ prefix = click.option("--prefix", metavar="KEY", help="The directory of the serv
 def describes_entry(command: Command) -> Command:
     """Adds the flags for the contents and the key of an entry."""
     options = (
-        click.option("--tag", "tags", metavar="TAG", multiple=True, help="Such as a version. Repeat it for more tags."),
+        click.option("--tag", "tags", metavar="TAG", multiple=True, help="A tag, such as a version. (repeatable)"),
         click.option("--id", help="Unique among the instances of the service. Default: ADDRESS:NAME:PORT."),
         click.option(
             "--format",
             type=click.Choice([one.value for one in Format]),
             default=Format.JSON.value,
             show_default=True,
-            help="The other two are for programs that read the entries of registrator.",
+            help="The format of the entry. 'registrator' and 'skydns' are for programs that read these formats.",
         ),
         prefix,
     )

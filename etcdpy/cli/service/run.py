@@ -46,11 +46,11 @@ SILENT_SECONDS: Final = 10.0
 )
 @click.option("--address", type=read_address, metavar="ADDRESS", help="Default: the one that other hosts can reach.")
 @click.option("--check", metavar="CHECK", help="tcp, udp, http:/PATH, https:/PATH or exec:COMMAND.")
-@click.option("--interval", metavar="SECONDS", default=10.0, show_default=True, help="Between two checks.")
-@click.option("--timeout", metavar="SECONDS", default=2.0, show_default=True, help="For one check.")
+@click.option("--interval", metavar="SECONDS", default=10.0, show_default=True, help="Time between two checks.")
+@click.option("--timeout", metavar="SECONDS", default=2.0, show_default=True, help="Time limit of one check.")
 @click.option("--passes", metavar="N", default=1, show_default=True, help="Successful checks until it is passing.")
 @click.option("--failures", metavar="N", default=3, show_default=True, help="Failed checks until it is critical.")
-@click.option("--remove-after", metavar="SECONDS", type=float, help="Remove it if it is critical for so long.")
+@click.option("--remove-after", metavar="SECONDS", type=float, help="Remove an entry that is critical for this long.")
 @click.option(
     "--ttl",
     metavar="SECONDS",

@@ -52,9 +52,7 @@ class Connection(asyncio.Protocol):
 
     @property
     def is_usable(self) -> bool:
-        if (
-            self._failure is not None or self._loop.is_closed()
-        ):  # a client may be used in one `asyncio.run` after another
+        if self._failure is not None or self._loop.is_closed():  # a client may outlive an `asyncio.run`
             return False
         return self._transport is not None and not self._transport.is_closing()
 
@@ -226,23 +224,24 @@ class Connections:
                 return None
 
     async def _exchange(self, effect: Exchange) -> Answer:
-        if effect.request.writes and (beginning := beginning_watches.get(asyncio.get_running_loop())):
+        loop = asyncio.get_running_loop()
+        if effect.request.writes and (beginning := beginning_watches.get(loop)):
             await asyncio.wait(beginning, timeout=effect.seconds)
-        slots = self._slots_of_loop()
+        if loop is not self._loop:
+            self._loop, self._slots = loop, asyncio.Semaphore(REQUESTS_AT_ONCE)
+        slots = self._slots
         if slots.locked():
-            await _wait_for(slots, effect.seconds)
+            try:
+                async with asyncio.timeout(effect.seconds):
+                    await slots.acquire()
+            except TimeoutError:
+                raise ConnectionFailed("too many requests at the same time", sent=False, silent=True) from None
         else:
             await slots.acquire()
         try:
             return await self._exchange_now(effect)
         finally:
             slots.release()
-
-    def _slots_of_loop(self) -> asyncio.Semaphore:
-        loop = asyncio.get_running_loop()
-        if loop is not self._loop:
-            self._loop, self._slots = loop, asyncio.Semaphore(REQUESTS_AT_ONCE)
-        return self._slots
 
     async def _exchange_now(self, effect: Exchange) -> Answer:
         endpoint, request, attempt, first_byte, seconds = effect
@@ -313,14 +312,6 @@ class Connections:
 def _may_repeat(failure: BaseException, request: Request) -> bool:
     """Whether the member had already closed the idle connection, and the request surely had no effect."""
     return isinstance(failure, ConnectionFailed) and not failure.silent and not (failure.sent and request.writes)
-
-
-async def _wait_for(slots: asyncio.Semaphore, seconds: float) -> None:
-    try:
-        async with asyncio.timeout(seconds):
-            await slots.acquire()
-    except TimeoutError:
-        raise ConnectionFailed("too many requests at the same time", sent=False, silent=True) from None
 
 
 async def _receive(connection: Connection, seconds: float) -> None:

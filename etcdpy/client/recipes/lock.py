@@ -10,7 +10,7 @@ import contextlib
 import os
 import secrets
 import socket
-from typing import Final, NoReturn
+from typing import Final
 
 from etcdpy.client.errors import EtcdError, KeyNotFound, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, Sleep, now
@@ -54,17 +54,16 @@ class Lock(Keeping):
         while (ahead := (yield from self._entry_ahead())) is not None or now() >= self._ends_at:
             if ahead is not None:
                 if now() >= self._deadline:
-                    yield from self._give_up(ahead)
+                    with contextlib.suppress(EtcdError):  # its TTL removes the entry, too
+                        yield from self._remove()
+                    raise TimeoutError(
+                        f"{self._path} is held by {ahead.value!r}, and was not free within {self.wait} s"
+                    )
                 seconds = min(self._refreshes_at, self._deadline) - now()
                 yield from await_change(self._session, ahead.key, ahead.index, seconds)
             if now() >= self._refreshes_at:
                 yield from self._refresh_once()
         self._is_owner = True
-
-    def _give_up(self, ahead: Node) -> Flow[NoReturn]:
-        with contextlib.suppress(EtcdError):  # its TTL removes the entry, too
-            yield from self._remove()
-        raise TimeoutError(f"{self._path} is held by {ahead.value!r}, and was not free within {self.wait} s")
 
     def _enter(self) -> Flow[None]:
         asked = now()

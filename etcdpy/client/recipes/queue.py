@@ -83,15 +83,12 @@ class Queue:
         try:
             yield from put(self._session, entry.key, text, TAKEN_SECONDS, prevIndex=str(entry.modified_index))
         except (CompareFailed, KeyNotFound):  # perhaps because of an own attempt without an answer
-            return (yield from self._has_text(entry, text))
+            try:
+                node = yield from get(self._session, entry.key, quorum=True)
+            except KeyNotFound:
+                return False
+            return node.value == text
         return True
-
-    def _has_text(self, entry: Node, text: str) -> Flow[bool]:
-        try:
-            node = yield from get(self._session, entry.key, quorum=True)
-        except KeyNotFound:
-            return False
-        return node.value == text
 
     def _read(self) -> Flow[list[Node]]:
         try:

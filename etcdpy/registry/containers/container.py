@@ -66,6 +66,9 @@ def read_container(inspected: Mapping[str, Any]) -> Container:
     """Reads the JSON of `GET /containers/ID/json`. Docker writes null for empty lists and objects."""
     config, state = inspected["Config"], inspected["State"]
     network = inspected.get("NetworkSettings") or {}
+    networks = network.get("Networks") or {}
+    addresses = {name: one.get("IPAddress") or one.get("GlobalIPv6Address") for name, one in networks.items()}
+    started = datetime.fromisoformat(state["StartedAt"]) if state.get("StartedAt") else None
     timeout = config.get("StopTimeout")
     return Container(
         inspected["Id"],
@@ -76,10 +79,10 @@ def read_container(inspected: Mapping[str, Any]) -> Container:
         state.get("ExitCode", 0),
         (inspected.get("HostConfig") or {}).get("NetworkMode") or "default",
         _ports(config.get("ExposedPorts") or {}, network.get("Ports") or {}),
-        {name: address for name, one in (network.get("Networks") or {}).items() if (address := _address(one))},
+        {name: address for name, address in addresses.items() if address},
         dict(line.split("=", 1) for line in config.get("Env") or () if re.match("SERVICE_.*=", line)),
         config.get("Labels") or {},
-        _seconds(state.get("StartedAt", "")),
+        int(started.timestamp()) if started and started.year > 1 else None,  # year 1: the container never ran
         frozenset({signal.SIGKILL, _signal(config.get("StopSignal") or "SIGTERM")}),
         DEFAULT_STOP_SECONDS if timeout is None else float(timeout),
     )
@@ -93,16 +96,6 @@ def _ports(exposed: Mapping[str, Any], published: Mapping[str, Any]) -> tuple[Po
         places = tuple((one.get("HostIp", ""), int(one["HostPort"])) for one in published.get(key) or ())
         ports.append(Port(int(number), protocol or "tcp", places))
     return tuple(sorted(ports, key=lambda port: (port.number, port.protocol)))
-
-
-def _address(network: Mapping[str, Any]) -> str:
-    return network.get("IPAddress") or network.get("GlobalIPv6Address") or ""
-
-
-def _seconds(time: str) -> int | None:
-    """Docker writes the year 1 for containers that never ran."""
-    moment = datetime.fromisoformat(time) if time else None
-    return int(moment.timestamp()) if moment and moment.year > 1 else None
 
 
 def _signal(name: str) -> int:

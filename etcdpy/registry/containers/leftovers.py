@@ -1,6 +1,6 @@
 """Entries whose container ended while no registrar was running.
 
-An entry doesn't tell who wrote it. Other programs on the same host use similar ids, and users can choose the ids of
+An entry doesn't name its writer. Other programs on the same host use similar ids, and users can choose the ids of
 containers. So a registrar notes the key and the address of an entry before it writes it. These claims are in a hidden
 key. The next registrar of the same Docker daemon reads them and removes what has ended.
 

@@ -48,7 +48,9 @@ class Registrar:
                 await self._follow(docker, resync)
             except* UNREACHABLE as failures:
                 error = _first(failures)
-            _raise_if_cancelled()
+            # Before Python 3.13, a task group that fails and is cancelled at the same time raises only the failure.
+            if (task := asyncio.current_task()) and task.cancelling():
+                raise asyncio.CancelledError
             if not self._has_begun and attempts == 0:
                 raise error
             attempts -= 1
@@ -71,7 +73,7 @@ class Registrar:
             tasks.create_task(self._follow_address())
             try:
                 await daemon.follow(self._show, resync or COMPARE_SECONDS)
-            finally:  # now nobody knows whether the containers live
+            finally:  # without the daemon, it is unknown whether the containers still run
                 self._entries.may_refresh.clear()
 
     def _show(self, containers: Mapping[str, Container]) -> None:
@@ -113,12 +115,6 @@ class Registrar:
 
     def _services(self) -> Collection[Instance]:
         return services(self._containers, self._rules).values()
-
-
-def _raise_if_cancelled() -> None:
-    """Before Python 3.13, a task group that fails and is cancelled at the same time raises only the failure."""
-    if (task := asyncio.current_task()) and task.cancelling():
-        raise asyncio.CancelledError
 
 
 def _first(failures: BaseExceptionGroup[Exception]) -> Exception:

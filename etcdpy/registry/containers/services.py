@@ -49,8 +49,9 @@ def services(containers: Mapping[str, Container], rules: Rules) -> dict[tuple[st
 
 def _services(container: Container, containers: Mapping[str, Container], rules: Rules) -> Iterator[Instance]:
     places = [*_places(container, containers, rules)]
+    labelled = container.labels.get(rules.address_label, "").partition("/")[0]  # without a subnet, as in `10.0.0.1/24`
     for port, address, number in places:
-        address = _labelled(container, rules) or address
+        address = labelled or address
         service = _service(container, port, (address, number), len(places) > 1, rules)
         if service and address:
             yield service
@@ -92,22 +93,18 @@ def _own_address(container: Container) -> str:
     return next(filter(None, preferred), "")
 
 
-def _labelled(container: Container, rules: Rules) -> str:
-    """The label may contain a subnet, too: `10.0.0.1/24`."""
-    return container.labels.get(rules.address_label, "").partition("/")[0]
-
-
 def _service(
     container: Container, port: Port, place: tuple[str, int], has_siblings: bool, rules: Rules
 ) -> Instance | None:
     general, special = _metadata(container, port.number)
     metadata = {**general, **special}
-    name = metadata.get("name") or ("" if rules.explicit else _image_name(container.image))
+    image = container.image.partition("@")[0].rpartition("/")[2].partition(":")[0]  # `web` in `host:5000/team/web:1.2`
+    name = metadata.get("name") or ("" if rules.explicit else image)
     if not name or metadata.get("ignore"):
         return None
     is_udp = port.protocol == "udp"
-    id = metadata.get("id") or f"{rules.host}:{container.name}:{port.number}{':udp' * is_udp}"
-    tags = [*_tags(metadata.get("tags", "")), *_tags(rules.tags), *["udp"] * is_udp]
+    id = metadata.get("id") or f"{rules.host}:{container.name}:{port.number}{':udp' if is_udp else ''}"
+    tags = [*_tags(metadata.get("tags", "")), *_tags(rules.tags), *(["udp"] if is_udp else [])]
     return Instance(
         _relative(name if "name" in special or not has_siblings else f"{name}-{port.number}"),
         _relative(id),
@@ -122,7 +119,7 @@ def _service(
 
 
 def _metadata(container: Container, port: int) -> tuple[dict[str, str], dict[str, str]]:
-    """What the user says about all services, and about the one on this port. Labels win over variables."""
+    """The user's settings for all services, and for the one on this port. Labels win over variables."""
     general, special = {}, {}
     for key, value in {**container.environment, **container.labels}.items():
         if key.startswith("SERVICE_"):
@@ -133,11 +130,6 @@ def _metadata(container: Container, port: int) -> tuple[dict[str, str], dict[str
             elif number == str(port):
                 special[rest] = value
     return general, special
-
-
-def _image_name(image: str) -> str:
-    """`web` for `registry:5000/team/web:1.2`."""
-    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
 def _tags(text: str) -> Iterator[str]:

@@ -46,19 +46,16 @@ class Answer:
         return b"".join([*self.chain, *self._records, *self._authority, *self._additional])
 
     def part(self, room: int) -> Part:
-        """As much as fits into that number of bytes. A missing address in the additional section is no loss: the client
-        can ask for it."""
-        records, room = _fitting([*self.chain, *self._sample(room)], room)
+        """The part of the answer that fits into `room` bytes. The choice is random, so a client that can't use TCP gets
+        other records each time. A missing address in the additional section is no loss: the client can ask for it."""
+        smallest = min(map(len, self._records), default=1)
+        sample = random.sample(self._records, min(len(self._records), room // smallest + 1))
+        records, room = _fitting([*self.chain, *sample], room)
         is_cut = len(records) < len(self.chain) + len(self._records)
         authority, room = _fitting(self._authority, room)
         additional, _ = _fitting(self._additional, room)
         head = struct.pack(">HHHH", 1, len(records), len(authority), len(additional))
         return head, b"".join([*records, *authority, *additional]), is_cut
-
-    def _sample(self, room: int) -> list[bytes]:
-        """Records in random order, at least as many as fit. A client that can't use TCP gets others each time."""
-        smallest = min(map(len, self._records), default=1)
-        return random.sample(self._records, min(len(self._records), room // smallest + 1))
 
 
 def _fitting(records: Sequence[bytes], room: int) -> tuple[Sequence[bytes], int]:

@@ -38,11 +38,11 @@ from etcdpy.registry.instance import PASSING
 
 PRIORITY: Final = 10
 WEIGHT: Final = 100
-"""Those of SkyDNS, for records without them."""
+"""SkyDNS's defaults, for entries without a priority or a weight."""
 
 
 class Service(NamedTuple):
-    """What DNS tells about an entry. A SkyDNS record may have texts only, and no `host`."""
+    """The fields of an entry that DNS uses. A SkyDNS record may have texts only, and no `host`."""
 
     texts: Sequence[str]
     host: str = ""
@@ -90,15 +90,20 @@ class Encoder:
         ttl = service.ttl or self._ttl
         name = ".".join(reversed(path[:-1] or path))
         aliases = [*(f"{tag}.{name}" for tag in service.tags), f"_{name}._{service.protocol}"]
-        names = [*self._encoded([*_places(path), *aliases])]
+        own_and_above = [".".join(reversed(path[:end])) for end in range(1, len(path) + 1)]
+        names = [*self._encoded([*own_and_above, *aliases])]
         if not path[1:]:
             names.append(encode_name(self._domain))
         records: dict[int, list[bytes]] = {TXT: [*_text_records(service.texts, ttl)]}
         if not service.host:
             return dict.fromkeys(names, records)
         address = _ip_address(service.host)
+        host = service.host
+        if address:
+            dashed = address.exploded.replace(".", "-").replace(":", "-")
+            host = f"{dashed}.addr.{self._domain}"
         try:
-            target = encode_name(f"{_dashed(address)}.addr.{self._domain}" if address else service.host)
+            target = encode_name(host)
         except ValueError:
             return {}
         where = address_record(address, ttl) if address else record(CNAME, ttl, target)
@@ -130,11 +135,6 @@ class Encoder:
                     yield encode_name(f"{name}.{self._domain}".encode("idna").decode())
 
 
-def _places(path: Sequence[str]) -> list[str]:
-    """The name of an entry, and the names above it."""
-    return [".".join(reversed(path[:end])) for end in range(1, len(path) + 1)]
-
-
 def _text_records(texts: Iterable[str], ttl: int) -> Iterator[bytes]:
     for text in texts:
         with suppress(ValueError):
@@ -146,10 +146,6 @@ def _ip_address(host: str) -> IPv4Address | IPv6Address | None:
         return ip_address(host)
     except ValueError:
         return None
-
-
-def _dashed(address: IPv4Address | IPv6Address) -> str:
-    return address.exploded.replace(".", "-").replace(":", "-")
 
 
 def _skydns_fields(value: str) -> dict[str, Any]:

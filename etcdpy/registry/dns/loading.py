@@ -1,4 +1,4 @@
-"""Keeps the zone like the store."""
+"""Keeps the zone up to date with the store."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Loader:
         self.completed = asyncio.Event()
 
     async def follow(self, etcd: AsyncClient) -> None:
-        """Never ends. While the cluster is away, the zone stays as it is."""
+        """Never ends. While the cluster is unreachable, the zone stays as it is."""
         await asyncio.gather(*(self._follow(etcd, directory) for directory in self.directories))
 
     async def _follow(self, etcd: AsyncClient, directory: Directory) -> None:

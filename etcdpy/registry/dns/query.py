@@ -50,7 +50,9 @@ class Query(NamedTuple):
 
     def respond(self, answer: Answer, code: int, flags: int, limit: int) -> bytes:
         """`limit` is the one for clients without EDNS."""
-        options = b"" if self.version is None else self._options(code)
+        options = b""
+        if self.version is not None:  # an OPT record, whose fields have other meanings than in other records
+            options = b"\0" + struct.pack(">HHBBHH", OPT, UDP_BYTES, code >> 4, 0, self.edns_flags & DNSSEC_OK, 0)
         room = self.limit(limit) - self.end - len(options)
         head, body = answer.head, answer.body
         if answer.size > room:
@@ -62,10 +64,6 @@ class Query(NamedTuple):
             head = head[:6] + (int.from_bytes(head[6:]) + 1).to_bytes(2)
         flags |= IS_RESPONSE | int.from_bytes(self.packet[2:4]) & COPIED | code & 0xF
         return b"".join([self.packet[:2], flags.to_bytes(2), head, self.packet[HEADER_BYTES : self.end], body, options])
-
-    def _options(self, code: int) -> bytes:
-        """An OPT record, whose fields have other meanings than in other records."""
-        return b"\0" + struct.pack(">HHBBHH", OPT, UDP_BYTES, code >> 4, 0, self.edns_flags & DNSSEC_OK, 0)
 
 
 def refusal(packet: bytes, code: int) -> bytes:

@@ -1,4 +1,4 @@
-"""From a packet to its response, without sockets."""
+"""Creates the response to a packet, without sockets."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ from ipaddress import IPv4Address, IPv6Address
 from typing import Final
 
 A, NS, CNAME, SOA, PTR, TXT, AAAA, SRV, OPT, HTTPS = 1, 2, 5, 6, 12, 16, 28, 33, 41, 65
-AXFR, ANY = 252, 255
+ANY: Final = 255
 IN: Final = 1
 
 TCP_BYTES: Final = 65_535

@@ -7,7 +7,6 @@ from __future__ import annotations
 import random
 import struct
 from collections.abc import Container, Iterable, Mapping, Sequence
-from contextlib import suppress
 from ipaddress import ip_address
 from itertools import dropwhile
 from typing import Final, TypeAlias
@@ -148,7 +147,12 @@ class Zone:
         question = struct.pack(">HH", kind, IN)
         if kept := found.answers.get(question):
             return kept
-        records = found.all_records() if kind == ANY else found.alias({name}) if kind == CNAME else found.records(kind)
+        if kind == ANY:
+            records = found.all_records()
+        elif kind == CNAME:
+            records = found.alias({name})
+        else:
+            records = found.records(kind)
         if not records and not self.contains(name):
             return None
         if not records and kind in (A, AAAA) and (alias := found.alias({name})):
@@ -206,15 +210,12 @@ class Zone:
         if found is not None or not self.contains(name):
             return found
         labels = labels_of(name)[: -len(self._labels)]
-        if any(b"." in label for label in labels):
-            return self._find_escaped(labels)
+        if any(b"." in label for label in labels):  # some programs send the dots of an id as parts of a label
+            try:
+                return self.names.get(encode_labels(b".".join([*labels, *self._labels]).split(b".")))
+            except ValueError:
+                return None
         return self._find_pattern(labels) if any(label in WILDCARDS for label in labels) else None
-
-    def _find_escaped(self, labels: list[bytes]) -> Name | None:
-        """Some programs send the dots of an id as parts of a label."""
-        with suppress(ValueError):
-            return self.names.get(encode_labels(b".".join([*labels, *self._labels]).split(b".")))
-        return None
 
     def _find_pattern(self, labels: list[bytes]) -> Name | None:
         """`rails.*.east` stands for all names that have any other label in that place, as in SkyDNS. Wildcards at the
