@@ -70,7 +70,9 @@ def _run(config: Config, connect: Connect | None) -> int:
     for warning in config.warnings:
         log.warning(warning)
     raise_limit()
-    _disable_core_dumps()
+    # No core dumps: memory can contain passwords, and a crash must not write them to a file.
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_CORE)
+    resource.setrlimit(resource.RLIMIT_CORE, (0, hard_limit))
     # If our parent process ignored SIGCHLD, we would inherit that, and could not wait for child processes.
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     if os.getpid() == 1:  # the first process of a container gets only signals that have a handler
@@ -92,8 +94,8 @@ def _run(config: Config, connect: Connect | None) -> int:
 
 @contextmanager
 def _without_system_certificates() -> Iterator[None]:
-    """When aiohttp is imported, it reads all of them twice, for its client. That takes a fifth of a member's start, and
-    a member doesn't use that client."""
+    """When aiohttp is imported, it reads the system's CA certificates twice, for its client. That takes a fifth of a
+    member's start, and a member doesn't use that client."""
     before = os.environ.get(_CERTIFICATES)
     os.environ[_CERTIFICATES] = os.devnull
     try:
@@ -102,12 +104,6 @@ def _without_system_certificates() -> Iterator[None]:
         del os.environ[_CERTIFICATES]
         if before is not None:
             os.environ[_CERTIFICATES] = before
-
-
-def _disable_core_dumps() -> None:
-    """Memory can contain passwords, and a crash must not write them to a file."""
-    _, hard = resource.getrlimit(resource.RLIMIT_CORE)
-    resource.setrlimit(resource.RLIMIT_CORE, (0, hard))
 
 
 def _has_data(config: Config) -> bool:

@@ -29,7 +29,7 @@ _ENTRY = "etcdpy/__main__.py"
 """The server's first module."""
 
 _NEVER_COMPILED = ["etcdpy.registry"]
-"""The server reads its formats. The compiled modules don't."""
+"""The server imports these packages, but no compiled module does. So their edits need no new build."""
 
 _NOT_COMPILED = "Not compiled, so the plain sources run, slower"
 
@@ -114,7 +114,7 @@ def _show_progress(checkout: Path, ended: threading.Event) -> None:
 def _step(checkout: Path) -> str:
     """The present step of the running build, which another process may have started."""
     begun = _log(checkout).read_text().count("building '") if _log(checkout).exists() else 0
-    return ("checking types", "the C compiler takes some minutes")[begun] if begun < 2 else "linking the modules"
+    return {0: "checking types", 1: "the C compiler takes some minutes"}.get(begun, "linking the modules")
 
 
 @contextmanager

@@ -32,4 +32,4 @@ class SnapshotAccess:
 
     def _hash_of(self, name: str) -> str | None:
         user = self._state.users.get(name)
-        return user.password_hash or None if user else None
+        return (user.password_hash or None) if user else None

@@ -37,7 +37,7 @@ PAUSE_FACTOR: Final = 1.0
 READ_BYTES: Final = 256 << 10
 SLOWEST_BYTES_PER_SECOND: Final = 256 << 10
 STALL_SECONDS: Final = 30.0
-"""A client may be slower than that for this time."""
+"""A client may read slower than `SLOWEST_BYTES_PER_SECOND` for this long."""
 
 
 class SnapshotDownload:
@@ -87,8 +87,8 @@ class SnapshotStream:
 
 @asynccontextmanager
 async def _output_of_child(encode: Callable[[], Iterable[bytes]]) -> AsyncIterator[asyncio.StreamReader]:
-    """What a child process writes, which encodes the present state. At the end, the child must have succeeded, or
-    ChildFailed is raised. After an exception, it is killed."""
+    """Starts a child process that encodes the present state, and yields its output. Raises ChildFailed at the end if
+    the child has failed. Kills the child if the block raises an exception."""
     source, sink = os.pipe()
     pieces = asyncio.StreamReader(READ_BYTES)
     pipe, _ = await asyncio.get_running_loop().connect_read_pipe(

@@ -40,7 +40,7 @@ from etcdpy.golang.url import Url, parse_url
 
 MAX_ELECTION_TIMEOUT_MS = 50_000
 ELECTION_HEARTBEATS = 5
-"""An election timeout is at least as many heartbeat intervals."""
+"""An election timeout must be at least this many heartbeat intervals."""
 MAX_REQUEST_BYTES = 32 << 20
 """A record of the log and a message between members hold up to twice as much."""
 DEFAULT_SNAPSHOT_COUNT = 100_000
@@ -141,7 +141,7 @@ class Config:
 
     quota_backend_bytes: int = _api("0", quota, "Maximum size of the store, in bytes (0: 2 GiB; below 0: unlimited).")
     watch_history: int = _api("1000", integer(1, MAX_WATCH_HISTORY), "How many events a watch can go back.")
-    audit_log: str | None = _api("", optional, "File that lists who has changed what, one JSON object per line.")
+    audit_log: str | None = _api("", optional, "File that lists each change with its user, as lines of JSON.")
     max_request_bytes: int = _api(
         "1572864", integer(1, MAX_REQUEST_BYTES), "Maximum size of a client request, in bytes."
     )
@@ -252,7 +252,7 @@ def _no_file(path: str) -> str:
 
 
 class Machine(NamedTuple):
-    """What `parse` asks the machine. By default, it has no data, no files and no DNS servers.
+    """The functions through which `parse` uses disk and network. The default has no data, files or DNS servers.
 
     `has_data` says whether the member already has data. Then `--initial-cluster` no longer matters, as in etcd.
     `resolve` returns a host's address: as in etcd, `--initial-cluster` may contain the host name and
@@ -280,7 +280,6 @@ def parse(argv: Sequence[str], environ: Mapping[str, str], machine: Machine = NO
     values = {field: given.values[flag.name] for flag, field in _FIELDS.items() if flag.name in given.settings}
     config = _complete(Config(**values, warnings=tuple(given.warnings)), given.values)
     _check_times(config)
-    _check_retention(config)
     _check_urls(config, given.values)
     _check_discovery(config, given.values)
     _check_tls(config)
@@ -289,7 +288,10 @@ def parse(argv: Sequence[str], environ: Mapping[str, str], machine: Machine = NO
         if not config.discovery_srv:
             _check_initial_cluster(config, machine.resolve)
         elif not is_printed:
-            config = dataclasses.replace(config, initial_cluster=_discovered(config, config.discovery_srv, machine))
+            (own_url,) = config.initial_advertise_peer_urls
+            names = record_names(config.discovery_srv, config.discovery_srv_name)
+            members = find_members(names, config.name, own_url, machine.srv_records, machine.resolve)
+            config = dataclasses.replace(config, initial_cluster=members)
     config = dataclasses.replace(config, warnings=(*config.warnings, *_warnings(config)))
     if is_printed:
         raise PrintRequested(_printed(config, given), config.warnings)
@@ -301,22 +303,12 @@ def _given(command_line: Given, argv: Sequence[str], environ: Mapping[str, str],
     if not path:
         return read_flags(_ACCEPTED, argv, environ)
     given = read_config_file(_IN_FILE, path, machine.read_file)
-    _advertise_by_default(given)
-    given.warnings.extend(ignored_beside_file(command_line, environ, (_CONFIG_FILE.name, _PRINT_CONFIG.name)))
-    return given
-
-
-def _advertise_by_default(given: Given) -> None:
-    """As in etcd, a file may have `listen-client-urls` without `advertise-client-urls`."""
     if "listen-client-urls" in given.settings and "advertise-client-urls" not in given.settings:
+        # As in etcd, this is allowed in a file, but not on the command line.
         given.settings["advertise-client-urls"] = Setting(advertised_urls(_CLIENT), _CLIENT, DEFAULT)
         given.warnings.append(f"advertise-client-urls is not given: clients are told to use {_CLIENT}")
-
-
-def _discovered(config: Config, domain: str, machine: Machine) -> Mapping[str, tuple[str, ...]]:
-    (own_url,) = config.initial_advertise_peer_urls
-    names = record_names(domain, config.discovery_srv_name)
-    return find_members(names, config.name, own_url, machine.srv_records, machine.resolve)
+    given.warnings.extend(ignored_beside_file(command_line, environ, (_CONFIG_FILE.name, _PRINT_CONFIG.name)))
+    return given
 
 
 def _printed(config: Config, given: Given) -> str:
@@ -356,9 +348,6 @@ def _check_times(config: Config) -> None:
         raise ConfigError(
             f"--election-timeout[{election}ms] is too long, and should be set less than {MAX_ELECTION_TIMEOUT_MS}ms"
         )
-
-
-def _check_retention(config: Config) -> None:
     revisions, seconds = config.auto_compaction_retention
     if config.auto_compaction_mode == "revision" and seconds and not revisions:
         raise ConfigError("--auto-compaction-retention is a time, but --auto-compaction-mode is revision")
@@ -368,11 +357,11 @@ def _check_urls(config: Config, given: Mapping[str, Any]) -> None:
     if "listen-client-urls" in given and "advertise-client-urls" not in given:
         raise ConfigError("--advertise-client-urls is required when --listen-client-urls is set explicitly")
     taken = {(url.host, url.port) for url in config.listen_client_urls}
-    others = (("peer", config.listen_peer_urls), ("metrics", config.listen_metrics_urls))
-    for kind, url in ((kind, url) for kind, urls in others for url in urls):
-        if url.port and (url.host, url.port) in taken:
-            raise ConfigError(f"--listen-{kind}-urls: another URL already has the address of {url}")
-        taken.add((url.host, url.port))
+    for kind, urls in (("peer", config.listen_peer_urls), ("metrics", config.listen_metrics_urls)):
+        for url in urls:
+            if url.port and (url.host, url.port) in taken:
+                raise ConfigError(f"--listen-{kind}-urls: another URL already has the address of {url}")
+            taken.add((url.host, url.port))
 
 
 def _check_discovery(config: Config, given: Mapping[str, Any]) -> None:

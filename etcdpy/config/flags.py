@@ -117,14 +117,11 @@ def _name(argument: str, positional: bool) -> str:
     """The argument without its dashes. Raises ConfigError if it is not a flag."""
     name = argument.removeprefix("-").removeprefix("-")
     if positional or name == argument or not name:
-        raise ConfigError(f"{quote(argument)} is not a valid flag{_hint_at_boolean(argument)}")
+        hint = " (a boolean takes its value as --flag=value)" if argument in ("true", "false") else ""
+        raise ConfigError(f"{quote(argument)} is not a valid flag{hint}")
     if name[0] in "-=":
         raise ConfigError(f"bad flag syntax: {argument}")
     return name
-
-
-def _hint_at_boolean(argument: str) -> str:
-    return " (a boolean takes its value as --flag=value)" if argument in ("true", "false") else ""
 
 
 def find_flag(known: Iterable[Flag], name: str) -> Flag | None:
@@ -136,15 +133,12 @@ def _known(known: Sequence[Flag], name: str) -> Flag:
     if flag is None and name in ("help", "h"):
         raise HelpRequested
     if flag is None:
-        raise ConfigError(f"flag provided but not defined: -{name}{_hint_at_nearest(known, name)}")
+        nearest = similar_name((other.name for other in known if not other.removed), name)
+        hint = f" (did you mean --{nearest}?)" if nearest else ""
+        raise ConfigError(f"flag provided but not defined: -{name}{hint}")
     if flag.removed:
         raise ConfigError(f"flag -{name} is no longer supported: {flag.removed}")
     return flag
-
-
-def _hint_at_nearest(known: Sequence[Flag], name: str) -> str:
-    nearest = similar_name((flag.name for flag in known if not flag.removed), name)
-    return f" (did you mean --{nearest}?)" if nearest else ""
 
 
 def similar_name(names: Iterable[str], unknown: str) -> str:

@@ -6,7 +6,7 @@ ignored with a warning. Flags that would change the behaviour are unsupported, a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 from etcdpy.config.flag_values import boolean, choice, text, unsupported
@@ -78,7 +78,7 @@ _REFUSED: dict[str, tuple[Callable[[str], Any], str]] = {
     "discovery-token": (unsupported(_USE_SRV, ""), ""),
     "client-cert-allowed-cn": (unsupported("not supported, use --client-cert-allowed-hostname", ""), ""),
     "listen-client-http-urls": (unsupported("not supported, use --listen-client-urls", ""), ""),
-    "experimental-enable-v2v3": (unsupported("not supported, there is no v3 backend", ""), ""),
+    "experimental-enable-v2v3": (unsupported("not supported, v2 and v3 have separate stores", ""), ""),
     "proxy": (unsupported(f"{_PROXY}, give your clients the URLs of all members", "off"), "off"),
 }
 """These would change the server's behaviour, so they can't be ignored. The second value is the harmless default."""
@@ -107,16 +107,10 @@ _DROPPED = (
 """Flags of etcd 0.4 without a replacement."""
 
 
-def _rows() -> Iterator[Flag]:
-    for name, (parse, default) in _REFUSED.items():
-        yield Flag(name, parse, default)
-    for name, (parse, reason) in _IGNORED.items():
-        yield Flag(name, parse, ignored=reason)
-    for name, new in _RENAMED.items():
-        yield Flag(name, text, removed=f"use --{new}")
-    for name in _DROPPED:
-        yield Flag(name, text, removed="leave it out")
-
-
-FOREIGN = tuple(_rows())
+FOREIGN = (
+    *(Flag(name, parse, default) for name, (parse, default) in _REFUSED.items()),
+    *(Flag(name, parse, ignored=reason) for name, (parse, reason) in _IGNORED.items()),
+    *(Flag(name, text, removed=f"use --{new}") for name, new in _RENAMED.items()),
+    *(Flag(name, text, removed="leave it out") for name in _DROPPED),
+)
 """Exact names come first, because patterns such as `grpc-*` would also match them."""

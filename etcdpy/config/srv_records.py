@@ -6,7 +6,7 @@ come from their URLs, so all members must read the same records. They need not k
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from etcdpy.config.flags import ConfigError
@@ -35,8 +35,9 @@ def find_members(
 ) -> dict[str, tuple[str, ...]]:
     """The peer URLs of each member, by name. This member has the record with the address of `own_url`. The names of the
     others are unknown, so their hosts and ports stand for them. Raises ConfigError, OSError."""
+    urls = [Url(scheme, host, port) for scheme, name in names.items() for host, port in lookup(name)]
     found: dict[tuple[str, int], Url] = {}
-    for url in sorted(_urls(names, lookup), key=str):
+    for url in sorted(urls, key=str):
         other = found.setdefault(_address(url, resolve), url)
         if other != url:
             raise ConfigError(f"--discovery-srv: {other} and {url} have the same address")
@@ -47,12 +48,6 @@ def find_members(
         known = " ".join(map(str, found.values() if own is None else [own]))
         raise ConfigError(f"--discovery-srv: --initial-advertise-peer-urls is {own_url}, but DNS has {known}")
     return {own_name: (str(own),), **{f"{url.host}:{url.port}": (str(url),) for url in found.values()}}
-
-
-def _urls(names: Mapping[str, str], lookup: Lookup) -> Iterator[Url]:
-    for scheme, name in names.items():
-        for host, port in lookup(name):
-            yield Url(scheme, host, port)
 
 
 def _address(url: Url, resolve: Callable[[str], str]) -> tuple[str, int]:

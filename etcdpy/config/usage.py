@@ -35,13 +35,11 @@ Flags of etcd that have no effect here are accepted with a warning.
 
 def help_text(flags: Iterable[Flag]) -> str:
     """The text of `--help`. Flags of the same section must be next to each other in `flags`."""
-    sections = groupby(flags, lambda flag: flag.section)
-    return "\n".join([_HEAD, *(_section(title, members) for title, members in sections)])
-
-
-def _section(title: str, flags: Iterable[Flag]) -> str:
-    rows = (f"  --{flag.name} '{flag.default}'\n    {flag.help}\n" for flag in flags)
-    return f"{title}:\n{''.join(rows)}"
+    text = _HEAD
+    for title, section in groupby(flags, lambda flag: flag.section):
+        text += f"\n{title}:\n"
+        text += "".join(f"  --{flag.name} '{flag.default}'\n    {flag.help}\n" for flag in section)
+    return text
 
 
 def version_text() -> str:

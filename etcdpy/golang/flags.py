@@ -20,8 +20,8 @@ class HelpRequested(Exception):
 
 
 def parse_flags(flags: Mapping[str, bool], arguments: Sequence[str]) -> tuple[list[tuple[str, str]], list[str]]:
-    """Returns the flags with their texts, and what follows after the first argument that is none. `flags` says for each
-    name whether it is a boolean. Raises FlagError, HelpRequested."""
+    """Returns the flags with their texts, and the rest from the first argument that is not a flag. `flags` says for
+    each name whether it is a boolean. Raises FlagError, HelpRequested."""
     given = []
     rest = list(arguments)
     while rest and rest[0].startswith("-") and rest[0] != "-":

@@ -50,7 +50,7 @@ def parse_urls(texts: Iterable[str], schemes: str = "http or https") -> tuple[Ur
 
 
 def parse_url(text: str, schemes: str = "http or https") -> Url:
-    """Raises `UrlError`, for another scheme with `schemes` in its text."""
+    """Raises `UrlError`. The error for a wrong scheme names `schemes` as the allowed ones."""
     text = text.strip()
     scheme, address, path = _parse_as_go(text)
     if scheme in ("unix", "unixs"):

@@ -95,20 +95,24 @@ class App:
             return await self._send(exchange, Response(200, ""), "")
         route = self._mux.find(target.path)
         is_secret = route is not None and route.is_secret
-        cors = "" if is_secret else self._cors(request.headers.get("Origin", ""))
+        origin = request.headers.get("Origin", "")
+        cors = ""
+        if not is_secret:
+            cors = self.cors_without_origin or (cors_headers(origin) if origin in self._origins else "")
         if self._guard is not None and (refusal := _refusal(self._guard, request, exchange.method, is_secret)):
             return await self._send(exchange, refusal, cors)
         answer = await self._answer(request, target, exchange)
         if isinstance(answer, Response):
             return await self._send(exchange, answer, cors)
-        return await self._stream(exchange, answer, cors)
+        framing = exchange.framing._replace(cors=cors)
+        exchange.stream_begins()
+        exchange.write(encode_stream_head(200, answer.headers, self.date(), framing))
+        is_complete = await answer.send(exchange, framing)
+        return Sent(is_complete and framing.keep_alive and framing.version == 1)
 
     @property
     def cors_without_origin(self) -> str:
         return cors_headers("*") if "*" in self._origins else ""
-
-    def _cors(self, origin: str) -> str:
-        return self.cors_without_origin or (cors_headers(origin) if origin in self._origins else "")
 
     async def _answer(self, request: web.BaseRequest, target: Target, exchange: Exchange) -> Response | Stream:
         method, (path, query) = exchange.method, target
@@ -145,13 +149,6 @@ class App:
         exchange.write(encode(response, self.date(), framing))
         await exchange.drained()
         return Sent(framing.keep_alive)
-
-    async def _stream(self, exchange: Exchange, stream: Stream, cors: str) -> web.StreamResponse:
-        framing = exchange.framing._replace(cors=cors)
-        exchange.stream_begins()
-        exchange.write(encode_stream_head(200, stream.headers, self.date(), framing))
-        is_complete = await stream.send(exchange, framing)
-        return Sent(is_complete and framing.keep_alive and framing.version == 1)
 
 
 def _refusal(guard: Guard, request: web.BaseRequest, method: str, is_secret: bool) -> Response | None:

@@ -11,7 +11,7 @@ from cluster.tls.certificate import common_name
 def common_name_of(transport: asyncio.BaseTransport | None) -> str | None:
     """The common name in the client's certificate, or None."""
     certificate = None if transport is None else transport.get_extra_info("peercert")
-    return common_name(certificate) or None if certificate else None
+    return (common_name(certificate) or None) if certificate else None
 
 
 def address_of(transport: asyncio.BaseTransport | None) -> str:

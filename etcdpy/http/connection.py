@@ -236,7 +236,8 @@ class Connection(web.RequestHandler):
             self._received = self._received.lstrip(b"\r\n")
         end = self._head.end(self._received) if self._received else 0
         if not end:
-            self._expect_head()
+            if self._head_deadline is None:
+                self._head_deadline = asyncio.get_running_loop().call_later(HEAD_SECONDS, self.force_close)
             return False
         self._cancel_head_deadline()
         head, self.line = rewrite(self._take(end))
@@ -267,7 +268,7 @@ class Connection(web.RequestHandler):
             else:
                 self.transport.resume_reading()
 
-    def eof_received(self) -> bool:  # type: ignore[override]  # asyncio takes one; aiohttp gives none
+    def eof_received(self) -> bool:  # type: ignore[override]  # asyncio uses the result; aiohttp returns None
         """The client has closed its sending side, but may wait for responses. Then the connection stays open until the
         last one. (This is impossible with asyncio's TLS.)"""
         self._has_ended = True
@@ -298,10 +299,6 @@ class Connection(web.RequestHandler):
         self._feed()
         if self._has_ended and not self._is_answering:
             self.close()
-
-    def _expect_head(self) -> None:
-        if self._head_deadline is None:
-            self._head_deadline = asyncio.get_running_loop().call_later(HEAD_SECONDS, self.force_close)
 
     def _cancel_head_deadline(self) -> None:
         if self._head_deadline is not None:

@@ -41,7 +41,9 @@ class Guard(NamedTuple):
 
     def is_safe_origin(self, method: str, origin: str, site: str, host: str) -> bool:
         """Whether a website may send this request. `site` is `Sec-Fetch-Site`."""
-        if method in _READS or origin in self.origins or _is_same(origin, host):
+        if method in _READS or origin in self.origins:
+            return True
+        if host and origin.partition("://")[2].lower() == host.lower():  # a page from this server
             return True
         if site in _FOREIGN_SITES:
             return False
@@ -68,7 +70,3 @@ def is_local_name(name: str) -> bool:
     except ValueError:
         return False
     return True
-
-
-def _is_same(origin: str, host: str) -> bool:
-    return bool(host) and origin.partition("://")[2].lower() == host.lower()

@@ -23,7 +23,7 @@ class Rate(NamedTuple):
 
 PER_USER_AND_ADDRESS: Final = Rate(20, 5)
 PER_ADDRESS: Final = Rate(40, 10)
-"""Less than one thread can check at bcrypt's default cost, about 13 a second."""
+"""One address can't keep a thread busy: at bcrypt's default cost, a thread checks about 13 passwords a second."""
 
 
 class RateLimit:

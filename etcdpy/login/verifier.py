@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 
 MAX_REMEMBERED: Final = 10_000
 LOG_PAUSE_SECONDS: Final = 10.0
-"""Between two log lines about refused logins, so that an attacker can't fill the log."""
+"""The time between two log lines about refused logins, so that an attacker can't fill the log."""
 
 OnUser = Callable[[str | None], object]
 """Receives the user's name, "" for a client that does not log in, or None for wrong credentials."""
@@ -74,8 +74,9 @@ class Verifier:
         if not credentials.authorization:
             common_name = credentials.common_name
             return common_name if common_name and self._hash_of(common_name) is not None else ""
-        digest = credentials.digest or self._digest(credentials)
-        result = self._results.get(digest)
+        if not credentials.digest:
+            credentials.digest = hashlib.blake2b(credentials.authorization, key=self._key, digest_size=32).digest()
+        result = self._results.get(credentials.digest)
         if result is None or result.password_hash != self._hash_of(result.user):
             return UNKNOWN
         return result.user if result.is_right else None
@@ -83,10 +84,19 @@ class Verifier:
     def identify(self, credentials: Credentials, on_user: OnUser) -> None:
         """Calls `on_user` once, either during this call or later."""
         user = self.known(credentials)
-        if isinstance(user, Unknown):
-            self._begin(credentials.digest, credentials, on_user)
-        else:
+        if not isinstance(user, Unknown):
             on_user(user)
+            return
+        digest, login = credentials.digest, parse_basic(credentials.authorization)
+        if login is None:
+            on_user(None)
+        elif digest in self._checking:
+            self._checking[digest].append(on_user)
+        else:
+            self._checking[digest] = [on_user]
+            task = asyncio.get_running_loop().create_task(self._check(digest, login, credentials.address))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
 
     def user_of(self, credentials: Credentials) -> asyncio.Future[str | None]:
         """Like `identify`, for coroutines."""
@@ -98,22 +108,6 @@ class Verifier:
 
         self.identify(credentials, on_user)
         return future
-
-    def _digest(self, credentials: Credentials) -> bytes:
-        credentials.digest = hashlib.blake2b(credentials.authorization, key=self._key, digest_size=32).digest()
-        return credentials.digest
-
-    def _begin(self, digest: bytes, credentials: Credentials, on_user: OnUser) -> None:
-        login = parse_basic(credentials.authorization)
-        if login is None:
-            on_user(None)
-        elif digest in self._checking:
-            self._checking[digest].append(on_user)
-        else:
-            self._checking[digest] = [on_user]
-            task = asyncio.get_running_loop().create_task(self._check(digest, login, credentials.address))
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
 
     async def _check(self, digest: bytes, login: Login, address: str) -> None:
         user: str | None = None

@@ -38,19 +38,15 @@ class WaitingLine:
         if line is None:
             if self._rate_limit.take(user, address):
                 return True
-            line = self._begin_line(address)
+            line = self._lines[address] = {}
+            task = asyncio.get_running_loop().create_task(self._serve(address, line))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
         if user in line or sum(map(len, self._lines.values())) >= MAX_WAITING:
             return False
         allowed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
         line[user] = _Waiting(allowed, self._rate_limit.clock() + MAX_WAITING_SECONDS)
         return await allowed
-
-    def _begin_line(self, address: str) -> _Line:
-        line = self._lines[address] = {}
-        task = asyncio.get_running_loop().create_task(self._serve(address, line))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return line
 
     async def _serve(self, address: str, line: _Line) -> None:
         while line:

@@ -29,7 +29,9 @@ class EventLoopLag:
         now = self._monotonic()
         lag = 0.0 if self._last is None else max(now - self._last - self._interval, 0.0)
         self._last = now
-        self._begin_window(now)
+        if now - self._window_began >= WINDOW_SECONDS:
+            self._longest_before, self._longest = self._longest, 0.0
+            self._window_began = now
         self._longest = max(self._longest, lag)
         if lag > EXPECTED_SECONDS:
             self._warning.add(lag)
@@ -38,8 +40,3 @@ class EventLoopLag:
     def seconds(self) -> float:
         """The longest delay of the last 30 to 60 seconds, so that no scrape misses a short one."""
         return max(self._longest, self._longest_before)
-
-    def _begin_window(self, now: float) -> None:
-        if now - self._window_began >= WINDOW_SECONDS:
-            self._longest_before, self._longest = self._longest, 0.0
-            self._window_began = now

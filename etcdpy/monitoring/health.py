@@ -1,6 +1,6 @@
 """`/health`, `/livez` and `/readyz` (etcd 3.4: api/etcdhttp/metrics.go, etcd 3.7: api/etcdhttp/health.go).
 
-`/health` is the oldest: a member is healthy if a linearizable read succeeds in time, which needs a leader and a
+For `/health`, a member is healthy if a linearizable read succeeds in time, which needs a leader and a
 majority. `/livez` says whether the process should be restarted, and `/readyz` whether it can serve clients. They run
 several checks, each of which also has its own path, such as `/readyz/linearizable_read`.
 """
@@ -75,16 +75,13 @@ class Health(Collector):
     async def _answer(self, page: str, checks: Mapping[str, Check], request: Request) -> Response:
         query = parse_qs(request.query, keep_blank_values=True)
         reasons = {name: await check() for name, check in checks.items() if name not in query.get("exclude", ())}
-        self._count(page, reasons)
+        for name, reason in reasons.items():
+            self._results[page, name] = not reason
+            self._checks[page, name, "error" if reason else "success"] += 1
         lines = "".join(f"[-]{name} failed: {why}\n" if why else f"[+]{name} ok\n" for name, why in reasons.items())
         if any(reasons.values()):
             return http_error(503, lines)
         return http_error(200, f"{lines if 'verbose' in query else ''}ok")
-
-    def _count(self, page: str, reasons: Mapping[str, str]) -> None:
-        for name, reason in reasons.items():
-            self._results[page, name] = not reason
-            self._checks[page, name, "error" if reason else "success"] += 1
 
     # Checks
 

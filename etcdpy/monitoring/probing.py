@@ -23,7 +23,7 @@ log = logging.getLogger(__name__)
 
 PATH: Final = "/raft/probing"
 FIRST_PROBE_SECONDS: Final = 1.0
-"""Members are often started at the same time."""
+"""The first probe waits this long, because the other members may be starting, too."""
 PROBE_SECONDS: Final = 5.0
 ANSWER_SECONDS: Final = 4.0
 EXPECTED_DIFFERENCE_SECONDS: Final = 1.0
@@ -48,7 +48,9 @@ class PeerProbes:
         await asyncio.sleep(FIRST_PROBE_SECONDS)
         while True:
             others = [member for member in cluster.members if member.id != cluster.node.status.member_id]
-            self._forget_all_but({member.id for member in others})
+            for known in (self.round_trips, self.clock_differences, self._limits):
+                for removed in known.keys() - {member.id for member in others}:
+                    del known[removed]
             await asyncio.gather(*(self._probe(member, ask) for member in others))
             await asyncio.sleep(PROBE_SECONDS)
 
@@ -66,19 +68,11 @@ class PeerProbes:
         theirs = datetime.fromisoformat(json.loads(answer.body)["Now"]).timestamp()
         difference = theirs - (now - answer.seconds / 2)
         self.clock_differences[member_id] = difference
-        if abs(difference) - answer.seconds / 2 > EXPECTED_DIFFERENCE_SECONDS:
-            self._warn(member_id, difference)
-
-    def _warn(self, member_id: int, difference: float) -> None:
-        if self._limits.setdefault(member_id, LogLimit(REPEAT_SECONDS)).passes():
+        is_too_high = abs(difference) - answer.seconds / 2 > EXPECTED_DIFFERENCE_SECONDS
+        if is_too_high and self._limits.setdefault(member_id, LogLimit(REPEAT_SECONDS)).passes():
             fields = {
                 "peer": f"{member_id:x}",
                 "difference": f"{difference:+.3f}s",
                 "expected": f"{EXPECTED_DIFFERENCE_SECONDS:g}s",
             }
             log.warning("the clock difference against a peer is too high", extra={"fields": fields})
-
-    def _forget_all_but(self, members: set[int]) -> None:
-        for known in (self.round_trips, self.clock_differences, self._limits):
-            for member_id in known.keys() - members:
-                del known[member_id]

@@ -1,4 +1,4 @@
-"""What the server measures about itself, for `/metrics`."""
+"""The server's measurements of itself, for `/metrics`."""
 
 from __future__ import annotations
 

@@ -31,15 +31,12 @@ class CertificateExpiry:
         now = self._wall()
         for path, expiry in self._expiries().items():
             due = self._warned.get((path, expiry), now - REPEAT_SECONDS) + REPEAT_SECONDS
-            if expiry - now < WARN_SECONDS and now >= due:
-                self._warned[path, expiry] = now
-                _warn(path, expiry, now)
-
-
-def _warn(path: str, expiry: float, now: float) -> None:
-    fields = {"file": path, "expires": datetime.fromtimestamp(expiry, UTC).isoformat()}
-    if expiry <= now:
-        log.error("certificate has expired", extra={"fields": fields})
-    else:
-        days = int((expiry - now) // 86_400)
-        log.warning("certificate expires soon", extra={"fields": {**fields, "days_left": days}})
+            if expiry - now >= WARN_SECONDS or now < due:
+                continue
+            self._warned[path, expiry] = now
+            fields = {"file": path, "expires": datetime.fromtimestamp(expiry, UTC).isoformat()}
+            if expiry <= now:
+                log.error("certificate has expired", extra={"fields": fields})
+            else:
+                days = int((expiry - now) // 86_400)
+                log.warning("certificate expires soon", extra={"fields": {**fields, "days_left": days}})

@@ -156,7 +156,7 @@ def _generated(data_dir: str, port: str, listened: Sequence[Url], advertised: Se
 
 
 def _hosts(url: Url) -> Sequence[str]:
-    """A port that listens on all addresses of a machine is its localhost, too."""
+    """A port that listens on all addresses can be reached as localhost."""
     return LOCALHOST if url.host in ALL_ADDRESSES else (url.host,)
 
 

@@ -1,4 +1,4 @@
-"""Writes who has changed what (`--audit-log`), one JSON object per line."""
+"""Lists each change with its user (`--audit-log`), one JSON object per line."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ def raise_limit() -> None:
 
 
 def limit() -> int:
-    """Descriptors are smaller than this."""
+    """The process can have this many open descriptors."""
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
@@ -30,7 +30,7 @@ def limit_for_clients() -> int:
 
 
 def limit_for_peers() -> int:
-    """The limit for connections on the peer port. What is above it is for files."""
+    """The limit for connections on the peer port. The remaining descriptors are for files."""
     return limit() - _reserved() // 2
 
 

@@ -1,4 +1,4 @@
-"""Warnings about problems that last: one line tells of many, so that they don't fill the log."""
+"""Rate limits for warnings, so that a problem that lasts doesn't fill the log."""
 
 from __future__ import annotations
 

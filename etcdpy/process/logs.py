@@ -99,7 +99,6 @@ class ThreadHandler(logging.Handler):
         self._capacity_lines = capacity_lines
         self._lines: queue.SimpleQueue[str | None] = queue.SimpleQueue()
         self._dropped = 0  # all dropped lines; only `emit` changes it
-        self._reported = 0  # the dropped lines that the log has mentioned; only the thread changes it
         self._thread = threading.Thread(target=self._write_all, name="log", daemon=True)
         self._thread.start()
 
@@ -124,28 +123,21 @@ class ThreadHandler(logging.Handler):
         self._thread.join(FLUSH_SECONDS)
 
     def _write_all(self) -> None:
+        reported = 0  # the dropped lines that the log has mentioned
         for line in iter(self._lines.get, None):
             self._write(line)
-            if self._dropped > self._reported:
-                self._report_dropped(self._dropped)
-
-    def _report_dropped(self, dropped: int) -> None:
-        fields = {"count": dropped - self._reported}
-        self._reported = dropped
-        self._write(self.format(_make_record(logging.WARNING, "log lines dropped", fields)))
+            if count := self._dropped - reported:
+                reported += count
+                self._write(self.format(_make_record(logging.WARNING, "log lines dropped", {"count": count})))
 
     def _write(self, line: str) -> None:
         data = memoryview(line.encode(errors="backslashreplace") + b"\n")
         with contextlib.suppress(OSError):  # an error can't be logged if the log itself fails
             while data:
-                data = data[self._write_some(data) :]
-
-    def _write_some(self, data: memoryview) -> int:
-        try:
-            return os.write(self._descriptor, data)
-        except BlockingIOError:  # another process that shares the descriptor has made it non-blocking
-            select.select([], [self._descriptor], [])
-            return 0
+                try:
+                    data = data[os.write(self._descriptor, data) :]
+                except BlockingIOError:  # another process that shares the descriptor has made it non-blocking
+                    select.select([], [self._descriptor], [])
 
 
 def _make_record(level: int, message: str, fields: Mapping[str, Any]) -> logging.LogRecord:

@@ -27,15 +27,11 @@ class Expiry:
             self._ticks_to_wait -= 1
         if self._ticks_to_wait or not self._node.is_leader:
             return
-        if self._is_due():
+        deadline = self._store.next_deadline_ns()
+        is_restored = self._store.stopped_ns is not None  # the TTLs of a restored backup go on with the first command
+        if is_restored or (deadline is not None and deadline <= self._node.now_ns()):
             self._ticks_to_wait = REPEAT_TICKS
             self._node.propose(Sync(), self._done)
-
-    def _is_due(self) -> bool:
-        if self._store.stopped_ns is not None:  # the TTLs of a restored backup go on with the first command
-            return True
-        deadline = self._store.next_deadline_ns()
-        return deadline is not None and deadline <= self._node.now_ns()
 
     def _done(self, result: Any) -> None:
         self._ticks_to_wait = 0

@@ -1,6 +1,6 @@
-"""What a full store refuses: everything that needs more space.
+"""A full store refuses all writes that need more space.
 
-It accepts deletions, and extended TTLs. Without that, all registered services would vanish.
+It still accepts deletions, and writes that only extend a TTL. Otherwise, all registered services would expire.
 """
 
 from __future__ import annotations

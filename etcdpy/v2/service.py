@@ -36,7 +36,7 @@ class Service:
         """The number of recursive reads that were executed with `quorum`."""
         self._listings_waiting = 0
         self._listing: tuple[Get, Event] | None = None
-        """The last one, while others wait."""
+        """The last of these reads with its answer. It is kept while other recursive reads wait."""
         self.cluster_id = f"{node.membership.cluster_id:x}"
 
     def write(self, command: Command, done: Done) -> None:

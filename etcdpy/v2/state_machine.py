@@ -54,9 +54,8 @@ class EtcdStateMachine:
             try:
                 results.append(self._apply_one(command, now_ns))
             except (EtcdError, AuthError) as refusal:
-                results.append(
-                    refusal.with_traceback(None)
-                )  # a traceback would keep the objects of this call in memory
+                # A traceback would keep the objects of this call in memory.
+                results.append(refusal.with_traceback(None))
         return results
 
     def membership_changed(self, position: Position) -> None:

@@ -25,7 +25,7 @@ from etcdpy.v3.errors import (
 
 MAX_LEASE_TTL: Final = 9_000_000_000
 MAX_NESTED_OPERATIONS: Final = 2048
-"""For all nested transactions together. etcd has no such limit. There, 128 operations can contain millions of nested
+"""The limit for all nested transactions together. etcd has none: there, 128 operations can contain millions of nested
 ones, and each member would need seconds for them."""
 
 Request: TypeAlias = Range | Put | DeleteRange | Txn | LeaseGrant | None

@@ -51,7 +51,7 @@ class Service:
         self._renewals: dict[int, list[asyncio.Future[int]]] = {}
 
     def header(self, revision: int = 0) -> Fields:
-        """Of an answer. Revision 0 means the present one."""
+        """The header of an answer. Revision 0 means the present one."""
         return {
             "cluster_id": self.cluster.node.membership.cluster_id,
             "member_id": self._member_id,

@@ -148,8 +148,8 @@ def has_put(txn: Sequence[Any]) -> bool:
 
 
 def check(machine: VersionedStateMachine, command: Sequence[Any], caller: Caller | None) -> None:
-    """Raises RequestError unless the caller may execute this command. Members execute the others on their own behalf,
-    or have checked the permission before."""
+    """Raises RequestError unless the caller may execute this command. The commands that are not listed here come from
+    the members themselves, or were checked before they were proposed."""
     auth = machine.auth
     match command[-1]:
         case Op.PUT:

@@ -21,7 +21,7 @@ from etcdpy.v2.api.counters import RequestCounters
 from etcdpy.v2.store.store import Store
 
 PATH: Final = "/etcdpy/figures"
-"""On the peer port, for the other members."""
+"""The path on the peer port, for the other members."""
 
 READS: Final = frozenset(("GET", "HEAD", "QGET"))
 

@@ -17,7 +17,10 @@ SLICE_SECONDS: Final = 0.002
 async def keys_below(store: Store, path: str) -> AsyncIterator[tuple[str, Node]]:
     """The keys and nodes below a directory, without hidden ones. Keys that change in the meantime may be missing, or
     have their old value."""
-    waiting = [(path.rstrip("/"), _find(store, path))]
+    node: Node | None = store.root
+    for name in filter(None, path.split("/")):
+        node = node.children.get(name) if isinstance(node, Directory) else None
+    waiting = [(path.rstrip("/"), node)]
     pause_at = time.monotonic() + SLICE_SECONDS
     while waiting:
         parent, node = waiting.pop()
@@ -31,10 +34,3 @@ async def keys_below(store: Store, path: str) -> AsyncIterator[tuple[str, Node]]
             if time.monotonic() > pause_at:
                 await asyncio.sleep(0)
                 pause_at = time.monotonic() + SLICE_SECONDS
-
-
-def _find(store: Store, path: str) -> Node | None:
-    node: Node | None = store.root
-    for name in filter(None, path.split("/")):
-        node = node.children.get(name) if isinstance(node, Directory) else None
-    return node

@@ -20,11 +20,11 @@ ANSWER_SECONDS: Final = 1.5
 """A member that needs longer is shown as down. To find out whether it is healthy, it may need a second."""
 
 FRESH_SECONDS: Final = 0.5
-"""Ten open pages cause no more questions than one."""
+"""The answers are reused for this time, so that ten open pages cause no more questions than one."""
 
 
 class Heard(NamedTuple):
-    """What a member has answered, or None. An older version answers without figures."""
+    """A member's answer. `figures` is None if it has not answered, and empty if it has an older version."""
 
     member: Member
     figures: Mapping[str, Any] | None

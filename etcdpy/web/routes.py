@@ -1,11 +1,10 @@
 """The routes of the page. It reads and changes keys, users and roles with the public API, like any client. These routes
-answer what the API doesn't."""
+add the data that the API lacks."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable
 
 from etcdpy.golang.form import FormError, parse_query
 from etcdpy.http.app import Route
@@ -47,18 +46,17 @@ class Page:
         user = await self._user(request)
         if user is None:
             return _DENIED
-        return _json({"members": await self._overview.members(), "login": self._login(user)})
-
-    def _login(self, user: str) -> Mapping[str, Any]:
+        members = await self._overview.members()
         state = self._access_control.state
         permissions = permissions_of(state, user)
-        return {
+        login = {
             "is_enabled": state.enabled,
             "user": user,
             "is_administrator": may_administrate(state, user),
             "read": permissions.read,
             "write": permissions.write,
         }
+        return _json({"members": members, "login": login})
 
     async def _search(self, request: Request) -> Response:
         """`/ui/search?below=/services&text=web`"""

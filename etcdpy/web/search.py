@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from etcdpy.v2.store.key_node import File, Node
+from etcdpy.v2.store.key_node import File
 from etcdpy.v2.store.store import Store
 from etcdpy.web.keys import keys_below
 
@@ -20,22 +20,14 @@ async def search(store: Store, path: str, text: str, may_read: Callable[[str], b
     text = text.lower()
     found: list[Mapping[str, Any]] = []
     async for key, node in keys_below(store, path):
-        if _matches(key, node, text) and may_read(key if isinstance(node, File) else f"{key}/"):
+        name = key if "/" in text else key.rpartition("/")[2]
+        matches = text in name.lower() or (isinstance(node, File) and text in node.value.lower())
+        if matches and may_read(key if isinstance(node, File) else f"{key}/"):
             if len(found) == MAX_FOUND:
                 return {"nodes": _sorted(found), "is_cut": True}
-            found.append(_shown(key, node))
+            content = {"value": node.value[:SHOWN_CHARACTERS]} if isinstance(node, File) else {"dir": True}
+            found.append({"key": key, **content, "modifiedIndex": node.modified_index})  # as in `/v2/keys`
     return {"nodes": _sorted(found), "is_cut": False}
-
-
-def _matches(key: str, node: Node, text: str) -> bool:
-    name = key if "/" in text else key[key.rindex("/") + 1 :]
-    return text in name.lower() or (isinstance(node, File) and text in node.value.lower())
-
-
-def _shown(key: str, node: Node) -> Mapping[str, Any]:
-    """As in `/v2/keys`."""
-    content = {"value": node.value[:SHOWN_CHARACTERS]} if isinstance(node, File) else {"dir": True}
-    return {"key": key, **content, "modifiedIndex": node.modified_index}
 
 
 def _sorted(found: list[Mapping[str, Any]]) -> list[Mapping[str, Any]]:

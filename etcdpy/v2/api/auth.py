@@ -133,9 +133,6 @@ class Auth:
         asked = await self._read(read_user, request)
         if asked.user != name:
             raise Refused(400, "User JSON name does not match the name in the URL")
-        return await self._put_user(asked, user)
-
-    async def _put_user(self, asked: UserRequest, user: str) -> Response:
         if (asked.grant or asked.revoke) and asked.roles:
             raise Refused(400, "User JSON contains both roles and grant/revoke")
         password_hash = await self._hash(asked) if asked.password else ""

@@ -27,7 +27,6 @@ PREFIX = "/v2/members"
 METHODS = ("GET", "POST", "DELETE", "PUT")
 
 _HEX_ID = re.compile(r"[0-9a-fA-F]+")
-_UINT64 = 1 << 64
 _REFUSALS: dict[type[MembershipError], tuple[int, str]] = {
     PeerUrlExists: (409, "membership: peerURL exists"),
     MemberExists: (409, "membership: ID exists"),

@@ -174,10 +174,13 @@ def _parse_fields(method: str, form: dict[str, str], quirks: bool) -> _Fields:
     prev_exist = _nullable_boolean(form, "prevExist")
     refresh = bool(_nullable_boolean(form, "refresh"))
     value = form.get("value", "")
-    if refresh:
-        _check_refresh(value, ttl_ns)
-    if not quirks and method in ("PUT", "POST"):
-        _check_ttl(ttl_ns)
+    if refresh and value:
+        raise EtcdError(REFRESH_VALUE, "A value was provided on a refresh")
+    if refresh and ttl_ns is None:
+        raise EtcdError(REFRESH_TTL_REQUIRED, "No TTL value set")
+    # etcd has no limit for TTLs, so this is checked last.
+    if ttl_ns is not None and ttl_ns > MAX_TTL_SECONDS * _SECOND_NS and not quirks and method in ("PUT", "POST"):
+        raise EtcdError(TTL_NOT_A_NUMBER, f'value for "ttl" is larger than {MAX_TTL_SECONDS}')
     return _Fields(
         value,
         prev_value or "",
@@ -234,19 +237,6 @@ def _ttl_ns(form: dict[str, str], quirks: bool) -> int | None:
         wrapped = seconds * _SECOND_NS % _UINT64
         return wrapped - _UINT64 if wrapped >= _UINT64 // 2 else wrapped
     return seconds * _SECOND_NS
-
-
-def _check_refresh(value: str, ttl_ns: int | None) -> None:
-    if value:
-        raise EtcdError(REFRESH_VALUE, "A value was provided on a refresh")
-    if ttl_ns is None:
-        raise EtcdError(REFRESH_TTL_REQUIRED, "No TTL value set")
-
-
-def _check_ttl(ttl_ns: int | None) -> None:
-    """etcd has no such limit, so this is checked last."""
-    if ttl_ns is not None and ttl_ns > MAX_TTL_SECONDS * _SECOND_NS:
-        raise EtcdError(TTL_NOT_A_NUMBER, f'value for "ttl" is larger than {MAX_TTL_SECONDS}')
 
 
 def _get(key: str, fields: _Fields) -> Operation:

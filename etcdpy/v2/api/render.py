@@ -137,6 +137,3 @@ def as_etcd_error(failure: Exception) -> EtcdError:
     if isinstance(failure, EtcdError):
         return failure
     return EtcdError(RAFT_INTERNAL, str(failure) if isinstance(failure, ClusterError) else "etcdserver: internal error")
-
-
-# Other answers

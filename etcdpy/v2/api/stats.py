@@ -37,8 +37,11 @@ class Stats:
         self._started_ns = wall_ns()
 
     async def of_self(self, request: Request) -> Response:
-        status, peers, now_ns = self._cluster.node.status, self._peers, self._wall_ns()
-        since_ns = self._lead_since_ns(now_ns)
+        node, peers, now_ns = self._cluster.node, self._peers, self._wall_ns()
+        status = node.status
+        since_ns = self._started_ns
+        if node.leader_changes:
+            since_ns = now_ns - int((self._monotonic() - node.lead_elected_at) * 1e9)
         return json_response(
             {
                 "name": self._name,
@@ -66,13 +69,6 @@ class Stats:
 
     async def of_store(self, request: Request) -> Response:
         return json_response(dict(self._store.statistics()))
-
-    def _lead_since_ns(self, now_ns: int) -> int:
-        """The time at which the current leader was elected, or this member's start."""
-        node = self._cluster.node
-        if not node.leader_changes:
-            return self._started_ns
-        return now_ns - int((self._monotonic() - node.lead_elected_at) * 1e9)
 
     def _rates(self, prefix: str, traffic: AppendTraffic) -> dict[str, Json]:
         """Messages and bytes per second. etcd leaves out a rate of 0."""

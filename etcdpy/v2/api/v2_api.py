@@ -31,7 +31,9 @@ from etcdpy.v2.state_machine import EtcdStateMachine
 
 class V2Api:
     """`routes` are for the client port, `metrics` for `/metrics`, and `keys` for the fast lane. `access_control` also
-    protects pages that don't belong to an API, and `requests` counts. Create it in the running event loop."""
+    protects pages that don't belong to an API. `requests` counts the requests for keys.
+
+    Create it in the running event loop."""
 
     def __init__(
         self,

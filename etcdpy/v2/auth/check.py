@@ -43,10 +43,10 @@ def may_administrate(state: AuthState, user: str) -> bool:
 
 def permissions_of(state: AuthState, user: str) -> Permissions:
     """The patterns of all keys that the user may read and write."""
-    names = [role.permissions for role in (_roles(state, user) if user else filter(None, [state.roles.get(GUEST)]))]
+    roles = _roles(state, user) if user else [role for role in state.roles.values() if role.name == GUEST]
     return Permissions(
-        tuple(sorted({pattern for permissions in names for pattern in permissions.read or ()})),
-        tuple(sorted({pattern for permissions in names for pattern in permissions.write or ()})),
+        tuple(sorted({pattern for role in roles for pattern in role.permissions.read or ()})),
+        tuple(sorted({pattern for role in roles for pattern in role.permissions.write or ()})),
     )
 
 

@@ -233,10 +233,13 @@ class AuthState:
     def _update_role(self, change: Role) -> Role:
         old = self.role(change.name)
         grant, revoke = change.grant, change.revoke
-        permissions = old.permissions if grant is None else _granted(old.permissions, grant)
+        read, write = old.permissions.read, old.permissions.write
+        if grant is not None:
+            read, write = _added(read, grant.read, "read"), _added(write, grant.write, "write")
         if revoke is not None:
-            permissions = _revoked(permissions, revoke)
-        updated = Role(change.name, permissions)
+            read = tuple(sorted(set(read or ()) - set(revoke.read or ())))
+            write = tuple(sorted(set(write or ()) - set(revoke.write or ())))
+        updated = Role(change.name, Permissions(read, write))
         if updated == old:
             raise AuthError(400, "Role not updated. Use grant/revoke to update the role.")
         self._set_role(updated)
@@ -294,10 +297,6 @@ def _is_empty(permissions: Permissions | None) -> bool:
     return permissions is None or permissions.is_empty
 
 
-def _granted(old: Permissions, new: Permissions) -> Permissions:
-    return Permissions(_added(old.read, new.read, "read"), _added(old.write, new.write, "write"))
-
-
 def _added(old: Names, new: Names, kind: str) -> Names:
     patterns = set(old or ())
     for pattern in new or ():
@@ -305,10 +304,3 @@ def _added(old: Names, new: Names, kind: str) -> Names:
             raise AuthError(409, f"Granting duplicate {kind} permission {pattern}")
         patterns.add(pattern)
     return tuple(sorted(patterns))
-
-
-def _revoked(old: Permissions, gone: Permissions) -> Permissions:
-    return Permissions(
-        tuple(sorted(set(old.read or ()) - set(gone.read or ()))),
-        tuple(sorted(set(old.write or ()) - set(gone.write or ()))),
-    )

@@ -44,7 +44,7 @@ NODE_BYTES: Final = 240
 # must use the same number, because otherwise the log would give them different states.
 EXPIRED_AT_ONCE: Final = 2000
 
-# More changes than a cluster makes between a backup and its restoration.
+# A restore adds this to the index. It is more than the number of changes that a cluster can make after a backup.
 RESTORED_INDEX_STEP: Final = 1_000_000_000
 
 # 2000-01-01T00:00:00Z. As in etcd, a new node with an earlier expiration never expires. Only a TTL that overflows gives
@@ -183,9 +183,8 @@ class Store:
         """
         in_past = 0 < since <= self.index
         replay = list(self.history.scan(path, recursive, since)) if in_past else []
-        is_served = bool(replay) and (
-            self._quirks or not stream
-        )  # in etcd, a stream with past events ends after one event
+        # In etcd, a stream with past events ends after one event.
+        is_served = bool(replay) and (self._quirks or not stream)
         if is_served:
             del replay[1:]
         live_since = max(since, self.index + 1)

@@ -43,7 +43,8 @@ class Audit:
     ) -> Fields:
         user = ""
         try:
-            user = await self._user_of(request)  # first, because the change may end the token
+            caller = self._service.identify(request.authorization or None)  # first: the change may end the token
+            user = caller.user if caller else (await self._v2_user(request.credentials) or "")
             answer = await execute()
         except RequestError as refusal:
             if refusal.kind in (DENIED, EMPTY_USER, INVALID_TOKEN):
@@ -56,13 +57,9 @@ class Audit:
             self._log.add(user, request.address, f"v3/{action}", subject, revision)
         return answer
 
-    async def _user_of(self, request: Request) -> str:
-        caller = self._service.identify(request.authorization or None)
-        return caller.user if caller else await self._v2_user(request.credentials) or ""
-
 
 def _changes(path: str, request: Fields, answer: Fields) -> Iterator[tuple[str, str]]:
-    """The action and the subject of each change. A transaction stands for the writes that it has executed."""
+    """The action and the subject of each change. For a transaction, these are the writes that it has executed."""
     if path != "kv/txn":
         yield path, _subject(request) or _subject(answer.get("member", answer))
         return

@@ -34,13 +34,13 @@ from etcdpy.v3.service import Service
 
 PREFIXES: Final = ("/v3/", "/v3beta/")
 JSON_OVERHEAD_BYTES: Final = 512 << 10
-"""A request with base64 and names may be larger than the limit for what it means."""
+"""The limit of a request counts only its keys and values. Its JSON may be twice as large, plus this."""
 
 OBJECTS: Final = 5
-"""A transaction has at most so many JSON objects for each operation that is allowed."""
+"""A transaction has at most this many JSON objects for each operation that is allowed."""
 
 FIELDS: Final = 13
-"""The fields of the largest message."""
+"""The number of fields in the largest message."""
 
 Function: TypeAlias = Callable[[Fields, str | None], Awaitable[Fields]]
 """Gets the request and the client's token."""
@@ -172,7 +172,10 @@ class Gateway:
             try:
                 body = await self._read(request)
                 fields = _decoded(method.request, body, self._limits)
-                await self._check(method)
+                if method.needs_version:
+                    await self._service.check_version()
+                if not method.works_on_learners:
+                    self._service.check_vote()
                 await self._admit(request)
                 if method.request is messages.AUTHENTICATE:
                     fields["address"] = request.address
@@ -184,12 +187,6 @@ class Gateway:
                 return answers.error(refusal.kind)
 
         return handle
-
-    async def _check(self, method: Method) -> None:
-        if method.needs_version:
-            await self._service.check_version()
-        if not method.works_on_learners:
-            self._service.check_vote()
 
     async def _read(self, request: Request) -> bytes:
         """The body of a client that may use this API. Raises RequestError."""
@@ -219,7 +216,7 @@ class Gateway:
         return self._watch(requests, request.authorization or None, may_use)
 
     async def _serve_keep_alive(self, request: Request) -> Response | Stream:
-        """The first answer decides about the status."""
+        """The first answer decides the HTTP status."""
         try:
             requests = await self._stream_requests(request, messages.LEASE_ID)
             if isinstance(requests, Response):

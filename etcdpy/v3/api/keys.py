@@ -27,13 +27,13 @@ from etcdpy.v3.store.transaction import DeleteResult, OperationResult, PutResult
 Done: TypeAlias = Callable[[Fields | RequestError], None]
 
 PUT_BYTES: Final = 256
-"""What etcd adds to the size of each key, when it compares the size of the store with the quota."""
+"""etcd adds this to the size of each key when it compares the size of the store with the quota."""
 
 MAX_ANSWER_BYTES: Final = 64 << 20
-"""Clients can read more in parts, with a `limit`."""
+"""A client that needs more must read it in parts, with a `limit`."""
 
 MAX_DEPTH: Final = 128
-"""Of nested transactions. Each of them may have fewer operations than its parent, so valid ones have fewer levels."""
+"""The limit for nested transactions. Valid ones have fewer levels: each allows fewer operations than its parent."""
 
 _TARGETS: Final = {
     CompareTarget.VERSION: ("version", 0),
@@ -82,7 +82,9 @@ class Keys:
             return
         check(txn, self._max_txn_operations)
         if is_read:
-            self._read(txn, token, _is_serializable(request), done)
+            # A transaction without reads only compares keys, and its answer must not be old.
+            reads = [one["request_range"] for one in (*request.get("success", ()), *request.get("failure", ()))]
+            self._read(txn, token, bool(reads) and all(read.get("serializable") for read in reads), done)
         else:
             self._write(txn, token, done)
 
@@ -201,12 +203,6 @@ def _operation_of(request: Fields, depth: int) -> Any:
         case {"request_txn": txn}:
             return txn_of(txn, depth + 1)
     return None
-
-
-def _is_serializable(request: Fields) -> bool:
-    """A transaction without reads compares keys, and its answer must not be old."""
-    operations = [*request.get("success", ()), *request.get("failure", ())]
-    return bool(operations) and all(one["request_range"].get("serializable") for one in operations)
 
 
 # Answers

@@ -1,6 +1,6 @@
 """Converts the fields of messages from and to JSON, as etcd's gateway does (Go: golang/protobuf 1.5, jsonpb).
 
-Each kind of value decodes what the JSON parser found, and encodes a Python value. A number may be in quotes, and 64-bit
+Each kind of value decodes a parsed JSON value, and encodes a Python value. A number may be in quotes, and 64-bit
 numbers always are in answers. Values that are zero are left out of answers.
 """
 

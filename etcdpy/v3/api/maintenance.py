@@ -16,11 +16,11 @@ GET: Final = 0
 ACTIVATE: Final = 1
 DEACTIVATE: Final = 2
 HASHED_AT_ONCE: Final = 2000
-"""Keys. Between two portions, other clients are served."""
+"""The number of keys in a portion. Between two portions, other clients are served."""
 
 
 class Maintenance:
-    """With authentication, only administrators may use most of it."""
+    """With authentication, most of these methods are only for administrators."""
 
     def __init__(self, service: Service) -> None:
         self._service = service

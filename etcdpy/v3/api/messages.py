@@ -19,7 +19,7 @@ from etcdpy.v3.api.kinds import (
 )
 
 LEVELS: Final = 200
-"""Of nested transactions. Valid ones have fewer."""
+"""The limit for the levels of nested transactions. Valid ones have fewer."""
 
 
 HEADER: Final = Message(cluster_id=UINT64, member_id=UINT64, revision=INT64, raft_term=UINT64)

@@ -32,7 +32,7 @@ from etcdpy.v3.service import Service
 from etcdpy.v3.state_machine import VersionedStateMachine
 
 OLD_AND_NEW: Final = ("", "kv/")
-"""etcd still has the older paths, too."""
+"""Three lease methods have two paths, as in etcd: `lease/…` and `kv/lease/…`."""
 
 
 class V3Api:
@@ -57,7 +57,7 @@ class V3Api:
         def hash_of(name: str) -> str | None:
             """`name` is a `login_name`."""
             user = machine.auth.users.get(bytes.fromhex(name).decode())
-            return user.password_hash or None if user else None
+            return (user.password_hash or None) if user else None
 
         def watch(requests: Sequence[Fields], token: str | None, may_use: Callable[[], bool]) -> Stream:
             progress_seconds = config.experimental_watch_progress_notify_interval

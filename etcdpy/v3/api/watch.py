@@ -1,7 +1,7 @@
 """The service Watch (etcd 3.5, v3rpc/watch.go): many watches on one stream.
 
 The history of the store is the queue of each watch. So a client that reads slowly costs no memory, and gets all events
-when it reads again. Its watch ends only if compaction has removed what it still needs.
+when it reads again. Its watch ends only if compaction has removed events that it still needs.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ NO_DELETE: Final = 1
 PROGRESS_SPREAD: Final = 0.1
 
 MAX_WATCHES: Final = 100_000
-"""On one member."""
+"""The limit for all watches on one member."""
 
 _CODES: Final = {
     INVALID_ARGUMENT: "InvalidArgument",
@@ -60,7 +60,7 @@ class _Watch:
         self.postpone_progress()
 
     def postpone_progress(self) -> None:
-        """The reports of many watches are not sent at the same time."""
+        """The pause varies, so that the reports of many watches are not sent at the same time."""
         pause = self._progress_seconds * random.uniform(1, 1 + PROGRESS_SPREAD)
         self.progress_at = asyncio.get_running_loop().time() + pause
 
@@ -115,8 +115,10 @@ class WatchStream:
             self._create(request["create_request"])
         elif "cancel_request" in request:
             self._cancel(request["cancel_request"].get("watch_id", 0))
-        elif "progress_request" in request and self._is_up_to_date():
-            self._write({"header": self._service.header(), "watch_id": NO_WATCH})
+        elif "progress_request" in request and self._watches:
+            revision = self._service.machine.store.revision
+            if all(watch.has_reached(revision) for watch in self._watches.values()):
+                self._write({"header": self._service.header(), "watch_id": NO_WATCH})
 
     def _create(self, request: Fields) -> None:
         key, end = request.get("key") or b"\0", request.get("range_end", b"")
@@ -168,13 +170,8 @@ class WatchStream:
             self._service.machine.store.unwatch(watch.watcher)
             self._write({"header": self._service.header(), "watch_id": id, "canceled": True, **more})
 
-    def _is_up_to_date(self) -> bool:
-        """Whether the client knows all events up to the present revision."""
-        revision = self._service.machine.store.revision
-        return bool(self._watches) and all(watch.has_reached(revision) for watch in self._watches.values())
-
     async def _wait(self) -> None:
-        """For events, or until it is time to tell the progress."""
+        """Waits for events, or until a progress report is due. Sends the due reports."""
         reporting = [watch for watch in self._watches.values() if watch.notifies_progress]
         with suppress(TimeoutError):
             async with asyncio.timeout_at(min((watch.progress_at for watch in reporting), default=None)):
@@ -213,7 +210,10 @@ class WatchStream:
             if events:
                 watch.postpone_progress()
                 header = self._service.header(read.revision)
-                listed = [_fields(event) for event in events]
+                listed = [
+                    {"type": 0 if event.record.version else 1, "kv": event.record, "prev_kv": event.previous}
+                    for event in events
+                ]
                 self._write({"header": header, "watch_id": watch.id, "fragment": number < len(parts), "events": listed})
 
     def _parts(self, events: Sequence[Event]) -> Iterator[Sequence[Event]]:
@@ -236,7 +236,7 @@ class WatchStream:
 
     @property
     def _auth_state(self) -> tuple[bool, int, bool]:
-        """It changes when somebody may have lost a permission."""
+        """A value that changes when a user may have lost a permission."""
         auth = self._service.machine.auth
         return auth.enabled, auth.revision, self._may_use()
 
@@ -250,7 +250,3 @@ class WatchStream:
                 self._check_permission(watch.watcher.key, watch.watcher.end)
             except RequestError:
                 self._cancel(watch.id, cancel_reason=DENIED.message)
-
-
-def _fields(event: Event) -> Fields:
-    return {"type": 0 if event.record.version else 1, "kv": event.record, "prev_kv": event.previous}

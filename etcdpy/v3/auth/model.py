@@ -31,6 +31,9 @@ from etcdpy.v3.errors import (
 ROOT: Final = "root"
 """The name of a user and of a role. The role may do everything."""
 
+_READING: Final = frozenset((PermissionKind.READ, PermissionKind.READWRITE))
+_WRITING: Final = frozenset((PermissionKind.WRITE, PermissionKind.READWRITE))
+
 
 class User(NamedTuple):
     """`roles` are sorted. Without a `password_hash`, the user can't log in with a password."""
@@ -52,8 +55,6 @@ class AuthState:
         self.secret = b""
         self.users: dict[str, User] = {}
         self.roles: dict[str, tuple[Permission, ...]] = {}
-        self.on_change: list[Callable[[], object]] = []
-        """Called after each change."""
         self._permissions: dict[str, Permissions] = {}
         self._changes: dict[int, Callable[..., None]] = {
             Op.AUTH_ENABLE: self._enable,
@@ -73,8 +74,6 @@ class AuthState:
         """Executes an `AuthChange`. Raises RequestError, and then nothing has changed."""
         self._changes[command[-1]](*command[:-1])
         self._permissions.clear()
-        for notify in self.on_change:
-            notify()
 
     # Checks
 
@@ -106,16 +105,14 @@ class AuthState:
     def _allows(self, name: str, key: bytes, end: bytes, kind: int) -> bool:
         permissions = self._permissions.get(name)
         if permissions is None:
-            permissions = self._permissions[name] = self._permissions_of(name)
+            user = self.users.get(name)
+            roles = user.roles if user else ()
+            granted = [one for role in roles for one in self.roles.get(role, ())]
+            read = [(one.key, one.end) for one in granted if one.kind in _READING]
+            write = [(one.key, one.end) for one in granted if one.kind in _WRITING]
+            permissions = self._permissions[name] = Permissions(Ranges(read), Ranges(write))
         ranges = permissions.read if kind == PermissionKind.READ else permissions.write
         return ranges.contain(key, end)
-
-    def _permissions_of(self, name: str) -> Permissions:
-        user = self.users.get(name)
-        granted = [one for role in (user.roles if user else ()) for one in self.roles.get(role, ())]
-        read = [(one.key, one.end) for one in granted if one.kind in (PermissionKind.READ, PermissionKind.READWRITE)]
-        write = [(one.key, one.end) for one in granted if one.kind in (PermissionKind.WRITE, PermissionKind.READWRITE)]
-        return Permissions(Ranges(read), Ranges(write))
 
     # Snapshots
 
@@ -129,8 +126,6 @@ class AuthState:
         self.users = {name: User(password_hash, tuple(granted)) for name, password_hash, granted in users}
         self.roles = {name: tuple(Permission(*row) for row in rows) for name, rows in roles}
         self._permissions.clear()
-        for notify in self.on_change:
-            notify()
 
     # Changes
 

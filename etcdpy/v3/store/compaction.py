@@ -1,6 +1,6 @@
 """Removes old versions.
 
-`compact` forbids reading what is older than a revision. That is all that the members must agree on. Afterwards, `trim`
+`compact` makes all revisions before a given one unreadable. The members must agree only on this. Afterwards, `trim`
 frees the memory in small portions. It visits the changes in their order, and each change frees the version before it.
 So the work is proportional to the changes since the last compaction, and not to the number of keys.
 
@@ -34,7 +34,11 @@ def trim(keys: Keyspace, limit: int) -> bool:
         keys.dropped = keys.cut = history.first
         changes = history.at(history.first)
         while changes and limit > 0:
-            _forget(keys, changes.pop())
+            change = changes.pop()
+            _cut(keys, change)
+            if not change.version and keys.deleted.get(change.key) is change:
+                keys.deleted.remove(change.key)
+                keys.bytes -= KEY_BYTES + len(change.key) + VERSION_BYTES
             limit -= 1
         if limit <= 0:
             return True
@@ -58,13 +62,6 @@ def leave_only_living(keys: Keyspace, revision: int) -> None:
     keys.revision, keys.next_revision = revision, revision + 1
     keys.compacted = keys.cut = revision
     keys.dropped = revision - 1
-
-
-def _forget(keys: Keyspace, record: Record) -> None:
-    _cut(keys, record)
-    if not record.version and keys.deleted.get(record.key) is record:
-        keys.deleted.remove(record.key)
-        keys.bytes -= KEY_BYTES + len(record.key) + VERSION_BYTES
 
 
 def _cut(keys: Keyspace, record: Record) -> None:

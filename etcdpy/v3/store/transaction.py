@@ -67,7 +67,7 @@ class _Branch:
 
 
 MAX_VISITS: Final = 200_000
-"""All ranges of a transaction together may contain so many keys, and once more all keys of the store. Otherwise, a
+"""All ranges of a transaction together may contain this many keys more than the store has. Otherwise, a
 small transaction could keep all members busy for seconds, and again after a restart."""
 
 # Plain numbers, because each use of an enum's member needs a lookup, several times for each operation.

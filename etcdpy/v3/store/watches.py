@@ -69,7 +69,8 @@ class Watches:
 
     def notify(self, slot: Slot) -> None:
         """Called after each revision, with its changes."""
-        for record in slot if isinstance(slot, list) else (slot,):
+        records = slot if isinstance(slot, list) else [slot]
+        for record in records:
             for watcher in self._watching(record.key):
                 if not watcher.unread and watcher.active and watcher.wants(record):
                     self._wake(watcher, record.mod_revision)
@@ -85,7 +86,7 @@ class Watches:
     def read(
         self, watcher: Watcher, keys: Keyspace, revisions: int = REVISIONS_AT_ONCE, bytes: int = BYTES_AT_ONCE
     ) -> Events:
-        """Reads at most so many revisions, and ends after the one that exceeds `bytes`. There is more to read while
+        """Reads at most `revisions` revisions, and ends after the one that exceeds `bytes`. There is more to read while
         `watcher.unread` is not 0. Raises RequestError if compaction has overtaken the watch."""
         revision = watcher.unread
         if not revision:
@@ -94,7 +95,8 @@ class Watches:
             raise RequestError(COMPACTED)
         events: list[Event] = []
         for slot in keys.history.some(revision, revisions):
-            for record in slot if isinstance(slot, list) else (slot,):
+            records = slot if isinstance(slot, list) else [slot]
+            for record in records:
                 if watcher.wants(record):
                     event = watcher.event(record, keys.compacted)
                     events.append(event)
