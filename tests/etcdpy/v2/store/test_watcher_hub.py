@@ -162,6 +162,7 @@ class TestThePast:
         put(store, "/dd/k")
         store.delete("/dd", False, True, NOW)
         assert Client(store, "/dd/k", since=2, stream=False).heard == ["delete /dd"]
+        assert Client(store, "/dd/never", since=1, stream=False).heard == ["delete /dd"]  # as in etcd
         assert Client(store, "/ddx", since=1, stream=False).heard == []
         assert Client(store, "/dd/k", since=1, recursive=True).heard == ["set /dd/k", "delete /dd"]
 
