@@ -124,6 +124,19 @@ def test_make_run_stops_at_ctrl_c_and_keeps_the_data(checkout: tuple[Path, list[
         stop(terminal, directory, urls)
 
 
+def test_closing_the_terminal_ends_the_members_and_the_compiler(checkout: tuple[Path, list[str]]) -> None:
+    directory, urls = checkout
+    try:
+        with Terminal(["env", f"--chdir={directory}", "sh", "-c", "make --old-file=.venv/ready run; exit"]) as terminal:
+            wait_until_healthy(directory, urls, terminal)
+            wait_until_compiling(directory, terminal)
+        wait_until(lambda: processes(directory) == {}, terminal)
+    finally:
+        for pid in processes(directory):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+
+
 def processes(directory: Path) -> dict[int, int]:
     """The processes with a working directory in this one, and their scheduling policies."""
     found = {}
