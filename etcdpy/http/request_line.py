@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-MAX_REQUEST_LINE_BYTES: Final = 1 << 20
+MAX_REQUEST_LINE_BYTES: Final = (1 << 20) + len("\r\n")
 MAX_PARSED_LINE_BYTES: Final = 8190
 """The parser's limit for request lines and header lines."""
 

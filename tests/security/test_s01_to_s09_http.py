@@ -105,8 +105,9 @@ def test_s03_heads_within_the_limits_are_answered(member: Member) -> None:
     headers = "".join(f"X{number}: {'a' * 60}\r\n" for number in range(80))
     assert member.ask("GET", f"/v2/keys/{'a' * 7000}", headers=headers)[0] == 404
     assert member.ask("GET", "/version", headers=f"X: {'a' * 8000}\r\n")[0] == 200
-    longest = MIB - len("GET /version? HTTP/1.1\r\n")
+    longest = MIB - len("GET /version? HTTP/1.1")
     assert member.ask("GET", f"/version?{'a' * longest}")[0] == 200
+    assert member.ask("GET", f"/version?{'a' * (longest + 1)}")[0] == 431
 
 
 @pytest.mark.parametrize("before", [0, 1, 2])
