@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+from functools import partial
 
 from cluster.tls.contexts import HANDSHAKE_SECONDS, SHUTDOWN_SECONDS, ProtocolFactory, Tls
 from etcdpy.golang.url import Url
@@ -62,7 +63,8 @@ class _Port:
         self.tls: Tls | None = None
         self.is_plain = False
         self._listening = listening
-        self._protocol: ProtocolFactory = lambda: FirstByte(protocol, silent, descriptors)
+        self._protocol = protocol
+        self._silent_protocol: ProtocolFactory = lambda: FirstByte(protocol, silent, descriptors)
         self._descriptors = descriptors
         self._silent = silent
         self._server: asyncio.Server | None = None
@@ -72,7 +74,7 @@ class _Port:
         """The event loop's server accepts faster than we do. But it would begin every connection with TLS, or none."""
         if self.tls is None:
             loop = asyncio.get_running_loop()
-            self._server = await loop.create_server(self._protocol, sock=self._listening, backlog=BACKLOG)
+            self._server = await loop.create_server(self._silent_protocol, sock=self._listening, backlog=BACKLOG)
         else:
             self._accept_later()
 
@@ -104,48 +106,44 @@ class _Port:
                 client.close()
                 continue
             client.setblocking(False)
-            task = asyncio.get_running_loop().create_task(self._connect(client))
+            self._peek(client)
+
+    def _peek(self, client: socket.socket) -> None:
+        """Connects the client when its first byte is there, and leaves the byte in the socket. A silent connection has
+        no task, because it must give up its descriptor at once when a newer one needs room."""
+        loop = asyncio.get_running_loop()
+        loop.remove_reader(client)
+        self._silent.discard(client)
+        try:
+            first_byte = client.recv(1, socket.MSG_PEEK)
+        except BlockingIOError:
+            loop.add_reader(client, self._peek, client)
+            self._silent.add(client, partial(_close_silent, client))
+        except OSError:  # the client left
+            client.close()
+        else:
+            task = loop.create_task(self._connect(client, first_byte))
             self._connecting.add(task)
             task.add_done_callback(self._connecting.discard)
 
-    async def _connect(self, client: socket.socket) -> None:
+    async def _connect(self, client: socket.socket, first_byte: bytes) -> None:
         connect = asyncio.get_running_loop().connect_accepted_socket
         with contextlib.suppress(OSError):  # the client left, or its handshake failed
-            first_byte = await self._first_byte(client)
             if self.tls is None or (self.is_plain and first_byte != TLS_HANDSHAKE):
                 await connect(self._protocol, client)
                 return
             await connect(
-                self.tls.guard(self._protocol),
+                self.tls.guard(self._silent_protocol),
                 client,
                 ssl=self.tls.listening,
                 ssl_handshake_timeout=HANDSHAKE_SECONDS,
                 ssl_shutdown_timeout=SHUTDOWN_SECONDS,
             )
 
-    async def _first_byte(self, client: socket.socket) -> bytes:
-        """Leaves the byte in the socket. Empty if the client sends nothing more."""
-        task = asyncio.current_task()
-        assert task is not None
-        self._silent.add(task, task.cancel)
-        try:
-            await _readable(client)
-            return client.recv(1, socket.MSG_PEEK)
-        except BaseException:
-            client.close()
-            raise
-        finally:
-            self._silent.discard(task)
 
-
-async def _readable(client: socket.socket) -> None:
-    loop = asyncio.get_running_loop()
-    is_readable = asyncio.Event()
-    loop.add_reader(client, is_readable.set)
-    try:
-        await is_readable.wait()
-    finally:
-        loop.remove_reader(client)
+def _close_silent(client: socket.socket) -> None:
+    asyncio.get_running_loop().remove_reader(client)
+    client.close()
 
 
 async def _bound(url: Url) -> socket.socket:

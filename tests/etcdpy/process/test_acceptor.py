@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import datetime
+import fcntl
 import gc
 import os
 import resource
@@ -143,6 +145,28 @@ def test_the_oldest_silent_connections_make_room_for_new_ones(tls: Tls | None) -
         assert all([await is_served(client) for client in [speaking, *silent[-90:]]])
 
     set_limit(400)  # a quarter of it is 100
+    run(tls, scenario)
+
+
+@pytest.mark.parametrize(("before", "after"), [(400, 0), (0, 400)])
+def test_a_client_gets_in_among_silent_connections_that_arrive_at_once(
+    tls: Tls | None, before: int, after: int
+) -> None:
+    """The member's limit is 256. The clients' descriptors are above it, as if they were in another process."""
+
+    def connected(address: tuple[str, int]) -> socket.socket:
+        with socket.create_connection(address) as client:
+            return socket.socket(fileno=fcntl.fcntl(client, fcntl.F_DUPFD_CLOEXEC, 256))
+
+    async def scenario(connect: Clients) -> None:
+        address = (await connect()).getpeername()
+        set_limit(1000)
+        with contextlib.ExitStack() as stack:
+            clients = [stack.enter_context(connected(address)) for _ in range(before + 1 + after)]
+            clients[before].setblocking(False)
+            assert await is_served(clients[before])
+
+    set_limit(256)
     run(tls, scenario)
 
 
