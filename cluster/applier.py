@@ -11,11 +11,12 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Protocol
 
 from cluster.codec import Kind, pack_value, prefix_of, unpack_payload, unpack_value
-from cluster.members.cluster_version import FIRST, ClusterVersion
+from cluster.members.cluster_version import FIRST, ClusterVersion, Version
 from cluster.members.membership import Member, Membership, MembershipError, unpack_member
 from cluster.proposals import Proposals
 from cluster.state_machine import Position, StateMachine, UnknownCommand
 from raft import confchange
+from raft.errors import ConfChangeRefused
 from raft.messages import ConfChange, ConfChangeType, ConfState, Entry, EntryType, Snapshot
 
 
@@ -28,6 +29,26 @@ class SavedState(Protocol):
 
     def pieces(self) -> Iterable[bytes]:
         """The pieces from the state machine's `dump`."""
+
+
+def is_readable(entry: Entry) -> bool:
+    """Whether an `Applier` can decode the entry. In the log, any other entry would stop all members, at every start.
+    Commands and unknown kinds are not checked."""
+    try:
+        if entry.type == EntryType.CONF_CHANGE:
+            proposal_id, fields = unpack_value(confchange.decode(entry.data).context)
+            unpack_member(fields)
+        else:
+            kind, proposal_id, body = unpack_payload(entry.data)
+            if kind == Kind.COMMANDS and not isinstance(body, list):
+                return False
+            if kind == Kind.ATTRIBUTES and list(map(type, body)) != [int, str, list]:
+                return False
+            if kind == Kind.VERSION:
+                Version.parse(body)
+    except (ValueError, TypeError, AttributeError, ConfChangeRefused):
+        return False
+    return isinstance(proposal_id, int)
 
 
 class Applier:

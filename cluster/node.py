@@ -13,7 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster.applier import Applier
+from cluster.applier import Applier, is_readable
 from cluster.clock import ClusterClock
 from cluster.codec import PREFIX_SIZE, Kind, Payload, pack_payload, pack_value, prefix_of, with_prefix
 from cluster.errors import (
@@ -339,7 +339,7 @@ class ClusterNode:
         if self._lead not in (NONE, lead):
             self.leader_changes += 1
         self.lead_elected_at = self._monotonic()
-        self._reads.ask_again(sent_before=self.lead_elected_at + 1)
+        self._reads.ask_new_leader()
         if self.is_leader:
             self._clock.become_leader()
 
@@ -423,6 +423,9 @@ class ClusterNode:
         if not self.is_leader:
             return
         for entry in message.entries:
+            if not is_readable(entry):
+                log.warning("malformed proposal from a peer dropped", extra={"fields": {"from": f"{message.sender:x}"}})
+                continue
             if entry.type == EntryType.NORMAL:
                 if prefix_of(entry.data) != self._raw.term:
                     continue

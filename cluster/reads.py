@@ -2,7 +2,7 @@
 
 A read waits for the next round. The round waits until a majority has confirmed the leader, and then until this member
 has applied the entry at its index. A round may get lost with a message or a leader. Then its reads are repeated, which
-is safe.
+is safe. But a round that times out may only be slow, so its repetition has no timeout: raft reports if it is lost.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ class Reading:
 class _Round(NamedTuple):
     sent: float
     readings: list[Reading]
+    is_repetition: bool
 
 
 class Reads:
@@ -37,6 +38,7 @@ class Reads:
         self._rounds: dict[bytes, _Round] = {}
         self._confirmed: list[tuple[int, list[Reading]]] = []
         self._count = 0
+        self._is_repetition_due = False
 
     def __len__(self) -> int:
         """The number of reads that wait for a round."""
@@ -49,8 +51,9 @@ class Reads:
         """Starts a round for all waiting reads. Returns the context for the ReadIndex request."""
         self._count += 1
         context = self._count.to_bytes(8, "big")
-        self._rounds[context] = _Round(now, self._waiting)
+        self._rounds[context] = _Round(now, self._waiting, self._is_repetition_due)
         self._waiting = []
+        self._is_repetition_due = False
         return context
 
     def confirm(self, read_states: Iterable[ReadState]) -> None:
@@ -74,12 +77,21 @@ class Reads:
                 reading.done(None)
 
     def ask_again(self, sent_before: float) -> None:
-        """Makes the reads of dropped rounds, and of rounds that were sent before this time, wait for a new round. Call
-        this regularly."""
+        """Makes the reads of dropped rounds, and of first rounds that were sent before this time, wait for a new round.
+        Call this regularly."""
         self._waiting.extend(self._dropped)
         self._dropped.clear()
-        for context in [context for context, round_ in self._rounds.items() if round_.sent < sent_before]:
-            self._waiting.extend(self._rounds.pop(context).readings)
+        for context, round_ in list(self._rounds.items()):
+            if round_.sent < sent_before and not round_.is_repetition:
+                self._waiting.extend(self._rounds.pop(context).readings)
+                self._is_repetition_due = True
+
+    def ask_new_leader(self) -> None:
+        """Makes all unconfirmed reads wait for a new round."""
+        for readings in [self._dropped, *[round_.readings for round_ in self._rounds.values()]]:
+            self._waiting.extend(readings)
+        self._dropped.clear()
+        self._rounds.clear()
 
     def take_expired(self, begun_before: float) -> list[Reading]:
         """Removes and returns all reads that were requested before this time."""

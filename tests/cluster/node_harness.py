@@ -49,17 +49,18 @@ class Ledger:
 
 
 class Disk:
-    """`StoragePort` over raft's MemoryStorage; each save takes one turn of the event loop, as with a worker thread."""
+    """`StoragePort` over raft's MemoryStorage; each save takes `seconds`, and at least one turn of the event loop."""
 
     def __init__(self, voters: tuple[int, ...]) -> None:
         self.stored = MemoryStorage(ConfState(voters))
         self.has_room = True
+        self.seconds = 0.0
         self.hangs: asyncio.Event | None = None
 
     async def save(
         self, hard_state: HardState | None, entries: Sequence[Entry], snapshot: Snapshot | None, *, must_sync: bool
     ) -> None:
-        await (self.hangs.wait() if self.hangs is not None else asyncio.sleep(0))
+        await (self.hangs.wait() if self.hangs is not None else asyncio.sleep(self.seconds))
         self.stored.save(hard_state, entries, snapshot)
 
 

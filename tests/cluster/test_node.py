@@ -9,14 +9,16 @@ from typing import Any
 
 import pytest
 
+from cluster.codec import Kind, pack_value, with_prefix
 from cluster.errors import NoSpace, RequestTimeout, RequestTimeoutLeaderFailure, RequestTooLarge, Stopped
 from cluster.members.membership import Member
 from cluster.node import MAX_WAITING_MESSAGES, ClusterNode
 from cluster.proposals import MAX_COMMAND_BYTES
 from cluster.storage.wal.record import MAX_PAYLOAD_BYTES
 from cluster.transport.frame import MAX_FRAME_BYTES
+from raft import confchange
 from raft.config import Config
-from raft.messages import ConfChangeType, Message, MessageType
+from raft.messages import ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType
 from tests.cluster import node_harness
 from tests.cluster.node_harness import TICK_SECONDS, Cluster
 from tests.support.simulated_time import in_simulated_time
@@ -162,6 +164,76 @@ def test_reads_are_repeated_after_a_change_of_leader() -> None:
             assert done == [None]
 
     run(scenario)
+
+
+def test_a_read_is_repeated_after_its_message_was_lost() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            leader, follower = await cluster.elect(), cluster.follower()
+            cluster.network.cut.add(follower.status.member_id)
+            done = read(follower)
+            await asyncio.sleep(TICK_SECONDS)
+            cluster.network.cut.clear()
+            await until(lambda: done, "an answer")
+            assert done == [None]
+            assert cluster.leader is leader
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("size", "through"), [(1, "leader"), (3, "leader"), (3, "follower")])
+def test_reads_finish_while_each_save_takes_longer_than_the_election_timeout(size: int, through: str) -> None:
+    async def scenario() -> None:
+        async with Cluster(size) as cluster:
+            leader = await cluster.elect()
+            for disk in cluster.disks.values():
+                disk.seconds = 30 * TICK_SECONDS
+            done = read(leader if through == "leader" else cluster.follower())
+            while not done:
+                propose(leader, "x")
+                await asyncio.sleep(TICK_SECONDS)
+            assert done == [None]
+
+    in_simulated_time(scenario())
+
+
+def normal(payload: bytes) -> Callable[[int], Entry]:
+    return lambda term: Entry(0, 0, EntryType.NORMAL, with_prefix(term, payload))
+
+
+def change(context: bytes) -> Callable[[int], Entry]:
+    return lambda _: Entry(
+        0, 0, EntryType.CONF_CHANGE, confchange.encode(ConfChange(ConfChangeType.ADD_LEARNER, 9, context))
+    )
+
+
+MALFORMED = {
+    "empty": lambda _: Entry(0, 0, EntryType.NORMAL, b""),
+    "no payload": normal(b""),
+    "no msgpack": normal(b"\xc1"),
+    "cut off": normal(pack_value([Kind.COMMANDS, 1, ["x"]])[:-1]),
+    "two fields": normal(pack_value([Kind.COMMANDS, 1])),
+    "a list as id": normal(pack_value([Kind.COMMANDS, [], []])),
+    "a number as commands": normal(pack_value([Kind.COMMANDS, 1, 2])),
+    "attributes without URLs": normal(pack_value([Kind.ATTRIBUTES, 1, [1, "name"]])),
+    "an invalid version": normal(pack_value([Kind.VERSION, 1, "new"])),
+    "a change without context": change(b""),
+    "a change without a member": change(pack_value([1, []])),
+}
+
+
+@pytest.mark.parametrize("entry", MALFORMED.values(), ids=MALFORMED)
+def test_a_malformed_proposal_of_a_peer_stops_no_member(entry: Callable[[int], Entry]) -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            leader, follower = await cluster.elect(), cluster.follower()
+            await until(partial(len, propose(follower, "before")))
+            ids = leader.status.member_id, follower.status.member_id
+            leader.receive(Message(MessageType.PROP, *ids, entries=(entry(leader.term),)))
+            propose(follower, "after")
+            await until(lambda: all(ledger.commands == ["before", "after"] for ledger in cluster.ledgers.values()))
+
+    in_simulated_time(scenario())
 
 
 def test_stopping_answers_all_waiting_requests() -> None:
