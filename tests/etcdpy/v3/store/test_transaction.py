@@ -1,4 +1,4 @@
-"""Limits of transactions. `test_store_model.py` tests what they do."""
+"""Limits of transactions. `test_store.py` tests what they do."""
 
 from __future__ import annotations
 

@@ -1,0 +1,34 @@
+"""The file with the difference between the cluster time and the wall clock."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from cluster.storage.clock_file import ClockFile
+from cluster.storage.disk import RealDisk
+from cluster.storage.syncer import InlineSyncer
+
+
+def test_the_clock_file_returns_the_saved_value(tmp_path: Path) -> None:
+    file = ClockFile(RealDisk(), str(tmp_path / "clock"), InlineSyncer())
+    assert file.load() == 0
+    file.save(-5)
+    file.save(123)
+    assert ClockFile(RealDisk(), str(tmp_path / "clock"), InlineSyncer()).load() == 123
+
+
+def test_an_update_is_saved_only_if_the_difference_has_changed(tmp_path: Path) -> None:
+    file = ClockFile(RealDisk(), str(tmp_path / "clock"), InlineSyncer())
+    for told, saved in ((5, 5), (1_000_000, 5), (1_000_000_000, 1_000_000_000), (-1_000_000_000, -1_000_000_000)):
+        file.update(told)
+        assert file.load() == saved
+
+
+def test_a_damaged_clock_file_is_ignored(tmp_path: Path) -> None:
+    for content in (b"", b"\xc1", b"\x92\x01", b"\x92\x02\x05", b"\x92\x01\xa1x"):
+        (tmp_path / "clock").write_bytes(content)
+        assert ClockFile(RealDisk(), str(tmp_path / "clock"), InlineSyncer()).load() == 0
+
+
+def test_the_clock_file_ignores_a_full_disk(tmp_path: Path) -> None:
+    ClockFile(RealDisk(), str(tmp_path / "missing" / "clock"), InlineSyncer()).save(1)
