@@ -86,6 +86,7 @@ def test_the_command(cluster: Cluster) -> None:
     assert "only one host does this" in output
 
 
+@pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")
 def test_the_v3_api(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     output = run_script(on_free_ports(examples("docs/v3.md", "sh"), cluster))
     assert '"events":[{"kv":{"key":"Zm9v"' in output

@@ -120,6 +120,7 @@ def examples(language: str) -> list[str]:
     return re.findall(rf"```{language}\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
 
 
+@pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")
 @pytest.mark.timeout(150)
 def test_the_readme_from_make_run_to_the_last_command(tmp_path: Path) -> None:
     *programs, test = examples("python")

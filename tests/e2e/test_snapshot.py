@@ -291,6 +291,7 @@ def post(cluster: Cluster, headers: dict[str, str]) -> tuple[int, str | None]:
 
 
 @pytest.mark.skipif(ETCDCTL is None, reason="no `etcdctl` on PATH: apt-get install etcd-client")
+@pytest.mark.skipif(shutil.which("etcd") is None, reason="no `etcd` on PATH: apt-get install etcd-server")
 def test_the_forms_of_the_status_are_those_of_etcdctl(tmp_path: Path) -> None:
     def of_etcdctl(form: str) -> str:
         command = [str(ETCDCTL), "snapshot", "status", str(file), "-w", form]

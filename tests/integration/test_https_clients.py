@@ -250,7 +250,6 @@ def test_connections_that_send_nothing_are_closed_on_every_port(
 
 async def tool(*command: str) -> tuple[int | None, str]:
     """Returns the exit code and the output."""
-    assert shutil.which(command[0]), f"{command[0]} is needed (apt-get install {command[0]} or etcd-client)"
     process = await asyncio.create_subprocess_exec(
         *command,
         stdout=asyncio.subprocess.PIPE,
@@ -261,6 +260,7 @@ async def tool(*command: str) -> tuple[int | None, str]:
     return process.returncode, said.decode()
 
 
+@pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl` on PATH (apt-get install curl)")
 def test_curl(tmp_path: Path) -> None:
     pki = Authority(tmp_path)
     cert_file, key_file = pki.issue("alice", usages=CLIENT).files
@@ -279,6 +279,7 @@ def test_curl(tmp_path: Path) -> None:
     run_prepared(tmp_path, demanding(pki), scenario, size=1)
 
 
+@pytest.mark.skipif(shutil.which("etcdctl") is None, reason="no `etcdctl` on PATH (apt-get install etcd-client)")
 def test_etcdctl(tmp_path: Path) -> None:
     pki = Authority(tmp_path)
     cert_file, key_file = pki.issue("alice", usages=CLIENT).files
