@@ -47,6 +47,7 @@ def make_tls(config: Config, data_dir: str) -> MemberTls:
     metrics = clients and TlsConfig(
         clients.cert_file,
         clients.key_file,
+        verify_servers=False,
         min_version=clients.min_version,
         max_version=clients.max_version,
         cipher_suites=clients.cipher_suites,
@@ -109,6 +110,7 @@ def _client_config(config: Config, data_dir: str) -> TlsConfig | None:
         trusted_ca_file=config.trusted_ca_file,
         crl_file=config.client_crl_file,
         verify_clients=bool(config.client_cert_auth or config.trusted_ca_file),
+        verify_servers=False,  # this port opens no connections, and reading the system's authorities is slow
         allowed_hostname=config.client_cert_allowed_hostname,
         min_version=config.tls_min_version,
         max_version=config.tls_max_version,

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import ssl
 from pathlib import Path
 
 import pytest
@@ -63,3 +64,12 @@ def test_each_port_gets_the_restrictions_of_its_flags(tmp_path: Path) -> None:
     assert (peers.verify_clients, peers.allowed_cn, peers.allowed_hostname) == (True, "member", "peer.example")
     for port in (clients, peers, metrics):
         assert (port.min_version, port.max_version, port.cipher_suites) == ("TLS1.3", "TLS1.3", suites)
+
+
+def test_the_ports_for_clients_and_metrics_do_not_read_the_authorities_of_the_system(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """These ports verify no servers, and each reading delays the start, or a handshake after a renewal."""
+    monkeypatch.setattr(ssl.SSLContext, "load_default_certs", lambda *_: pytest.fail("they were read"))
+    certificate, key = Authority(tmp_path).issue("member").files
+    assert make_tls(Config(cert_file=certificate, key_file=key), str(tmp_path)).clients is not None
