@@ -70,7 +70,7 @@ def _find_udp_port(port: int, _timeout: float, _: object) -> None:
 
 def _ask(endpoint: Endpoint, path: str, timeout: float, _: object) -> None:
     """The certificate isn't verified, because it is for the service's name, and the check uses the address."""
-    tls = ssl.create_default_context()
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     connections = Connections("", tls)
     try:
