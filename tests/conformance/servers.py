@@ -55,7 +55,7 @@ def etcd(*flags: str) -> Iterator[Server]:
 @contextlib.contextmanager
 def etcdpy(*flags: str) -> Iterator[Server]:
     """Run etcdpy from this checkout."""
-    with _running(PROGRAM, flags) as server:
+    with _running(PROGRAM, ["--bcrypt-cost=4", *flags]) as server:
         yield server
 
 

@@ -18,7 +18,7 @@ ETCDCTL = shutil.which("etcdctl")
 
 @pytest.fixture
 def server() -> Iterator[Server]:
-    with etcdpy("--bcrypt-cost=4") as started:
+    with etcdpy() as started:
         yield started
 
 

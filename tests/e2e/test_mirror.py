@@ -21,7 +21,7 @@ pytestmark = pytest.mark.skipif(ETCD is None, reason=NO_ETCD)
 
 @pytest.fixture(params=["from etcd", "to etcd"])
 def clusters(request: pytest.FixtureRequest) -> Iterator[tuple[Cluster, Cluster]]:
-    with etcd_cluster() as etcd, Cluster(1) as etcdpy:
+    with etcd_cluster() as etcd, Cluster(1, flags=["--bcrypt-cost=4"]) as etcdpy:
         yield (etcd, etcdpy) if request.param == "from etcd" else (etcdpy, etcd)
 
 
