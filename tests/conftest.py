@@ -1,11 +1,40 @@
 from __future__ import annotations
 
+import gc
+from collections.abc import Generator, Iterator
+from pathlib import Path
+
 import pytest
 from hypothesis import HealthCheck, settings
+
+from etcdpy.testing.process import Process
+from tests.support import forking
 
 # On a busy machine, any example can be slow.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
+
+REAL_STARTS = ("docker", "e2e", "etcdpy/testing", "faults", "jepsen", "security")
+"""In these folders, each member is a newly started program."""
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Modules and collected tests stay until the end, so the garbage collector need not visit them."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _forked_members(request: pytest.FixtureRequest) -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        if not any(request.path.is_relative_to(Path(__file__).parent / folder) for folder in REAL_STARTS):
+            patch.setattr(Process, "_launch", forking.launch)
+        yield
 
 
 @pytest.fixture(scope="session")

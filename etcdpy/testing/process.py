@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 from pathlib import Path
+from typing import BinaryIO
 
 from etcdpy.testing.reaper import reaper
 
@@ -38,8 +39,11 @@ class Process:
         if self.is_running:
             return
         with self.log.open("ab") as log:
-            self._process = subprocess.Popen(self.command, stdout=log, stderr=log, env=self.environment)
+            self._process = self._launch(log)
         reaper().process_began(self.pid)
+
+    def _launch(self, log: BinaryIO) -> subprocess.Popen[bytes]:
+        return subprocess.Popen(self.command, stdout=log, stderr=log, env=self.environment)
 
     def kill(self) -> None:
         """Ends it without a warning, as `kill -9` does."""

@@ -1,0 +1,29 @@
+"""A forked member behaves as a newly started one."""
+
+from __future__ import annotations
+
+import os
+import signal
+
+import psutil
+import pytest
+
+from tests.support.cluster import Cluster
+
+
+@pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 0), (signal.SIGINT, 0), (signal.SIGKILL, -9)])
+def test_a_signal_ends_it_with_the_usual_exit_code(number: int, code: int) -> None:
+    with Cluster(1) as cluster:
+        (member,) = cluster.members
+        assert psutil.Process(member.pid).ppid() != os.getpid(), "it is not forked"
+        os.kill(member.pid, number)
+        assert member.wait() == code
+
+
+def test_it_has_its_own_environment_and_log() -> None:
+    with Cluster(1, start=False) as cluster:
+        (member,) = cluster.members
+        member.environment["ETCD_SNAPSHOT_COUNT"] = "many"
+        member.start()
+        assert member.wait() == 2
+        assert "ETCD_SNAPSHOT_COUNT" in member.log_text
