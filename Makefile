@@ -13,6 +13,7 @@ SINGLE ?= 300
 CHANGES ?= 1000
 CLUSTER ?= 100
 JOBS ?= 4
+FAULT_TESTS := tests/faults tests/security tests/jepsen/faults
 BIN := .venv/bin
 MEMBERS := infra1 infra2 infra3
 COMPILE := $(BIN)/python -m etcdpy.compile
@@ -75,7 +76,7 @@ registry: .venv/ready pki/issued
 
 # Four processes on two cores, because many tests wait. The tests of a file share their members, and stay together.
 test: .venv/ready-dev
-	$(BIN)/python -m pytest -rsfE -n $(JOBS) --dist loadfile --ignore=tests/faults --ignore=tests/security --ignore=tests/docker
+	$(BIN)/python -m pytest -rsfE -n $(JOBS) --dist loadfile $(addprefix --ignore=,$(FAULT_TESTS) tests/docker)
 
 # Only tests that run the code in pytest's own process. The others start members as processes, and these always use
 # compiled modules if there are any.
@@ -84,7 +85,7 @@ test-compiled: .venv/ready-dev compiled
 		tests/fuzz $(addprefix --ignore=tests/etcdpy/,cli client mirror registry testing)
 
 test-faults: .venv/ready-dev
-	$(BIN)/python -m pytest tests/faults tests/security
+	$(BIN)/python -m pytest $(FAULT_TESTS)
 
 test-docker: .venv/ready-dev
 	$(BIN)/python -m pytest tests/docker
