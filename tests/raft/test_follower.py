@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
+from raft.errors import ConfChangeRefused, ProposalDropped
+from raft.messages import ConfChange, ConfChangeType, ConfState, Message, MessageType, ReadState, Role, Snapshot
 from tests.raft.network import Network
+from tests.raft.test_paper import member, settle
 
 
 def test_a_learner_knows_no_leader_while_it_hears_from_none() -> None:
@@ -14,3 +19,76 @@ def test_a_learner_knows_no_leader_while_it_hears_from_none() -> None:
     net.heal()
     net.tick(1)
     assert net[4].status().lead == 1
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        Message(MessageType.APP, 1, 2, 1, commit=7),
+        Message(MessageType.SNAP, 1, 2, 1, snapshot=Snapshot(7, 1, ConfState((1, 2, 3)))),
+    ],
+)
+def test_appends_and_snapshots_tell_what_the_leader_has_committed(message: Message) -> None:
+    raw, _ = member()
+    raw.step(message)
+    assert raw.received_commit == 7
+
+
+def test_only_the_leader_can_confirm_a_read_or_hand_over() -> None:
+    net = Network(3)
+    term = net.elect(1).term
+    net[2].read_index(b"read")
+    (request,) = net.nodes[2].process()
+    net[2].step(Message(MessageType.READ_INDEX_RESP, 2, 3, term, index=1, context=request.context))
+    net[2].step(Message(MessageType.TIMEOUT_NOW, 2, 3, term))
+    net.collect()
+    assert (net.nodes[2].read_states, net[2].role) == ([], Role.FOLLOWER)
+
+
+def test_a_follower_keeps_a_limited_number_of_reads() -> None:
+    net = Network(3, max_waiting_reads=2)
+    net.elect(1)
+    for context in (b"a", b"b", b"c"):
+        net[2].read_index(context)
+    net.collect()
+    assert net.nodes[2].read_states == [ReadState(0, b"c")]
+
+
+def test_a_learner_that_loses_its_leader_reports_its_reads_as_dropped() -> None:
+    net = Network(1, learners=[2])
+    net.elect(1)
+    while net[2].lead:
+        net.nodes[2].read_states.clear()
+        net[2].read_index(b"read")
+        net[2].tick()
+    assert net[2].ready().read_states
+
+
+def test_a_follower_cannot_request_the_leadership_for_another_member() -> None:
+    net = Network(3)
+    net.elect(1)
+    net[2].transfer_leader(3)
+    net.stabilize()
+    assert net.leaders == [1]
+
+
+def test_a_follower_forwards_no_invalid_change_and_a_removed_one_nothing() -> None:
+    net = Network(3)
+    net.elect(1)
+    with pytest.raises(ConfChangeRefused):
+        net[2].propose_conf_change(ConfChange(ConfChangeType.REMOVE, 0))
+    net[2].apply_conf_change(ConfChange(ConfChangeType.REMOVE, 2))
+    with pytest.raises(ProposalDropped):
+        net[2].propose(b"a")
+
+
+def test_a_snapshot_that_arrives_while_an_older_one_is_saved_is_saved_too() -> None:
+    raw, storage = member()
+    older, newer = (Snapshot(index, 1, ConfState((1, 2, 3))) for index in (5, 9))
+    raw.step(Message(MessageType.SNAP, 1, 2, 1, snapshot=older))
+    ready = raw.ready()
+    raw.step(Message(MessageType.SNAP, 1, 2, 1, snapshot=newer))
+    storage.save(ready.hard_state, ready.entries, ready.snapshot)
+    raw.advance(ready)
+    settle(raw, storage)
+    assert storage.snapshot() == newer

@@ -6,7 +6,9 @@ from typing import Any
 
 import pytest
 
-from raft.messages import MessageType
+from raft import confchange
+from raft.errors import ConfChangeRefused, ProposalDropped
+from raft.messages import ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType, ReadState, Role
 from tests.raft.network import Network
 
 
@@ -59,3 +61,113 @@ def test_each_transfer_has_a_whole_election_timeout() -> None:
         assert leader.status().lead_transferee == 3
         net.tick(1)
         assert leader.status().lead_transferee == 0
+
+
+def remove(member: int) -> ConfChange:
+    return ConfChange(ConfChangeType.REMOVE, member)
+
+
+def test_heartbeats_are_sent_at_their_interval() -> None:
+    net = Network(2, heartbeat_ticks=3)
+    net.elect(1)
+    net.tick(9)
+    assert len(net.sent(MessageType.HEARTBEAT)) == 3
+
+
+def test_a_leader_waits_an_election_timeout_for_its_majority_each_time() -> None:
+    net = Network(3)
+    leader = net.elect(1)
+    net.tick(11)
+    net.isolate(1)
+    net.tick(9, members=[1])
+    assert leader.role == Role.LEADER
+
+
+def test_a_leader_does_not_step_down_before_a_new_voter_could_answer() -> None:
+    net = Network(1)
+    leader = net.elect(1)
+    net.tick(9)
+    leader.propose_conf_change(ConfChange(ConfChangeType.ADD_VOTER, 2))
+    net.stabilize()
+    net.tick(1)
+    assert leader.role == Role.LEADER
+
+
+def test_a_forwarded_membership_change_must_be_alone_and_valid() -> None:
+    leader = Network(2).elect(1)
+    change, invalid = (Entry(0, 0, EntryType.CONF_CHANGE, confchange.encode(remove(member))) for member in (2, 0))
+    for entries in ((change, change), (invalid,)):
+        with pytest.raises(ConfChangeRefused):
+            leader.step(Message(MessageType.PROP, 1, 2, entries=entries))
+
+
+def test_a_removed_leader_accepts_no_more_writes_and_hands_over_to_a_voter() -> None:
+    net = Network([1, 3], learners=[2])
+    leader = net.elect(1)
+    leader.propose_conf_change(remove(1))
+    net.stabilize(until=lambda: leader.conf_state.voters == (3,))
+    assert leader.role == Role.LEADER
+    with pytest.raises(ProposalDropped):
+        leader.step(Message(MessageType.PROP, 1, 3, entries=(Entry(0, 0, data=b"late"),)))
+    net.stabilize()
+    assert net.leaders == [3]
+
+
+def test_writes_and_reads_that_waited_for_a_removed_member_continue_at_once() -> None:
+    net = Network(2)
+    leader = net.elect(1)
+    leader.propose_conf_change(remove(2))
+    net.stabilize(until=lambda: any(message.type == MessageType.APP_RESP for message in net.wire))
+    net.isolate(2)
+    leader.propose(b"a")
+    leader.read_index(b"read")
+    net.stabilize()
+    assert (net.nodes[1].data, net.nodes[1].read_states) == ([b"a"], [ReadState(1, b"read")])
+
+
+def test_reads_are_confirmed_without_asking_learners() -> None:
+    net = Network(2, learners=[3])
+    net.elect(1).read_index(b"read")
+    net.stabilize()
+    assert [message.to for message in net.sent(MessageType.HEARTBEAT)] == [2]
+
+
+def test_a_member_is_asked_to_take_over_only_when_it_has_all_entries() -> None:
+    net = Network(3)
+    leader = net.elect(1)
+    leader.propose(b"a")
+    leader.transfer_leader(3)
+    net.lose(MessageType.APP)
+    net.stabilize()
+    assert net.sent(MessageType.TIMEOUT_NOW) == []
+
+
+def lagging() -> Network:
+    """Member 3 lacks entries that the leader has deleted."""
+    net = Network(3)
+    net.elect(1)
+    net.isolate(3)
+    net.propose(1, b"a", b"b")
+    net.nodes[1].compact()
+    net.heal()
+    return net
+
+
+def test_a_failed_snapshot_is_repeated_after_the_next_answer_to_a_heartbeat() -> None:
+    net = lagging()
+    net[1].tick()
+    net.stabilize(until=lambda: any(message.type == MessageType.SNAP for message in net.wire))
+    net.wire.clear()
+    net.delivered.clear()
+    net[1].report_snapshot(3, False)
+    net.stabilize()
+    assert net.delivered == []
+    net.tick(1)
+    assert net.sent(MessageType.SNAP, MessageType.APP)[0].type == MessageType.SNAP
+
+
+def test_a_late_report_about_a_snapshot_does_not_pause_a_follower() -> None:
+    net = Network(2)
+    net.elect(1).report_snapshot(2, True)
+    net.propose(1, b"a")
+    assert net.nodes[2].data == [b"a"]

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from raft.errors import InvalidMessage
 from raft.log import Log
-from raft.messages import ConfState, Entry, HardState
+from raft.messages import ConfState, Entry, EntryType, HardState
 from raft.storage import MemoryStorage
 from raft.unstable import Unstable
 
@@ -124,3 +124,16 @@ def test_the_unstable_part_matches_a_model_with_a_list_and_a_disk(todo: list[tup
         assert disk[: unstable.offset - 1] == log[: unstable.offset - 1]
         assert unstable.entries == log[unstable.offset - 1 :]
         assert unstable.handed <= len(log)
+
+
+def test_a_membership_change_is_found_behind_large_entries() -> None:
+    log = Log(MemoryStorage(), HardState(), applied=0)
+    log.append(Entry(1, 1, EntryType.NORMAL, bytes(9 << 20)))
+    log.append(Entry(1, 2, EntryType.CONF_CHANGE))
+    assert log.has_conf_change(after=0, last=2)
+
+
+def test_applied_entries_are_committed_even_if_the_saved_commit_index_is_older() -> None:
+    storage = MemoryStorage()
+    storage.save(None, [Entry(1, 1), Entry(1, 2)], None)
+    assert Log(storage, HardState(1, 0, 1), applied=2).commit == 2

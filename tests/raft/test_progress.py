@@ -39,3 +39,22 @@ def test_match_never_decreases(todo: list[tuple[str, int]]) -> None:
         assert progress.next > progress.match
         assert len(progress.inflights.sent) <= 3
         assert progress.inflights.bytes == sum(size for _, size in progress.inflights.sent)
+
+
+def test_lost_messages_free_their_bytes() -> None:
+    """Otherwise, the limit would block the follower forever."""
+    progress = Progress(2, 1, Inflights(3, 100))
+    progress.become_replicate()
+    progress.sent_append(1, 100, 0)
+    progress.inflights.free_first()
+    assert not progress.is_paused
+    progress.sent_append(2, 100, 0)
+    progress.become_probe()
+    progress.become_replicate()
+    assert not progress.is_paused
+
+
+def test_a_late_rejection_does_not_move_a_probe() -> None:
+    progress = Progress(2, 10, Inflights(3, 100))
+    assert not progress.maybe_decrease(rejected=12, hint=3)
+    assert progress.next == 10

@@ -49,3 +49,20 @@ def test_forwarded_reads_are_answered_or_dropped_exactly_once(first: int, timeou
     overdue = [context for _ in range(2 * timeout) for context in reads.tick(timeout)]
     assert overdue == [b"c"]
     assert reads.take_all() == []
+
+
+def test_a_forwarded_read_can_be_answered_during_its_whole_timeout() -> None:
+    reads = ForwardedReads(0)
+    reads.waiting = [b"a"]
+    number = reads.begin()
+    assert [reads.tick(2), reads.tick(2)] == [[], []]
+    assert list(reads.take(number)) == [b"a"]
+
+
+def test_a_late_answer_does_not_take_back_a_confirmation() -> None:
+    rounds = ReadRounds()
+    for commit in (1, 2):
+        rounds.begin(commit)
+    for number in (2, 1):
+        rounds.confirm(2, number)
+    assert len(rounds.take_confirmed((1, 2, 3), 1)) == 2
