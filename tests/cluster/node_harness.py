@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from cluster.applier import Applier, SavedState
@@ -69,6 +69,7 @@ class Network:
     def __init__(self) -> None:
         self.nodes: dict[int, ClusterNode] = {}
         self.cut: set[int] = set()
+        self.is_lost: Callable[[Message], object] = lambda message: False
         self.dropped = 0
 
     def send(self, messages: Iterable[Message]) -> None:
@@ -82,7 +83,7 @@ class Network:
         return None
 
     def _deliver(self, message: Message) -> None:
-        if message.to in self.nodes and not self.cut & {message.sender, message.to}:
+        if message.to in self.nodes and not self.cut & {message.sender, message.to} and not self.is_lost(message):
             self.nodes[message.to].receive(message)
         else:
             self.dropped += 1

@@ -194,3 +194,24 @@ def test_an_entry_of_a_newer_program_stops_the_member_and_names_both_versions(ki
     with pytest.raises(ProgramTooOld, match=r"version 0\.2\.9\b.*version 0\.2\.0|version 0\.3\.0.*version 0\.2\.9"):
         bench.applier.apply([entry(4, kind, "0.3.0" if kind == Kind.VERSION else ["from the future"])])
     assert bench.applier.applied_index == 3
+
+
+def test_commands_and_bytes_are_counted_for_the_next_snapshot() -> None:
+    bench, entries = Bench(), [commands(3, 500, "x", "y"), commands(4, 500, "z")]
+    bench.applier.apply(entries)
+    assert bench.applier.applied_commands == 3
+    assert bench.applier.applied_bytes == sum(len(each.data) for each in entries)
+
+
+def test_after_a_snapshot_the_position_is_that_of_the_snapshot() -> None:
+    bench = Bench()
+    bench.snapshots[4] = Saved(bench.applier.header(), [])
+    bench.applier.restore(Snapshot(4, 3, ConfState((1,))))
+    assert (bench.applier.applied_index, bench.applier.applied_term) == (4, 3)
+
+
+def test_a_published_name_is_an_event_of_the_state_machine() -> None:
+    """As in etcd, it uses a store index."""
+    bench = Bench()
+    bench.applier.apply([entry(3, Kind.ATTRIBUTES, [A.id, "new", []])])
+    assert bench.machine.membership_changes == [Position(3, 1, 1)]

@@ -127,3 +127,12 @@ def test_an_old_leader_adopts_the_time_of_the_new_one() -> None:
     time.clock.stamp_ns()
     time.clock.set_by_leader(50_000)
     assert (time.clock.is_known, time.clock.now_ns()) == (True, 50_000)
+
+
+def test_the_first_entry_with_a_time_from_the_wall_clock_confirms_it_while_later_ones_wait() -> None:
+    time = Time(wall=50_000)
+    first = time.clock.stamp_ns()
+    time.passes(10)
+    time.clock.stamp_ns()
+    time.clock.not_before(first)
+    assert time.clock.is_known

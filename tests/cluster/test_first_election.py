@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from unittest.mock import Mock
+
+import pytest
 
 from cluster.first_election import TICKS_PER_TURN, FirstElection
 from tests.cluster.node_harness import TICK_SECONDS, Cluster
@@ -82,3 +85,13 @@ def test_a_member_keeps_its_turn_until_a_majority_is_connected() -> None:
                 assert cluster.nodes[1].status.lead == lead
 
     in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("member_id", "elections"), [(1, 1), (4, 0)])
+def test_a_voter_starts_only_one_election_and_a_learner_none(member_id: int, elections: int) -> None:
+    """Later elections need random timeouts, or the votes could be split forever."""
+    node = Mock(status=Mock(lead=0, member_id=member_id), membership=Mock(voters=(1, 2, 3)), reachable=lambda: {1, 2})
+    election = FirstElection(node)
+    for _ in range(5 * TICKS_PER_TURN):
+        election.check()
+    assert node.campaign.call_count == elections

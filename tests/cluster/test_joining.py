@@ -39,3 +39,12 @@ def test_a_peer_that_does_not_know_the_new_member_yet_is_asked_again() -> None:
         assert len(connect.called_at) == 2
 
     in_simulated_time(scenario())
+
+
+def test_a_peer_that_is_down_does_not_hide_the_others() -> None:
+    async def scenario() -> None:
+        working = Scripted(response(b'[{"id": 2, "peerURLs": ["http://a:1"]}]'))
+        dialler = Dialler(connect=lambda host, port, **options: working() if host == "up" else Scripted()())
+        assert (await fetch_membership(["http://down:1", "http://up:1"], ["http://a:1"], dialler)).get(2)
+
+    in_simulated_time(scenario())

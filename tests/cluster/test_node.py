@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -385,5 +386,124 @@ def test_messages_are_dropped_while_too_many_wait() -> None:
                 node.receive(Message(MessageType.HEARTBEAT, 1, 2, term))
             await asyncio.sleep(TICK_SECONDS)
             assert node.term == 5
+
+    in_simulated_time(scenario())
+
+
+def has_write(message: Message) -> bool:
+    return any(entry.data for entry in message.entries)
+
+
+def test_the_time_without_a_leader_counts_for_the_timeout_of_a_write() -> None:
+    async def scenario() -> None:
+        async with Cluster(3, request_timeout=30 * TICK_SECONDS) as cluster:
+            cluster.network.is_lost = has_write
+            answers = propose(cluster.nodes[1], "x")
+            await asyncio.sleep(32 * TICK_SECONDS)
+            assert cluster.leader
+            assert [isinstance(answer, RequestTimeout) for answer in answers] == [True]
+
+    in_simulated_time(scenario())
+
+
+def test_a_timeout_does_not_blame_a_change_of_the_leader_long_after_the_request() -> None:
+    async def scenario() -> None:
+        async with Cluster(3, request_timeout=30 * TICK_SECONDS) as cluster:
+            leader = await cluster.elect()
+            cluster.network.is_lost = has_write
+            answers = propose(cluster.follower(), "x")
+            await asyncio.sleep(25 * TICK_SECONDS)
+            leader.transfer_leadership()
+            await until(lambda: answers)
+            assert (leader.is_leader, type(answers[0])) == (False, RequestTimeout)
+
+    in_simulated_time(scenario())
+
+
+def test_a_read_is_repeated_if_its_message_is_lost() -> None:
+    async def scenario() -> None:
+        async with Cluster(3, request_timeout=30 * TICK_SECONDS) as cluster:
+            await cluster.elect()
+            losses = [True]
+            cluster.network.is_lost = lambda message: message.type == MessageType.READ_INDEX and losses and losses.pop()
+            answers = read(cluster.follower())
+            assert await until(lambda: answers) == [None]
+
+    in_simulated_time(scenario())
+
+
+def test_a_follower_with_a_slow_disk_makes_no_heartbeat_late() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            leader = await cluster.elect()
+            cluster.disks[cluster.follower().status.member_id].hangs = hangs = asyncio.Event()
+            propose(leader, "x")
+            await asyncio.sleep(LATE_SECONDS)
+            hangs.set()
+            await asyncio.sleep(TICK_SECONDS)
+            assert [node.heartbeats_late for node in cluster.nodes.values()] == [0, 0, 0]
+
+    in_simulated_time(scenario())
+
+
+def test_the_leadership_can_be_transferred_to_a_certain_member() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            for member_id in (1, 2, 1):
+                leader = await cluster.elect()
+                leader.transfer_leadership(member_id)
+                await asyncio.sleep(2 * TICK_SECONDS)
+                assert cluster.nodes[member_id].is_leader
+
+    in_simulated_time(scenario())
+
+
+def test_a_member_that_is_ahead_of_the_commit_index_lacks_nothing() -> None:
+    async def scenario() -> None:
+        async with Cluster(4) as cluster:
+            leader = await cluster.elect()
+            cluster.network.cut.update(list(leader.follower_lags())[1:])
+            propose(leader, "x")
+            await asyncio.sleep(TICK_SECONDS)
+            assert list(leader.follower_lags().values()) == [0, 0, 0]
+
+    in_simulated_time(scenario())
+
+
+def test_after_a_failed_save_new_writes_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, answers = Cluster(1), list[object]()
+
+    async def scenario() -> None:
+        async with cluster:
+            leader = await cluster.elect()
+            monkeypatch.setattr(cluster.disks[1], "save", Mock(side_effect=OSError("broken")))
+            await until(partial(len, propose(leader, "x")))
+            answers.extend(propose(leader, "y"))
+
+    with pytest.raises(OSError, match="broken"):
+        in_simulated_time(scenario())
+    assert [type(answer) for answer in answers] == [Stopped]
+
+
+def test_only_the_present_leader_sets_the_time() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            node = cluster.nodes[1]
+            node.receive(Message(MessageType.HEARTBEAT, 1, 2, 5, stamp_ns=10**12))
+            node.receive(Message(MessageType.HEARTBEAT, 1, 3, 4, stamp_ns=10**15))
+            await asyncio.sleep(TICK_SECONDS)
+            assert 10**12 <= node.now_ns() < 10**13
+
+    in_simulated_time(scenario())
+
+
+def test_a_vote_does_not_contain_a_time_that_only_the_wall_clock_says() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            cluster.wall_ns, sent = 10**15, list[Message]()
+            cluster.network.is_lost = sent.append
+            cluster.nodes[1].receive(Message(MessageType.VOTE, 1, 2, 1))
+            await until(lambda: sent)
+            assert (sent[0].type, sent[0].stamp_ns) == (MessageType.VOTE_RESP, 0)
 
     in_simulated_time(scenario())

@@ -2,10 +2,12 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
-from cluster.members.membership import Member
+from cluster.errors import RequestTimeout
+from cluster.members.membership import Member, Membership
 from cluster.promotion import CAUGHT_UP_ENTRIES, Promotion
 from raft.messages import ConfState, Role
 
@@ -48,3 +50,16 @@ def test_a_learner_that_never_answered_is_not_promoted() -> None:
 )
 def test_slow_and_silent_learners_are_not_promoted_and_followers_promote_none(case: dict[str, Any]) -> None:
     assert promoted(**case) == []
+
+
+@pytest.mark.parametrize("result", [None, RequestTimeout()])
+def test_one_promotion_runs_at_a_time_and_a_learner_that_stays_does_not_block_it(result: Any) -> None:
+    status = Mock(last_index=5, progress=dict.fromkeys((2, 3), Mock(match=5, recent_active=True)))
+    node = Mock(membership=Membership(7, [LEARNER._replace(stays_learner=True), LEARNER._replace(id=3)]))
+    promotion = Promotion(node, Mock(role=Role.LEADER, conf_state=ConfState((1,), (2, 3)), status=lambda: status))
+    for count in (1, 2):
+        promotion.check()
+        promotion.check()
+        _, member, done = node.change_membership.call_args.args
+        assert (member.id, node.change_membership.call_count) == (3, count)
+        done(result)

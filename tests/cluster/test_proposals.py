@@ -172,3 +172,18 @@ def test_a_command_over_the_size_limit_is_refused() -> None:
 def test_proposal_ids_stay_within_64_bits() -> None:
     proposals = Proposals(first_id=(1 << 64) - 2)
     assert [proposals.next_id(), proposals.next_id()] == [(1 << 64) - 1, 0]
+
+
+def test_a_later_write_does_not_extend_the_timeout_of_its_batch() -> None:
+    proposals, answers = asked("old", at=1.0)
+    proposals.ask("young", answers.append, 5.0)
+    propose(proposals)
+    proposals.expire(2.0, lambda begun: RequestTimeout())
+    assert isinstance(answers[0], RequestTimeout)
+
+
+def test_a_postponed_write_stays_before_later_ones() -> None:
+    proposals, answers = asked("old")
+    postpone_all(proposals)
+    proposals.ask("young", answers.append, 0.0)
+    assert [commands(proposal) for proposal in proposals.take_due()] == [["old"], ["young"]]

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import ast
 import asyncio
+import contextlib
 import random
 import socket
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -31,7 +32,9 @@ from cluster import (
     peer_handler,
     real_runtime,
 )
+from cluster.codec import pack_commands, pack_value, with_prefix
 from cluster.storage.syncer import InlineSyncer
+from raft.messages import Entry, Message, MessageType
 from tests.cluster.storage.storage_harness import CONFIG, SNAP_DIR, WAL_DIR
 from tests.cluster.transport.transport_harness import Scripted
 from tests.support.disk import FakeDisk
@@ -141,3 +144,168 @@ def test_a_member_that_starts_long_before_the_others_tries_again_to_publish_its_
         await replica.stop()
 
     in_simulated_time(scenario())
+
+
+class Alone:
+    """A replica on a disk in memory. This object is its transport, and the test plays the other member."""
+
+    uses_certificates = informs_removed = is_stopped = False
+
+    def __init__(self, name: str = "a", names: str = "ab") -> None:
+        self.disk, self.sent = FakeDisk(), list[Message]()
+        self.children: list[asyncio.Task[None] | None] = []
+        initial = InitialCluster(name, {each: (f"http://{each}:1",) for each in names}, "counters")
+        create_first_member(self.disk, DataDir("/", WAL_DIR, SNAP_DIR, []), initial, Counter().dump())
+
+    def open(self, seed: int = 1, **config: Any) -> Replica:
+        runtime = real_runtime(asyncio.get_running_loop())._replace(
+            random=random.Random(seed), monotonic_ns=lambda: 0, wall_ns=lambda: 0, run_in_child=self.endless_child
+        )
+        files = open_storage(self.disk, WAL_DIR, SNAP_DIR, InlineSyncer())
+        self.replica = Replica(files, Counter(), self, runtime, ReplicaConfig(**config))  # type: ignore[arg-type]
+        return self.replica
+
+    @contextlib.asynccontextmanager
+    async def running(self, seed: int = 1, **config: Any) -> AsyncIterator[Replica]:
+        self.open(seed, **config).start()
+        yield self.replica
+        await self.replica.stop()
+
+    async def endless_child(self, work: Callable[[], None]) -> None:
+        self.children.append(asyncio.current_task())
+        await asyncio.Event().wait()
+
+    @property
+    def other(self) -> int:
+        return next(id_ for id_ in self.replica.membership.voters if id_ != self.replica.id)
+
+    async def hear(self, kind: MessageType, **fields: Any) -> None:
+        self.replica.receive(Message(kind, self.replica.id, self.other, 2, **fields))
+        await asyncio.sleep(0.001)
+
+    async def lead(self) -> None:
+        self.replica.node.campaign()
+        await asyncio.sleep(0.001)
+        await self.hear(MessageType.PRE_VOTE_RESP)
+        await self.hear(MessageType.VOTE_RESP)
+        await self.hear(MessageType.APP_RESP, index=self.replica.storage.last_index)
+        assert self.replica.node.is_leader
+
+    def send(self, messages: Iterable[Message]) -> None:
+        self.sent += messages
+
+    async def stop(self) -> None:
+        self.is_stopped = True
+
+    def ignore(self, *arguments: object) -> None:
+        pass
+
+    start = add_peer = active_since = version_of = ignore
+
+
+def test_a_single_member_leads_after_its_first_tick_and_then_raises_the_version() -> None:
+    async def scenario() -> None:
+        async with Alone(names="a").running(tick_seconds=1.0, version="0.2.0") as replica:
+            await asyncio.sleep(1.5)
+            assert replica.node.is_leader
+            await asyncio.sleep(1.0)
+            assert replica.node.cluster_version == "0.2.0"
+
+    in_simulated_time(scenario())
+
+
+def test_an_election_begins_after_the_configured_number_of_ticks() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running(tick_seconds=1.0, election_ticks=30):
+            await asyncio.sleep(29.5)
+            assert alone.sent == []
+            await asyncio.sleep(30)
+            assert alone.sent
+
+    in_simulated_time(scenario())
+
+
+def test_heartbeats_at_the_configured_interval_are_not_late() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running(tick_seconds=1.0) as replica:
+            await alone.lead()
+            await asyncio.sleep(3)
+            assert replica.node.heartbeats_late == 0
+
+    in_simulated_time(scenario())
+
+
+def test_a_leader_sends_no_entries_to_a_member_that_is_unreachable() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            await alone.lead()
+            replica.report_unreachable(alone.other)
+            alone.sent.clear()
+            replica.node.propose(1, lambda result: None)
+            await asyncio.sleep(1)
+            assert {message.type for message in alone.sent} == {MessageType.HEARTBEAT}
+
+    in_simulated_time(scenario())
+
+
+def test_a_leader_that_was_removed_continues_until_it_has_informed_the_others() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            await alone.lead()
+            replica.report_removed()
+            assert not replica.ended.is_set()
+
+    in_simulated_time(scenario())
+
+
+def test_each_start_has_its_own_proposal_ids() -> None:
+    """Otherwise, a request could get the result of an entry from before the start."""
+    alone = Alone()
+
+    async def scenario(seed: int) -> None:
+        async with alone.running(seed):
+            await alone.hear(MessageType.HEARTBEAT)
+
+    for seed in (1, 2):
+        in_simulated_time(scenario(seed))
+    first, second = (message.entries for message in alone.sent if message.type == MessageType.PROP)
+    assert first != second
+
+
+@pytest.mark.parametrize("crashes", [True, False])
+def test_the_time_of_the_cluster_survives_a_restart(crashes: bool) -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            await alone.hear(MessageType.HEARTBEAT, stamp_ns=10**15)
+            if crashes:
+                replica.tick()
+                alone.disk = alone.disk.power_cut(seed=1)
+        assert alone.open().node.now_ns() == 10**15
+
+    in_simulated_time(scenario())
+
+
+def test_a_member_notices_that_its_disk_is_full_and_that_it_has_space_again() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            for capacity, has_room in ((alone.disk.used, False), (1 << 40, True)):
+                alone.disk.capacity = capacity
+                replica.tick()
+                assert replica.storage.has_room is has_room
+
+    in_simulated_time(scenario())
+
+
+def test_one_of_two_members_begins_its_snapshot_early_and_a_stop_leaves_nothing_open() -> None:
+    members = [Alone("a"), Alone("b")]
+    five_commands = Entry(2, 2, data=with_prefix(1, pack_commands(1, [pack_value(1)] * 5)))
+
+    async def scenario(alone: Alone) -> None:
+        async with alone.running(snapshot_count=10):
+            await alone.hear(MessageType.APP, log_term=1, index=1, entries=(five_commands,), commit=2)
+        assert all(child is not None and child.cancelled() for child in alone.children)
+        assert (alone.is_stopped, alone.disk.open_handles) == (True, 0)
+
+    for alone in members:
+        in_simulated_time(scenario(alone))
+    assert sorted(len(alone.children) for alone in members) == [0, 1]

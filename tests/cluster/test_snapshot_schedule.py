@@ -195,3 +195,16 @@ def test_only_the_first_snapshot_is_early() -> None:
             assert children.asked == made
 
     scenario(test, start=4)
+
+
+def test_only_one_child_process_runs_at_a_time() -> None:
+    async def test(state: State, children: Children, clock: list[float], schedule: SnapshotSchedule) -> None:
+        for state.applied_commands in (10, 20):
+            schedule.check()
+        assert children.asked == 1
+        await children.end()
+        schedule.check()
+        await children.end()
+        assert len(state.created) == 2
+
+    scenario(test)

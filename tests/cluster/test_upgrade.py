@@ -2,9 +2,11 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from cluster.errors import RequestTimeout
 from cluster.members.cluster_version import ClusterVersion, Version
 from cluster.upgrade import Upgrade
 
@@ -40,3 +42,12 @@ def test_only_the_leader_raises_it_and_only_to_a_newer_one() -> None:
     assert raised("0.3.0", leads=False) == []
     assert raised("0.3.0", current="0.3.0") == []
     assert raised("0.2.0", current="0.2.0") == []
+
+
+def test_a_failed_proposal_is_repeated() -> None:
+    node = Mock(is_leader=True, member_versions=lambda: {1: "0.2.0"})
+    node.raise_version.side_effect = lambda version, done: done(RequestTimeout())
+    upgrade = Upgrade(node, ClusterVersion("0.2.0"))
+    upgrade.check()
+    upgrade.check()
+    assert node.raise_version.call_count == 2

@@ -109,3 +109,14 @@ def test_loading_replaces_everything_and_counts_as_a_change() -> None:
     membership.load(unpack_value(pack_value(Membership(9, [A, learner], removed=[B.id]).pack())))
     assert (membership.members, membership.removed) == ([A, learner], {B.id})
     assert membership.version > before
+
+
+def test_the_id_of_a_member_does_not_depend_on_the_order_of_its_urls() -> None:
+    assert compute_member_id(["http://a:1", "http://b:1"], "t") == compute_member_id(["http://b:1", "http://a:1"], "t")
+
+
+def test_a_promoted_learner_is_like_any_other_voter() -> None:
+    membership = Membership(9, [A])
+    apply(membership, ConfChangeType.ADD_LEARNER, B._replace(stays_learner=True))
+    apply(membership, ConfChangeType.ADD_VOTER, B)
+    assert membership.get(B.id) == B

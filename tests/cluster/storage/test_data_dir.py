@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import contextlib
 import os
 import stat
 import subprocess
@@ -119,3 +120,32 @@ def test_the_lock_ends_with_its_process(tmp_path: Path) -> None:
             DataDir.open(str(tmp_path))
         holder.kill()
     DataDir.open(str(tmp_path)).close()
+
+
+def test_a_directory_that_only_the_group_can_read_becomes_private_too(tmp_path: Path) -> None:
+    tmp_path.chmod(0o750)
+    DataDir.open(str(tmp_path)).close()
+    assert mode(tmp_path) == 0o700
+
+
+def test_new_directories_survive_a_power_cut(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    synced: set[int] = set()
+    monkeypatch.setattr(os, "fsync", lambda handle: synced.add(os.fstat(handle).st_ino))
+    DataDir.open(str(tmp_path / "data")).close()
+    assert synced >= {(tmp_path / parent).stat().st_ino for parent in ("", "data", "data/member")}
+
+
+def test_closing_twice_closes_no_other_file(tmp_path: Path) -> None:
+    first = DataDir.open(str(tmp_path))
+    first.close()
+    with contextlib.closing(DataDir.open(str(tmp_path))):
+        first.close()
+        with pytest.raises(DataDirInUse):
+            DataDir.open(str(tmp_path))
+
+
+def test_a_separate_directory_of_the_log_stays_locked_when_its_files_are_set_aside(tmp_path: Path) -> None:
+    with contextlib.closing(DataDir.open(str(tmp_path / "data"), str(tmp_path / "log"))) as directory:
+        directory.set_aside()
+        with pytest.raises(DataDirInUse):
+            DataDir.open(str(tmp_path / "other"), str(tmp_path / "log"))

@@ -73,3 +73,10 @@ def test_a_copy_with_another_name_keeps_its_content(tmp_path: Path) -> None:
     backup.hardlink_to(file)
     assert not shrink(RealDisk(), str(file))
     assert (file.exists(), backup.stat().st_size) == (False, 2 * SHRINK_BYTES)
+
+
+def test_creating_a_file_empties_an_existing_one(tmp_path: Path) -> None:
+    disk, file = RealDisk(), tmp_path / "a"
+    file.write_bytes(b"from before a crash")
+    disk.close(disk.create(str(file)))
+    assert file.read_bytes() == b""

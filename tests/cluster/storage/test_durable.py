@@ -389,3 +389,31 @@ def test_installed_snapshots_free_the_space_of_old_files_without_a_restart() -> 
         driver.save(HardState(2, 0, index), (), Snapshot(index, 2, VOTERS))
     assert [name.index for name in driver.snapshotter.names()] == [400, 300, 200]
     assert [path for path in driver.disk.paths() if oldest in path] == []
+
+
+def test_a_start_restores_the_name_of_a_snapshot_and_deletes_unfinished_ones() -> None:
+    """`etcdctl backup` renames snapshots."""
+    driver = grown(5)
+    snapshot = driver.create_snapshot(4)
+    names = driver.disk.listdir(SNAP_DIR)
+    driver.disk.rename(snap_path(4), snap_path(4) + ".broken")
+    driver.receive(Snapshot(50, 2, VOTERS))
+    driver.reopen()
+    assert (driver.storage.snapshot(), driver.disk.listdir(SNAP_DIR)) == (snapshot, names)
+
+
+def test_the_mark_of_a_snapshot_does_not_count_for_one_of_another_term() -> None:
+    driver = grown(5)
+    snapshot = driver.create_snapshot(4)
+    driver.snapshotter.write(Snapshot(4, 2, VOTERS), b"header", [b"state"])
+    driver.reopen()
+    assert driver.storage.snapshot() == snapshot
+
+
+def test_writes_are_accepted_again_after_a_full_disk_within_the_prepared_space() -> None:
+    driver = grown(3)
+    refusals = [errno.ENOSPC]
+    driver.disk.fail = lambda call, path: refusals.pop() if refusals and call == "pwrite" else None
+    driver.save(HardState(1, 2, 3), [entry(4)])
+    driver.storage.probe()
+    assert driver.storage.has_room

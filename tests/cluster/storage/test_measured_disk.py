@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
 
 from cluster.storage.measured_disk import MeasuredDisk
 from cluster.storage.wal.repair import Metadata
@@ -48,3 +52,33 @@ def test_a_file_that_gets_the_descriptor_of_a_closed_segment_is_not_measured(tmp
     disk.fdatasync(snapshot)
     disk.close(snapshot)
     assert (disk.log_bytes_written, fsyncs) == (0, [])
+
+
+def test_an_old_segment_that_gets_the_descriptor_of_a_closed_one_is_not_measured(tmp_path: Path) -> None:
+    """It is only shortened, so no write waits for its fsync."""
+    fsyncs: list[float] = []
+    disk, path = MeasuredDisk(fsyncs.append), str(tmp_path / "1.wal")
+    disk.close(disk.create(path))
+    old = disk.reuse(path)
+    disk.fdatasync(old)
+    disk.close(old)
+    assert fsyncs == []
+
+
+@pytest.mark.parametrize("fsync", [True, False])
+def test_directories_are_synced_unless_fsync_is_off(
+    tmp_path: Path, fsync: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "fsync", synced := Mock())
+    MeasuredDisk(lambda seconds: None, fsync=fsync).fsync_dir(str(tmp_path))
+    assert synced.called is fsync
+
+
+def test_the_snapshot_of_a_forked_child_is_not_measured_as_the_log(tmp_path: Path) -> None:
+    fsyncs: list[float] = []
+    disk = MeasuredDisk(fsyncs.append)
+    os.close(disk.create(str(tmp_path / "1.wal")))  # as the child does
+    snapshot = disk.create(str(tmp_path / "1.snap"))
+    disk.fdatasync(snapshot)
+    disk.close(snapshot)
+    assert fsyncs == []

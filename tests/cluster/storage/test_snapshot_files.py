@@ -290,3 +290,16 @@ def test_after_a_power_cut_a_file_with_a_final_name_is_complete(seed: int) -> No
             snapshotter.check(name)
         assert SnapshotName(10, 3) in snapshotter.names()
         assert SnapshotName(20, 3) in snapshotter.names() or not finished
+
+
+def test_an_accepted_snapshot_survives_a_power_cut_and_its_transfer_leaves_no_file_open() -> None:
+    source, sender = written()
+    disk = FakeDisk()
+    receiver = Snapshotter(disk, DIR)
+    received = receiver.begin(SNAPSHOT)
+    with sender.open(SNAPSHOT) as file:
+        received.write(file.read())
+    received.commit()
+    receiver.accept(SNAPSHOT)
+    assert disk.is_durable(path_of(SNAPSHOT))
+    assert source.open_handles == disk.open_handles == 0

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from cluster.storage.failures import StorageFailed
-from cluster.storage.flusher import Flushed, Flusher
+from cluster.storage.flusher import Flushed, Flusher, NoFlusher
 from cluster.storage.syncer import InlineSyncer, WorkerThread
+from tests.support.waiting import DEADLINE_SECONDS
 
 
 def test_operations_run_in_order_in_one_other_thread() -> None:
@@ -284,3 +285,21 @@ def test_the_flusher_reports_errors() -> None:
     syncer = WorkerThread(flusher=Flusher(lambda seconds: None))
     asyncio.run(main())
     syncer.close()
+
+
+def test_an_operation_that_has_waited_for_a_flush_runs_once_and_the_flusher_is_used_again() -> None:
+    done: list[str] = []
+
+    async def main() -> None:
+        flushing = syncer.flush(File(0, done))
+        syncer.defer(lambda: done.append("held back"))
+        await flushing
+        async with asyncio.timeout(DEADLINE_SECONDS):
+            while done.count("synced") < 2:  # the worker syncs until it has no unfinished operations
+                await syncer.flush(File(0, done))
+                await asyncio.sleep(0.001)
+
+    syncer = WorkerThread(flusher=NoFlusher())
+    asyncio.run(main())
+    syncer.close()
+    assert done.count("held back") == 1

@@ -11,6 +11,7 @@ import subprocess
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import cast
+from unittest.mock import Mock
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -632,3 +633,28 @@ def test_an_invalid_file_is_an_error_with_its_name(loop: str, tmp_path: Path) ->
             load(config)
         assert reason in str(raised.value)
         assert "_ssl.c" not in str(raised.value)
+
+
+def test_a_rejected_client_is_logged_once_and_many_do_not_fill_the_log(
+    loop: str, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster.tls.contexts.MAX_REFUSED_LOGGED", 2)
+    authority = Authority(tmp_path)
+    guarded = Tls(authority.tls_config(authority.issue("server"))).guard(Echo)
+    for remote in "aabc":
+        connection = {"ssl_object": Mock(getpeercert=dict), "peername": (remote, 1)}
+        guarded().connection_made(Mock(get_extra_info=connection.get))
+    assert [vars(line)["fields"]["remote"] for line in caplog.records] == ["a", "b"]
+
+
+def test_a_new_file_is_noticed_even_with_the_size_and_the_time_of_the_old_one(loop: str, tmp_path: Path) -> None:
+    """Images and package managers give all files the same time. The expiry changes without a new connection."""
+    trusted, new = tmp_path / "trusted.pem", tmp_path / "new.pem"
+    authorities = Authority(tmp_path, "old", days=10), Authority(tmp_path, "renewed", days=20)
+    for file, authority in zip((trusted, new), authorities, strict=True):
+        file.write_bytes(authority.pem.ljust(2000, b"\n"))
+        os.utime(file, (0, 0))
+    tls = Tls(authorities[0].tls_config(authorities[0].issue("server"), trusted_ca_file=str(trusted)))
+    before = tls.expiries[str(trusted)]
+    new.replace(trusted)
+    assert tls.expiries[str(trusted)] > before

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from cluster.members.membership import Member as ClusterMember
 from cluster.members.membership import Membership
+from cluster.tls.contexts import TlsConfig
 from cluster.transport import dial, peer
 from cluster.transport.dial import CONNECT_SECONDS, MAX_ANSWER_BYTES, DialError, Dialler
 from tests.cluster.transport.transport_harness import (
@@ -186,3 +188,44 @@ def test_a_bad_answer_to_a_question_counts_as_none(loop: str, said: bytes) -> No
             assert answers == [None]
 
     run_on(loop, test)
+
+
+def test_a_request_that_is_given_up_leaves_no_connection_open() -> None:
+    async def test() -> None:
+        connect = Scripted(b"")
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(Dialler(connect=connect).request(URL, "GET", "/", {}, expect=101), 1)
+        assert connect.writers[0].transport.abort.called
+
+    in_simulated_time(test())
+
+
+def test_the_connection_to_an_untrusted_server_is_closed() -> None:
+    async def test() -> None:
+        connect, tls = Scripted(b""), Mock(check_server=lambda connection: "certificate revoked")
+        with pytest.raises(DialError, match="certificate revoked"):
+            await Dialler(tls, connect).get("https://two:1", "/members")
+        assert connect.writers[0].transport.abort.called
+
+    in_simulated_time(test())
+
+
+@pytest.mark.parametrize("verifies", [True, False])
+def test_generated_certificates_do_not_identify_a_member(verifies: bool) -> None:
+    assert Dialler(Mock(config=TlsConfig("", "", verify_clients=verifies))).uses_certificates is verifies
+
+
+def test_the_reason_of_a_refusal_is_short_and_printable() -> None:
+    async def test() -> None:
+        dialler = Dialler(connect=Scripted(b"HTTP/1.1 503 \x1b%b\r\n\r\n" % (b"x" * 1000)))
+        with pytest.raises(DialError, match=r"^503 x{200}$"):
+            await dialler.request(URL, "GET", "/", {}, expect=101)
+
+    in_simulated_time(test())
+
+
+def test_an_answer_says_how_long_it_took() -> None:
+    async def test() -> None:
+        assert (await Dialler(connect=Scripted(response(b"[]"))).get(URL, "/members")).seconds > 0
+
+    in_simulated_time(test())

@@ -4,7 +4,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster.transport.handshake import Identity, Refusal, check, request_headers, stated_urls
+from cluster.transport.handshake import (
+    MAX_STATED_URLS,
+    MAX_VERSION_CHARACTERS,
+    Identity,
+    Refusal,
+    check,
+    request_headers,
+    stated_urls,
+    stated_version,
+)
 
 US = Identity(cluster_id=0xAB, member_id=2, version="1.0")
 KNOWN = {1, 3}
@@ -62,3 +71,8 @@ def test_an_unknown_member_that_states_its_urls_passes_the_check() -> None:
     assert check(headers, US, {1}, ()) == 9
     assert stated_urls(headers) == unknown.peer_urls
     assert check(headers, US, {1}, {9}) == Refusal(410, "the member has been permanently removed from the cluster")
+
+
+def test_only_a_part_of_what_a_caller_states_is_kept() -> None:
+    headers = request_headers(Identity(1, 1, "9" * 1000, ("http://a:1",) * 100), 2)
+    assert (len(stated_urls(headers)), len(stated_version(headers))) == (MAX_STATED_URLS, MAX_VERSION_CHARACTERS)

@@ -7,8 +7,10 @@ import contextlib
 from collections.abc import AsyncIterator
 from itertools import pairwise
 
+import pytest
+
 from cluster.transport.frame import FrameReader
-from cluster.transport.peer import BACKOFF_FIRST_SECONDS, BACKOFF_LAST_SECONDS
+from cluster.transport.peer import BACKOFF_FIRST_SECONDS, BACKOFF_LAST_SECONDS, HANDSHAKE_SECONDS
 from cluster.transport.transport import Transport
 from raft.messages import Entry, Message, MessageType
 from tests.cluster.transport.transport_harness import Member, Scripted, heartbeat
@@ -83,3 +85,47 @@ def test_a_waiting_proposal_is_sent_only_on_the_next_connection() -> None:
                 await asyncio.sleep(BACKOFF_FIRST_SECONDS / 4)
 
     in_simulated_time(test())
+
+
+def test_a_connection_that_ends_at_once_counts_as_a_failed_call() -> None:
+    async def test() -> None:
+        async with calling(connect := Scripted(*[ACCEPTED] * 100)):
+            for _ in range(50):
+                await asyncio.sleep(2 * BACKOFF_FIRST_SECONDS)
+                connect.readers[-1].feed_eof()
+        assert len(connect.called_at) < 15
+
+    in_simulated_time(test())
+
+
+def test_a_call_without_an_answer_is_repeated() -> None:
+    async def test() -> None:
+        async with calling(Scripted(b"", ACCEPTED)) as transport:
+            await asyncio.sleep(HANDSHAKE_SECONDS + BACKOFF_LAST_SECONDS)
+            assert transport.active_since(2) is not None
+
+    in_simulated_time(test())
+
+
+def test_new_urls_are_called_without_a_pause() -> None:
+    async def test() -> None:
+        async with calling(connect := Scripted()) as transport:
+            await asyncio.sleep(LONG_SECONDS)
+            connect.called_at.clear()
+            transport.add_peer(2, ["http://moved:1", "http://moved:2"])
+            await asyncio.sleep(BACKOFF_FIRST_SECONDS / 100)
+            assert len(connect.called_at) == 2
+
+    in_simulated_time(test())
+
+
+def test_each_outage_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+    async def test() -> None:
+        async with calling(connect := Scripted(None, None, ACCEPTED)) as transport:
+            await asyncio.sleep(LONG_SECONDS)
+            connect.readers[0].feed_eof()
+            await asyncio.sleep(LONG_SECONDS)
+            assert transport.active_since(2) is None
+
+    in_simulated_time(test())
+    assert caplog.messages == ["peer unreachable", "peer lost", "peer unreachable"]

@@ -6,6 +6,7 @@ import threading
 import zlib
 from pathlib import Path
 from typing import BinaryIO
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -325,5 +326,40 @@ def test_callers_that_may_not_send_snapshots(loop: str, head: bytes, status: int
             assert said.split(b" ", 2)[1] == str(status).encode(), said
             assert b"100 Continue" not in said
             assert two.received == []
+
+    run_on(loop, test)
+
+
+def test_a_snapshot_goes_to_the_second_url_if_the_first_does_not_work(loop: str) -> None:
+    async def test() -> None:
+        async with Cluster(one := Member(1), two := Member(2)):
+            one.transport.add_peer(2, ["http://127.0.0.1:9", two.url])
+            one.files.files[snapshot_at()] = b"content"
+            one.transport.send([snap(1, 2)])
+            assert await until(lambda: one.snapshots_sent) == [(2, True)]
+
+    run_on(loop, test)
+
+
+def test_a_message_that_is_too_large_is_refused_before_it_is_read(loop: str) -> None:
+    async def test() -> None:
+        data = asyncio.StreamReader()
+        data.feed_data((snapshots.MAX_MESSAGE_BYTES + 1).to_bytes(4, "big"))
+        data.feed_eof()
+        with pytest.raises(snapshots.SnapshotError, match="too large"):
+            await snapshots.receive_snapshot(data, 1 << 30, 1, 2, MemoryFiles())
+
+    run_on(loop, test)
+
+
+def test_a_snapshot_is_read_no_faster_than_it_is_sent(loop: str) -> None:
+    async def test() -> None:
+        files, writer = MemoryFiles(), Mock(asyncio.StreamWriter)
+        files.files[snapshot_at()] = bytes(3 * snapshots.PIECE_BYTES)
+        writer.drain.side_effect = ConnectionResetError
+        dialler = Mock(request=AsyncMock(return_value=dial.Connection(asyncio.StreamReader(), writer)))
+        with pytest.raises(snapshots.SnapshotError):
+            await snapshots.send_snapshot(snap(1, 2), ["http://two:1"], Identity(CLUSTER, 1), files, dialler)
+        assert sum(len(call.args[0]) for call in writer.write.call_args_list) < 2 * snapshots.PIECE_BYTES
 
     run_on(loop, test)

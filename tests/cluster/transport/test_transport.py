@@ -1,16 +1,20 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import struct
+from collections.abc import AsyncIterator
 from unittest.mock import Mock
 
 import msgpack
 import pytest
 
+from cluster.members.membership import Member as ClusterMember
 from cluster.transport import frame, inbound, outbound, peer
 from cluster.transport.frame import encode_frame
-from cluster.transport.handshake import Identity, request_headers
+from cluster.transport.handshake import Identity, Refusal, request_headers
+from cluster.transport.transport import MAX_PEERS, MAX_REFUSED_LOGGED
 from raft.messages import Entry, Message, MessageType
 from tests.cluster.transport.transport_harness import (
     CLUSTER,
@@ -476,5 +480,74 @@ def test_the_version_of_a_member_is_known_only_while_it_is_connected(loop: str) 
         await asyncio.sleep(0)
         assert one.transport.version_of(2) is None
         await one.transport.stop()
+
+    run_on(loop, test)
+
+
+@contextlib.asynccontextmanager
+async def without_sockets(*others: int) -> AsyncIterator[Member]:
+    """Member 1, whose calls are refused."""
+    one = Member(1, connect=Scripted())
+    for member_id in others:
+        one.transport.add_peer(member_id, ["https://known:1"])
+    one.transport.start(one)
+    yield one
+    await one.transport.stop()
+
+
+def test_a_certificate_counts_for_the_known_urls_and_not_for_stated_ones(loop: str) -> None:
+    async def test() -> None:
+        headers = request_headers(Identity(CLUSTER, 2, "", ("https://stated:1",)), 1)
+        async with without_sockets(2) as one:
+            known, stated = ({"subjectAltName": [("DNS", host)]} for host in ("known", "stated"))
+            assert one.transport.check(headers, "10.0.0.1", known) == 2
+            assert isinstance(one.transport.check(headers, "10.0.0.1", stated), Refusal)
+
+    run_on(loop, test)
+
+
+@pytest.mark.parametrize(("peers", "is_reported"), [(MAX_PEERS - 1, True), (MAX_PEERS, False)])
+def test_unknown_peers_cannot_add_any_number_of_connections(loop: str, peers: int, is_reported: bool) -> None:
+    async def test() -> None:
+        async with without_sockets(*range(3, 3 + peers)) as one:
+            one.transport.check(request_headers(Identity(CLUSTER, 2, "", ("http://stated:1",)), 1), "10.0.0.1")
+            await asyncio.sleep(0)
+            assert bool(one.unknown_peers) is is_reported
+
+    run_on(loop, test)
+
+
+def test_refused_callers_with_many_addresses_do_not_fill_the_log(loop: str, caplog: pytest.LogCaptureFixture) -> None:
+    async def test() -> None:
+        async with without_sockets() as one:
+            for number in range(MAX_REFUSED_LOGGED + 1):
+                one.transport.check({}, str(number))
+
+    run_on(loop, test)
+    assert len(caplog.records) == MAX_REFUSED_LOGGED
+
+
+def test_an_upgraded_member_has_its_new_version_and_keeps_its_count_of_bytes(loop: str) -> None:
+    async def test() -> None:
+        data = encode_frame(heartbeat(2, 1))
+        async with without_sockets(2) as one:
+            for version in ("0.1.0", "0.2.0"):
+                one.transport.check(request_headers(Identity(CLUSTER, 2, version), 1), "10.0.0.1")
+                connection = Mock(**{"abort.return_value": None, "set_protocol.return_value": None})
+                one.transport.accept_stream(2, connection, asyncio.Protocol()).data_received(data)
+                assert one.transport.version_of(2) == version
+            assert one.transport.stats.follower(2).received_bytes == 2 * len(data)
+
+    run_on(loop, test)
+
+
+def test_a_stop_ends_open_questions(loop: str) -> None:
+    async def test() -> None:
+        one = Member(1, connect=(connect := Scripted(b"")))
+        one.transport.start(one)
+        one.transport.ask_members(ClusterMember(2, "", ("http://silent:1",)), lambda membership: None)
+        await until(lambda: connect.writers)
+        await one.transport.stop()
+        assert connect.writers[0].transport.abort.called
 
     run_on(loop, test)

@@ -270,3 +270,33 @@ def test_a_copy_of_a_record_inside_a_value_is_ignored() -> None:
     data = bytearray(disk.content(path))
     data[512:1024] = bytes(512)
     assert not isinstance(outcome(disk, path, bytes(data)), CorruptLog)
+
+
+@pytest.mark.parametrize("synced_by", ["a separate fsync", "the beginning of a file"])
+def test_a_missing_sector_in_a_save_that_was_synced_later_is_an_error(synced_by: str) -> None:
+    """A member writes its saves without sync, and calls fsync in another thread."""
+    disk = FakeDisk()
+    wal = WAL.create(disk, DIR, Metadata(1, 2), segment_bytes=SEGMENT)
+    if synced_by == "the beginning of a file":
+        wal.save(None, [Entry(1, 1, 0, b"f" * 5000)], sync=False)
+    wal.save(None, [Entry(1, 1, 0, b"a" * 1400)], sync=False)
+    if synced_by == "a separate fsync":
+        wal.sync()
+    wal.save(None, [Entry(1, 2, 0, b"b")])
+    path = last_path(disk)
+    original = disk.content(path)
+    assert isinstance(outcome(disk, path, original[:1024] + bytes(512) + original[1536:]), CorruptLog)
+
+
+def test_a_shortened_log_is_an_error_even_if_its_last_save_looks_torn() -> None:
+    disk, _ = one_segment(2)
+    path = last_path(disk)
+    assert isinstance(outcome(disk, path, disk.content(path)[:3072] + bytes(512), with_room=False), CorruptLog)
+
+
+def test_the_copy_of_a_torn_write_survives_a_power_cut() -> None:
+    disk, _ = one_segment(1)
+    path = last_path(disk)
+    disk.put(path, disk.content(path)[:1536].ljust(len(disk.content(path)), b"\0"))
+    WAL.open(disk, DIR)
+    assert disk.is_durable(f"{path}.torn-512")

@@ -458,3 +458,36 @@ def test_a_disk_error_has_priority_over_a_full_disk() -> None:
     wal.make_room()
     assert wal.failed is not None
     assert not wal.full
+
+
+def test_the_hard_state_survives_the_deletion_of_the_file_with_its_last_change() -> None:
+    disk = FakeDisk()
+    wal = filled(disk, 1)
+    for index in range(2, 12):
+        wal.save(None, [entry(index)])
+    wal.release(11, keep=1)
+    wal.close()
+    assert reopen(disk, after=11).hard_state == HardState(1, 2, 0)
+
+
+def test_a_log_that_ends_before_the_mark_of_a_snapshot_is_an_error() -> None:
+    disk = FakeDisk()
+    filled(disk, 2).save(None, [], Mark(3, 1, installed=False))
+    with pytest.raises(CorruptLog, match="up to 3 were committed"):
+        reopen(disk)
+
+
+def test_a_large_save_with_an_installed_snapshot_keeps_all_its_entries() -> None:
+    disk = FakeDisk()
+    entries = [entry(51, data=b"l" * MAX_SAVE_BYTES), entry(52)]
+    create(disk, 1 << 30).save(HardState(1, 0, 50), entries, Mark(50, 1, installed=True))
+    assert [each.index for each in reopen(disk, after=50).entries] == [51, 52]
+
+
+def test_an_error_in_a_later_file_has_its_final_name() -> None:
+    disk = FakeDisk()
+    wal = filled(disk, 4)
+    disk.fail = lambda name, path: errno.EIO if name == "pwrite" else None
+    with pytest.raises(StorageFailed) as failure:
+        wal.save(None, [entry(5)])
+    assert failure.value.file == f"{DIR}/{segments(disk)[1]}"

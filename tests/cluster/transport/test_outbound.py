@@ -1,0 +1,61 @@
+"""Messages to one member: when it gets pings, and what is counted."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from cluster.transport.frame import PING, encode_frame
+from cluster.transport.outbound import SEND_BUFFER_BYTES, Outbound
+from cluster.transport.stats import TransportStats
+from tests.cluster.transport.transport_harness import append, heartbeat
+
+BEAT = encode_frame(heartbeat(1, 2))
+
+
+class Connection(asyncio.WriteTransport):
+    def __init__(self) -> None:
+        super().__init__()
+        self.written: list[bytes] = []
+        self.unsent_bytes = 0
+        self.stats = TransportStats()
+        self.outbound = Outbound(2, self.stats, lambda: None)
+        self.outbound.connected(self)
+
+    def write(self, data: Any) -> None:
+        self.written.append(data)
+
+    def is_closing(self) -> bool:
+        return False
+
+    def get_write_buffer_size(self) -> int:
+        return self.unsent_bytes
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        pass
+
+
+def test_pings_fill_only_the_pauses_between_messages() -> None:
+    connection = Connection()
+    for is_busy in (True, True, False, False):
+        if is_busy:
+            connection.outbound.send([heartbeat(1, 2)], 0.0)
+        connection.outbound.ping_if_silent()
+    assert connection.written == [BEAT, BEAT, PING, PING]
+    assert connection.stats.follower(2).sent_bytes == 2 * len(BEAT)
+
+
+def test_dropped_heartbeats_are_counted_apart_from_other_messages() -> None:
+    connection = Connection()
+    connection.unsent_bytes = SEND_BUFFER_BYTES + 1
+    connection.outbound.send([heartbeat(1, 2), append(1, 2, b"a"), append(1, 2, b"b")], 0.0)
+    assert (connection.stats.heartbeats_dropped, connection.stats.follower(2).fail) == (1, 3)
+
+
+def test_a_message_that_is_too_large_is_dropped_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.transport.frame.MAX_FRAME_BYTES", 100)
+    connection = Connection()
+    connection.outbound.send([append(1, 2, bytes(100)), heartbeat(1, 2)], 0.0)
+    assert (connection.written, connection.stats.follower(2).fail) == ([BEAT], 1)
