@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 
 from cluster.errors import NotEnoughStartedMembers, RequestTimeout
-from cluster.members.membership import Member
+from cluster.members.membership import Member, Membership
 from cluster.promotion import CAUGHT_UP_ENTRIES
-from etcdpy.cluster_service import TRANSFER_SECONDS, ClusterService
+from etcdpy.cluster_service import TRANSFER_SECONDS, ClusterService, awaited
 from etcdpy.v2.store.store import Store
 from tests.support.http_fakes import FakeNode
 from tests.support.simulated_time import in_simulated_time
@@ -73,3 +75,24 @@ def test_a_transfer_of_the_leadership_fails_if_another_member_wins(monkeypatch: 
             await asyncio.wait_for(ClusterService(node, lambda: 1.0).transfer_leadership(7), 2 * TRANSFER_SECONDS)
 
     in_simulated_time(scenario())
+
+
+def test_a_result_for_a_cancelled_request_does_no_harm() -> None:
+    """The node delivers the result, and an exception would stop it."""
+
+    async def scenario() -> None:
+        callbacks: list[Callable[[Any], None]] = []
+        waiting = asyncio.create_task(awaited(callbacks.append))
+        await asyncio.sleep(0)
+        waiting.cancel()
+        callbacks[0]("late")
+        with pytest.raises(asyncio.CancelledError):
+            await waiting
+
+    asyncio.run(scenario())
+
+
+def test_members_are_listed_in_the_order_of_their_peer_urls() -> None:
+    node = FakeNode(Store())
+    node.membership = Membership(1, [Member(1, "", ("http://b:1",)), Member(2, "", ("http://a:1",))])
+    assert [member.id for member in ClusterService(node, lambda: 1.0).members] == [2, 1]

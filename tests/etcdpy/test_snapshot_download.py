@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from unittest.mock import Mock
+from collections.abc import Iterator
+from unittest.mock import Mock, call
 
 import pytest
 
 from cluster.errors import RequestTimeout
-from etcdpy.http.wire import Framing
-from etcdpy.snapshot_download import READ_BYTES, SLOWEST_BYTES_PER_SECOND, _pass_on
+from etcdpy.http.wire import Framing, last_chunk
+from etcdpy.snapshot_download import READ_BYTES, SLOWEST_BYTES_PER_SECOND, SnapshotStream, _pass_on
 from tests.support.http_fakes import Api, run
 from tests.support.simulated_time import in_simulated_time
 
@@ -38,3 +39,29 @@ def test_a_client_that_keeps_reading_too_slowly_is_disconnected(monkeypatch: pyt
     in_simulated_time(download(allowed_seconds))
     with pytest.raises(ConnectionAbortedError):
         in_simulated_time(download(2 * allowed_seconds))
+
+
+def test_a_snapshot_whose_child_process_fails_does_not_look_complete() -> None:
+    def encode() -> Iterator[bytes]:
+        yield b"the beginning"
+        raise MemoryError
+
+    client = Mock(drained=lambda: asyncio.sleep(0))
+    assert not asyncio.run(SnapshotStream(encode, asyncio.Lock(), "").send(client, Framing()))
+    assert call(last_chunk(Framing())) not in client.write.call_args_list
+
+
+def test_a_second_download_begins_when_the_first_has_ended() -> None:
+    """Each child process may need as much memory as the member."""
+    client = Mock(drained=lambda: asyncio.sleep(0))
+
+    async def scenario() -> None:
+        turn = asyncio.Lock()
+        streams = [SnapshotStream(lambda: [b"state"], turn, "") for _ in range(2)]
+        first, second = (asyncio.create_task(stream.send(client, Framing())) for stream in streams)
+        await asyncio.sleep(0)
+        assert turn.locked()
+        assert [await first, await second] == [True, True]
+
+    asyncio.run(scenario())
+    assert client.write.call_args_list == [call(b"5\r\nstate\r\n"), call(last_chunk(Framing()))] * 2

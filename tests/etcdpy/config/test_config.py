@@ -397,3 +397,38 @@ def test_environment_and_command_line_give_the_same_configuration(flags: list[An
     arguments = [f"--{flag.name}={flag.default}" for flag in flags]
     environment = {"ETCD_" + flag.name.upper().replace("-", "_"): flag.default for flag in flags}
     assert outcome(arguments, {}) == outcome([], environment)
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds"), [("0", 600.0), ("-1s", 600.0), ("1m30s", 90.0), ("1ms", 0.1), ("2000000000", 2.0)]
+)
+def test_the_interval_of_progress_reports_is_read_as_in_etcd(text: str, seconds: float) -> None:
+    config = parsed(f"--experimental-watch-progress-notify-interval={text}")
+    assert config.experimental_watch_progress_notify_interval == pytest.approx(seconds)
+
+
+@pytest.mark.parametrize(("mode", "retention"), [("revision", "30m"), ("periodic", "-5m"), ("periodic", "5m3")])
+def test_a_retention_that_has_no_meaning_is_an_error(mode: str, retention: str) -> None:
+    reason = reason_against(f"--auto-compaction-mode={mode}", f"--auto-compaction-retention={retention}")
+    assert "-auto-compaction-retention" in reason
+
+
+def test_a_single_tls_version_can_be_required() -> None:
+    assert parsed("--tls-min-version=TLS1.3 --tls-max-version=TLS1.3").tls_max_version == "TLS1.3"
+
+
+def test_several_urls_may_leave_the_choice_of_their_port_to_the_system() -> None:
+    url = "http://127.0.0.1:0"
+    assert parsed(f"--listen-peer-urls={url} --listen-metrics-urls={url}").listen_metrics_urls[0].port == 0
+
+
+def test_initial_cluster_must_have_the_advertised_scheme() -> None:
+    reason = reason_against("--initial-cluster=default=https://a:1", "--initial-advertise-peer-urls=http://a:1")
+    assert reason.startswith("--initial-cluster has default=https://a:1 but")
+
+
+def test_host_names_and_their_addresses_may_have_different_orders() -> None:
+    machine = Machine(resolve=lambda host: {"a": "10.0.0.2", "b": "10.0.0.1"}.get(host, host))
+    named, advertised = "default=http://a:1,default=http://b:1", "http://10.0.0.1:1,http://10.0.0.2:1"
+    config = parse([f"--initial-cluster={named}", f"--initial-advertise-peer-urls={advertised}"], {}, machine)
+    assert config.initial_cluster == {"default": ("http://a:1", "http://b:1")}

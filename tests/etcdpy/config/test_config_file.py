@@ -204,3 +204,16 @@ def test_a_printed_configuration_is_the_same_as_a_file(flags: Mapping[str, str])
     machine = has_data._replace(read_file=lambda path: printed(*arguments, machine=has_data))
     expected = parse(arguments, {}, has_data)
     assert without_warnings(parse(["--config-file=x"], {}, machine)) == without_warnings(expected)
+
+
+@pytest.mark.parametrize(("text", "value"), [("True", True), ("YES", True), ("on", True), ("False", False)])
+def test_a_boolean_may_have_any_form_of_yaml(text: str, value: bool) -> None:
+    assert from_file(f"force-new-cluster: {text}").force_new_cluster is value
+
+
+def test_an_empty_variable_beside_a_file_gives_no_warning() -> None:
+    assert from_file("", ETCD_NAME="").warnings == ()
+
+
+def test_printing_a_configuration_asks_no_dns_server() -> None:
+    assert "\ndiscovery-srv: example.org # --discovery-srv\n" in printed("--discovery-srv=example.org")

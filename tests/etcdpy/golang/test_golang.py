@@ -11,6 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpy.golang import json_values
+from etcdpy.golang.flags import flags_first, parse_flags
+from etcdpy.golang.form import FORM, MAX_FORM_BYTES, FormError, parse_form
 from etcdpy.golang.json_string import quote
 from etcdpy.golang.json_values import JsonError
 from etcdpy.golang.path import BadEscape, BadTarget, Target, clean_path, escape_path, parse_target, unescape
@@ -329,3 +331,19 @@ def test_any_text_is_a_url_or_raises_a_url_error(text: Any) -> None:
     with contextlib.suppress(UrlError):
         url = parse_url("http://" + text)
         assert parse_url(str(url)) == url
+
+
+def test_the_highest_port_is_valid() -> None:
+    assert parse_url("http://a:65535").port == 65_535
+
+
+def test_a_form_has_the_size_limit_of_go() -> None:
+    """`--max-request-bytes` may allow larger bodies."""
+    with pytest.raises(FormError, match="POST too large"):
+        parse_form("", FORM, bytes(MAX_FORM_BYTES + 1))
+
+
+def test_flags_may_stand_between_the_arguments() -> None:
+    flags = {"ttl": False}
+    arguments = flags_first(flags, ["-", "--ttl", "-5", "value"])
+    assert parse_flags(flags, arguments) == ([("ttl", "-5")], ["-", "value"])

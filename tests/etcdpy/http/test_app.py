@@ -6,11 +6,13 @@ from __future__ import annotations
 import asyncio
 import json
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from cluster.errors import RequestTimeout, RequestTimeoutLeaderFailure
 from etcdpy.http import connection
+from etcdpy.http.app import Mux, Route
 from etcdpy.v2.store.event import Event
 from tests.support.headers import CLUSTER, CORS, JSON, NOSNIFF, TEXT, own_headers
 from tests.support.http_fakes import FORM, Api, parse_answer, request_bytes, run
@@ -541,5 +543,19 @@ def test_slow_heads_and_bodies_close_the_connection(monkeypatch: pytest.MonkeyPa
         assert await api.raw(b"GET /version HTTP/1.1\r\nHost: ") == b""
         head = request_bytes("PUT", "/v2/keys/a", headers=f"Content-Type: {FORM}\r\nContent-Length: 99\r\n")
         assert (await api.raw(head + b"value=")).startswith(b"HTTP/1.1 408 ")
+
+    run(scenario)
+
+
+def test_the_route_with_the_longest_prefix_is_used() -> None:
+    routes = {path: Route((), Mock()) for path in ("/a/", "/a/b/c/", "/a/b/")}
+    assert Mux(routes).find("/a/b/c/d") is routes["/a/b/c/"]
+
+
+def test_an_error_repeats_little_of_the_request() -> None:
+    async def scenario(api: Api) -> None:
+        answer = await api.ask("DELETE", "/v2/members/" + "z" * 1000)
+        assert answer.status == 404
+        assert len(answer.body) < 200
 
     run(scenario)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gzip
 from collections.abc import Callable, Iterator
 from unittest.mock import Mock
 
@@ -204,5 +205,35 @@ def test_a_long_response_in_http_1_0_ends_with_its_connection() -> None:
             await asyncio.sleep(1)
             assert statuses(transport) == [200]
             assert transport.close.called
+
+    in_simulated_time(scenario())
+
+
+def test_a_compressed_body_is_not_unpacked() -> None:
+    """A small request could fill the memory."""
+
+    async def scenario() -> None:
+        body = gzip.compress(bytes(1000))
+        with connected() as (send, transport):
+            send(request_bytes("PUT", "/", headers=f"Content-Encoding: gzip\r\nContent-Length: {len(body)}\r\n") + body)
+            await asyncio.sleep(1)
+            assert transport.write.call_args.args[0].endswith(body)
+
+    in_simulated_time(scenario())
+
+
+def test_a_client_that_does_not_read_its_response_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.http.connection.STALL_SECONDS", 1.0)
+    in_simulated_time(until_aborted(App({}).serve, lambda: 1 << 20))
+
+
+def test_a_connection_stays_open_after_a_body_that_waited_for_continue() -> None:
+    async def scenario() -> None:
+        with connected() as (send, transport):
+            send(request_bytes("PUT", "/", headers="Expect: 100-continue\r\nContent-Length: 1\r\n", closes=False))
+            await asyncio.sleep(1)
+            send(b"a" + request_bytes("GET", "/"))
+            await asyncio.sleep(1)
+            assert statuses(transport) == [100, 200, 200]
 
     in_simulated_time(scenario())

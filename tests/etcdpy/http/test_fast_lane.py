@@ -621,3 +621,68 @@ def test_the_deadline_of_a_body_ends_when_it_is_complete() -> None:
         bench.close()
 
     in_simulated_time(scenario())
+
+
+def test_a_client_must_wait_each_time_that_it_sends_too_many_requests_ahead() -> None:
+    """The other lane gets a connection that reads."""
+
+    def test(bench: Bench) -> None:
+        ahead = put("v" * (MAX_BUFFERED_BYTES // 8)) * 8
+        for requests in (ahead, ODD["HEAD"] + ahead):
+            bench.connection.pause_writing()
+            bench.receive(requests)
+            assert not bench.transport.reading
+            bench.connection.resume_writing()
+            assert bench.transport.reading
+
+    in_loop(test)
+
+
+def test_a_client_that_closes_its_sending_side_gets_the_waiting_responses_first() -> None:
+    def test(bench: Bench) -> None:
+        bench.receive(get() * 3)
+        assert not bench.connection.eof_received(), "the event loop closes the connection now"
+        assert len(bench.transport.written) == 3
+
+    in_loop(test)
+
+
+def test_large_responses_do_not_slow_down_later_requests() -> None:
+    def test(bench: Bench) -> None:
+        small, bench.keys.answer = bench.keys.answer, Response(200, "", bytes(1 << 20))
+        bench.receive(get())
+        bench.keys.answer = small
+        bench.receive(get() * 3)
+        assert len(bench.keys.asked) == 4
+
+    in_loop(test)
+
+
+def test_a_large_head_is_passed_on_even_if_it_is_complete() -> None:
+    """The other lane has the limits for header lines."""
+
+    def test(bench: Bench) -> None:
+        bench.receive(get(headers=f"Host: h\r\nAccept: {'a' * 9000}\r\n"))
+        assert (len(bench.slow), bench.keys.asked) == (1, [])
+
+    in_loop(test)
+
+
+def test_the_lane_forgets_a_connection_that_it_has_passed_on() -> None:
+    def test(bench: Bench) -> None:
+        bench.receive(ODD["HEAD"])
+        bench.lane.close()
+        assert not bench.transport.aborted
+
+    in_loop(test)
+
+
+def test_a_connection_that_is_passed_on_ends_if_its_client_sends_no_more() -> None:
+    def test(bench: Bench) -> None:
+        bench.keys.answer = None
+        bench.receive(get() + ODD["the beginning of a head"])
+        assert bench.connection.eof_received()
+        bench.keys.replies.pop()(Response(200, "", b"1"))
+        assert bench.transport.aborted
+
+    in_loop(test)

@@ -377,3 +377,13 @@ def test_a_client_that_leaves_does_not_block_others_with_the_same_credentials() 
         assert last.result() == "alice"
 
     run(scenario)
+
+
+def test_an_address_with_too_many_waiting_logins_locks_out_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.login.passwords.MAX_WAITING_PER_ADDRESS", 1)
+
+    async def scenario(bench: Bench) -> None:
+        crowd = [bench.ask("alice", f"wrong{number}") for number in range(3)]
+        assert await asyncio.gather(*crowd, bench.ask("alice", "right", "2.2.2.2")) == [None, None, None, "alice"]
+
+    run(scenario)

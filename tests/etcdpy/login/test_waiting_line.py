@@ -21,3 +21,16 @@ def test_the_waiting_logins_of_all_addresses_have_one_limit(monkeypatch: pytest.
         assert sum(await asyncio.gather(*logins)) == 2 * PER_ADDRESS.burst + 5
 
     in_simulated_time(scenario())
+
+
+def test_a_login_that_is_cancelled_does_not_block_the_line() -> None:
+    async def scenario() -> None:
+        line = WaitingLine(RateLimit(asyncio.get_running_loop().time))
+        for number in range(int(PER_ADDRESS.burst)):
+            await line.admit(f"u{number}", "1.1.1.1")
+        leaving, staying = (asyncio.create_task(line.admit(user, "1.1.1.1")) for user in ("alice", "bob"))
+        await asyncio.sleep(0)
+        leaving.cancel()
+        assert await staying
+
+    in_simulated_time(scenario())

@@ -6,6 +6,7 @@ import pytest
 
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member
+from etcdpy.v3.commands import Alarm
 from tests.support.headers import NOSNIFF, TEXT, own_headers
 from tests.support.http_fakes import Api, run
 
@@ -130,5 +131,20 @@ def test_health_does_not_wait_longer_than_its_limit(monkeypatch: pytest.MonkeyPa
     async def scenario(api: Api) -> None:
         api.node.held = []
         assert (await api.ask("GET", "/health")).status == 503
+
+    run(scenario)
+
+
+def test_the_metrics_have_the_latest_result_of_a_check_and_count_all_answers() -> None:
+    async def scenario(api: Api) -> None:
+        for failure in (RequestTimeout(), RequestTimeout(), None):
+            api.node.failure = failure
+            await api.ask("GET", "/readyz")
+            await api.ask("GET", "/health")
+        api.node.propose(Alarm(True, 1, 1), lambda result: None)
+        assert (await api.ask("GET", "/health")).status == 503
+        lines = (await api.ask("GET", "/metrics")).body.decode().splitlines()
+        assert 'etcd_server_healthcheck{name="linearizable_read",type="readyz"} 1.0' in lines
+        assert {"etcd_server_health_success 1.0", "etcd_server_health_failures 3.0"} <= set(lines)
 
     run(scenario)

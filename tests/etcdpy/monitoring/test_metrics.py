@@ -54,3 +54,23 @@ def test_all_fsyncs_are_measured_and_a_slow_one_is_logged(caplog: pytest.LogCapt
         sources.log_synced(seconds)
     assert [vars(line)["fields"]["took"] for line in caplog.records] == ["0.500s"]
     assert values(FakeNode(Store()), sources)["etcd_disk_wal_fsync_duration_seconds_sum"] == pytest.approx(0.55)
+
+
+def test_a_member_without_a_leader() -> None:
+    node = FakeNode(Store())
+    node.status = node.status._replace(role=Role.FOLLOWER, lead=0)
+    assert values(node, Sources())["etcd_server_has_leader"] == 0
+
+
+def test_a_member_that_is_not_connected_has_no_version() -> None:
+    families = MemberMetrics(ClusterService(FakeNode(Store()), lambda: 1.0), Sources()).collect()
+    (versions,) = (family for family in families if family.name == "etcdpy_member_version")
+    assert [sample.labels["member"] for sample in versions.samples] == ["2e1259d415f2a040", "7"]
+
+
+def test_fsyncs_of_snapshots_and_written_bytes_have_their_own_metrics() -> None:
+    sources = Sources()
+    sources.snapshot_fsyncs.observe(0.25)
+    sources.log_bytes = lambda: 512
+    shown = values(FakeNode(Store()), sources)
+    assert (shown["etcd_snap_fsync_duration_seconds_sum"], shown["etcd_disk_wal_write_bytes_total"]) == (0.25, 512)

@@ -81,3 +81,13 @@ def test_log_level(body: str, status: int, message: str | None) -> None:
             assert logging.getLogger().level == level
     finally:
         logging.getLogger().setLevel(level)
+
+
+def test_a_member_that_has_applied_nothing_yet() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.status = api.node.status._replace(raft_index=4, applied_index=0)
+        assert json.loads((await api.ask("GET", "/version")).body)["etcdcluster"] == "not_decided"
+        shown = json.loads((await api.ask("GET", "/debug/vars")).body)["raft.status"]
+        assert (shown["commit"], shown["applied"]) == (4, 0)
+
+    run(scenario)

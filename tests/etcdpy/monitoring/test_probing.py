@@ -74,3 +74,10 @@ def test_another_member_is_probed_at_the_url_that_works_until_it_is_removed() ->
         watching.cancel()
 
     in_simulated_time(scenario())
+
+
+def test_each_wrong_clock_gets_its_own_warning(caplog: pytest.LogCaptureFixture) -> None:
+    probes = PeerProbes()
+    for member_id in (1, 2):
+        probes.add(member_id, answer(NOW + 60, seconds=0.0), NOW)
+    assert [vars(line)["fields"]["peer"] for line in caplog.records] == ["1", "2"]

@@ -324,3 +324,13 @@ def test_renew_refuses_a_forged_issuer_name() -> None:
     forged = issue(theirs, Kind.CLIENT, "root", (), YEAR)
     with pytest.raises(PkiError, match="not issued"):
         renew(ours, forged.certificate, YEAR)
+
+
+def test_a_new_certificate_works_on_a_machine_whose_clock_is_a_little_late() -> None:
+    certificate = make_authority("ca", Period.from_now(NOW, 1)).certificate
+    assert certificate.not_valid_before_utc < NOW - datetime.timedelta(minutes=1)
+
+
+def test_an_authority_cannot_have_authorities_below_it() -> None:
+    extensions = make_authority("ca", YEAR).certificate.extensions
+    assert extensions.get_extension_for_class(x509.BasicConstraints).value.path_length == 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import logging
 from datetime import UTC, datetime
@@ -18,6 +19,7 @@ from etcdpy.pki.certificates import Kind, Period, issue, make_authority
 from etcdpy.pki.expiry import CertificateExpiry
 from etcdpy.pki.files import PairFiles, write_pair
 from etcdpy.pki.member_tls import make_tls, warnings
+from tests.support.simulated_time import in_simulated_time
 
 DAY = 86_400.0
 
@@ -129,3 +131,14 @@ def test_members_without_certificates_have_no_tls(tmp_path: Path) -> None:
     tls = make_tls(PLAIN, str(tmp_path))
     assert (tls.clients, tls.peers, tls.expiries()) == (None, None, {})
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_running_member_notices_that_a_certificate_will_expire(caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario() -> None:
+        expiry = CertificateExpiry(lambda: {"a.pem": 30 * DAY + 1}, asyncio.get_running_loop().time)
+        watching = asyncio.create_task(expiry.watch())
+        await asyncio.sleep(600)
+        assert caplog.messages == ["certificate expires soon"]
+        watching.cancel()
+
+    in_simulated_time(scenario())

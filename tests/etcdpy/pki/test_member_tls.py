@@ -63,3 +63,22 @@ def test_each_port_gets_the_restrictions_of_its_flags(tmp_path: Path) -> None:
     assert (peers.verify_clients, peers.allowed_cn, peers.allowed_hostname) == (True, "member", "peer.example")
     for port in (clients, peers, metrics):
         assert (port.min_version, port.max_version, port.cipher_suites) == ("TLS1.3", "TLS1.3", suites)
+
+
+def test_each_port_has_its_own_files_and_members_verify_each_other(tmp_path: Path) -> None:
+    for_clients, for_peers = Authority(tmp_path, "clients"), Authority(tmp_path, "peers")
+    server, peer = for_clients.issue("server").files, for_peers.issue("peer").files
+    config = Config(
+        cert_file=server[0],
+        key_file=server[1],
+        client_crl_file=str(for_clients.revoke()),
+        peer_cert_file=peer[0],
+        peer_key_file=peer[1],
+        peer_crl_file=str(for_peers.revoke()),
+        peer_trusted_ca_file=str(for_peers.path),
+    )
+    tls = make_tls(config, str(tmp_path))
+    clients, peers, _ = (port.config for port in tls if port is not None)
+    assert (clients.crl_file, peers.crl_file) == (config.client_crl_file, config.peer_crl_file)
+    assert (peers.verify_clients, peers.verify_servers) == (True, True)
+    assert tls.expiries().keys() == {server[0], peer[0], str(for_peers.path)}

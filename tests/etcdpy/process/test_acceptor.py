@@ -260,3 +260,8 @@ def test_the_kernel_looks_for_clients_that_have_disappeared(tls: Tls | None, mon
 def test_clients_leave_descriptors_for_peers() -> None:
     set_limit(600)
     assert limit_for_clients() < limit_for_peers() < 600
+
+
+def test_clients_get_most_descriptors_of_a_low_limit() -> None:
+    set_limit(RESERVED)
+    assert limit_for_clients() > RESERVED // 2

@@ -3,6 +3,7 @@ from __future__ import annotations
 import gc
 import weakref
 from collections.abc import Iterator
+from unittest.mock import Mock
 
 import pytest
 
@@ -82,3 +83,13 @@ def test_an_old_cycle_is_freed_at_the_next_full_collection() -> None:
     now = FULL_COLLECTION_SECONDS
     collection.check()
     assert freed() is None
+
+
+def test_a_full_collection_is_not_repeated_at_the_next_check(monkeypatch: pytest.MonkeyPatch) -> None:
+    now = 0.0
+    monkeypatch.setattr(gc, "collect", collect := Mock())
+    collection = GarbageCollection(lambda: now)
+    now = FULL_COLLECTION_SECONDS
+    collection.check()
+    collection.check()
+    assert collect.call_args.args in ((0,), (1,))

@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -311,3 +312,20 @@ def test_members_that_stop_while_they_connect_to_each_other_log_no_error() -> No
     done = subprocess.run([sys.executable, "-c", CANCELLED_CONNECTIONS], capture_output=True, text=True, check=True)
     assert "ConnectionResetError" not in done.stderr
     assert "a real mistake" in done.stderr
+
+
+def test_a_traceback_cannot_send_commands_to_a_terminal() -> None:
+    record = make_record("failed", logging.ERROR)
+    record.exc_info = ValueError, ValueError("\x1b[2J"), None
+    assert TextFormatter().format(record).endswith(r"ValueError: \x1b[2J")
+
+
+def test_the_last_line_is_written_when_closing_returns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It has the reason why the process ends."""
+    monkeypatch.setattr("etcdpy.process.logs.FLUSH_SECONDS", PIPE_SECONDS)
+    with (tmp_path / "log").open("wb") as file:
+        handler = ThreadHandler(file.fileno())
+        for number in range(200):
+            handler.handle(make_record(f"line {number}"))
+        handler.close()
+        assert (tmp_path / "log").read_text().endswith("line 199\n")

@@ -61,3 +61,10 @@ def test_a_proposal_without_a_result_is_repeated() -> None:
     for _ in range(REPEAT_TICKS + 1):
         expiry.check()
     assert len(node.proposed) == 2
+
+
+def test_the_ttls_of_a_restored_backup_continue_without_a_write() -> None:
+    node, store, expiry = due()
+    store.begin_again(NOW_NS)
+    expiry.check()
+    assert [command for command, _ in node.proposed] == [Sync()]

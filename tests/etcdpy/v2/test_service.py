@@ -125,3 +125,27 @@ def test_an_unknown_command_is_not_counted() -> None:
         with pytest.raises(UnknownCommand):
             machine.apply([command], Position(1, 1, 0))
     assert store.statistics() == before
+
+
+def test_a_sorted_listing_is_not_answered_with_an_unsorted_one() -> None:
+    node = Rounds(store := Store())
+    service, results = Service(node, store), list[Any]()
+    for path in ("/b", "/a"):
+        store.set(path, "", False, None, False, 0)
+    for is_sorted in (False, True):
+        service.read(Get("/", True, is_sorted, True), results.append)
+    node.answer()
+    assert [child.key for child in results[1].node.nodes] == ["/a", "/b"]
+
+
+def test_the_ttls_of_a_restored_backup_stand_still_until_the_first_command() -> None:
+    node = FakeNode(store := Store())
+    service, results = Service(node, store), list[Any]()
+    service.write(Set("/k", "", False, 10 * SECOND, False), lambda result: None)
+    store.begin_again(node.time_ns)
+    node.time_ns += 100 * SECOND
+    service.read(Get("/k", False, False, False), results.append)
+    service.write(Sync(), lambda result: None)
+    node.time_ns += 4 * SECOND
+    service.read(Get("/k", False, False, False), results.append)
+    assert [result.node.ttl for result in results] == [10, 6]

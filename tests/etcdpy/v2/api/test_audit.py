@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
+import struct
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.support import passwords
-from tests.support.http_fakes import Api, running_api
+from tests.support.http_fakes import Api, request_bytes, running_api
+from tests.support.waiting import until
 
 
 def basic(user: str) -> str:
@@ -114,3 +117,36 @@ def test_clients_are_served_while_a_rotated_log_cannot_be_opened(
     asyncio.run(scenario())
     assert "a line is missing in the audit log" in caplog.text
     assert [change[2] for change in changes(path)] == ["/b"]
+
+
+def test_changes_of_roles_and_members_are_in_the_log_and_reads_are_not(tmp_path: Path) -> None:
+    path = tmp_path / "audit"
+
+    async def scenario() -> None:
+        async with running_api(audit_log=str(path), auth_guest="none") as api:
+            await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app"}')
+            await api.ask("POST", "/v2/members", '{"peerURLs":["http://a:1"]}', content_type="application/json")
+            api.node.machine.auth.put_user("root", "hash", None, None, None, True)
+            api.node.machine.auth.enable(guest_is_open=False)
+            for target in ("/v2/keys/a", "/v2/auth/roles"):
+                assert (await api.ask("GET", target)).status == 401
+
+    asyncio.run(scenario())
+    assert [change[1:3] for change in changes(path)] == [("PUT", "/v2/auth/roles/app"), ("POST", "/v2/members")]
+
+
+def test_a_change_is_in_the_log_even_if_its_client_does_not_wait(tmp_path: Path) -> None:
+    path = tmp_path / "audit"
+
+    async def scenario() -> None:
+        async with running_api(audit_log=str(path)) as api:
+            api.node.held = []
+            async with api.connected() as (_, writer):
+                writer.write(request_bytes("PUT", "/v2/auth/roles/app", '{"role":"app"}'))
+                (applied,) = await until(lambda: api.node.held)
+                writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            await api.ask("GET", "/version")  # meanwhile, the member notices that the connection was reset
+            applied()
+            await until(lambda: changes(path), "the line")
+
+    asyncio.run(scenario())

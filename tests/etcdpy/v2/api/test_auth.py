@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from etcdpy.v2.errors import UNAUTHORIZED, EtcdError
 from tests.support.http_fakes import Api, run
 from tests.support.passwords import basic
 
@@ -30,5 +31,21 @@ def test_root_can_work_directly_after_enabling_authentication_through_another_me
             monkeypatch.setattr(api.node, name, after_catching_up(getattr(api.node, name)))
         headers = f"Authorization: {basic('root', password)}\r\n"
         assert (await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app"}', headers=headers)).status == status
+
+    run(scenario)
+
+
+def test_a_role_with_an_empty_pattern_is_refused() -> None:
+    async def scenario(api: Api) -> None:
+        answer = await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app","permissions":{"kv":{"read":[""]}}}')
+        assert (answer.status, api.node.machine.auth.find_role("app")) == (400, None)
+
+    run(scenario)
+
+
+def test_a_change_is_refused_if_its_permission_ends_before_it_is_applied() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.failure = EtcdError(UNAUTHORIZED, "Insufficient credentials")
+        assert (await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app"}')).status == 401
 
     run(scenario)

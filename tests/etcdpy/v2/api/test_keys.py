@@ -80,3 +80,33 @@ def test_a_watch_is_counted_apart_from_other_requests() -> None:
         assert all(line.endswith(" 0.0") for line in received)
 
     run(scenario)
+
+
+@pytest.mark.plain
+def test_each_request_is_counted_and_slow_ones_are_logged(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("etcdpy.v2.api.keys.SLOW_SECONDS", -1.0)
+
+    async def scenario(api: Api) -> None:
+        for key in ("", "missing", "missing"):
+            await api.ask("GET", f"/v2/keys/{key}")
+        assert set((await api.ask("GET", "/metrics")).body.decode().splitlines()) >= {
+            'etcd_http_received_total{method="GET"} 3.0',
+            'etcd_http_failed_total{code="404",method="GET"} 2.0',
+            'etcd_http_successful_duration_seconds_count{method="GET"} 1.0',
+            "etcd_server_slow_apply_total 3.0",
+        }
+
+    run(scenario)
+    assert "request took too long" in caplog.messages
+
+
+def test_a_body_that_is_too_large_ends_its_connection() -> None:
+    """Its rest is never read."""
+
+    async def scenario(api: Api) -> None:
+        answer = await api.ask("PUT", "/v2/keys/a", "value=" + "x" * 100)
+        assert (answer.status, answer.header("Connection")) == (413, "close")
+
+    run(scenario, max_request_bytes=100)

@@ -48,3 +48,27 @@ def test_the_uptime_of_the_leader_begins_with_its_election(seconds: float, uptim
     node.leader_changes, node.lead_elected_at = 1, 100.0
     stats = Stats(ClusterService(node, lambda: 1.0), store, "", TransportStats(), lambda: 100.0 + seconds, node.now_ns)
     assert json.loads(asyncio.run(stats.of_self(Mock())).body)["leaderInfo"]["uptime"] == uptime
+
+
+def test_the_traffic_is_shown_for_each_direction_and_each_follower() -> None:
+    node, peers = FakeNode(store := Store()), TransportStats()
+    peers.sent.add(0.0, 5, 50)
+    for now in (0.0, 1.0):
+        peers.received.add(now, 1, 10)
+    follower = peers.follower(0xA)
+    follower.success, follower.fail = 3, 4
+    for milliseconds in (2.0, 12.0, 10.0, 8.0):
+        follower.latency.add(milliseconds)
+    stats = Stats(ClusterService(node, lambda: 1.0), store, "", peers, lambda: 1.0, node.now_ns)
+
+    own = json.loads(asyncio.run(stats.of_self(Mock())).body)
+    assert {name: own[name] for name in own if name.startswith(("recv", "send"))} == {
+        "recvAppendRequestCnt": 2,
+        "recvPkgRate": 2,
+        "recvBandwidthRate": 20,
+        "sendAppendRequestCnt": 5,
+    }
+    shown = json.loads(asyncio.run(stats.of_leader(Mock())).body)["followers"]["a"]
+    assert shown["counts"] == {"fail": 4, "success": 3}
+    latency = {"current": 8, "average": 8, "standardDeviation": 14**0.5, "minimum": 2, "maximum": 12}
+    assert shown["latency"] == pytest.approx(latency)

@@ -2,24 +2,30 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import gc
 import json
 from collections.abc import AsyncIterator, Callable
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from cluster.state_machine import Position
 from etcdpy.cluster_service import awaited
 from etcdpy.http import connection, waiting_bytes
+from etcdpy.http.wire import Framing
 from etcdpy.v2.api import watch
 from etcdpy.v2.api.render import event_body
+from etcdpy.v2.auth.access_control import make_access_control
 from etcdpy.v2.auth.model import Permissions, Role
-from etcdpy.v2.commands import Access, OnBehalf, RolePut, Set
+from etcdpy.v2.commands import Access, OnBehalf, RolePut, Set, Watch
+from etcdpy.v2.service import Service
 from etcdpy.v2.store.event import Event
+from etcdpy.v2.store.store import Store
 from etcdpy.v2.store.watcher import BACKLOG_BYTES, BACKLOG_LIMIT
-from tests.support.http_fakes import START_NS, Api, Watching, parse_answer, run
+from tests.support.http_fakes import START_NS, Api, FakeNode, Watching, parse_answer, run
 from tests.support.waiting import until
 
 END = b"0\r\n\r\n"
@@ -365,3 +371,43 @@ def test_an_answered_long_poll_needs_no_garbage_collection() -> None:
         run(scenario)
     finally:
         gc.enable()
+
+
+def test_a_watch_in_http_1_0_ends_with_its_connection_even_with_keep_alive() -> None:
+    """It has neither a length nor chunks."""
+
+    async def scenario(api: Api) -> None:
+        api.store.set("/a", "1", False, None, False, 0)
+        answer = await api.raw(b"GET /v2/keys/a?wait=true&waitIndex=1 HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
+        assert json.loads(parse_answer(answer).body)["node"]["value"] == "1"
+
+    run(scenario)
+
+
+def test_the_access_control_forgets_a_stream_that_has_ended() -> None:
+    async def scenario() -> None:
+        node, client = FakeNode(store := Store()), Mock()
+        access_control = make_access_control(node.machine.auth, Mock(), lambda: 0.0)
+        asked = Watch("/a", False, True, 0, Access("", "/a", False, False))
+        sending = asyncio.create_task(
+            watch.WatchStream(Service(node, store), access_control, asked).send(client, Framing())
+        )
+        await asyncio.sleep(0)
+        sending.cancel()
+        await asyncio.wait([sending])
+        node.machine.auth.put_user("root", "hash", None, None, None, True)
+        node.machine.auth.enable(guest_is_open=False)
+        client.write.assert_not_called()
+
+    asyncio.run(scenario())
+
+
+def test_watchers_with_different_http_versions_get_the_same_event_in_their_own_form() -> None:
+    async def scenario(api: Api) -> None:
+        async with watching(api, "", version="1.0") as old, watching(api, "") as new:
+            await old.head()
+            await new.head()
+            await api.ask("PUT", "/v2/keys/a", "value=1")
+            assert json.loads(await old.rest()) == await new.event()
+
+    run(scenario)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import random
 from collections.abc import Iterable
 
@@ -196,3 +197,20 @@ def test_a_backup_continues_far_above_the_indexes_that_clients_have_seen() -> No
     assert list(restored.history.slots()) == []
     with pytest.raises(EtcdError, match="event in requested index is outdated"):
         restored.watch("/", True, False, last + 1, lambda event: None, lambda: None)
+
+
+def test_a_store_with_keys_has_the_size_of_the_snapshot_that_replaces_them() -> None:
+    store, other = busy_store(20), busy_store(50)
+    snapshot.load(store, snapshot.dump(other))
+    assert store.bytes == other.bytes
+
+
+@pytest.mark.parametrize("is_enabled", [True, False])
+def test_loading_leaves_the_garbage_collector_as_it_was(is_enabled: bool) -> None:
+    if not is_enabled:
+        gc.disable()
+    try:
+        copied(Store())
+        assert gc.isenabled() is is_enabled
+    finally:
+        gc.enable()

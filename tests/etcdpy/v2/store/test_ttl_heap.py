@@ -56,3 +56,13 @@ def test_first_returns_the_earliest_live_deadline(changes: list[tuple[int, int]]
         assert heap.first(until_ns) == min((d for d in live.values() if d[0] <= until_ns), default=None)
         assert heap.first() == min(live.values(), default=None)
     assert heap.live() == sorted(live.values())
+
+
+def test_a_large_heap_lists_all_its_deadlines_and_loading_replaces_them() -> None:
+    heap = TtlHeap(lambda deadline: True)
+    deadlines = [(number, number, "/a") for number in range(1100)]
+    for deadline in deadlines:
+        heap.push(deadline)
+    assert heap.live() == deadlines
+    heap.load([deadlines[9], deadlines[7]])
+    assert (heap.first(), len(heap)) == (deadlines[7], 2)

@@ -413,3 +413,32 @@ def test_a_watcher_needs_little_memory() -> None:
         put(store, "/d/k")
     assert len(heard) == 20_000
     assert (time.process_time() - began) / 20_000 < 5e-6  # it takes 0.15 µs; the limit allows for a slow, busy machine
+
+
+def test_a_watch_of_the_past_sees_that_its_directory_has_expired() -> None:
+    store = Store()
+    put(store, "/d/k")
+    store.update("/d", "", SECOND, False, NOW)
+    store.expire(NOW + SECOND)
+    assert Client(store, "/d/k", since=2).heard == ["expire /d"]
+
+
+def test_the_old_values_in_waiting_events_count_for_the_limit() -> None:
+    store = Store()
+    for number in range(BACKLOG_LIMIT + 1):
+        put(store, f"/{number}", value=LARGE)
+    client = Client(store, "/", recursive=True)
+    client.watcher.pause()
+    for number in range(BACKLOG_LIMIT + 1):
+        store.delete(f"/{number}", False, False, NOW)
+    assert client.closed == 1
+
+
+def test_a_watch_ends_if_its_queue_cannot_take_the_events_of_a_snapshot() -> None:
+    store, ahead = Store(), Store()
+    client = Client(store, "/a")
+    client.watcher.pause()
+    for _ in range(BACKLOG_LIMIT + 1):
+        put(ahead, "/a", value=LARGE)
+    snapshot.load(store, snapshot.dump(ahead))
+    assert client.closed == 1

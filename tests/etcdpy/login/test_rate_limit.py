@@ -1,0 +1,25 @@
+"""The limits for wrong passwords."""
+
+from __future__ import annotations
+
+from etcdpy.login.rate_limit import MAX_BUCKETS, PER_USER_AND_ADDRESS, RateLimit
+
+
+def use_up(limit: RateLimit) -> None:
+    while limit.take("alice", "1.1.1.1"):
+        pass
+
+
+def test_the_next_attempt_waits_for_the_stricter_limit() -> None:
+    use_up(limit := RateLimit(lambda: 0.0))
+    assert limit.seconds_until("alice", "1.1.1.1") == 1 / PER_USER_AND_ADDRESS.per_second
+
+
+def test_a_full_table_keeps_the_limit_of_a_recent_attacker() -> None:
+    limit = RateLimit(lambda: 0.0)
+    limit.take("alice", "1.1.1.1")
+    for number in range(MAX_BUCKETS // 2 - 1):
+        limit.take("u", str(number))
+    use_up(limit)
+    limit.take("u", "one more")
+    assert not limit.take("alice", "1.1.1.1")

@@ -1,0 +1,25 @@
+"""The sizes of a member's files."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from etcdpy.monitoring.disk_usage import DiskUsage
+from tests.support.waiting import until
+
+
+def test_the_sizes_follow_the_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.monitoring.disk_usage.CHECK_SECONDS", 0.001)
+
+    async def scenario() -> None:
+        usage = DiskUsage(str(tmp_path), str(tmp_path))
+        watching = asyncio.create_task(usage.watch())
+        await until(lambda: usage.free_bytes, "the first measurement")
+        (tmp_path / "1.wal").write_bytes(bytes(7))
+        await until(lambda: usage.log_bytes == 7, "another measurement")
+        watching.cancel()
+
+    asyncio.run(scenario())

@@ -1,0 +1,32 @@
+"""Each metric of the connections shows its own number, for each other member."""
+
+from __future__ import annotations
+
+from cluster.members.membership import Member, Membership
+from cluster.transport.stats import TransportStats
+from etcdpy.cluster_service import ClusterService
+from etcdpy.monitoring.peer_metrics import PeerMetrics
+from etcdpy.monitoring.probing import PeerProbes
+from etcdpy.v2.store.store import Store
+from tests.support.http_fakes import FakeNode
+
+
+def test_a_connected_member_and_one_that_never_was() -> None:
+    node, stats, probes = FakeNode(Store()), TransportStats(), PeerProbes()
+    node.membership = Membership(1, [*node.membership.members, Member(7, "", ()), Member(8, "", ())])
+    traffic = stats.follower(7)
+    traffic.sent_bytes, traffic.received_bytes, traffic.fail = 100, 20, 4
+    node.heartbeats_late, stats.heartbeats_dropped = 5, 6
+    probes.clock_differences[7] = -1.5
+    families = PeerMetrics(ClusterService(node, lambda: 1.0), stats, probes).collect()
+    shown = {family.name: [sample.value for sample in family.samples] for family in families}
+    assert set(shown.pop("etcd_network_peer_round_trip_time_seconds")) == {0}
+    assert shown == {
+        "etcd_network_active_peers": [1, 0],
+        "etcd_network_peer_sent_bytes": [100, 0],
+        "etcd_network_peer_received_bytes": [20, 0],
+        "etcd_network_peer_sent_failures": [4, 0],
+        "etcdpy_follower_lag_entries": [3],
+        "etcdpy_clock_difference_seconds": [-1.5],
+        "etcd_server_heartbeat_send_failures": [11],
+    }

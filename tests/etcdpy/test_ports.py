@@ -1,0 +1,76 @@
+"""The settings of a member reach its ports, on both lanes."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, cast
+from unittest.mock import Mock
+
+import pytest
+
+from cluster.transport.stats import TransportStats
+from etcdpy.cluster_service import ClusterService
+from etcdpy.config.config import Config
+from etcdpy.monitoring.sources import Sources
+from etcdpy.ports import Peers, open_ports
+from etcdpy.v2.store.store import Store
+from etcdpy.v3.commands import Put
+from tests.support.http_fakes import Api, FakeNode, parse_answer, request_bytes, run
+from tests.support.simulated_time import in_simulated_time
+
+ROOT_CERTIFICATE = {"subject": ((("commonName", "root"),),)}
+
+
+def statuses(node: FakeNode, request: bytes, connection: dict[str, Any], **options: Any) -> set[int]:
+    """The answers of both lanes. `connection` has what the transport knows, and `options` are fields of `Config`."""
+    write = Mock(return_value=None)
+
+    async def ask(config: Config) -> None:
+        peers = Peers(TransportStats(), lambda handler: handler, Mock())
+        port = open_ports(config, ClusterService(node, lambda: 1.0), node.state, peers, Sources()).clients
+        protocols = [cast(asyncio.Protocol, port.protocol())]
+        transport = Mock(asyncio.Transport, write=write, get_extra_info=connection.get, set_protocol=protocols.append)
+        transport.is_closing.return_value, transport.get_write_buffer_size.return_value = False, 0
+        protocols[0].connection_made(transport)
+        protocols[0].data_received(request)
+        await asyncio.sleep(1)
+        protocols[-1].connection_lost(None)
+        await port.close()
+
+    for fast_lane in (True, False):
+        in_simulated_time(ask(Config(fast_lane=fast_lane, **options)))
+    assert write.call_count == 2
+    return {parse_answer(call.args[0]).status for call in write.call_args_list}
+
+
+@pytest.mark.parametrize(("client_cert_auth", "status"), [(True, 200), (False, 401)])
+def test_a_certificate_is_a_login_only_with_client_cert_auth(client_cert_auth: bool, status: int) -> None:
+    node = FakeNode(Store())
+    node.machine.auth.put_user("root", "hash", None, None, None, True)
+    node.machine.auth.enable(guest_is_open=False)
+    request, connection = request_bytes("GET", "/v2/keys", closes=False), {"peercert": ROOT_CERTIFICATE}
+    assert statuses(node, request, connection, client_cert_auth=client_cert_auth) == {status}
+
+
+@pytest.mark.parametrize(("connection", "status"), [({}, 403), ({"sslcontext": Mock()}, 200)])
+def test_the_list_of_hosts_applies_to_every_address_but_not_to_tls(connection: dict[str, Any], status: int) -> None:
+    request, connection = request_bytes("GET", "/v2/keys", closes=False), {"sockname": ("10.0.0.1", 1), **connection}
+    assert statuses(FakeNode(Store()), request, connection, host_whitelist=frozenset(["etcd.example"])) == {status}
+
+
+def test_both_stores_share_one_quota() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.propose(Put(b"a", bytes(1000)), lambda result: None)
+        assert b"database space exceeded" in (await api.ask("PUT", "/v2/keys/a", "value=1")).body
+        lines = (await api.ask("GET", "/metrics")).body.decode().splitlines()
+        assert f"etcd_mvcc_db_total_size_in_bytes {api.node.state.v3.store.bytes}.0" in lines
+
+    run(scenario, quota_backend_bytes=1000)
+
+
+def test_new_passwords_have_the_configured_work_factor() -> None:
+    async def scenario(api: Api) -> None:
+        await api.ask("PUT", "/v2/auth/users/ann", '{"user":"ann","password":"secret"}')
+        assert api.node.machine.auth.user("ann").password_hash.startswith("$2b$05$")
+
+    run(scenario, bcrypt_cost=5)

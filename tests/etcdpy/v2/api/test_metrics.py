@@ -1,0 +1,37 @@
+"""The gauges of the v2 store show its present state."""
+
+from __future__ import annotations
+
+from etcdpy.quota import Quota
+from etcdpy.v2.api.counters import RequestCounters
+from etcdpy.v2.api.metrics import V2Metrics
+from etcdpy.v2.store.store import Store
+
+SECOND = 10**9
+NOW = 1_700_000_000 * SECOND
+
+
+def value(name: str, store: Store, now_ns: int = NOW) -> float:
+    families = V2Metrics(store, RequestCounters(), lambda: now_ns, Quota(lambda: 0, 1)).collect()
+    return next(sample.value for family in families for sample in family.samples if sample.name == name)
+
+
+def test_the_lag_of_expiry_begins_at_the_deadline() -> None:
+    store = Store()
+    store.set("/a", "", False, 5 * SECOND, False, NOW)
+    assert [value("etcdpy_expiry_lag_seconds", store, NOW + seconds * SECOND) for seconds in (1, 7)] == [0, 2]
+
+
+def test_each_expired_key_counts() -> None:
+    store = Store()
+    for path in ("/a", "/b"):
+        store.set(path, "", False, SECOND, False, NOW)
+    store.expire(NOW + SECOND)
+    assert value("etcd_debugging_store_expires_total", store) == 2
+
+
+def test_only_present_watchers_count() -> None:
+    store = Store()
+    watchers = [store.watch("/a", False, True, 0, lambda event: None, lambda: None) for _ in range(3)]
+    store.unwatch(watchers[0])
+    assert value("etcd_debugging_store_watchers", store) == 2
