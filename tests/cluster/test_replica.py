@@ -309,3 +309,38 @@ def test_one_of_two_members_begins_its_snapshot_early_and_a_stop_leaves_nothing_
     for alone in members:
         in_simulated_time(scenario(alone))
     assert sorted(len(alone.children) for alone in members) == [0, 1]
+
+
+def test_the_time_is_never_before_that_of_an_applied_entry() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            late = Entry(2, 2, data=with_prefix(10**15, pack_commands(1, [pack_value(1)])))
+            await alone.hear(MessageType.APP, log_term=1, index=1, entries=(late,), commit=2)
+            assert replica.node.now_ns() == 10**15
+
+    in_simulated_time(scenario())
+
+
+def test_an_invalid_message_is_dropped_and_the_member_continues(caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            await alone.hear(MessageType.APP, log_term=1, index=1, entries=(Entry(2, 7),))
+            assert not replica.ended.is_set()
+
+    in_simulated_time(scenario())
+    assert "invalid message" in caplog.text
+
+
+@pytest.mark.parametrize(("term", "appended"), [(1, 0), (2, 1), (3, 0)])
+def test_a_leader_takes_only_proposals_for_its_own_term(term: int, appended: int) -> None:
+    """The sender repeats a proposal when its term is over, so a late one would be applied twice."""
+
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            await alone.lead()
+            before = replica.storage.last_index
+            proposal = Entry(0, 0, data=with_prefix(term, pack_commands(1, [pack_value(1)])))
+            await alone.hear(MessageType.PROP, entries=(proposal,))
+            assert replica.storage.last_index == before + appended
+
+    in_simulated_time(scenario())

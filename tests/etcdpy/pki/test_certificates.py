@@ -10,6 +10,7 @@ import stat
 import threading
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner, Result
@@ -334,3 +335,12 @@ def test_a_new_certificate_works_on_a_machine_whose_clock_is_a_little_late() -> 
 def test_an_authority_cannot_have_authorities_below_it() -> None:
     extensions = make_authority("ca", YEAR).certificate.extensions
     assert extensions.get_extension_for_class(x509.BasicConstraints).value.path_length == 0
+
+
+def test_an_old_certificate_is_never_on_disk_with_the_new_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    files = PairFiles.of(tmp_path / "ca.pem")
+    write_pair(files, make_authority("old", YEAR))
+    monkeypatch.setattr("etcdpy.pki.files.write_certificate", Mock(side_effect=OSError("full")))
+    with pytest.raises(OSError, match="full"):
+        write_pair(files, make_authority("new", YEAR), replace=True)
+    assert not files.certificate.exists()

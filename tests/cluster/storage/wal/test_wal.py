@@ -4,6 +4,7 @@ import errno
 
 import pytest
 
+from cluster.storage.disk import SHRINK_BYTES
 from cluster.storage.failures import DiskFull, StorageFailed
 from cluster.storage.wal.record import CorruptLog, Mark, RecordTooLarge
 from cluster.storage.wal.repair import Metadata, ReplayedLog
@@ -491,3 +492,43 @@ def test_an_error_in_a_later_file_has_its_final_name() -> None:
     with pytest.raises(StorageFailed) as failure:
         wal.save(None, [entry(5)])
     assert failure.value.file == f"{DIR}/{segments(disk)[1]}"
+
+
+def test_an_error_while_making_room_is_raised_by_the_next_save() -> None:
+    disk = FakeDisk()
+    wal = create(disk)
+    disk.fail = lambda name, path: errno.EIO
+    wal.make_room()
+    disk.fail = lambda name, path: None
+    assert not wal.full
+    with pytest.raises(StorageFailed):
+        wal.save(None, [entry(1)])
+
+
+def test_a_large_old_file_is_deleted_in_steps() -> None:
+    disk = FakeDisk()
+    wal = filled(disk, 5)
+    oldest = segments(disk)[0]
+    disk.put(f"{DIR}/{oldest}", bytes(2 * SHRINK_BYTES))
+    wal.release(5, keep=1)
+    assert [wal.free_space(), wal.free_space()] == [True, False]
+    assert not any(oldest in path for path in disk.paths())
+
+
+@pytest.mark.parametrize("call", ["rename", "unlink"])
+def test_an_old_file_that_cannot_be_deleted_does_not_stop_the_log(call: str, caplog: pytest.LogCaptureFixture) -> None:
+    disk = FakeDisk()
+    wal = filled(disk, 5)
+    disk.fail = lambda name, path: errno.EIO if name == call else None
+    wal.release(5, keep=1)
+    assert not wal.free_space()
+    wal.save(None, [entry(6)])
+    assert "old log file" in caplog.text
+
+
+def test_a_log_file_with_an_invalid_name_is_an_error() -> None:
+    disk = FakeDisk()
+    create(disk).close()
+    disk.put(f"{DIR}/renamed.wal", b"")
+    with pytest.raises(CorruptLog, match="invalid name"):
+        reopen(disk)

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from cluster.errors import RequestTimeout
+from etcdpy.login.passwords import Busy, Passwords
+from etcdpy.v2.api.auth_json import UserRequest
 from etcdpy.v2.errors import UNAUTHORIZED, EtcdError
 from tests.support.http_fakes import Api, run
 from tests.support.passwords import basic
@@ -49,3 +53,41 @@ def test_a_change_is_refused_if_its_permission_ends_before_it_is_applied() -> No
         assert (await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app"}')).status == 401
 
     run(scenario)
+
+
+def test_a_change_that_times_out_is_a_server_error() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.failure = RequestTimeout()
+        assert (await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app"}')).status == 500
+
+    run(scenario)
+
+
+def test_a_password_that_cannot_be_hashed_is_refused() -> None:
+    async def scenario(api: Api) -> None:
+        body = '{"user":"u","password":"%s"}' % ("x" * 100)
+        assert (await api.ask("PUT", "/v2/auth/users/u", body)).status == 400
+
+    run(scenario)
+
+
+def test_a_client_can_try_again_if_too_many_passwords_are_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Passwords, "hash", AsyncMock(side_effect=Busy()))
+
+    async def scenario(api: Api) -> None:
+        assert (await api.ask("PUT", "/v2/auth/users/u", '{"user":"u","password":"p"}')).status == 503
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("kind", ["user", "role"])
+def test_the_name_in_the_body_must_be_the_one_in_the_url(kind: str) -> None:
+    async def scenario(api: Api) -> None:
+        answer = await api.ask("PUT", f"/v2/auth/{kind}s/a", f'{{"{kind}":"b","password":"p"}}')
+        assert answer.status == 400
+
+    run(scenario)
+
+
+def test_a_printed_request_does_not_show_its_password() -> None:
+    assert "secret" not in repr(UserRequest("u", "secret", (), (), ()))

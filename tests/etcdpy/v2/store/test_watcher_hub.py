@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+import tracemalloc
 from contextlib import suppress
 
 import pytest
@@ -442,3 +443,19 @@ def test_a_watch_ends_if_its_queue_cannot_take_the_events_of_a_snapshot() -> Non
         put(ahead, "/a", value=LARGE)
     snapshot.load(store, snapshot.dump(ahead))
     assert client.closed == 1
+
+
+@pytest.mark.parametrize("is_answered", [True, False])
+def test_a_watch_that_ended_leaves_nothing_in_memory(is_answered: bool) -> None:
+    store = Store()
+    put(store, "/d")
+    tracemalloc.start()
+    try:
+        deep = Client(store, "/d" * 500, stream=False)
+        assert tracemalloc.get_traced_memory()[0] > 50_000
+        if is_answered:
+            store.delete("/d", False, False, NOW)
+        store.unwatch(deep.watcher)
+        assert tracemalloc.get_traced_memory()[0] < 30_000
+    finally:
+        tracemalloc.stop()
