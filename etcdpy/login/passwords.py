@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
@@ -106,5 +105,4 @@ def _matches(password: bytes, hashed: bytes) -> bool:
 
 def _lower_priority() -> None:
     """Gives this thread a lower priority than the event loop's. On Linux, each thread has its own priority."""
-    if hasattr(os, "setpriority"):
-        os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), _NICENESS)
+    os.nice(_NICENESS)

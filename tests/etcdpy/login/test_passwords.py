@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -33,3 +35,16 @@ def test_a_password_that_is_too_long_matches_no_short_one() -> None:
 
     with contextlib.closing(Passwords(4)) as passwords:
         asyncio.run(scenario(passwords))
+
+
+@pytest.mark.parametrize("niceness", [0, 10])
+def test_hashing_has_a_lower_priority_than_the_event_loop(niceness: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("bcrypt.hashpw", lambda password, salt: b"%d" % os.nice(0))
+
+    def member() -> None:
+        own = os.nice(niceness)  # only for this thread
+        with contextlib.closing(Passwords(4)) as passwords:
+            assert int(asyncio.run(passwords.hash(b"secret"))) >= min(own + 1, 19)
+
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(member).result()
