@@ -344,3 +344,12 @@ def test_a_leader_takes_only_proposals_for_its_own_term(term: int, appended: int
             assert replica.storage.last_index == before + appended
 
     in_simulated_time(scenario())
+
+
+def test_a_member_publishes_its_client_urls() -> None:
+    async def scenario() -> None:
+        async with Alone(names="a").running(name="a", client_urls=("http://a:2379",)) as replica:
+            await asyncio.sleep(1)
+            assert [member.client_urls for member in replica.membership.members] == [("http://a:2379",)]
+
+    in_simulated_time(scenario())

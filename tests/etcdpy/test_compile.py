@@ -239,3 +239,11 @@ def test_a_killed_build_is_never_used_and_the_next_one_begins_anew(slow: Path) -
     assert said == "Compiled modules are being built in the background, for the next start.\n"
     assert runs(slow) == ["begin", "begin", "end"]  # the killed build's compiler ended with it
     assert is_fresh(slow)
+
+
+def test_the_compiler_holds_the_lock_too(checkout: Path) -> None:
+    """Otherwise, a second build could start while the compiler of a killed one still writes."""
+    (checkout / "setup.py").write_text(
+        "import os\nraise SystemExit(str([os.path.realpath(file) for file in os.scandir('/proc/self/fd')]))"
+    )
+    assert str(checkout / "build" / "lock") in str(build(checkout))

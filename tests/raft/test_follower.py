@@ -92,3 +92,10 @@ def test_a_snapshot_that_arrives_while_an_older_one_is_saved_is_saved_too() -> N
     raw.advance(ready)
     settle(raw, storage)
     assert storage.snapshot() == newer
+
+
+def test_a_rejection_skips_the_entries_of_terms_that_the_leader_does_not_have_there() -> None:
+    raw, storage = member(1, 1, 3, 3, 3)
+    raw.step(Message(MessageType.APP, 1, 2, 4, log_term=2, index=5))
+    (rejection,) = settle(raw, storage)
+    assert (rejection.reject_hint, rejection.log_term) == (2, 1)

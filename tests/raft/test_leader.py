@@ -171,3 +171,14 @@ def test_a_late_report_about_a_snapshot_does_not_pause_a_follower() -> None:
     net.elect(1).report_snapshot(2, True)
     net.propose(1, b"a")
     assert net.nodes[2].data == [b"a"]
+
+
+def test_a_follower_that_was_unreachable_gets_entries_again_without_waiting_for_each_answer() -> None:
+    net = Network(3)
+    leader = net.elect(1)
+    leader.report_unreachable(3)
+    leader.step(Message(MessageType.APP_RESP, 1, 3, leader.term, index=1))
+    net.cut(3, 1, one_way=True)
+    net.propose(1, b"a")
+    net.propose(1, b"b")
+    assert len(net.nodes[3].log) == 3

@@ -80,3 +80,8 @@ def test_a_follower_saves_the_commit_index_with_the_next_entries() -> None:
 
 def raw_entry(data: bytes, *, term: int = 0, index: int = 0) -> tuple[Entry, ...]:
     return (Entry(term, index, EntryType.NORMAL, data),)
+
+
+def test_a_member_that_starts_has_nothing_to_save() -> None:
+    raw, _ = member(1, 2, vote=3)
+    assert not raw.has_ready()

@@ -89,3 +89,11 @@ def test_what_prevents_the_protection_does_not_prevent_a_start(
     disk.fail = lambda call, path: None
     keep_etcd_out(disk, SNAP_DIR)
     assert [path for path in disk.paths() if not path.endswith(".tmp")] == [DATABASE, LAST_SNAPSHOT]
+
+
+def test_a_file_that_another_program_has_extended_is_written_again() -> None:
+    keep_etcd_out(disk := FakeDisk(), SNAP_DIR)
+    note = disk.content(DATABASE)
+    disk.put(DATABASE, note + b"etcd's")
+    keep_etcd_out(disk, SNAP_DIR)
+    assert disk.content(DATABASE) == note

@@ -229,3 +229,22 @@ def test_an_answer_says_how_long_it_took() -> None:
         assert (await Dialler(connect=Scripted(response(b"[]"))).get(URL, "/members")).seconds > 0
 
     in_simulated_time(test())
+
+
+def test_the_host_header_has_the_port_and_the_brackets() -> None:
+    async def test() -> None:
+        connect = Scripted(response(b"[]"))
+        await Dialler(connect=connect).get("http://[::1]:2380", "/members")
+        assert b"\r\nHost: [::1]:2380\r\n" in connect.writers[0].write.call_args.args[0]
+
+    in_simulated_time(test())
+
+
+@pytest.mark.parametrize("status", [202, 307, 503])
+def test_only_status_200_is_an_answer(status: int) -> None:
+    async def test() -> None:
+        dialler = Dialler(connect=Scripted(response(b"[]").replace(b"200", b"%d" % status, 1)))
+        with pytest.raises(DialError, match=f"status {status}"):
+            await dialler.get(URL, "/members")
+
+    in_simulated_time(test())

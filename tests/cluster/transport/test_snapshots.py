@@ -363,3 +363,14 @@ def test_a_snapshot_is_read_no_faster_than_it_is_sent(loop: str) -> None:
         assert sum(len(call.args[0]) for call in writer.write.call_args_list) < 2 * snapshots.PIECE_BYTES
 
     run_on(loop, test)
+
+
+def test_a_snapshot_does_not_displace_the_messages_after_it(loop: str) -> None:
+    async def test() -> None:
+        async with Cluster(one := Member(1), two := Member(2)) as cluster:
+            await cluster.connected()
+            one.files.files[snapshot_at()] = b"state"
+            one.transport.send([snap(1, 2), heartbeat(1, 2)])
+            await until(lambda: heartbeat(1, 2) in two.received)
+
+    run_on(loop, test)

@@ -432,3 +432,9 @@ def test_host_names_and_their_addresses_may_have_different_orders() -> None:
     named, advertised = "default=http://a:1,default=http://b:1", "http://10.0.0.1:1,http://10.0.0.2:1"
     config = parse([f"--initial-cluster={named}", f"--initial-advertise-peer-urls={advertised}"], {}, machine)
     assert config.initial_cluster == {"default": ("http://a:1", "http://b:1")}
+
+
+@pytest.mark.parametrize(("own", "other"), [("--", "--peer-"), ("--peer-", "--")])
+def test_the_authority_of_one_port_does_not_count_for_the_other(own: str, other: str) -> None:
+    reason = reason_against(f"{own}client-cert-auth", f"{other}trusted-ca-file=t")
+    assert reason == f"{own}client-cert-auth needs {own}trusted-ca-file"

@@ -237,3 +237,10 @@ def test_a_connection_stays_open_after_a_body_that_waited_for_continue() -> None
             assert statuses(transport) == [100, 200, 200]
 
     in_simulated_time(scenario())
+
+
+def test_http_2_gets_status_505() -> None:
+    async def scenario(api: Api) -> None:
+        assert (await api.raw(b"GET /version HTTP/2.0\r\nHost: x\r\n\r\n")).startswith(b"HTTP/1.1 505 ")
+
+    run(scenario)

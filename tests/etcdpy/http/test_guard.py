@@ -66,3 +66,7 @@ def test_a_list_of_hosts_allows_exactly_its_names() -> None:
 def test_the_methods_that_a_web_page_may_use(cors: str, origin: str, site: str, allowed: str) -> None:
     guard, methods = Guard(origins=frozenset([cors])), ("GET", "PUT", "DELETE", "POST")
     assert [method for method in methods if guard.is_safe_origin(method, origin, site, "etcd:2379")] == allowed.split()
+
+
+def test_a_host_with_colons_must_be_an_address() -> None:
+    assert [Guard().is_safe_host(host, on_loopback=True) for host in ("[::1]:1", "[no:address]:1")] == [True, False]

@@ -344,3 +344,9 @@ def test_an_old_certificate_is_never_on_disk_with_the_new_key(tmp_path: Path, mo
     with pytest.raises(OSError, match="full"):
         write_pair(files, make_authority("new", YEAR), replace=True)
     assert not files.certificate.exists()
+
+
+def test_a_name_has_up_to_64_characters() -> None:
+    make_authority("n" * 64, YEAR)
+    with pytest.raises(PkiError, match="1 to 64"):
+        make_authority("n" * 65, YEAR)

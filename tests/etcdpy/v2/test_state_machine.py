@@ -14,7 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster.state_machine import Position, UnknownCommand
-from etcdpy.v2.commands import CompareAndDelete, CompareAndSwap, Create, Delete, Set, Sync, Update
+from etcdpy.v2.commands import CompareAndDelete, CompareAndSwap, Create, Delete, Op, Set, Sync, Update
 from etcdpy.v2.errors import EtcdError
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store.event import Event, NodeView
@@ -175,3 +175,8 @@ def test_the_state_does_not_depend_on_the_hash_seed() -> None:
     }
     assert len(digests) == 1
     assert len(digests.pop()) == hashlib.sha256().digest_size * 2
+
+
+def test_an_auth_command_with_a_field_of_a_newer_program_is_unknown() -> None:
+    with pytest.raises(UnknownCommand):
+        EtcdStateMachine(Store()).apply([["name", "new field", Op.USER_DELETE]], Position(1, 1, 1))

@@ -125,3 +125,12 @@ def test_a_missing_sector_is_distinguished_from_zeros_in_the_payload() -> None:
     with pytest.raises(BadRecord) as damaged:
         read_record(memoryview(bytes(flipped)), 0, 3, 7)
     assert not damaged.value.torn
+
+
+@pytest.mark.parametrize("size", [5, 1000])
+def test_a_file_that_ends_within_a_record_counts_as_damaged(size: int) -> None:
+    """The space exists before a write begins, so a power cut can't cause this."""
+    data, _ = encode(b"x" * 2000)
+    with pytest.raises(BadRecord, match="the file ends") as damaged:
+        read_record(memoryview(data[:size]), 0, 3, 7)
+    assert not damaged.value.torn

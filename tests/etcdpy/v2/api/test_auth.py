@@ -58,7 +58,8 @@ def test_a_change_is_refused_if_its_permission_ends_before_it_is_applied() -> No
 def test_a_change_that_times_out_is_a_server_error() -> None:
     async def scenario(api: Api) -> None:
         api.node.failure = RequestTimeout()
-        assert (await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app"}')).status == 500
+        answer = await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app"}')
+        assert (answer.status, answer.body) == (500, b'{"message":"Internal Server Error"}')
 
     run(scenario)
 
@@ -91,3 +92,12 @@ def test_the_name_in_the_body_must_be_the_one_in_the_url(kind: str) -> None:
 
 def test_a_printed_request_does_not_show_its_password() -> None:
     assert "secret" not in repr(UserRequest("u", "secret", (), (), ()))
+
+
+@pytest.mark.parametrize(("permissions", "status"), [("null", 201), ("[]", 400), ("false", 400), ('""', 400)])
+def test_permissions_must_be_an_object_or_null(permissions: str, status: int) -> None:
+    async def scenario(api: Api) -> None:
+        answer = await api.ask("PUT", "/v2/auth/roles/app", f'{{"role":"app","permissions":{permissions}}}')
+        assert answer.status == status
+
+    run(scenario)

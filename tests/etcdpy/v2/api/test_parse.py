@@ -321,5 +321,5 @@ def parsed_or_refused(*request: Any) -> KeysRequest | EtcdError:
 
 def test_a_long_key_must_not_have_many_levels() -> None:
     """A listing repeats the start of the key for each level."""
-    assert parse("GET", "/a" * 4000).operation.path == "/a" * 4000
+    assert parse("GET", "/a" * 4000).operation == Get("/a" * 4000, False, False, False)
     assert refusal("GET", "/a" * 4100)[:2] == (209, "the key has too many levels (4100) for its length")

@@ -447,15 +447,23 @@ def test_a_watch_ends_if_its_queue_cannot_take_the_events_of_a_snapshot() -> Non
 
 @pytest.mark.parametrize("is_answered", [True, False])
 def test_a_watch_that_ended_leaves_nothing_in_memory(is_answered: bool) -> None:
-    store = Store()
-    put(store, "/d")
+    store, key = Store(), "/d" * 200
+    put(store, key)
     tracemalloc.start()
     try:
-        deep = Client(store, "/d" * 500, stream=False)
-        assert tracemalloc.get_traced_memory()[0] > 50_000
+        client = Client(store, key, stream=False)
+        while_waiting = tracemalloc.get_traced_memory()[0]
         if is_answered:
-            store.delete("/d", False, False, NOW)
-        store.unwatch(deep.watcher)
-        assert tracemalloc.get_traced_memory()[0] < 30_000
+            put(store, key)
+        store.unwatch(client.watcher)
+        assert tracemalloc.get_traced_memory()[0] < while_waiting / 2
     finally:
         tracemalloc.stop()
+
+
+def test_the_end_of_a_watch_does_not_affect_watches_below_it() -> None:
+    store = Store()
+    above, below = Client(store, "/d"), Client(store, "/d/k")
+    store.unwatch(above.watcher)
+    put(store, "/d/k")
+    assert below.heard == ["set /d/k"]
