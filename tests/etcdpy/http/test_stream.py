@@ -11,6 +11,7 @@ from etcdpy.http.stream import LongPoll
 from etcdpy.http.wire import Framing
 
 
+@pytest.mark.plain
 def test_an_event_directly_after_the_client_has_left_does_no_harm() -> None:
     """The node delivers the event, and an exception would stop it."""
 
