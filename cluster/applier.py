@@ -11,11 +11,12 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Protocol
 
 from cluster.codec import Kind, pack_value, prefix_of, unpack_payload, unpack_value
-from cluster.members.cluster_version import FIRST, ClusterVersion
+from cluster.members.cluster_version import FIRST, ClusterVersion, Version
 from cluster.members.membership import Member, Membership, MembershipError, unpack_member
 from cluster.proposals import Proposals
 from cluster.state_machine import Position, StateMachine, UnknownCommand
 from raft import confchange
+from raft.errors import ConfChangeRefused
 from raft.messages import ConfChange, ConfChangeType, ConfState, Entry, EntryType, Snapshot
 
 
@@ -28,6 +29,26 @@ class SavedState(Protocol):
 
     def pieces(self) -> Iterable[bytes]:
         """The pieces from the state machine's `dump`."""
+
+
+def is_readable(entry: Entry) -> bool:
+    """Whether an `Applier` can decode the entry. In the log, any other entry would stop all members, at every start.
+    Commands and unknown kinds are not checked."""
+    try:
+        if entry.type == EntryType.CONF_CHANGE:
+            proposal_id, fields = unpack_value(confchange.decode(entry.data).context)
+            unpack_member(fields)
+        else:
+            kind, proposal_id, body = unpack_payload(entry.data)
+            if kind == Kind.COMMANDS and not isinstance(body, list):
+                return False
+            if kind == Kind.ATTRIBUTES and list(map(type, body)) != [int, str, list]:
+                return False
+            if kind == Kind.VERSION:
+                Version.parse(body)
+    except (ValueError, TypeError, AttributeError, ConfChangeRefused):
+        return False
+    return isinstance(proposal_id, int)
 
 
 class Applier:
@@ -56,8 +77,7 @@ class Applier:
         self._version = version
 
     def apply(self, committed_entries: Sequence[Entry]) -> None:
-        """Applies entries that follow one another and the position. Raises ProgramTooOld at an entry of a newer
-        program, and nothing else."""
+        """Applies the next entries after `applied_index`. Raises only ProgramTooOld, at an entry of a newer program."""
         for entry in committed_entries:
             if entry.type == EntryType.CONF_CHANGE:
                 self._apply_conf_change(entry)
@@ -72,27 +92,20 @@ class Applier:
         position = Position(entry.index, entry.term, self.stamp_ns)
         results: Sequence[Any] = [None]
         if kind == Kind.COMMANDS:
-            results = self._apply_commands(body, position)
+            try:
+                results = self._state_machine.apply(body, position)
+            except UnknownCommand as unknown:
+                raise self._version.explain(unknown) from None
+            self.applied_commands += len(body)
         elif kind == Kind.ATTRIBUTES:
-            self._publish(body, position)
+            member_id, name, client_urls = body
+            self._membership.publish(member_id, name, tuple(client_urls))
+            self._state_machine.membership_changed(position)
         elif kind == Kind.VERSION:
             self._version.change(body)
         else:
             raise self._version.explain(UnknownCommand(f"unknown entry {kind}"))
         self._proposals.answer(proposal_id, results)
-
-    def _apply_commands(self, commands: list[Any], position: Position) -> Sequence[Any]:
-        try:
-            results = self._state_machine.apply(commands, position)
-        except UnknownCommand as unknown:
-            raise self._version.explain(unknown) from None
-        self.applied_commands += len(commands)
-        return results
-
-    def _publish(self, body: list[Any], position: Position) -> None:
-        member_id, name, client_urls = body
-        self._membership.publish(member_id, name, tuple(client_urls))
-        self._state_machine.membership_changed(position)
 
     def _apply_conf_change(self, entry: Entry) -> None:
         change = confchange.decode(entry.data)
@@ -118,7 +131,7 @@ class Applier:
         return pack_value([self._membership.pack(), self.stamp_ns, *version])
 
     def restore(self, snapshot: Snapshot | None) -> None:
-        """Replaces the whole state by the snapshot. It may or may not contain waiting proposals, so their results are
+        """Replaces the whole state by the snapshot. The snapshot may contain waiting proposals, so their results are
         unknown. Raises ProgramTooOld."""
         if snapshot is None:
             return
