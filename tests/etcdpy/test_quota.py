@@ -115,3 +115,8 @@ def test_a_warning_comes_first(caplog: pytest.LogCaptureFixture) -> None:
         write(service, Set("/3", "", False, None, False))
     assert caplog.messages == ["the store is almost full", "the store is full, and refuses writes"]
     assert caplog.records[0].fields == {"bytes": 802, "quota": 1000}  # type: ignore[attr-defined]
+
+
+@pytest.mark.parametrize(("used", "more", "fits"), [(0, 999, True), (0, 1000, False), (999, 0, True), (1000, 0, False)])
+def test_the_stores_stay_below_the_limit(used: int, more: int, fits: bool) -> None:
+    assert Quota(lambda: used, 1000).has_space(more) == fits

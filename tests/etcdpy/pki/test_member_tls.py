@@ -73,3 +73,22 @@ def test_the_ports_for_clients_and_metrics_do_not_read_the_authorities_of_the_sy
     monkeypatch.setattr(ssl.SSLContext, "load_default_certs", lambda *_: pytest.fail("they were read"))
     certificate, key = Authority(tmp_path).issue("member").files
     assert make_tls(Config(cert_file=certificate, key_file=key), str(tmp_path)).clients is not None
+
+
+def test_each_port_has_its_own_files_and_members_verify_each_other(tmp_path: Path) -> None:
+    for_clients, for_peers = Authority(tmp_path, "clients"), Authority(tmp_path, "peers")
+    server, peer = for_clients.issue("server").files, for_peers.issue("peer").files
+    config = Config(
+        cert_file=server[0],
+        key_file=server[1],
+        client_crl_file=str(for_clients.revoke()),
+        peer_cert_file=peer[0],
+        peer_key_file=peer[1],
+        peer_crl_file=str(for_peers.revoke()),
+        peer_trusted_ca_file=str(for_peers.path),
+    )
+    tls = make_tls(config, str(tmp_path))
+    clients, peers, _ = (port.config for port in tls if port is not None)
+    assert (clients.crl_file, peers.crl_file) == (config.client_crl_file, config.peer_crl_file)
+    assert (peers.verify_clients, peers.verify_servers) == (True, True)
+    assert tls.expiries().keys() == {server[0], peer[0], str(for_peers.path)}

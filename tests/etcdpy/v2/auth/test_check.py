@@ -11,7 +11,9 @@ import bcrypt
 import pytest
 
 from etcdpy.login.rate_limit import PER_USER_AND_ADDRESS
-from etcdpy.v2.auth.model import Permissions, Role
+from etcdpy.v2.auth.check import MAX_REMEMBERED, may_access
+from etcdpy.v2.auth.model import AuthState, Permissions, Role
+from etcdpy.v2.commands import Access
 from tests.support.http_fakes import Api, parse_answer, request_bytes, run
 
 READ = {"alice": ["/app/*", "/one", "/pre*"], "writer": [], "nothing": [], "reader": ["/*"]}
@@ -150,3 +152,11 @@ def test_requests_that_get_401(guest: str) -> None:
         assert cells > 4000
 
     run(scenario, auth_guest="etcd" if guest == "open" else "none")
+
+
+def test_requests_for_many_keys_do_not_fill_the_memory() -> None:
+    state = AuthState(lambda: None)
+    state.put_user("root", "hash", None, None, None, True)
+    state.enable(guest_is_open=False)
+    assert not any(may_access(state, Access("", f"/{number}", False, False)) for number in range(MAX_REMEMBERED + 1))
+    assert len(state.decisions) <= MAX_REMEMBERED

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+import tracemalloc
 from contextlib import suppress
 
 import pytest
@@ -414,3 +415,56 @@ def test_a_watcher_needs_little_memory() -> None:
         put(store, "/d/k")
     assert len(heard) == 20_000
     assert (time.process_time() - began) / 20_000 < 5e-6  # it takes 0.15 µs; the limit allows for a slow, busy machine
+
+
+def test_a_watch_of_the_past_sees_that_its_directory_has_expired() -> None:
+    store = Store()
+    put(store, "/d/k")
+    store.update("/d", "", SECOND, False, NOW)
+    store.expire(NOW + SECOND)
+    assert Client(store, "/d/k", since=2).heard == ["expire /d"]
+
+
+def test_the_old_values_in_waiting_events_count_for_the_limit() -> None:
+    store = Store()
+    for number in range(BACKLOG_LIMIT + 1):
+        put(store, f"/{number}", value=LARGE)
+    client = Client(store, "/", recursive=True)
+    client.watcher.pause()
+    for number in range(BACKLOG_LIMIT + 1):
+        store.delete(f"/{number}", False, False, NOW)
+    assert client.closed == 1
+
+
+def test_a_watch_ends_if_its_queue_cannot_take_the_events_of_a_snapshot() -> None:
+    store, ahead = Store(), Store()
+    client = Client(store, "/a")
+    client.watcher.pause()
+    for _ in range(BACKLOG_LIMIT + 1):
+        put(ahead, "/a", value=LARGE)
+    snapshot.load(store, snapshot.dump(ahead))
+    assert client.closed == 1
+
+
+@pytest.mark.parametrize("is_answered", [True, False])
+def test_a_watch_that_ended_leaves_nothing_in_memory(is_answered: bool) -> None:
+    store, key = Store(), "/d" * 200
+    put(store, key)
+    tracemalloc.start()
+    try:
+        client = Client(store, key, stream=False)
+        while_waiting = tracemalloc.get_traced_memory()[0]
+        if is_answered:
+            put(store, key)
+        store.unwatch(client.watcher)
+        assert tracemalloc.get_traced_memory()[0] < while_waiting / 2
+    finally:
+        tracemalloc.stop()
+
+
+def test_the_end_of_a_watch_does_not_affect_watches_below_it() -> None:
+    store = Store()
+    above, below = Client(store, "/d"), Client(store, "/d/k")
+    store.unwatch(above.watcher)
+    put(store, "/d/k")
+    assert below.heard == ["set /d/k"]
