@@ -27,7 +27,7 @@ HOT = {
     "cluster/transport": "frame inbound outbound stats transport",
     "etcdpy": "cluster_service histogram quota state_machine",
     "etcdpy/golang": "form json_string path quote",
-    "etcdpy/http": "boundaries client_name fast_lane guard request request_line responses stream wire",
+    "etcdpy/http": "boundaries client_name fast_lane guard request request_line responses stream two_threads wire",
     "etcdpy/login": "credentials rate_limit verifier",
     "etcdpy/v2": "commands errors service state_machine",
     "etcdpy/v2/api": "counters keys parse render watch",

@@ -26,6 +26,7 @@ from etcdpy.http.client_name import address_of, common_name_of, is_plain_loopbac
 from etcdpy.http.guard import Guard
 from etcdpy.http.responses import Response
 from etcdpy.http.stream import LongPoll
+from etcdpy.http.two_threads import Output, Write, write_all
 from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.http.wire import Framing, encode, encode_stream_head
 from etcdpy.login.credentials import NO_CREDENTIALS, Credentials
@@ -47,6 +48,8 @@ MAX_BODY_BYTES: Final = 64 << 10
 MAX_BUFFERED_BYTES: Final = 256 << 10
 MAX_TURN_BYTES: Final = 256 << 10
 """After this many bytes in one iteration of the event loop, further pipelined requests wait for the next iteration."""
+MANY_POLLS: Final = 64
+"""If so many long polls end together, two threads send their responses."""
 MAX_REMEMBERED: Final = 4096
 MAX_REMEMBERED_OWN: Final = 8
 MAX_REMEMBERED_BYTES: Final = 1024
@@ -129,7 +132,7 @@ class Lane:
         self.guard = guard
         self.names_from_certificates = names_from_certificates
         self.connections: set[FastLane] = set()
-        self._answers: list[tuple[asyncio.Transport, bytes]] = []
+        self._answers: list[Write] = []
         self._ended_polls: list[LongPoll] = []
         self._in_turn = False
         self._turn_bytes = 0
@@ -140,7 +143,7 @@ class Lane:
     def __call__(self) -> asyncio.Protocol:
         return cast(asyncio.Protocol, FastLane(self))
 
-    def write(self, transport: asyncio.Transport, data: bytes) -> bool:
+    def write(self, output: Output, data: bytes) -> bool:
         """Sends a response. The first one in an iteration of the event loop is sent immediately, and the others
         together at its end. Then a client on the same machine is woken up only once, which is the most expensive part
         of sending.
@@ -149,11 +152,11 @@ class Lane:
         read. Returns whether this iteration has sent `MAX_TURN_BYTES`."""
         self._turn_bytes += len(data)
         if self._in_turn:
-            self._answers.append((transport, data))
+            self._answers.append((output, data))
         else:
             self._in_turn = True
             self._call_soon(self.flush)
-            transport.write(data)
+            output.transport.write(data)
         if self._turn_bytes <= MAX_TURN_BYTES:
             return False
         self.flush()
@@ -164,8 +167,11 @@ class Lane:
         self._in_turn = False
         self._turn_bytes = 0
         answers, self._answers = self._answers, []
-        for transport, data in answers:
-            transport.write(data)
+        if min(len(answers), len(self._ended_polls)) >= MANY_POLLS:
+            write_all(answers)
+            return
+        for output, data in answers:
+            output.transport.write(data)
 
     def close_soon(self, poll: LongPoll) -> None:
         """Frees a long poll after the waiting responses are sent, because one event may end thousands of them."""
@@ -277,6 +283,7 @@ class FastLane:
         "_is_paused",
         "_is_writable",
         "_lane",
+        "_output",
         "_own_headers",
         "_poll",
         "_running",
@@ -287,6 +294,7 @@ class FastLane:
     def __init__(self, lane: Lane) -> None:
         self._lane = lane
         self._transport: asyncio.Transport
+        self._output: Output
         self._buffer = b""
         self._busy = False  # a request is being answered
         self._poll: LongPoll | None = None  # its head is sent, and its body is not
@@ -305,6 +313,7 @@ class FastLane:
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's class is not a subclass of it
+        self._output = Output(self._transport)
         self._lane.connections.add(self)
         self._checks_host = is_plain_loopback(transport)
         common_name = common_name_of(transport) if self._lane.names_from_certificates else None
@@ -402,7 +411,7 @@ class FastLane:
 
     def _reply(self, answer: object) -> None:
         if type(answer) is Response and not self._transport.is_closing():
-            is_enough = self._lane.write(self._transport, encode(answer, self._lane.date(), self._lane.framing))
+            is_enough = self._lane.write(self._output, encode(answer, self._lane.date(), self._lane.framing))
             if is_enough and self._buffer:
                 asyncio.get_running_loop().call_soon(self._end_turn)
                 return
@@ -417,7 +426,7 @@ class FastLane:
             poll.close()
             return
         lane = self._lane
-        lane.write(self._transport, encode_stream_head(200, poll.headers, lane.date(), lane.framing))
+        lane.write(self._output, encode_stream_head(200, poll.headers, lane.date(), lane.framing))
         self._poll = poll
         poll.wait(lane.framing, self._finish_poll)
         self._limit_poll()
@@ -434,7 +443,7 @@ class FastLane:
     def _finish_poll(self, rest: bytes, is_complete: bool) -> None:
         if self._transport.is_closing():
             return
-        self._lane.write(self._transport, rest)
+        self._lane.write(self._output, rest)
         self._close_poll()
         if not is_complete:
             self.close()

@@ -15,6 +15,7 @@ import pytest
 from cluster.state_machine import Position
 from etcdpy.cluster_service import awaited
 from etcdpy.http import connection, waiting_bytes
+from etcdpy.http.fast_lane import MANY_POLLS
 from etcdpy.http.wire import Framing
 from etcdpy.v2.api import watch
 from etcdpy.v2.api.render import event_body
@@ -70,6 +71,22 @@ def test_the_connection_can_be_used_after_a_long_poll() -> None:
             client.writer.write(b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
             assert (await client.rest()).startswith(b"HTTP/1.1 200 OK")
         assert api.store.hub.count == 0
+
+    run(scenario)
+
+
+def test_one_write_ends_many_long_polls_and_their_connections_go_on() -> None:
+    async def scenario(api: Api) -> None:
+        async with contextlib.AsyncExitStack() as stack:
+            clients = [await stack.enter_async_context(watching(api, "")) for _ in range(MANY_POLLS + 10)]
+            for client in clients:
+                await client.head()
+                client.writer.write(b"GET /v2/keys/missing HTTP/1.1\r\nHost: x\r\n\r\n")
+            await api.ask("PUT", "/v2/keys/a", "value=1")
+            for client in clients:
+                assert (await client.event())["node"]["value"] == "1"
+                assert await client.reader.readexactly(5) == END
+                assert (await client.head()).startswith(b"HTTP/1.1 404")
 
     run(scenario)
 
