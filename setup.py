@@ -29,6 +29,7 @@ HOT = {
     "etcdpy/golang": "form json_string path quote",
     "etcdpy/http": "boundaries client_name fast_lane guard request request_line responses stream two_threads wire",
     "etcdpy/login": "credentials rate_limit verifier",
+    "etcdpy/monitoring": "sources",
     "etcdpy/v2": "commands errors service state_machine",
     "etcdpy/v2/api": "counters keys parse render watch",
     "etcdpy/v2/auth": "access_control check model",
@@ -44,6 +45,12 @@ HOT = {
 MYPY_OPTIONS = ["--config-file=", "--ignore-missing-imports", "--cache-dir=build/mypy"]
 """Not strict like `make check`, because pip builds in an environment without the dependencies."""
 
+COMPILER_OPTIONS = [
+    "-fvisibility=hidden",  # otherwise, each function may be replaced at run time, and none is inlined
+    "-fno-plt",  # calls into the interpreter need one jump less
+    "-Wno-misleading-indentation",  # this check reads the C file again and again, a third of the time of a build
+]
+
 
 def hot_modules() -> list[Any]:
     """Raises SystemExit with the reason if compiling is impossible here."""
@@ -55,8 +62,7 @@ def hot_modules() -> list[Any]:
     # A single C file is slow to compile, but lets the compiler inline functions across modules.
     modules = mypycify([*MYPY_OPTIONS, *files], opt_level="3", debug_level="0", group_name="etcdpy")
     for module in modules:
-        # For this warning, gcc reads the C file again and again, which takes a third of the time of a build.
-        module.extra_compile_args = [*module.extra_compile_args, "-Wno-misleading-indentation"]
+        module.extra_compile_args = [*module.extra_compile_args, *COMPILER_OPTIONS]
     return modules
 
 
