@@ -72,8 +72,8 @@ def open_ports(
     sources: Sources,
 ) -> Ports:
     """Must be called in the running event loop."""
-    store, versioned, health = machine.v2.store, machine.v3.store, Health(cluster, machine.v3.alarm_names)
-    quota = Quota(lambda: store.bytes + versioned.bytes, config.quota_backend_bytes)
+    store, health = machine.v2.store, Health(cluster, machine.v3.alarm_names)
+    quota = Quota(machine.used_bytes, config.quota_backend_bytes)
     audit = AuditLog(config.audit_log) if config.audit_log else None
     v2 = V2Api(config, cluster, machine.v2, peers.stats, quota, audit)
     users = v2.access_control

@@ -44,6 +44,10 @@ class StateMachine:
             for command, is_versioned in zip(commands, versioned, strict=True)
         ]
 
+    def used_bytes(self) -> int:
+        """The approximate memory of both stores."""
+        return self.v2.store.bytes + self.v3.store.bytes
+
     def membership_changed(self, position: Position) -> None:
         self.v2.membership_changed(position)
 

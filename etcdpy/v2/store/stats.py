@@ -9,6 +9,8 @@ from __future__ import annotations
 from typing import Final
 
 _KINDS: Final = ("gets", "sets", "delete", "update", "create", "compareAndSwap", "compareAndDelete")
+_SUCCESS: Final = {kind: f"{kind}Success" for kind in _KINDS}
+"""Each member needs one of these names for each write, and finds it faster than it can build it."""
 
 
 class StoreStats:
@@ -17,7 +19,7 @@ class StoreStats:
         self.counters["expireCount"] = 0
 
     def succeeded(self, kind: str) -> None:
-        self.counters[kind + "Success"] += 1
+        self.counters[_SUCCESS[kind]] += 1
 
     def failed(self, kind: str) -> None:
         self.counters[kind + "Fail"] += 1
