@@ -14,8 +14,8 @@ from tests.support import forking
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
 
-REAL_STARTS = ("docker", "e2e", "etcdpy/testing", "faults", "jepsen", "security")
-"""In these folders, each member is a newly started program."""
+REAL_STARTS = ("docker", "e2e/test_kill.py", "e2e/test_process.py", "etcdpy/testing", "faults", "jepsen", "security")
+"""In these folders and files, each member is a newly started program."""
 
 
 @pytest.hookimpl(wrapper=True)
@@ -32,7 +32,7 @@ def pytest_collection() -> Generator[None, object, object]:
 @pytest.fixture(scope="module", autouse=True)
 def _forked_members(request: pytest.FixtureRequest) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
-        if not any(request.path.is_relative_to(Path(__file__).parent / folder) for folder in REAL_STARTS):
+        if not any(request.path.is_relative_to(Path(__file__).parent / place) for place in REAL_STARTS):
             patch.setattr(Process, "_launch", forking.launch)
         yield
 
