@@ -37,18 +37,26 @@ def is_readable(entry: Entry) -> bool:
     try:
         if entry.type == EntryType.CONF_CHANGE:
             proposal_id, fields = unpack_value(confchange.decode(entry.data).context)
-            unpack_member(fields)
+            if not _is_well_formed(unpack_member(fields)):
+                return False
         else:
             kind, proposal_id, body = unpack_payload(entry.data)
             if kind == Kind.COMMANDS and not isinstance(body, list):
                 return False
-            if kind == Kind.ATTRIBUTES and list(map(type, body)) != [int, str, list]:
-                return False
+            if kind == Kind.ATTRIBUTES:
+                member_id, name, client_urls = body
+                if not _is_well_formed(Member(member_id, name, (), tuple(client_urls))):
+                    return False
             if kind == Kind.VERSION:
                 Version.parse(body)
     except (ValueError, TypeError, AttributeError, ConfChangeRefused):
         return False
     return isinstance(proposal_id, int)
+
+
+def _is_well_formed(member: Member) -> bool:
+    texts = (member.name, *member.peer_urls, *member.client_urls)
+    return type(member.id) is int and set(map(type, texts)) == {str}
 
 
 class Applier:

@@ -220,6 +220,8 @@ MALFORMED = {
     "an invalid version": normal(pack_value([Kind.VERSION, 1, "new"])),
     "a change without context": change(b""),
     "a change without a member": change(pack_value([1, []])),
+    "a list as peer URL": change(pack_value([1, [9, "", [[]], []]])),
+    "attributes of a list": normal(pack_value([Kind.ATTRIBUTES, 1, [[], "name", []]])),
 }
 
 
