@@ -62,10 +62,10 @@ help:
 # One honcho process for each member: a single honcho would stop all members as soon as one ends. `setsid` gives each its
 # own session, so that Ctrl-C or a closed terminal doesn't reach it directly: it gets one signal, from the trap.
 # The compiler begins before the members, but gets only the processor time that they leave. It ends with them.
-# honcho stops its member only after it has printed a line, so `tee` takes its output, also when the terminal is gone.
+# honcho stops its member only after it has printed a line, so `tee` takes its output, also when the terminal or pipe is gone.
 run: private SHELL := bash
 run: .venv/ready pki/issued
-	@exec > >(trap "" HUP INT QUIT TERM; exec tee /dev/null); \
+	@exec > >(trap "" HUP INT PIPE QUIT TERM; exec tee /dev/null); \
 	trap 'trap "" HUP INT QUIT TERM; kill $$honchos $$compiler 2>/dev/null' HUP INT QUIT TERM; \
 	$(COMPILE) --in-background & compiler=$$!; \
 	for member in $$(sed -n 's/:.*//p' Procfile); do setsid $(BIN)/honcho start $$member & honchos="$$honchos $$!"; done; \

@@ -124,10 +124,13 @@ def test_make_run_stops_at_ctrl_c_and_keeps_the_data(checkout: tuple[Path, list[
         stop(terminal, directory, urls)
 
 
-def test_closing_the_terminal_ends_the_members_and_the_compiler(checkout: tuple[Path, list[str]]) -> None:
+@pytest.mark.parametrize("rest", ["; exit", " | cat"], ids=["directly", "through a pipe"])
+def test_closing_the_terminal_ends_the_members_and_the_compiler(checkout: tuple[Path, list[str]], rest: str) -> None:
     directory, urls = checkout
     try:
-        with Terminal(["env", f"--chdir={directory}", "sh", "-c", "make --old-file=.venv/ready run; exit"]) as terminal:
+        with Terminal(
+            ["env", f"--chdir={directory}", "sh", "-c", f"make --old-file=.venv/ready run{rest}"]
+        ) as terminal:
             wait_until_healthy(directory, urls, terminal)
             wait_until_compiling(directory, terminal)
         wait_until(lambda: processes(directory) == {}, terminal)
