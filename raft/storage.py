@@ -7,6 +7,7 @@ caller calls `advance()`.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Protocol
 
@@ -57,6 +58,7 @@ class MemoryStorage:
         self._hard_state = HardState()
         self._snapshot = Snapshot(0, 0, conf_state)
         self._entries: list[Entry] = []
+        self._offsets = [0]  # the sum of all data before each entry, and after the last one
         self._before = (0, 0)  # index and term of the entry before the first one
 
     @property
@@ -101,12 +103,16 @@ class MemoryStorage:
             self._snapshot = snapshot
             self._before = (snapshot.index, snapshot.term)
             self._entries.clear()
+            self._offsets = [0]
         if entries:
             keep = entries[0].index - self.first_index
             if not 0 <= keep <= len(self._entries):
                 raise StorageError(f"entry {entries[0].index} does not follow {self.first_index}..{self.last_index}")
             del self._entries[keep:]
+            del self._offsets[keep + 1 :]
             self._entries.extend(entries)
+            for entry in entries:
+                self._offsets.append(self._offsets[-1] + len(entry.data))
         if hard_state is not None:
             self._hard_state = hard_state
 
@@ -115,10 +121,16 @@ class MemoryStorage:
         self._snapshot = Snapshot(index, self.term(index), conf_state)
         return self._snapshot
 
+    def first_within(self, last: int, max_bytes: int) -> int:
+        """The lowest index from which the entries up to `last` fit into `max_bytes`. It reads no entry."""
+        end = last - self._before[0]
+        return self.first_index + bisect_left(self._offsets, self._offsets[end] - max_bytes, 0, end)
+
     def compact(self, index: int) -> None:
         """Deletes the entries up to `index`. Raises StorageError if the snapshot does not contain them."""
         if index > self._snapshot.index:
             raise StorageError(f"no snapshot covers {index}")
         term = self.term(index)
         del self._entries[: index - self._before[0]]
+        del self._offsets[: index - self._before[0]]
         self._before = (index, term)

@@ -38,6 +38,10 @@ log = logging.getLogger(__name__)
 
 DISK_FULL_PAUSE_SECONDS: Final = 0.5
 
+COMPACTED_AT_ONCE: Final = 200
+"""Each save deletes at most this many old entries from memory. After a fork, the kernel must copy each page that this
+changes, and 10,000 entries at once would stop the member for more than 10 ms."""
+
 LAST_FIRST_INDEX: Final = 1
 """A snapshot up to this index is the initial state of a member. It needs no mark in the log."""
 
@@ -77,6 +81,7 @@ class DurableStorage:
         self._pause = pause
         self._config = config
         self._created: Snapshot | None = None
+        self._last_obsolete = 0  # the entries up to this index may leave the memory
         self._making_room = False
 
     # Reading
@@ -187,8 +192,10 @@ class DurableStorage:
             self._purge()
         elif created is not None:
             self._memory.create_snapshot(created.index, created.conf_state)
-            self.compact(self._compaction_index(created.index))
+            first_kept = self._memory.first_within(created.index, self._config.catch_up_bytes)
+            self._last_obsolete = max(first_kept - 1, created.index - self._config.catch_up_entries)
             self._purge()
+        self.compact(min(self._last_obsolete, self.first_index + COMPACTED_AT_ONCE - 1))
         if self._wal.needs_room:
             self.probe()
 
@@ -220,18 +227,6 @@ class DurableStorage:
         its mark. Then it is the newest snapshot, and older data is deleted."""
         if snapshot.index > self.last_snapshot.index:
             self._created = snapshot
-
-    def _compaction_index(self, index: int) -> int:
-        """The last index that can be deleted from memory. Later entries stay for slow followers."""
-        room = self._config.catch_up_bytes
-        oldest = max(self.first_index, index - self._config.catch_up_entries + 1)
-        if oldest > index:
-            return index
-        for entry in reversed(self._memory.entries(oldest, index + 1, 1 << 62)):
-            room -= len(entry.data)
-            if room < 0:
-                return entry.index
-        return oldest - 1
 
     def compact(self, index: int) -> None:
         """Deletes entries up to `index` from memory. A snapshot must contain them. Raises StorageError."""

@@ -6,7 +6,7 @@ import errno
 
 import pytest
 
-from cluster.storage.durable import StorageConfig, create_storage, storage_exists
+from cluster.storage.durable import COMPACTED_AT_ONCE, StorageConfig, create_storage, storage_exists
 from cluster.storage.failures import StorageFailed
 from cluster.storage.snapshot_format import CorruptSnapshot
 from cluster.storage.wal.record import CorruptLog
@@ -224,6 +224,40 @@ def test_some_entries_stay_in_memory_for_slow_followers() -> None:
     grown(40, bytes_bound)
     bytes_bound.create_snapshot(35)
     assert bytes_bound.storage.first_index == 33
+
+
+def test_a_long_log_leaves_the_memory_in_steps() -> None:
+    last = 2 * COMPACTED_AT_ONCE + 50
+    driver = DurableDriver(config=CONFIG._replace(segment_bytes=1 << 20))
+    driver.save(HardState(1, 0, last), [entry(index, 1) for index in range(1, last + 1)])
+    driver.create_snapshot(last)
+    firsts = [driver.storage.first_index]
+    for index in range(last + 1, last + 4):
+        driver.save(None, [entry(index, 1)])
+        firsts.append(driver.storage.first_index)
+    kept = last - CONFIG.catch_up_entries + 1
+    assert firsts == [COMPACTED_AT_ONCE + 1, 2 * COMPACTED_AT_ONCE + 1, kept, kept]
+
+
+def test_the_limit_for_slow_followers_counts_the_present_entries() -> None:
+    """Entries that were replaced, installed over or deleted don't count."""
+
+    def save(first: int, sizes: list[int], term: int) -> None:
+        entries = [entry(first + number, term)._replace(data=bytes(size)) for number, size in enumerate(sizes)]
+        driver.save(HardState(term, 0, first - 1), entries)
+
+    driver = DurableDriver(config=CONFIG._replace(catch_up_bytes=100))
+    save(1, [500, 500], term=1)
+    driver.save(HardState(2, 0, 10), (), Snapshot(10, 2, VOTERS))
+    save(11, [1, 60, 500, 500], term=2)
+    save(13, [30, 10, 20], term=3)
+    driver.create_snapshot(14)
+    assert driver.storage.first_index == 12
+    save(16, [60, 101], term=3)
+    driver.create_snapshot(16)
+    assert driver.storage.first_index == 14
+    driver.create_snapshot(17)
+    assert driver.storage.first_index == 18
 
 
 def test_old_files_are_removed_and_the_log_reaches_back_to_the_second_newest_snapshot() -> None:
