@@ -4,11 +4,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 from tests.support.cluster import Member
 from tests.support.http_fakes import Answer, Api
 from tests.support.v3_json import decoded, encoded
+
+ADMINISTRATOR: Final[tuple[tuple[str, dict[str, str]], ...]] = (
+    ("auth/user/add", {"name": "root", "password": "other"}),
+    ("auth/user/grant", {"user": "root", "role": "root"}),
+    ("auth/enable", {}),
+)
+"""Switches authentication on."""
 
 
 class Refused(Exception):

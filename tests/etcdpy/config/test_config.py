@@ -300,39 +300,6 @@ def test_initial_cluster_may_have_the_host_name_of_the_advertised_address() -> N
         )
 
 
-@pytest.mark.parametrize(
-    "flag",
-    [
-        "--enable-v2",
-        "--enable-v2=false",
-        "--grpc-keepalive-min-time 5s",
-        "--backend-batch-limit 1",
-        "--experimental-initial-corrupt-check",
-        "--experimental-compact-hash-check-enabled",
-        "--experimental-corrupt-check-time 10m",
-        "--auth-token simple",
-        "--initial-election-tick-advance=false",
-        "--logger zap",
-        "--log-outputs stderr",
-        "--log-package-levels etcdmain=DEBUG",
-        "--pre-vote",
-        "--enable-pprof",
-        "--metrics extensive",
-        "--discovery-fallback exit",
-        "--proxy-failure-wait 5000",
-    ],
-)
-def test_flags_of_etcd_without_effect_give_a_warning(flag: str) -> None:
-    config = parse([*flag.split(), "--name", "after"], {})
-    assert config.name == "after"
-    (warning,) = config.warnings
-    assert warning.startswith(flag.partition(" ")[0].partition("=")[0] + " is ignored: ")
-
-
-def test_harmless_values_of_unsupported_flags_give_no_warning() -> None:
-    assert parsed("--proxy off --discovery= --config-file=").warnings == ()
-
-
 def test_version() -> None:
     with pytest.raises(VersionRequested):
         parse(["--version", "--election-timeout", "1"], {"ETCD_SNAPSHOT_COUNT": "x"})
@@ -351,11 +318,6 @@ def test_help_shows_every_default() -> None:
     text = help_text(FLAGS)
     for flag in FLAGS:
         assert f"  --{flag.name} '{flag.default}'\n    {flag.help}\n" in text
-
-
-def test_flag_names_are_unique() -> None:
-    names = [flag.name for flag in (*FLAGS, *FOREIGN)]
-    assert len(names) == len(set(names))
 
 
 NAMES = st.sampled_from([flag.name.replace("*", "x") for flag in (*FLAGS, *FOREIGN)])

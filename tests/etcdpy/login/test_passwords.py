@@ -1,15 +1,25 @@
-"""The work factor of bcrypt, and the limit for all waiting passwords."""
+"""The passwords that bcrypt accepts, its work factor, and the queue in front of it."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import os
+from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
+import bcrypt
 import pytest
 
-from etcdpy.login.passwords import Busy, Passwords
+from etcdpy.login.passwords import MAX_WAITING_PER_ADDRESS, BadPassword, Busy, Passwords
+
+HASH = bcrypt.hashpw(b"right", bcrypt.gensalt(4)).decode()
+
+
+def run(scenario: Callable[[Passwords], Coroutine[Any, Any, None]]) -> None:
+    with contextlib.closing(Passwords(4)) as passwords:
+        asyncio.run(scenario(passwords))
 
 
 def test_a_new_hash_has_the_configured_work_factor() -> None:
@@ -25,16 +35,14 @@ def test_the_waiting_passwords_of_all_addresses_have_one_limit(monkeypatch: pyte
         answers = await asyncio.gather(*checks, return_exceptions=True)
         assert [type(answer) for answer in answers] == [bool, bool, bool, Busy]  # the first one does not wait
 
-    with contextlib.closing(Passwords(4)) as passwords:
-        asyncio.run(scenario(passwords))
+    run(scenario)
 
 
 def test_a_password_that_is_too_long_matches_no_short_one() -> None:
     async def scenario(passwords: Passwords) -> None:
         assert not await passwords.is_right(b"-" * 73, await passwords.hash(b"-"))
 
-    with contextlib.closing(Passwords(4)) as passwords:
-        asyncio.run(scenario(passwords))
+    run(scenario)
 
 
 @pytest.mark.parametrize("niceness", [0, 10])
@@ -48,3 +56,85 @@ def test_hashing_has_a_lower_priority_than_the_event_loop(niceness: int, monkeyp
 
     with ThreadPoolExecutor(1) as thread:
         thread.submit(member).result()
+
+
+@pytest.mark.parametrize("password", [b"x" * 73, b"x" * 100_000, b"a\0b", b"\0"])
+def test_passwords_that_bcrypt_would_cut_are_rejected(password: bytes) -> None:
+    async def scenario(passwords: Passwords) -> None:
+        with pytest.raises(BadPassword) as refusal:
+            await passwords.hash(password)
+        assert password.decode() not in str(refusal.value)
+        assert not await passwords.is_right(password, HASH)
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("password", [b"x" * 72, b"\xff\xfe", "päss".encode(), b" ", b":"])
+def test_unusual_passwords_that_bcrypt_accepts(password: bytes) -> None:
+    async def scenario(passwords: Passwords) -> None:
+        hashed = await passwords.hash(password)
+        assert await passwords.is_right(password, hashed)
+        assert not await passwords.is_right(password + b"x", hashed)
+        assert hashed != await passwords.hash(password)
+
+    run(scenario)
+
+
+def test_an_empty_password_and_a_broken_hash_are_wrong() -> None:
+    async def scenario(passwords: Passwords) -> None:
+        assert not await passwords.is_right(b"", HASH)
+        assert not await passwords.is_right(b"right", "no hash")
+
+    run(scenario)
+
+
+def test_too_many_waiting_passwords_are_refused() -> None:
+    async def scenario(passwords: Passwords) -> None:
+        count = MAX_WAITING_PER_ADDRESS + 5
+        crowd = [passwords.is_right(b"x", HASH, "", "1.1.1.1") for _ in range(count)]
+        others = [passwords.is_right(b"right", HASH, "", f"2.2.2.{number}") for number in range(5)]
+        *answers, last = await asyncio.gather(*crowd, asyncio.gather(*others), return_exceptions=True)
+        assert 4 <= [type(answer) for answer in answers].count(Busy) <= 5  # the first one does not wait
+        assert last == [True] * 5
+
+    run(scenario)
+
+
+def test_a_client_with_many_checks_delays_only_itself() -> None:
+    """Addresses are served in turn, and so are the users of each address."""
+
+    async def scenario(passwords: Passwords) -> None:
+        done: list[str] = []
+
+        async def check(name: str, user: str, address: str) -> None:
+            await passwords.is_right(b"x", HASH, user, address)
+            done.append(name)
+
+        crowd = [check("crowd", "alice", "1.1.1.1") for _ in range(30)]
+        await asyncio.gather(*crowd, check("neighbour", "bob", "1.1.1.1"), check("other address", "alice", "2.2.2.2"))
+        assert {"neighbour", "other address"} <= set(done[:5]), done
+
+    run(scenario)
+
+
+def test_cancelled_checks_do_not_block_the_queue() -> None:
+    async def scenario(passwords: Passwords) -> None:
+        for begun in (0, 1, 2):
+            waiting = [asyncio.create_task(passwords.is_right(b"x", HASH)) for _ in range(5)]
+            for _ in range(begun):
+                await asyncio.sleep(0)
+            for task in waiting:
+                task.cancel()
+            await asyncio.gather(*waiting, return_exceptions=True)
+            assert await asyncio.wait_for(passwords.is_right(b"right", HASH), 10)
+        assert passwords._free_threads == 1
+
+    run(scenario)
+
+
+def test_unknown_and_known_users_take_the_same_time() -> None:
+    """Both need one bcrypt hash with the same work factor."""
+    passwords = Passwords(5)
+    assert passwords._dummy_hash.startswith(b"$2b$05$")
+    bcrypt.checkpw(b"x", passwords._dummy_hash)  # raises if it is not a valid hash
+    passwords.close()

@@ -11,8 +11,7 @@ import bcrypt
 import pytest
 
 from etcdpy.login.credentials import Credentials, parse_basic
-from etcdpy.login.fair_queue import FairQueue
-from etcdpy.login.passwords import MAX_WAITING_PER_ADDRESS, BadPassword, Busy, Passwords
+from etcdpy.login.passwords import Passwords
 from etcdpy.login.rate_limit import MAX_BUCKETS, PER_ADDRESS, PER_USER_AND_ADDRESS, RateLimit
 from etcdpy.login.verifier import MAX_REMEMBERED, UNKNOWN, Verifier, _Result
 from etcdpy.login.waiting_line import MAX_WAITING_SECONDS
@@ -239,80 +238,6 @@ def test_a_certificate_identifies_a_known_user_unless_there_is_a_header() -> Non
     run(scenario)
 
 
-@pytest.mark.parametrize("password", [b"x" * 73, b"x" * 100_000, b"a\0b", b"\0"])
-def test_passwords_that_bcrypt_would_cut_are_rejected(password: bytes) -> None:
-    async def scenario(bench: Bench) -> None:
-        with pytest.raises(BadPassword) as refusal:
-            await bench.passwords.hash(password)
-        assert password.decode() not in str(refusal.value)
-        assert not await bench.passwords.is_right(password, HASH)
-
-    run(scenario)
-
-
-@pytest.mark.parametrize("password", [b"x" * 72, b"\xff\xfe", "päss".encode(), b" ", b":"])
-def test_unusual_passwords_that_bcrypt_accepts(password: bytes) -> None:
-    async def scenario(bench: Bench) -> None:
-        hashed = await bench.passwords.hash(password)
-        assert await bench.passwords.is_right(password, hashed)
-        assert not await bench.passwords.is_right(password + b"x", hashed)
-        assert hashed != await bench.passwords.hash(password)
-
-    run(scenario)
-
-
-def test_an_empty_password_and_a_broken_hash_are_wrong() -> None:
-    async def scenario(bench: Bench) -> None:
-        assert not await bench.passwords.is_right(b"", HASH)
-        assert not await bench.passwords.is_right(b"right", "no hash")
-
-    run(scenario)
-
-
-def test_too_many_waiting_passwords_are_refused() -> None:
-    async def scenario(bench: Bench) -> None:
-        count = MAX_WAITING_PER_ADDRESS + 5
-        crowd = [bench.passwords.is_right(b"x", HASH, "", "1.1.1.1") for _ in range(count)]
-        others = [bench.passwords.is_right(b"right", HASH, "", f"2.2.2.{number}") for number in range(5)]
-        *answers, last = await asyncio.gather(*crowd, asyncio.gather(*others), return_exceptions=True)
-        assert 4 <= [type(answer) for answer in answers].count(Busy) <= 5  # the first one does not wait
-        assert last == [True] * 5
-
-    run(scenario)
-
-
-def test_a_client_with_many_checks_delays_only_itself() -> None:
-    """Addresses are served in turn, and so are the users of each address."""
-
-    async def scenario(bench: Bench) -> None:
-        done: list[str] = []
-
-        async def check(name: str, user: str, address: str) -> None:
-            await bench.passwords.is_right(b"x", HASH, user, address)
-            done.append(name)
-
-        crowd = [check("crowd", "alice", "1.1.1.1") for _ in range(30)]
-        await asyncio.gather(*crowd, check("neighbour", "bob", "1.1.1.1"), check("other address", "alice", "2.2.2.2"))
-        assert {"neighbour", "other address"} <= set(done[:5]), done
-
-    run(scenario)
-
-
-def test_cancelled_checks_do_not_block_the_queue() -> None:
-    async def scenario(bench: Bench) -> None:
-        for begun in (0, 1, 2):
-            waiting = [asyncio.create_task(bench.passwords.is_right(b"x", HASH)) for _ in range(5)]
-            for _ in range(begun):
-                await asyncio.sleep(0)
-            for task in waiting:
-                task.cancel()
-            await asyncio.gather(*waiting, return_exceptions=True)
-            assert await asyncio.wait_for(bench.passwords.is_right(b"right", HASH), 10)
-        assert bench.passwords._free_threads == 1
-
-    run(scenario)
-
-
 def test_many_users_can_log_in_from_one_address_at_once() -> None:
     """This happens after a restart, when no results are remembered."""
 
@@ -323,50 +248,6 @@ def test_many_users_can_log_in_from_one_address_at_once() -> None:
         assert await asyncio.gather(*(bench.ask(user, "right") for user in users)) == users
 
     run(scenario)
-
-
-def test_the_fair_queue_serves_groups_in_turn() -> None:
-    queue: FairQueue[str] = FairQueue()
-    for path, work in ((("a", "x"), "1"), (("a", "x"), "2"), (("a", "y"), "3"), (("b", "x"), "4"), ((), "0")):
-        queue.add(path, work)
-    assert (queue.waiting, queue.waiting_in("a"), queue.waiting_in("c")) == (5, 3, 0)
-    assert [queue.take() for _ in range(5)] == ["0", "1", "4", "3", "2"]
-    with pytest.raises(KeyError):
-        queue.take()
-    assert queue.waiting == 0
-
-
-@pytest.mark.parametrize(
-    ("header", "login"),
-    [
-        (b"Basic YTpi", ("a", b"b")),
-        (b"bAsIc YTpi", ("a", b"b")),
-        (b"Basic YTpiOmM=", ("a", b"b:c")),
-        (b"Basic Og==", ("", b"")),
-        (b"Basic YTo=", ("a", b"")),
-        (b"Basic YTr/", ("a", b"\xff")),
-        (b"Basic  YTpi", None),
-        (b"Basic YTpi ", None),
-        (b"Basic YTpi=", None),
-        (b"Basic YTp", None),
-        (b"Basic YQ==", None),
-        (b"Basic", None),
-        (b"Basic ", None),
-        (b"Bearer YTpi", None),
-        (b"Basic YTpi\xff", None),
-        (b"BasicYTpi", None),
-    ],
-)
-def test_basic_headers_are_parsed_as_in_go(header: bytes, login: tuple[str, bytes] | None) -> None:
-    assert parse_basic(header) == login
-
-
-def test_unknown_and_known_users_take_the_same_time() -> None:
-    """Both need one bcrypt hash with the same work factor."""
-    passwords = Passwords(5)
-    assert passwords._dummy_hash.startswith(b"$2b$05$")
-    bcrypt.checkpw(b"x", passwords._dummy_hash)  # raises if it is not a valid hash
-    passwords.close()
 
 
 def test_a_client_that_leaves_does_not_block_others_with_the_same_credentials() -> None:

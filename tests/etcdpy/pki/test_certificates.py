@@ -10,7 +10,6 @@ import stat
 import threading
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner, Result
@@ -179,15 +178,6 @@ def test_force_replaces_a_symbolic_link_and_keeps_its_target(tmp_path: Path) -> 
     assert victim.read_text() == "precious"
 
 
-def test_a_failed_write_leaves_no_temporary_file(tmp_path: Path) -> None:
-    (tmp_path / "pki").mkdir(0o700)
-    (tmp_path / "pki" / "ca.pem").mkdir()
-    pair = PairFiles(tmp_path / "pki" / "x.pem", tmp_path / "pki" / "ca.pem")
-    with pytest.raises(OSError, match=r"ca\.pem"):
-        write_pair(pair, make_authority("x", YEAR), replace=True)
-    assert [path.name for path in (tmp_path / "pki").iterdir()] == ["ca.pem"]
-
-
 # `renew` and `show`
 
 
@@ -302,18 +292,6 @@ def test_an_expired_authority_issues_nothing_until_it_is_renewed() -> None:
     )
 
 
-def test_a_key_that_does_not_match_its_certificate_is_an_error(tmp_path: Path) -> None:
-    one, two = (PairFiles.of(tmp_path / f"{name}.pem") for name in ("one", "two"))
-    for pair in (one, two):
-        write_pair(pair, make_authority("x", YEAR))
-    two.key.write_bytes(one.key.read_bytes())
-    with pytest.raises(PkiError, match="does not belong"):
-        read_pair(two)
-    two.key.write_bytes(b"garbage")
-    with pytest.raises(PkiError, match="not a private key"):
-        read_pair(two)
-
-
 def test_a_self_signed_certificate_describes_itself() -> None:
     pair = self_signed("etcdpy", ("127.0.0.1", "localhost"), YEAR)
     assert describe(pair.certificate)[:4] == (Kind.PEER, "etcdpy", ("localhost", "127.0.0.1"), "etcdpy")
@@ -335,15 +313,6 @@ def test_a_new_certificate_works_on_a_machine_whose_clock_is_a_little_late() -> 
 def test_an_authority_cannot_have_authorities_below_it() -> None:
     extensions = make_authority("ca", YEAR).certificate.extensions
     assert extensions.get_extension_for_class(x509.BasicConstraints).value.path_length == 0
-
-
-def test_an_old_certificate_is_never_on_disk_with_the_new_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    files = PairFiles.of(tmp_path / "ca.pem")
-    write_pair(files, make_authority("old", YEAR))
-    monkeypatch.setattr("etcdpy.pki.files.write_certificate", Mock(side_effect=OSError("full")))
-    with pytest.raises(OSError, match="full"):
-        write_pair(files, make_authority("new", YEAR), replace=True)
-    assert not files.certificate.exists()
 
 
 def test_a_name_has_up_to_64_characters() -> None:

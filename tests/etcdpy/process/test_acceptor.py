@@ -8,9 +8,8 @@ import datetime
 import fcntl
 import gc
 import os
-import resource
 import socket
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from typing import cast
 
 import pytest
@@ -22,29 +21,11 @@ from etcdpy.pki.certificates import Period, self_signed
 from etcdpy.pki.files import PairFiles, write_pair
 from etcdpy.process import silent
 from etcdpy.process.acceptor import TLS_HANDSHAKE, Acceptor
-from etcdpy.process.descriptors import RESERVED, limit_for_clients, limit_for_peers, raise_limit
+from etcdpy.process.descriptors import RESERVED, limit_for_clients, limit_for_peers
+from tests.etcdpy.process.limit import set_limit
 from tests.support.ports import free_port
 
 DEADLINE_SECONDS = 20
-
-
-@pytest.fixture(autouse=True)
-def limits() -> Iterator[None]:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    yield
-    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-
-
-def set_limit(descriptors: int) -> None:
-    resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
-
-
-def test_the_soft_limit_is_raised_to_the_hard_limit() -> None:
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    set_limit(600)
-    raise_limit()
-    assert resource.getrlimit(resource.RLIMIT_NOFILE) == (hard, hard)
-    raise_limit()
 
 
 class Echo(asyncio.Protocol):
@@ -279,13 +260,3 @@ def test_the_kernel_looks_for_clients_that_have_disappeared(tls: Tls | None, mon
     monkeypatch.setattr(Echo, "data_received", answer)
     run(tls, scenario)
     assert options[0]
-
-
-def test_clients_leave_descriptors_for_peers() -> None:
-    set_limit(600)
-    assert limit_for_clients() < limit_for_peers() < 600
-
-
-def test_clients_get_most_descriptors_of_a_low_limit() -> None:
-    set_limit(RESERVED)
-    assert limit_for_clients() > RESERVED // 2

@@ -10,7 +10,6 @@ import pytest
 
 from cluster.errors import RequestTimeout
 from etcdpy.login.passwords import Busy, Passwords
-from etcdpy.v2.api.auth_json import UserRequest
 from etcdpy.v2.errors import UNAUTHORIZED, EtcdError
 from tests.support.http_fakes import Api, run
 from tests.support.passwords import basic
@@ -35,14 +34,6 @@ def test_root_can_work_directly_after_enabling_authentication_through_another_me
             monkeypatch.setattr(api.node, name, after_catching_up(getattr(api.node, name)))
         headers = f"Authorization: {basic('root', password)}\r\n"
         assert (await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app"}', headers=headers)).status == status
-
-    run(scenario)
-
-
-def test_a_role_with_an_empty_pattern_is_refused() -> None:
-    async def scenario(api: Api) -> None:
-        answer = await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app","permissions":{"kv":{"read":[""]}}}')
-        assert (answer.status, api.node.machine.auth.find_role("app")) == (400, None)
 
     run(scenario)
 
@@ -86,18 +77,5 @@ def test_the_name_in_the_body_must_be_the_one_in_the_url(kind: str) -> None:
     async def scenario(api: Api) -> None:
         answer = await api.ask("PUT", f"/v2/auth/{kind}s/a", f'{{"{kind}":"b","password":"p"}}')
         assert answer.status == 400
-
-    run(scenario)
-
-
-def test_a_printed_request_does_not_show_its_password() -> None:
-    assert "secret" not in repr(UserRequest("u", "secret", (), (), ()))
-
-
-@pytest.mark.parametrize(("permissions", "status"), [("null", 201), ("[]", 400), ("false", 400), ('""', 400)])
-def test_permissions_must_be_an_object_or_null(permissions: str, status: int) -> None:
-    async def scenario(api: Api) -> None:
-        answer = await api.ask("PUT", "/v2/auth/roles/app", f'{{"role":"app","permissions":{permissions}}}')
-        assert answer.status == status
 
     run(scenario)

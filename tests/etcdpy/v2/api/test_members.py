@@ -8,6 +8,9 @@ import pytest
 
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member
+from etcdpy.golang.json_values import JsonError
+from etcdpy.golang.url import UrlError
+from etcdpy.v2.api.members import parse_peer_urls
 from tests.support.headers import CLUSTER, JSON, NOSNIFF, TEXT, own_headers
 from tests.support.http_fakes import Api, run
 
@@ -147,3 +150,42 @@ def test_machines_and_version() -> None:
         assert own_headers(answer) == [JSON]
 
     run(scenario)
+
+
+GO_TYPE = r'struct { PeerURLs []string "json:\"peerURLs\"" }'
+PEER_URLS = [
+    ("[]", f"json: cannot unmarshal array into Go value of type {GO_TYPE}"),
+    ('"x"', f"json: cannot unmarshal string into Go value of type {GO_TYPE}"),
+    ("1", f"json: cannot unmarshal number into Go value of type {GO_TYPE}"),
+    ("true", f"json: cannot unmarshal bool into Go value of type {GO_TYPE}"),
+    ('{"peerURLs":"x"}', "json: cannot unmarshal string into Go struct field .peerURLs of type []string"),
+    ('{"peerURLs":{"a":1}}', "json: cannot unmarshal object into Go struct field .peerURLs of type []string"),
+    ('{"peerURLs":true}', "json: cannot unmarshal bool into Go struct field .peerURLs of type []string"),
+    ('{"peerURLs":1.5}', "json: cannot unmarshal number into Go struct field .peerURLs of type []string"),
+    ('{"peerURLs":[1]}', "json: cannot unmarshal number into Go struct field .peerURLs of type string"),
+    ('{"peerURLs":[[]]}', "json: cannot unmarshal array into Go struct field .peerURLs of type string"),
+]
+
+
+@pytest.mark.parametrize(("text", "message"), PEER_URLS)
+def test_peer_urls_of_the_wrong_type(text: str, message: str) -> None:
+    with pytest.raises(JsonError) as caught:
+        parse_peer_urls(text.encode())
+    assert str(caught.value) == message
+
+
+@pytest.mark.parametrize("text", ["null", "{}", '{"peerURLs":null}', '{"peerURLs":[]}'])
+def test_no_peer_urls(text: str) -> None:
+    with pytest.raises(UrlError, match="no valid URLs given"):
+        parse_peer_urls(text.encode())
+
+
+@pytest.mark.parametrize("name", ["peerURLs", "PEERURLS"])
+def test_peer_urls(name: str) -> None:
+    body = f'{{"{name}":[" http://b:1","HTTP://a:2"]}}'
+    assert parse_peer_urls(body.encode()) == ["http://a:2", "http://b:1"]
+
+
+def test_a_peer_url_needs_a_port_that_others_can_use() -> None:
+    with pytest.raises(UrlError, match="port from 1"):
+        parse_peer_urls(b'{"peerURLs":["http://a:0"]}')

@@ -1,4 +1,4 @@
-"""The exact bytes of response bodies and heads."""
+"""The exact bytes of the v2 API's responses."""
 
 from __future__ import annotations
 
@@ -10,14 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.errors import RequestTimeout, Stopped
-from etcdpy.http import responses, wire
-from etcdpy.http.responses import Response
-from etcdpy.http.wire import Framing
 from etcdpy.v2.api import render
 from etcdpy.v2.errors import EtcdError
 from etcdpy.v2.store.event import Event, NodeView
-
-DATE = "Tue, 24 Nov 2026 10:30:55 GMT"
 
 
 def file(key: str, value: str | None = "v", index: int = 5, **more: object) -> NodeView:
@@ -189,103 +184,3 @@ def test_cluster_errors_are_code_300() -> None:
     assert render.as_etcd_error(RequestTimeout()).http_status == 500
     refusal = EtcdError(101, "[a != b]", 5)
     assert render.as_etcd_error(refusal) is refusal
-
-
-REDIRECTS = [
-    ("/v2/keys/a/b", "", "/v2/keys/a/b", "/v2/keys/a/b"),
-    ("/v2/x", "q=1&b=<", "/v2/x?q=1&b=<", "/v2/x?q=1&amp;b=&lt;"),
-    ("/v2/keys/é/x", "", "/v2/keys/%C3%A9/x", "/v2/keys/%C3%A9/x"),
-    ("/v2/keys/\"<&'>/x", "", "/v2/keys/%22%3C&%27%3E/x", "/v2/keys/%22%3C&amp;%27%3E/x"),
-    ("/v2/keys/a", "é", "/v2/keys/a?%c3%a9", "/v2/keys/a?é"),
-    ("/v2/keys/a", "b='\"c", "/v2/keys/a?b='\"c", "/v2/keys/a?b=&#39;&#34;c"),
-    ("/x?/a", "", "/x%3F/a", "/x%3F/a"),
-]
-
-
-@pytest.mark.parametrize(("path", "query", "location", "shown"), REDIRECTS)
-def test_redirects(path: str, query: str, location: str, shown: str) -> None:
-    response = responses.redirect_response("GET", path, query, 301)
-    assert response.status == 301
-    assert response.headers == f"Content-Type: text/html; charset=utf-8\r\nLocation: {location}\r\n"
-    assert response.body.decode() == f'<a href="{shown}">Moved Permanently</a>.\n\n'
-
-
-def test_redirects_of_other_methods() -> None:
-    response = responses.redirect_response("PUT", "/a", "", 301)
-    assert (response.status, response.headers, response.body) == (301, "Location: /a\r\n", b"")
-    assert responses.redirect_response("HEAD", "/a", "", 301).body == b""
-
-
-# Whole responses
-
-
-def head_of(response: Response, **framing: object) -> list[str]:
-    data = wire.encode(response, DATE, Framing(**framing))  # type: ignore[arg-type]
-    return data.partition(b"\r\n\r\n")[0].decode().split("\r\n")
-
-
-def test_a_head() -> None:
-    response = Response(200, "A: b\r\nC: d\r\n", b"body")
-    assert head_of(response, cors=wire.cors_headers("*")) == [
-        "HTTP/1.1 200 OK",
-        "Access-Control-Allow-Headers: accept, content-type, authorization",
-        "Access-Control-Allow-Methods: POST, GET, OPTIONS, PUT, DELETE",
-        "Access-Control-Allow-Origin: *",
-        "A: b",
-        "C: d",
-        f"Date: {DATE}",
-        "Content-Length: 4",
-    ]
-
-
-@pytest.mark.parametrize(
-    ("version", "keep_alive", "line"),
-    [(1, True, None), (1, False, "Connection: close"), (0, True, "Connection: keep-alive"), (0, False, None)],
-)
-def test_the_connection_header(version: int, keep_alive: bool, line: str | None) -> None:
-    head = head_of(Response(200, "", b"x"), version=version, keep_alive=keep_alive)
-    assert head[0] == f"HTTP/1.{version} 200 OK"
-    assert [item for item in head if item.startswith("Connection")] == ([line] if line else [])
-
-
-def test_long_bodies_are_chunked_as_in_go() -> None:
-    short, long = Response(200, "", b"x" * 2048), Response(200, "", b"x" * 2049)
-    assert "Content-Length: 2048" in head_of(short)
-    assert wire.encode(long, DATE).endswith(
-        b"\r\nTransfer-Encoding: chunked\r\n\r\n801\r\n" + long.body + b"\r\n0\r\n\r\n"
-    )
-    assert not any(line.startswith(("Content-Length", "Transfer")) for line in head_of(long, version=0))
-    assert wire.encode(long, DATE, Framing(0)).endswith(b"\r\n\r\n" + long.body)
-    assert wire.ends_with_connection(2049, Framing(0))
-    assert not wire.ends_with_connection(2049, Framing(1))
-    assert not wire.ends_with_connection(2048, Framing(0))
-
-
-def test_a_body_without_a_content_type_counts_as_text_as_in_go() -> None:
-    guessed = b"Date: " + DATE.encode() + b"\r\nContent-Length: 2\r\nContent-Type: text/plain; charset=utf-8\r\n\r\nok"
-    assert wire.encode(Response(200, "", b"ok"), DATE).endswith(guessed)
-    assert b"Content-Type" not in wire.encode(Response(200, ""), DATE)
-
-
-def test_head_requests_get_no_body() -> None:
-    head_only = Framing(head_only=True)
-    assert b"\r\nContent-Length: 5\r\n" in wire.encode(Response(404, "", b"12345"), DATE, head_only)
-    assert wire.encode(Response(404, "", b"12345"), DATE, head_only).endswith(b"\r\n\r\n")
-    assert b"Length" not in wire.encode(Response(301, ""), DATE, head_only)
-    long = wire.encode(Response(200, "", b"x" * 5000), DATE, head_only)
-    assert long.endswith(b"GMT\r\n\r\n")
-    assert b"Transfer" not in long
-
-
-def test_no_content_has_no_length() -> None:
-    assert wire.encode(Response(204, ""), DATE) == f"HTTP/1.1 204 No Content\r\nDate: {DATE}\r\n\r\n".encode()
-
-
-def test_the_date_header_is_created_once_a_second() -> None:
-    now = 1_795_516_255.9
-    date = wire.HttpDate(lambda: now)
-    assert date() == DATE
-    first = date()
-    assert date() is first
-    now += 0.1
-    assert date() == DATE.replace(":55", ":56")

@@ -1,4 +1,4 @@
-"""The limits of transactions and of their answers."""
+"""Reads and writes over HTTP, and the limits of transactions and of their answers."""
 
 from __future__ import annotations
 
@@ -44,5 +44,19 @@ def test_nested_transactions_have_a_common_limit() -> None:
         inner = {"requestTxn": {"success": [READ] * 50}}
         await result(api, "kv/txn", {"success": [inner] * 40})
         assert await refusal(api, "kv/txn", {"success": [inner] * 42}) == TOO_MANY
+
+    run(scenario)
+
+
+def test_keys_are_written_read_and_deleted() -> None:
+    async def scenario(api: Api) -> None:
+        assert await result(api, "kv/put", {"key": "a", "value": "1"}) == {}
+        pair = {"key": "a", "value": "1", "create_revision": "2", "mod_revision": "2", "version": "1"}
+        assert await result(api, "kv/range", {"key": "a"}) == {"kvs": [pair], "count": "1"}
+        assert await result(api, "kv/deleterange", {"key": "a", "prev_kv": True}) == {
+            "deleted": "1",
+            "prev_kvs": [pair],
+        }
+        assert await result(api, "kv/range", {"key": "a"}) == {}
 
     run(scenario)

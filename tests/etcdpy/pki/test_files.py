@@ -1,0 +1,49 @@
+"""A certificate and its key are on disk together. `test_certificates.py` tests the commands that write them."""
+
+from __future__ import annotations
+
+import datetime
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from etcdpy.pki.certificates import (
+    Period,
+    PkiError,
+    make_authority,
+)
+from etcdpy.pki.files import PairFiles, read_pair, write_pair
+
+NOW = datetime.datetime.now(datetime.UTC)
+YEAR = Period.from_now(NOW, 365)
+
+
+def test_a_failed_write_leaves_no_temporary_file(tmp_path: Path) -> None:
+    (tmp_path / "pki").mkdir(0o700)
+    (tmp_path / "pki" / "ca.pem").mkdir()
+    pair = PairFiles(tmp_path / "pki" / "x.pem", tmp_path / "pki" / "ca.pem")
+    with pytest.raises(OSError, match=r"ca\.pem"):
+        write_pair(pair, make_authority("x", YEAR), replace=True)
+    assert [path.name for path in (tmp_path / "pki").iterdir()] == ["ca.pem"]
+
+
+def test_a_key_that_does_not_match_its_certificate_is_an_error(tmp_path: Path) -> None:
+    one, two = (PairFiles.of(tmp_path / f"{name}.pem") for name in ("one", "two"))
+    for pair in (one, two):
+        write_pair(pair, make_authority("x", YEAR))
+    two.key.write_bytes(one.key.read_bytes())
+    with pytest.raises(PkiError, match="does not belong"):
+        read_pair(two)
+    two.key.write_bytes(b"garbage")
+    with pytest.raises(PkiError, match="not a private key"):
+        read_pair(two)
+
+
+def test_an_old_certificate_is_never_on_disk_with_the_new_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    files = PairFiles.of(tmp_path / "ca.pem")
+    write_pair(files, make_authority("old", YEAR))
+    monkeypatch.setattr("etcdpy.pki.files.write_certificate", Mock(side_effect=OSError("full")))
+    with pytest.raises(OSError, match="full"):
+        write_pair(files, make_authority("new", YEAR), replace=True)
+    assert not files.certificate.exists()
