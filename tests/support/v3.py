@@ -50,3 +50,22 @@ async def refusal(api: Api, path: str, message: Mapping[str, Any], authorization
     found = json.loads(answer.body)
     assert found["error"] == found["message"]
     return answer.status, found["error"].removeprefix("etcdserver: ")
+
+
+async def log_in(api: Api, name: str, password: str = "other") -> str:
+    """The user's token."""
+    return str((await result(api, "auth/authenticate", {"name": name, "password": password}))["token"])
+
+
+async def enable_users(api: Api) -> tuple[str, str]:
+    """Returns the tokens of `root` and `ann`. The role `app` lets `ann` read the key `r`, and write the key `w`."""
+    requests: tuple[tuple[str, Mapping[str, Any]], ...] = (
+        ("auth/role/add", {"name": "app"}),
+        ("auth/role/grant", {"name": "app", "perm": {"permType": "READ", "key": "r"}}),
+        ("auth/role/grant", {"name": "app", "perm": {"permType": "WRITE", "key": "w"}}),
+        ("auth/user/add", {"name": "ann", "password": "other"}),
+        ("auth/user/grant", {"user": "ann", "role": "app"}),
+    )
+    for path, message in (*requests, *ADMINISTRATOR):
+        await result(api, path, message)
+    return await log_in(api, "root"), await log_in(api, "ann")

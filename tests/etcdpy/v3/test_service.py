@@ -7,7 +7,15 @@ import time
 
 import pytest
 
-from tests.support.http_fakes import running_api
+from cluster.errors import NotCapable, RequestTimeout, RequestTooLarge
+from etcdpy.cluster_service import ClusterService
+from etcdpy.quota import Quota
+from etcdpy.v2.store.store import Store
+from etcdpy.v3.commands import Put
+from etcdpy.v3.errors import NOT_CAPABLE, REQUEST_TOO_LARGE, UNAVAILABLE, ErrorKind, RequestError
+from etcdpy.v3.service import Service, in_portions
+from tests.support.http_fakes import FakeNode, running_api
+from tests.support.simulated_time import in_simulated_time
 from tests.support.v3 import result
 
 
@@ -23,3 +31,64 @@ def test_the_first_request_waits_for_the_version_also_if_the_other_members_start
             assert await result(api, "kv/put", {"key": "a"}) == {}
 
     asyncio.run(main())
+
+
+def service_of(node: FakeNode) -> Service:
+    return Service(ClusterService(node, lambda: 1.0), node.state.v3, Quota(lambda: 0, 1))
+
+
+@pytest.mark.parametrize(
+    ("failure", "kind"),
+    [
+        (RequestTimeout(), ErrorKind(UNAVAILABLE, "etcdserver: request timed out")),
+        (RequestTooLarge(), REQUEST_TOO_LARGE),
+        (NotCapable("0.3.0", "0.2.0"), NOT_CAPABLE),
+    ],
+)
+def test_a_failure_of_the_cluster_reaches_each_waiting_client(failure: Exception, kind: ErrorKind) -> None:
+    async def scenario() -> None:
+        service = service_of(node := FakeNode(Store()))
+        node.failure = failure
+        for request in (service.write(Put(b"a")), service.confirm(), service.renew_lease(7), service.renew_lease(7)):
+            with pytest.raises(RequestError) as refusal:
+                await request
+            assert refusal.value.kind == kind
+
+    in_simulated_time(scenario())
+
+
+def test_each_shared_renewal_gets_its_own_ttl_even_if_another_client_has_left() -> None:
+    async def scenario() -> None:
+        service = service_of(node := FakeNode(Store()))
+        for id in (7, 8):
+            node.state.v3.store.grant_lease(id, 10 * id, node.time_ns)
+        leaving, *staying = (asyncio.create_task(service.renew_lease(id)) for id in (8, 8, 9, 7, 8))
+        await asyncio.sleep(0)
+        leaving.cancel()
+        assert await asyncio.gather(*staying) == [80, 0, 70, 80]
+
+    in_simulated_time(scenario())
+
+
+def test_a_header_names_the_cluster_the_member_and_the_term() -> None:
+    service = service_of(node := FakeNode(Store()))
+    node.state.v3.store.put(Put(b"a"))
+    node.status = node.status._replace(term=9, lead=7)
+    expected = {"cluster_id": node.membership.cluster_id, "member_id": node.status.member_id, "raft_term": 9}
+    assert [service.header(), service.header(1)] == [{**expected, "revision": 2}, {**expected, "revision": 1}]
+
+
+def test_other_clients_are_served_between_portions() -> None:
+    async def scenario() -> None:
+        work = ["first", "second"]
+        done: list[str] = []
+
+        def step() -> bool:
+            done.append(work.pop(0))
+            return bool(work)
+
+        asyncio.get_running_loop().call_soon(done.append, "other")
+        await in_portions(step)
+        assert done == ["first", "other", "second"]
+
+    in_simulated_time(scenario())

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from unittest.mock import Mock
 
 import pytest
 
+from cluster.errors import RequestTimeout
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put
-from etcdpy.v3.upkeep import Upkeep
+from etcdpy.v3.upkeep import EXPIRED_AT_ONCE, Upkeep
 from raft.messages import Role
 from tests.support.http_fakes import FakeNode
 
@@ -86,3 +88,26 @@ def test_a_lease_ends_on_time_unless_its_client_could_not_renew_it(
     assert member.store.keys.leases.get(7)
     member.run(2)
     assert not member.store.keys.leases.get(7)
+
+
+def test_the_end_of_a_lease_is_proposed_again_after_a_pause_if_it_fails() -> None:
+    member = Member()
+    member.store.grant_lease(7, 1, member.node.time_ns)
+    member.node.failure = RequestTimeout()
+    member.node.propose = propose = Mock(wraps=member.node.propose)  # type: ignore[method-assign]
+    member.run(4)
+    assert 2 <= propose.call_count <= 4
+    member.node.failure = None
+    member.run(2)
+    assert not member.store.keys.leases.get(7)
+
+
+def test_many_leases_end_in_portions_without_a_pause() -> None:
+    member = Member()
+    member.run(2)
+    for id in range(1, EXPIRED_AT_ONCE + 2):
+        member.store.grant_lease(id, 1, member.node.time_ns)
+    member.node.time_ns += SECOND
+    for left in (1, 0):
+        member.upkeep.check()
+        assert len(member.store.keys.leases) == left

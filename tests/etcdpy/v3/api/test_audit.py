@@ -13,7 +13,8 @@ import pytest
 from cluster.errors import RequestTimeout
 from tests.support.cluster import Cluster
 from tests.support.http_fakes import Api, request_bytes, run
-from tests.support.v3 import Refused, ask, call, result
+from tests.support.passwords import basic
+from tests.support.v3 import Refused, ask, call, enable_users, result
 
 
 def changes(path: Path) -> list[tuple[str, str, str, int]]:
@@ -85,5 +86,25 @@ def test_a_write_with_an_unknown_result_has_a_line_without_a_revision(tmp_path: 
         api.node.failure = RequestTimeout()
         await ask(api, "kv/put", {"key": "a"})
         assert changes(tmp_path / "audit")[-1] == ("", "v3/kv/put", "a", 0)
+
+    run(scenario, audit_log=str(tmp_path / "audit"))
+
+
+def test_a_user_without_the_permission_is_named(tmp_path: Path) -> None:
+    async def scenario(api: Api) -> None:
+        _, ann = await enable_users(api)
+        for token in (ann, "invalid"):
+            await ask(api, "kv/put", {"key": "r"}, token)
+        assert changes(tmp_path / "audit")[-2:] == [("ann", "refused", "r", 0), ("", "refused", "r", 0)]
+
+    run(scenario, audit_log=str(tmp_path / "audit"))
+
+
+def test_the_root_of_v2_is_named(tmp_path: Path) -> None:
+    async def scenario(api: Api) -> None:
+        await api.ask("PUT", "/v2/auth/users/root", '{"user":"root","password":"secret"}')
+        await api.ask("PUT", "/v2/auth/enable")
+        await result(api, "kv/put", {"key": "a"}, basic("root", "secret"))
+        assert changes(tmp_path / "audit")[-1] == ("root", "v3/kv/put", "a", 2)
 
     run(scenario, audit_log=str(tmp_path / "audit"))

@@ -2,8 +2,16 @@
 
 from __future__ import annotations
 
+from base64 import b64encode
+from unittest.mock import AsyncMock, Mock
+
+import bcrypt
+import pytest
+
+from etcdpy.login.passwords import Busy, Passwords
+from etcdpy.login.rate_limit import RateLimit
 from tests.support.http_fakes import Api, run
-from tests.support.v3 import ADMINISTRATOR, refusal, result
+from tests.support.v3 import ADMINISTRATOR, enable_users, log_in, refusal, result
 
 
 def test_users_may_only_do_what_their_roles_allow() -> None:
@@ -51,3 +59,94 @@ def test_a_user_may_have_any_name() -> None:
             assert "token" in await result(api, "auth/authenticate", {"name": name, "password": "secret:1"})
 
     run(scenario)
+
+
+FAILED = (400, "authentication failed, invalid user ID or password")
+
+
+def test_users_and_roles_are_listed_changed_and_deleted() -> None:
+    async def scenario(api: Api) -> None:
+        root, _ = await enable_users(api)
+        await result(api, "auth/role/add", {"name": "a"}, root)
+        await result(api, "auth/user/add", {"name": "bob"}, root)
+        assert await result(api, "auth/user/list", {}, root) == {"users": ["ann", "bob", "root"]}
+        assert await result(api, "auth/role/list", {}, root) == {"roles": ["a", "app"]}
+        wide = {"permType": "READWRITE", "key": "a", "range_end": "b"}
+        await result(api, "auth/role/grant", {"name": "app", "perm": wide}, root)
+        await result(api, "auth/role/revoke", {"role": "app", "key": "w"}, root)
+        assert await result(api, "auth/role/get", {"role": "app"}, root) == {"perm": [wide, {"key": "r"}]}
+        await result(api, "auth/role/revoke", {"role": "app", "key": "a", "range_end": "b"}, root)
+        await result(api, "auth/user/revoke", {"name": "ann", "role": "app"}, root)
+        assert await result(api, "auth/user/get", {"name": "ann"}, root) == {}
+        await result(api, "auth/role/delete", {"role": "app"}, root)
+        await result(api, "auth/user/delete", {"name": "ann"}, root)
+        assert await refusal(api, "auth/role/get", {"role": "app"}, root) == (400, "role name not found")
+        assert await refusal(api, "auth/user/get", {"name": "ann"}, root) == (400, "user name not found")
+        assert await refusal(api, "auth/role/grant", {"name": "a"}, root) == (400, "permission not given")
+
+    run(scenario)
+
+
+def test_users_see_themselves_and_their_roles() -> None:
+    async def scenario(api: Api) -> None:
+        _, ann = await enable_users(api)
+        assert await result(api, "auth/user/get", {"name": "ann"}, ann) == {"roles": ["app"]}
+        assert len((await result(api, "auth/role/get", {"role": "app"}, ann))["perm"]) == 2
+
+    run(scenario)
+
+
+def test_switching_authentication_off_ends_all_logins() -> None:
+    async def scenario(api: Api) -> None:
+        root, _ = await enable_users(api)
+        assert (await result(api, "auth/status", {}, root))["enabled"] is True
+        await result(api, "auth/disable", {}, root)
+        assert "enabled" not in await result(api, "auth/status", {})
+        login = {"name": "root", "password": "other"}
+        assert await refusal(api, "auth/authenticate", login) == (400, "authentication is not enabled")
+        await result(api, "auth/enable", {})
+        assert await refusal(api, "auth/status", {}, root) == (401, "invalid auth token")
+
+    run(scenario)
+
+
+def test_a_user_without_a_password_cannot_log_in() -> None:
+    async def scenario(api: Api) -> None:
+        root, _ = await enable_users(api)
+        await result(api, "auth/user/add", {"name": "bob", "password": "x", "options": {"no_password": True}}, root)
+        for password in ("", "x"):
+            assert await refusal(api, "auth/authenticate", {"name": "bob", "password": password}) == FAILED
+
+    run(scenario)
+
+
+def test_a_new_password_may_be_a_hash() -> None:
+    async def scenario(api: Api) -> None:
+        root, _ = await enable_users(api)
+        hashed = b64encode(bcrypt.hashpw(b"new", bcrypt.gensalt(4))).decode()
+        await result(api, "auth/user/changepw", {"name": "ann", "hashedPassword": hashed}, root)
+        assert await refusal(api, "auth/authenticate", {"name": "ann", "password": "other"}) == FAILED
+        assert await refusal(api, "auth/user/changepw", {"name": "ann", "hashedPassword": "x"}, root) == FAILED
+        assert await log_in(api, "ann", "new")
+
+    run(scenario)
+
+
+def test_a_password_that_cannot_be_hashed_creates_no_user(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(api: Api) -> None:
+        too_long = (500, "bcrypt: a password longer than 72 bytes")
+        assert await refusal(api, "auth/user/add", {"name": "ann", "password": "x" * 73}) == too_long
+        with monkeypatch.context() as patch:
+            patch.setattr(Passwords, "hash", AsyncMock(side_effect=Busy()))
+            assert await refusal(api, "auth/user/add", {"name": "ann", "password": "x"}) == (429, "too many requests")
+        assert await result(api, "auth/user/list", {}) == {}
+
+    run(scenario)
+
+
+@pytest.mark.plain
+def test_a_login_counts_for_the_address_of_its_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise, an attacker could lock out the users at all other addresses."""
+    monkeypatch.setattr(RateLimit, "take", take := Mock(return_value=True))
+    run(enable_users)
+    assert {call.args[1] for call in take.call_args_list} == {"127.0.0.1"}

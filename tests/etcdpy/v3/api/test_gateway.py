@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 
+import pytest
+
 from cluster.members.membership import Membership
-from tests.support.http_fakes import Api, run
+from etcdpy.v3 import service
+from tests.support.http_fakes import Api, parse_answer, request_bytes, run
 from tests.support.passwords import basic
-from tests.support.v3 import ADMINISTRATOR, ask, refusal, result
+from tests.support.v3 import ADMINISTRATOR, ask, enable_users, refusal, result
+from tests.support.waiting import until
 
 
 def test_a_learner_answers_only_reads() -> None:
@@ -92,5 +97,73 @@ def test_a_small_request_cannot_cause_much_work() -> None:
         await result(api, "kv/put", {"key": "a", "value": "x" * 1_000_000})
         status, text = await refusal(api, "kv/txn", {"success": [{"requestRange": {"key": "a"}}] * 100})
         assert (status, text.partition(" (")[0]) == (429, "grpc: received message larger than max")
+
+    run(scenario)
+
+
+def test_a_body_that_is_not_a_request_is_an_error_and_an_empty_one_has_no_fields() -> None:
+    async def scenario(api: Api) -> None:
+        assert (await api.ask("POST", "/v3/kv/txn", " \n")).status == 200
+        assert (await api.ask("POST", "/v3/kv/txn", "{} more")).status == 200
+        assert json.loads((await api.ask("POST", "/v3/kv/txn", "{")).body)["code"] == 3
+        assert json.loads((await api.ask("POST", "/v3/lease/keepalive", "{")).body)["code"] == 2
+        assert (await api.ask("POST", "/v3/lease/keepalive", "{}{")).body.count(b'"result"') == 1
+
+    run(scenario)
+
+
+def test_the_limit_of_a_request_counts_the_values_of_all_its_operations() -> None:
+    async def scenario(api: Api) -> None:
+        puts = [{"requestPut": {"key": key, "value": "x" * 1100}} for key in "ab"]
+        assert await refusal(api, "kv/txn", {"success": puts}) == (400, "request is too large")
+
+    run(scenario, max_request_bytes=2000)
+
+
+@pytest.mark.parametrize("path", ["kv/range", "lease/keepalive"])
+def test_a_request_is_refused_if_v2_gets_users_before_its_body_arrives(path: str) -> None:
+    async def scenario(api: Api) -> None:
+        request = request_bytes("POST", f"/v3/{path}", '{"key":"YQ=="}', headers="Expect: 100-continue\r\n")
+        async with api.connected() as (reader, writer), asyncio.timeout(10):
+            writer.write(request[:-1])
+            assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 100 ")
+            api.node.machine.auth.enabled = True
+            writer.write(request[-1:])
+            assert parse_answer(await reader.read()).status == 401
+
+    run(scenario)
+
+
+def test_a_client_with_a_token_may_read_from_a_member_that_is_behind() -> None:
+    """The member learns that authentication is on while the request waits."""
+
+    async def scenario(api: Api) -> None:
+        root, _ = await enable_users(api)
+        api.node.state.v3.auth.enabled, api.node.held = False, []
+        reading = asyncio.create_task(result(api, "kv/range", {"key": "a"}, root))
+        (confirm,) = await until(lambda: api.node.held)
+        api.node.state.v3.auth.enabled = True
+        confirm()
+        assert await reading == {}
+
+    run(scenario)
+
+
+def test_the_body_of_a_client_without_access_is_not_read() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.machine.auth.enabled = True
+        request = request_bytes("POST", "/v3/kv/put", headers="Expect: 100-continue\r\nContent-Length: 0\r\n")
+        assert (await api.raw(request)).startswith(b"HTTP/1.1 401 ")
+
+    run(scenario)
+
+
+@pytest.mark.plain
+def test_streams_need_the_version_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(service, "START_SECONDS", -1.0)
+
+    async def scenario(api: Api) -> None:
+        api.node.cluster_version = "0.1.0"
+        assert b"not capable" in (await ask(api, "lease/keepalive", {"ID": 7})).body
 
     run(scenario)

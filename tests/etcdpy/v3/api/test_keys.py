@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from typing import Any
+
+from etcdpy.v3.commands import Put
 from tests.support.http_fakes import Api, run
 from tests.support.v3 import refusal, result
 
@@ -58,5 +61,115 @@ def test_keys_are_written_read_and_deleted() -> None:
             "prev_kvs": [pair],
         }
         assert await result(api, "kv/range", {"key": "a"}) == {}
+
+    run(scenario)
+
+
+def write_three_keys(api: Api) -> None:
+    """`a` is created at revision 2 and changed at 5. `b` and `c` are from the revisions 3 and 4."""
+    api.node.state.v3.store.grant_lease(7, 60, api.node.time_ns)
+    for key, value in ((b"a", b"0"), (b"b", b"3"), (b"c", b"1"), (b"a", b"2")):
+        api.node.state.v3.store.put(Put(key, value, lease=7))
+
+
+def test_each_option_of_a_read_has_its_effect() -> None:
+    async def scenario(api: Api) -> None:
+        write_three_keys(api)
+        options: dict[str, Any]
+        for options, keys in (
+            ({"limit": 2}, "ab"),
+            ({"revision": 2}, "a"),
+            ({"sort_order": "DESCEND"}, "cba"),
+            ({"sort_target": "VALUE"}, "cab"),
+            ({"count_only": True}, ""),
+            ({"min_mod_revision": 4}, "ac"),
+            ({"max_mod_revision": 4}, "bc"),
+            ({"min_create_revision": 4}, "c"),
+            ({"max_create_revision": 3}, "ab"),
+        ):
+            answer = await result(api, "kv/range", {"key": "a", "range_end": "z", **options})
+            assert "".join(pair["key"] for pair in answer.get("kvs", ())) == keys, options
+            assert answer.get("more", False) == ("limit" in options)
+
+    run(scenario)
+
+
+def test_a_put_can_keep_the_value_or_the_lease() -> None:
+    async def scenario(api: Api) -> None:
+        write_three_keys(api)
+        before = []
+        for options in ({"value": "new", "ignore_lease": True}, {"ignore_value": True}, {}):
+            pair = (await result(api, "kv/put", {"key": "a", "prev_kv": True, **options}))["prev_kv"]
+            before.append((pair["value"], pair.get("lease")))
+        assert before == [("2", "7"), ("new", "7"), ("new", None)]
+
+    run(scenario)
+
+
+def test_a_comparison_uses_the_operand_of_its_target() -> None:
+    async def scenario(api: Api) -> None:
+        write_three_keys(api)
+        for compare, holds in (
+            ({"target": "VERSION", "version": 2}, True),
+            ({"target": "CREATE", "create_revision": 2}, True),
+            ({"target": "MOD", "mod_revision": 5}, True),
+            ({"target": "VALUE", "value": "2"}, True),
+            ({"target": "LEASE", "lease": 7}, True),
+            ({"target": "MOD", "version": 5}, False),
+            ({"target": "MOD", "mod_revision": 6, "result": "LESS"}, True),
+            ({"target": "VERSION", "version": 2, "range_end": "z"}, False),
+        ):
+            answer = await result(api, "kv/txn", {"compare": [{"key": "a", **compare}]})
+            assert answer.get("succeeded", False) == holds, compare
+
+    run(scenario)
+
+
+def test_a_transaction_answers_each_operation_and_only_one_that_writes_is_in_the_log() -> None:
+    async def scenario(api: Api) -> None:
+        before = api.node.raft_index
+        await result(api, "kv/txn", {"success": [READ]})
+        assert api.node.raft_index == before
+        operations = [{"requestPut": {"key": "b"}}, {"requestDeleteRange": {"key": "c"}}, {"requestTxn": {}}, READ]
+        never = {"key": "a", "version": 9}
+        answer = await result(api, "kv/txn", {"compare": [never], "success": [READ], "failure": operations})
+        written = {"header": {"revision": "2"}}
+        assert answer["responses"] == [
+            {"response_put": written},
+            {"response_delete_range": written},
+            {"response_txn": {"header": {}, "succeeded": True}},
+            {"response_range": written},
+        ]
+        assert api.node.raft_index == before + 1
+
+    run(scenario)
+
+
+def test_a_full_store_still_reads_and_deletes_but_refuses_transactions_and_leases() -> None:
+    async def scenario(api: Api) -> None:
+        write_three_keys(api)
+        for path, message in (("kv/txn", {"success": [{"requestPut": {"key": "d"}}]}), ("lease/grant", {"TTL": 9})):
+            api.node.state.v3.alarms.clear()
+            assert await refusal(api, path, message) == (429, "mvcc: database space exceeded")
+            assert api.node.state.v3.alarm_names() == ["NOSPACE"]
+        await result(api, "kv/txn", {"success": [READ]})
+        await result(api, "kv/deleterange", {"key": "a"})
+
+    run(scenario, quota_backend_bytes=1000)
+
+
+def test_a_request_without_a_key_is_refused() -> None:
+    async def scenario(api: Api) -> None:
+        for path in ("kv/range", "kv/put", "kv/deleterange"):
+            assert await refusal(api, path, {"range_end": "\0"}) == (400, "key is not provided")
+
+    run(scenario)
+
+
+def test_a_physical_compaction_is_answered_when_the_memory_is_free() -> None:
+    async def scenario(api: Api) -> None:
+        write_three_keys(api)
+        await result(api, "kv/compaction", {"revision": 5, "physical": True})
+        assert api.node.state.v3.store.keys.bytes == api.node.state.v3.store.keys.living_bytes
 
     run(scenario)

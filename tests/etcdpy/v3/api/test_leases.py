@@ -7,8 +7,10 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from tests.support.http_fakes import Api, run
-from tests.support.v3 import ask, refusal, result
+from etcdpy.v3.commands import Put
+from tests.support.http_fakes import Api, request_bytes, run
+from tests.support.v3 import ask, enable_users, refusal, result
+from tests.support.waiting import until
 
 SECOND = 10**9
 
@@ -100,5 +102,54 @@ def test_the_keys_of_a_lease_are_checked_when_they_are_read() -> None:
         await result(api, "kv/put", {"key": "secret", "lease": 7}, tokens[0])
         held[0]()
         assert await asked == (403, "permission denied")
+
+    run(scenario)
+
+
+def test_a_user_renews_and_lists_only_leases_whose_keys_it_may_use() -> None:
+    async def scenario(api: Api) -> None:
+        root, ann = await enable_users(api)
+        for id, key, renewal, listing in ((7, "r", 403, 200), (8, "w", 200, 403)):
+            await result(api, "lease/grant", {"TTL": 60, "ID": id}, root)
+            await result(api, "kv/put", {"key": key, "lease": id}, root)
+            assert (await ask(api, "lease/keepalive", {"ID": id}, ann)).status == renewal
+            assert (await ask(api, "lease/leases", {}, ann)).status == listing
+            assert (await ask(api, "lease/timetolive", {"ID": id, "keys": True}, ann)).status == listing
+            assert "keys" not in await result(api, "lease/timetolive", {"ID": id}, ann)
+
+    run(scenario)
+
+
+def test_a_stream_of_renewals_is_cut_off_at_a_refused_one() -> None:
+    async def scenario(api: Api) -> None:
+        root, ann = await enable_users(api)
+        await result(api, "lease/grant", {"TTL": 60, "ID": 7}, root)
+        await result(api, "kv/put", {"key": "r", "lease": 7}, root)
+        body, login = '{"ID":8}{"ID":7}{"ID":8}', f"Authorization: {ann}\r\n"
+        answer = await api.raw(request_bytes("POST", "/v3/lease/keepalive", body, headers=login, closes=False))
+        assert (answer.count(b'"result"'), answer.endswith(b"\r\n0\r\n\r\n")) == (1, False)
+
+    run(scenario)
+
+
+def test_the_leases_of_a_restored_backup_keep_their_time_until_the_first_command() -> None:
+    async def scenario(api: Api) -> None:
+        await result(api, "lease/grant", {"TTL": 60, "ID": 7})
+        api.node.state.v3.begin_again(api.node.time_ns + 20 * SECOND, 100)
+        assert (await result(api, "lease/timetolive", {"ID": 7}))["TTL"] == "40"
+
+    run(scenario)
+
+
+def test_a_renewal_is_checked_against_the_keys_that_the_member_does_not_know_yet() -> None:
+    async def scenario(api: Api) -> None:
+        _, ann = await enable_users(api)
+        await result(api, "lease/grant", {"TTL": 60, "ID": 7}, ann)
+        api.node.held = []
+        renewal = asyncio.create_task(ask(api, "lease/keepalive", {"ID": 7}, ann))
+        (go_on,) = await until(lambda: api.node.held)
+        api.node.state.v3.store.put(Put(b"r", lease=7))
+        go_on()
+        assert (await renewal).status == 403
 
     run(scenario)

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import json
 
+from cluster.members.membership import Member, Membership
+from etcdpy.v3.api.maintenance import HASHED_AT_ONCE
+from etcdpy.v3.commands import Put
+from raft.messages import Role
 from tests.support.http_fakes import Api, run
-from tests.support.v3 import refusal, result
+from tests.support.v3 import ask, refusal, result
 
 
 def test_a_full_store_refuses_writes_until_there_is_space_and_the_alarm_ends() -> None:
@@ -37,5 +41,60 @@ def test_an_alarm_makes_the_member_unhealthy_unless_it_is_excluded() -> None:
         assert (await api.ask("GET", "/readyz")).status == 200
         await result(api, "maintenance/alarm", {"action": "ACTIVATE", "alarm": "CORRUPT"})
         assert b"[-]data_corruption failed: alarm activated: CORRUPT" in (await api.ask("GET", "/readyz")).body
+
+    run(scenario)
+
+
+def test_alarms_can_be_listed_by_their_kind() -> None:
+    async def scenario(api: Api) -> None:
+        alarms = [{"memberID": "1", "alarm": "NOSPACE"}, {"memberID": "2", "alarm": "CORRUPT"}]
+        for alarm in alarms:
+            await result(api, "maintenance/alarm", {"action": "ACTIVATE", **alarm})
+        assert await result(api, "maintenance/alarm", {}) == {"alarms": alarms}
+        assert await result(api, "maintenance/alarm", {"alarm": "CORRUPT"}) == {"alarms": alarms[1:]}
+
+    run(scenario)
+
+
+def test_the_status_shows_each_number_in_its_place() -> None:
+    async def scenario(api: Api) -> None:
+        for value in ("x" * 1000, ""):
+            await result(api, "kv/put", {"key": "a", "value": value})
+        api.node.status = api.node.status._replace(lead=7, term=3, raft_index=9, applied_index=8)
+        status = await result(api, "maintenance/status", {})
+        assert [status[name] for name in ("leader", "raftTerm", "raftIndex", "raftAppliedIndex")] == list("7398")
+        assert 0 < int(status["dbSizeInUse"]) < 1000 < int(status["dbSize"])
+        assert "errors" not in status
+        api.node.status = api.node.status._replace(lead=0)
+        assert (await result(api, "maintenance/status", {}))["errors"] == ["etcdserver: no leader"]
+
+    run(scenario)
+
+
+def test_a_hash_covers_all_keys_at_the_revision_that_was_asked_for() -> None:
+    async def scenario(api: Api) -> None:
+        store = api.node.state.v3.store
+        for number in range(HASHED_AT_ONCE + 1):
+            store.put(Put(b"%d" % number))
+        revision, before = store.revision, (await result(api, "maintenance/hash", {}))["hash"]
+        store.put(Put(b"the last key"))
+        store.compact(3)
+        assert (await result(api, "maintenance/hashkv", {}))["hash"] != before
+        old = await result(api, "maintenance/hashkv", {"revision": revision})
+        assert old == {"hash": before, "compact_revision": "3"}
+
+    run(scenario)
+
+
+def test_only_the_leader_hands_over_and_only_to_a_voter() -> None:
+    async def scenario(api: Api) -> None:
+        node, path = api.node, "maintenance/transfer-leadership"
+        others = Member(7, "voter", ("http://a:1",)), Member(8, "learner", ("http://b:1",), is_learner=True)
+        node.membership = Membership(node.membership.cluster_id, [*node.membership.members, *others])
+        for target in (8, 9):
+            assert await refusal(api, path, {"targetID": target}) == (400, "bad leader transferee")
+        assert ((await ask(api, path, {"targetID": 7})).status, node.status.lead) == (200, 7)
+        node.status = node.status._replace(role=Role.FOLLOWER)
+        assert await refusal(api, path, {"targetID": 7}) == (400, "not leader")
 
     run(scenario)

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Any
 
+import pytest
+
+from cluster.errors import RequestTimeout
 from tests.support.http_fakes import Api, run, running_api
-from tests.support.v3 import refusal, result
+from tests.support.v3 import ask, enable_users, refusal, result
 
 
 def test_both_prefixes_work_and_nothing_else() -> None:
@@ -50,3 +54,80 @@ def test_the_quota_is_for_both_apis() -> None:
         assert (await api.ask("DELETE", "/v2/keys/a")).status == 200
 
     run(scenario, quota_backend_bytes=150_000)
+
+
+FOR_ADMINISTRATORS = (
+    "kv/compaction",
+    *(f"cluster/member/{change}" for change in ("add", "remove", "update", "promote")),
+    *(f"maintenance/{work}" for work in ("alarm", "defragment", "hash", "hashkv", "transfer-leadership")),
+    *(f"auth/{switch}" for switch in ("enable", "disable", "status")),
+    *(f"auth/user/{method}" for method in ("add", "get", "list", "delete", "changepw", "grant", "revoke")),
+    *(f"auth/role/{method}" for method in ("add", "get", "list", "delete", "grant", "revoke")),
+)
+FOR_USERS = (
+    *(f"lease/{method}" for method in ("grant", "timetolive", "leases", "keepalive", "revoke")),
+    "cluster/member/list",
+    "maintenance/status",
+    "maintenance/alarm",
+)
+
+
+def test_only_administrators_may_manage_the_cluster() -> None:
+    async def scenario(api: Api) -> None:
+        _, ann = await enable_users(api)
+        message = {"name": "root", "role": "root", "peerURLs": ["http://a:1"], "revision": 1, "action": "ACTIVATE"}
+        for path in FOR_ADMINISTRATORS:
+            assert (await refusal(api, path, message, ann))[1].endswith("permission denied"), path
+            assert (await refusal(api, path, message))[1].endswith("user name is empty"), path
+
+    run(scenario)
+
+
+def test_the_other_methods_need_a_login() -> None:
+    async def scenario(api: Api) -> None:
+        _, ann = await enable_users(api)
+        for path in FOR_USERS:
+            assert b"user name is empty" in (await ask(api, path, {"ID": 7})).body, path
+            assert (await ask(api, path, {"ID": 7}, ann)).status == 200, path
+
+    run(scenario)
+
+
+READ = {"requestRange": {"key": "a"}}
+LOCAL_READ = {"requestRange": {"key": "a", "serializable": True}}
+
+
+@pytest.mark.parametrize(
+    ("status", "requests"),
+    [
+        (
+            503,
+            [
+                ("kv/range", {"key": "a", "limit": 1}),
+                ("kv/txn", {"compare": [{"key": "a"}]}),
+                ("kv/txn", {"success": [LOCAL_READ], "failure": [READ]}),
+                ("cluster/member/list", {"linearizable": True}),
+                *((path, {}) for path in ("lease/timetolive", "lease/leases", "lease/keepalive", "maintenance/alarm")),
+                *((f"auth/{path}", {}) for path in ("authenticate", "status", "user/get", "user/list")),
+                *((f"auth/role/{path}", {}) for path in ("get", "list")),
+            ],
+        ),
+        (
+            200,
+            [
+                ("kv/range", LOCAL_READ["requestRange"]),
+                ("kv/txn", {"success": [LOCAL_READ]}),
+                ("cluster/member/list", {}),
+                ("maintenance/status", {}),
+            ],
+        ),
+    ],
+    ids=["current", "local"],
+)
+def test_a_member_without_a_majority_answers_only_local_reads(status: int, requests: list[tuple[str, Any]]) -> None:
+    async def scenario(api: Api) -> None:
+        api.node.failure = RequestTimeout()
+        for path, message in requests:
+            assert (await ask(api, path, message)).status == status, (path, message)
+
+    run(scenario)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import contextlib
 import json
 from collections.abc import AsyncIterator
@@ -11,10 +10,18 @@ from typing import Any
 
 import pytest
 
+from etcdpy.cluster_service import ClusterService
+from etcdpy.http.wire import Framing
+from etcdpy.quota import Quota
+from etcdpy.v2.store.store import Store
 from etcdpy.v3.api import watch
 from etcdpy.v3.commands import DeleteRange, Put
-from tests.support.http_fakes import Api, Watching, run
-from tests.support.v3 import result
+from etcdpy.v3.service import Service
+from etcdpy.v3.store.watches import REVISIONS_AT_ONCE
+from tests.support.http_fakes import Api, FakeNode, Watching, request_bytes, run
+from tests.support.passwords import basic
+from tests.support.simulated_time import in_simulated_time
+from tests.support.v3 import enable_users, result
 from tests.support.v3_json import decoded, encoded
 
 
@@ -35,12 +42,13 @@ class Stream:
 
 
 @contextlib.asynccontextmanager
-async def watching(api: Api, *requests: dict[str, Any]) -> AsyncIterator[Stream]:
+async def watching(api: Api, *requests: dict[str, Any], token: str = "") -> AsyncIterator[Stream]:
     """Without `requests`, watches all keys from now on."""
     sent = requests or ({"create_request": {"key": "\0", "range_end": "\0"}},)
     body = "".join(json.dumps(encoded(request)) for request in sent)
     async with api.connected() as (reader, writer):
-        writer.write(f"POST /v3/watch HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+        login = f"Authorization: {token}\r\n" if token else ""
+        writer.write(request_bytes("POST", "/v3/watch", body, headers=login, closes=False))
         connection = Watching(reader, writer)
         assert (await connection.head()).startswith(b"HTTP/1.1 200 OK")
         yield Stream(connection)
@@ -201,7 +209,7 @@ def test_a_watch_without_login_ends_when_v2_gets_users() -> None:
             await stream.next()
             await api.ask("PUT", "/v2/auth/users/root", json.dumps({"user": "root", "password": "secret"}))
             assert (await api.ask("PUT", "/v2/auth/enable")).status == 200
-            root = f"Basic {base64.b64encode(b'root:secret').decode()}"
+            root = basic("root", "secret")
             await result(api, "kv/put", {"key": "a"}, root)
             assert (await stream.next())["cancel_reason"] == "etcdserver: permission denied"
 
@@ -269,3 +277,146 @@ def test_the_number_of_watches_is_limited(monkeypatch: pytest.MonkeyPatch) -> No
             assert reasons == [None, None, "etcdserver: too many requests"]
 
     run(scenario)
+
+
+def test_filters_leave_out_puts_or_deletions() -> None:
+    async def scenario(api: Api) -> None:
+        await put(api, "a")
+        await result(api, "kv/deleterange", {"key": "a"})
+        for left_out, expected in (("NOPUT", ("DELETE", "a", None)), ("NODELETE", ("PUT", "a", "1"))):
+            async with watching(api, create(start_revision=1, filters=[left_out])) as stream:
+                await stream.next()
+                assert await stream.changes() == [expected]
+
+    run(scenario)
+
+
+def test_a_user_can_watch_only_keys_that_it_may_read() -> None:
+    async def scenario(api: Api) -> None:
+        root, ann = await enable_users(api)
+        denied = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
+        async with watching(api, create("w"), create("r", range_end="s"), create("r"), token=ann) as stream:
+            assert [(await stream.next()).get("cancel_reason") for _ in range(3)] == [denied, denied, None]
+            await result(api, "auth/role/add", {"name": "other"}, root)
+            await result(api, "kv/put", {"key": "r"}, root)
+            assert await stream.changes() == [("PUT", "r", None)]
+            await result(api, "auth/role/revoke", {"role": "app", "key": "r"}, root)
+            await result(api, "kv/put", {"key": "r"}, root)
+            assert (await stream.next())["cancel_reason"] == "etcdserver: permission denied"
+            assert api.node.state.v3.store.watches.count == 0
+
+    run(scenario)
+
+
+def test_the_root_of_v2_can_watch_while_v3_has_no_users() -> None:
+    async def scenario(api: Api) -> None:
+        await api.ask("PUT", "/v2/auth/users/root", json.dumps({"user": "root", "password": "secret"}))
+        await api.ask("PUT", "/v2/auth/enable")
+        async with watching(api, token=basic("root", "secret")) as stream:
+            assert await stream.next() == {"created": True, "revision": 1}
+
+    run(scenario)
+
+
+def test_the_id_of_a_canceled_watch_is_not_used_again() -> None:
+    async def scenario(api: Api) -> None:
+        async with watching(api, create(), {"cancel_request": {}}, create()) as stream:
+            assert [(await stream.next()).get("watch_id", 0) for _ in range(3)] == [0, 0, "1"]
+
+    run(scenario)
+
+
+def test_a_message_of_old_events_has_the_revision_that_it_reaches() -> None:
+    """A client continues there after it has lost its connection."""
+
+    async def scenario(api: Api) -> None:
+        for _ in range(REVISIONS_AT_ONCE + 5):
+            api.node.state.v3.store.put(Put(b"a"))
+        async with watching(api, create(start_revision=1)) as stream:
+            await stream.next()
+            first = await stream.next()
+            assert first["revision"] == int(first["events"][-1]["kv"]["mod_revision"]) == REVISIONS_AT_ONCE
+            await stream.next()
+
+    run(scenario)
+
+
+class Client:
+    """It watches the key `a` several times, without HTTP. It reads events only while `reads` is set."""
+
+    is_congested = False
+
+    def __init__(self, watches: int, progress_seconds: float = 100) -> None:
+        node = FakeNode(Store())
+        service = Service(ClusterService(node, lambda: 1.0), node.state.v3, Quota(lambda: 0, 1))
+        requests = [{"create_request": {"key": b"a", "progress_notify": True}}] * watches
+        self.store = node.state.v3.store
+        self.received: list[bytes] = []
+        self.is_allowed = True
+        self.reads = asyncio.Event()
+        self.reads.set()
+        stream = watch.WatchStream(service, requests, None, lambda: self.is_allowed, 1 << 20, progress_seconds)
+        self.sending = asyncio.create_task(stream.send(self, Framing()))
+
+    def write(self, data: bytes) -> None:
+        self.received.append(data)
+
+    async def drained(self) -> None:
+        if b"events" in self.received[-1]:
+            await self.reads.wait()
+
+    def count(self, text: bytes) -> int:
+        return sum(text in message for message in self.received)
+
+
+def test_events_wait_in_the_store_while_the_client_does_not_read_and_need_the_permission_then() -> None:
+    async def scenario() -> None:
+        client = Client(watches=3)
+        await asyncio.sleep(1)
+        client.reads.clear()
+        client.store.put(Put(b"a"))
+        await asyncio.sleep(1)
+        assert client.count(b"events") == 1
+        client.is_allowed = False
+        client.reads.set()
+        await asyncio.sleep(1)
+        assert (client.count(b"events"), client.count(b"permission denied")) == (1, 3)
+
+    in_simulated_time(scenario())
+
+
+def test_progress_is_reported_only_after_a_time_without_events() -> None:
+    async def scenario() -> None:
+        client = Client(watches=1, progress_seconds=10)
+        for _ in range(5):
+            await asyncio.sleep(6)
+            client.store.put(Put(b"a"))
+        await asyncio.sleep(25)
+        assert [b"events" in message for message in client.received[1:]] == 5 * [True] + 2 * [False]
+
+    in_simulated_time(scenario())
+
+
+def test_other_clients_are_served_between_the_watches_of_a_stream() -> None:
+    async def scenario() -> None:
+        client = Client(watches=3)
+        await asyncio.sleep(1)
+        client.store.put(Put(b"a"))
+        counts = set()
+        for _ in range(20):
+            await asyncio.sleep(0)
+            counts.add(client.count(b"events"))
+        assert counts >= {1, 2, 3}
+
+    in_simulated_time(scenario())
+
+
+def test_a_watch_from_the_present_revision_reports_progress_and_a_negative_one_is_refused() -> None:
+    async def scenario(api: Api) -> None:
+        await put(api, "b")
+        async with watching(api, create(start_revision=2, progress_notify=True), create(start_revision=-1)) as stream:
+            _, refused, progress = [await stream.next() for _ in range(3)]
+            assert refused["cancel_reason"] == "etcdserver: mvcc: required revision has been compacted"
+            assert progress == {"revision": 2}
+
+    run(scenario, experimental_watch_progress_notify_interval=0.01)

@@ -21,3 +21,16 @@ def test_a_range_is_allowed_if_all_its_keys_are(granted: list[tuple[bytes, bytes
     if asked[1] == b"\0":
         allowed = allowed and any(end == b"\0" for _, end in granted)
     assert Ranges(granted).contain(*asked) == allowed
+
+
+def test_ranges_that_touch_are_joined() -> None:
+    assert Ranges([(b"a", b"b"), (b"b", b"c")]).contain(b"a", b"c")
+
+
+def test_an_empty_range_counts_as_its_first_key() -> None:
+    allowed = Ranges([(b"b", b"c")])
+    assert [allowed.contain(key, end) for key, end in ((b"b", b"a"), (b"c", b"c"), (b"c", b"b"))] == [
+        True,
+        False,
+        False,
+    ]

@@ -35,3 +35,11 @@ def test_the_largest_limit_works_for_old_revisions(store: Store) -> None:
     for revision in (0, 3):
         read = Range(b"\0", b"\0", limit=2**63 - 1, revision=revision)
         assert len(store.range(read).records) == (2 if revision else KEYS)
+
+
+@pytest.mark.parametrize(
+    ("target", "result", "holds"),
+    [(CompareTarget.VERSION, 9, True), (9, CompareResult.EQUAL, True), (9, CompareResult.LESS, False)],
+)
+def test_unknown_numbers_in_a_comparison_stop_no_member(store: Store, target: int, result: int, holds: bool) -> None:
+    assert store.txn(Txn([Compare(b"1", b"", target, result, 5)], [], [])).succeeded == holds

@@ -1,0 +1,60 @@
+"""Reads of old revisions in a long history, and the hash over them. `test_store.py` tests the options of reads."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdpy.v3.commands import DeleteRange, Put, Range
+from etcdpy.v3.errors import RequestError
+from etcdpy.v3.store.store import Store
+
+
+def store_with(*puts: Put) -> Store:
+    store = Store()
+    store.grant_lease(7, 60, 0)
+    for put in puts:
+        store.put(put)
+    return store
+
+
+def hash_of(store: Store, revision: int = 0, portion: int = 100) -> int:
+    state = store.hash(revision)
+    while state.step(portion):
+        pass
+    return state.value
+
+
+def test_the_count_of_an_old_revision_is_right_after_thousands_of_changes() -> None:
+    store = store_with(*(Put(b"%04d" % number) for number in range(2500)))
+    store.delete_range(DeleteRange(b"0000", b"0005"))
+    for revision in (11, 1024, 1025, 2049, 2501):
+        assert store.range(Range(b"0", b"\0", revision=revision, count_only=True)).count == revision - 1
+
+
+def test_a_hash_depends_on_each_part_of_each_key() -> None:
+    histories = [[Put(b"a", b"1")], [Put(b"b", b"1")], [Put(b"a", b"2")], [Put(b"a1")], [Put(b"a", b"1", lease=7)]]
+    hashes = [hash_of(store_with(*puts)) for puts in (*histories, 2 * histories[0], [])]
+    assert len(set(hashes)) == len(hashes)
+
+
+def test_a_hash_does_not_depend_on_its_portions_or_on_writes_between_them() -> None:
+    store = store_with(Put(b"0"), Put(b"a"), Put(b"a\0"), Put(b"b"), Put(b"c"))
+    expected, state = hash_of(store), store.hash()
+    for _ in range(2):
+        assert state.step(2)
+        store.put(Put(b"c", b"later"))
+    assert (state.step(2), state.value) == (False, expected)
+
+
+def test_a_hash_needs_a_revision_that_can_be_read_until_its_end() -> None:
+    store = store_with(Put(b"a"), Put(b"b"), Put(b"c"))
+    begun = store.hash(2)
+    store.compact(3)
+    assert hash_of(store, 3)
+    for ask, reason in (
+        (lambda: store.hash(2), "compacted"),
+        (lambda: store.hash(5), "future"),
+        (lambda: begun.step(1), "compacted"),
+    ):
+        with pytest.raises(RequestError, match=reason):
+            ask()

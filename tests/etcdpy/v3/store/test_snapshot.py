@@ -1,0 +1,63 @@
+"""The format of snapshots. `test_store.py` tests that a loaded store behaves like the saved one."""
+
+from __future__ import annotations
+
+import gc
+from typing import Any
+
+import msgpack
+import pytest
+
+from etcdpy.v3.commands import DeleteRange, Put
+from etcdpy.v3.store.snapshot import PIECE_BYTES, SnapshotFormatError, dump, load
+from etcdpy.v3.store.store import Store
+
+HEADER: dict[str, Any] = {"format": "etcdpy versioned store", "version": 1, "revision": 5, "compacted": 3}
+ROWS: list[Any] = [
+    *("leases", [7, 60, 60_000_000_001]),
+    *("keys", [b"a", b"2", 2, 3, 2, 7]),
+    *("compacted", [b"a", b"2", 2, 3, 2, 7]),
+    *("changes", [[b"b", b"3", 0]], [[b"a"]]),
+    *("end", [1, 1, 1, 2]),
+]
+
+
+def packed(*values: Any) -> list[bytes]:
+    return [b"".join(map(msgpack.packb, values))]
+
+
+def test_the_format_stays_readable_for_other_versions() -> None:
+    store = Store()
+    store.grant_lease(7, 60, 1)
+    for put in (Put(b"a", b"1"), Put(b"a", b"2", 7), Put(b"b", b"3")):
+        store.put(put)
+    store.delete_range(DeleteRange(b"a"))
+    store.compact(3)
+    assert list(dump(store.keys)) == list(dump(load(packed(HEADER, *ROWS)))) == packed(HEADER, *ROWS)
+    store.trim(100)
+    assert load(dump(store.keys)).bytes == store.keys.bytes
+
+
+DAMAGED: list[list[Any]] = [
+    *([HEADER, *ROWS[:count]] for count in range(len(ROWS))),
+    [HEADER, *ROWS[:-1], [0, 1, 1, 2]],
+    [{**HEADER, "revision": 6}, *ROWS],
+    [{**HEADER, "version": 2}, *ROWS],
+    [{**HEADER, "format": "etcdpy store"}, *ROWS],
+]
+
+
+@pytest.mark.parametrize("values", DAMAGED)
+def test_incomplete_and_unknown_snapshots_are_refused(values: list[Any]) -> None:
+    collects = gc.isenabled()
+    with pytest.raises(SnapshotFormatError):
+        load(packed(*values))
+    assert gc.isenabled() == collects
+
+
+def test_a_large_value_is_saved_in_small_pieces() -> None:
+    store = Store()
+    store.put(Put(b"a", value := bytes(5 * PIECE_BYTES)))
+    pieces = list(dump(store.keys))
+    assert max(map(len, pieces)) <= PIECE_BYTES
+    assert load(pieces).living[b"a"].value == value
