@@ -2,37 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from etcdpy.quota import Quota
-from etcdpy.v2.commands import (
-    Command,
-    Set,
-)
-from etcdpy.v2.service import Service
-from etcdpy.v2.store.store import Store
-from tests.support.http_fakes import FakeNode
-
-
-def write(service: Service, command: Command) -> Any:
-    results: list[Any] = []
-    service.write(command, results.append)
-    (result,) = results
-    return result
 
 
 def test_a_warning_comes_first(caplog: pytest.LogCaptureFixture) -> None:
-    store = Store()
-    service = Service(FakeNode(store), store, Quota(lambda: store.bytes, 1000))
-    for number in range(2):
-        write(service, Set(f"/{number}", "x" * 160, False, None, False))
-    assert caplog.messages == []
-    write(service, Set("/2", "", False, None, False))
-    assert caplog.messages == ["the store is almost full"]
-    for _ in range(2):
-        write(service, Set("/3", "", False, None, False))
+    quota = Quota(iter((799, 802, 900, 1000, 1000)).__next__, 1000)
+    assert (quota.has_space(), caplog.messages) == (True, [])
+    assert [quota.has_space() for _ in range(4)] == [True, True, False, False]
     assert caplog.messages == ["the store is almost full", "the store is full, and refuses writes"]
     assert caplog.records[0].fields == {"bytes": 802, "quota": 1000}  # type: ignore[attr-defined]
 

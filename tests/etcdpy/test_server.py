@@ -5,14 +5,21 @@ from __future__ import annotations
 import asyncio
 import sys
 from pathlib import Path
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
 from cluster import Replica, open_storage
 from etcdpy.command_versions import since
+from etcdpy.golang.url import Url
+from etcdpy.monitoring.sources import Sources
+from etcdpy.process.acceptor import Acceptor
+from etcdpy.process.descriptors import limit_for_clients, limit_for_peers
 from tests.support import in_process
 from tests.support.cluster import Cluster
+from tests.support.http_fakes import request_bytes
+from tests.support.ports import free_port
 from tests.support.waiting import until
 
 SIGNAL_AT_THE_FIRST_PORT = """
@@ -63,3 +70,53 @@ def test_a_member_watches_itself_until_it_stops(
         await member.start()
 
     in_process.run(tmp_path, scenario, size=1, peer_auto_tls=True)
+
+
+@pytest.mark.plain
+def test_clients_and_metrics_leave_descriptors_for_peers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    limits: dict[int, int] = {}
+
+    class NotingAcceptor(Acceptor):
+        async def listen(self, url: Url, protocol: Any, tls: Any, descriptors: int) -> None:
+            limits[url.port] = descriptors
+            await super().listen(url, protocol, tls, descriptors)
+
+    async def scenario(cluster: in_process.Cluster) -> None:
+        config = cluster.members[0].config
+        urls = (*config.listen_peer_urls, *config.listen_client_urls, *config.listen_metrics_urls)
+        assert [limits[url.port] for url in urls] == [limit_for_peers(), limit_for_clients(), limit_for_clients()]
+
+    monkeypatch.setattr("etcdpy.server.Acceptor", NotingAcceptor)
+    in_process.run(tmp_path, scenario, size=1, listen_metrics_urls=(Url("http", "127.0.0.1", free_port()),))
+
+
+@pytest.mark.plain
+def test_a_member_measures_its_own_folders_and_its_own_ticks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.server.Sources", sources := Mock(wraps=Sources))
+    in_process.run(tmp_path, in_process.Cluster.settle, size=1, wal_dir=str(tmp_path / "log"))
+    _, log_directory, snapshot_directory, tick_seconds = sources.call_args.args
+    assert Path(log_directory).is_relative_to(tmp_path / "log")
+    assert (Path(snapshot_directory).is_relative_to(tmp_path / "m0"), tick_seconds) == (True, 0.02)
+
+
+def test_a_member_that_stops_closes_the_connections_of_all_its_ports(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("etcdpy.ports.CLOSE_SECONDS", 0.01)
+
+    async def scenario(cluster: in_process.Cluster) -> None:
+        (member,) = cluster.members
+        client, peer = member.config.listen_client_urls[0], member.config.listen_peer_urls[0]
+        connections = []
+        for url, path in ((client, "/v2/keys"), (client, "/version"), (peer, "/version")):
+            reader, writer = await asyncio.open_connection(url.host, url.port)
+            writer.write(request_bytes("GET", path, closes=False))
+            await reader.readuntil(b"\r\n\r\n")
+            connections.append((reader, writer))
+        await member.stop()
+        for reader, writer in connections:
+            await asyncio.wait_for(reader.read(), 10)
+            writer.close()
+        await member.start()
+
+    in_process.run(tmp_path, scenario, size=1)

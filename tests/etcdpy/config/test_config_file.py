@@ -150,6 +150,8 @@ def test_the_file_can_be_named_by_a_variable() -> None:
     machine = Machine(read_file=contents.__getitem__)
     config = parse(["--config-file="], {"ETCD_CONFIG_FILE": "a.yml"}, machine)
     assert (config.name, config.warnings) == ("a", ())
+    config = parse([], {"ETCD_CONFIG_FILE": "a.yml", "ETCD_NAME": "c"}, machine)
+    assert config.warnings == ("environment variable ETCD_NAME is ignored: there is a configuration file",)
     config = parse(["--config-file=b.yml"], {"ETCD_CONFIG_FILE": "a.yml"}, machine)
     assert config.name == "b"
     assert config.warnings == ("environment variable ETCD_CONFIG_FILE is ignored: there is a configuration file",)

@@ -1,13 +1,15 @@
-"""Quoting and flags as in Go. The expected texts come from etcd 3.4.23, built with Go 1.19."""
+"""Quoting, flags and durations as in Go. The expected texts come from etcd 3.4.23, built with Go 1.19."""
 
 from __future__ import annotations
 
 import json
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpy.golang.flags import flags_first, parse_flags
+from etcdpy.golang.duration import parse_duration
+from etcdpy.golang.flags import FlagError, flags_first, parse_flags
 from etcdpy.golang.json_string import quote
 from etcdpy.golang.quote import quote as go_quote
 
@@ -45,3 +47,25 @@ def test_flags_may_stand_between_the_arguments() -> None:
     flags = {"ttl": False}
     arguments = flags_first(flags, ["-", "--ttl", "-5", "value"])
     assert parse_flags(flags, arguments) == ([("ttl", "-5")], ["-", "value"])
+
+
+def test_a_boolean_takes_no_argument_and_two_dashes_end_the_flags() -> None:
+    flags = {"sort": True, "ttl": False}
+    arguments = flags_first(flags, ["key", "--sort", "-ttl=5", "--", "--ttl"])
+    assert parse_flags(flags, arguments) == ([("sort", "true"), ("ttl", "5")], ["key", "--ttl"])
+
+
+@pytest.mark.parametrize(
+    ("argument", "message"),
+    [("---ttl", "bad flag syntax"), ("--no", "not defined: -no"), ("--ttl", "needs an argument")],
+)
+def test_invalid_flags(argument: str, message: str) -> None:
+    with pytest.raises(FlagError, match=message):
+        parse_flags({"ttl": False}, [argument])
+
+
+def test_a_duration_is_the_sum_of_its_parts_and_only_zero_needs_no_unit() -> None:
+    assert [parse_duration(text) for text in ("0", "1h1m.5s", "-250ms")] == [0, 3660.5, -0.25]
+    for text in ("", "5", "1s2", "1d"):
+        with pytest.raises(ValueError, match="invalid duration"):
+            parse_duration(text)

@@ -559,3 +559,17 @@ def test_an_error_repeats_little_of_the_request() -> None:
         assert len(answer.body) < 200
 
     run(scenario)
+
+
+def test_a_stream_has_the_cors_headers_too() -> None:
+    async def scenario(api: Api) -> None:
+        assert (await api.ask("POST", "/v3/lease/keepalive", "{}")).headers[:3] == list(CORS)
+
+    run(scenario)
+
+
+def test_a_redirect_has_the_status_of_the_api_that_it_leads_to() -> None:
+    async def scenario(api: Api) -> None:
+        assert [(await api.ask("POST", path)).status for path in ("//v2/keys", "//v3/kv/put")] == [301, 307]
+
+    run(scenario)

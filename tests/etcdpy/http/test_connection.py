@@ -13,6 +13,7 @@ from aiohttp import web
 
 from etcdpy.http import waiting_bytes
 from etcdpy.http.app import App, Route
+from etcdpy.http.boundaries import MAX_HEADERS
 from etcdpy.http.connection import (
     BODY_BYTES_PER_SECOND,
     BODY_GRACE_SECONDS,
@@ -24,6 +25,8 @@ from etcdpy.http.connection import (
 )
 from etcdpy.http.request import Request
 from etcdpy.http.responses import Response
+from etcdpy.http.stream import Client
+from etcdpy.http.wire import Framing
 from etcdpy.ports import AiohttpHandler
 from tests.support.http_fakes import Api, request_bytes, run
 from tests.support.simulated_time import in_simulated_time
@@ -244,3 +247,43 @@ def test_http_2_gets_status_505() -> None:
         assert (await api.raw(b"GET /version HTTP/2.0\r\nHost: x\r\n\r\n")).startswith(b"HTTP/1.1 505 ")
 
     run(scenario)
+
+
+class ShortStream:
+    headers = ""
+
+    async def send(self, client: Client, framing: Framing) -> bool:
+        return True
+
+
+@pytest.mark.parametrize("seconds_before_the_end", [0, 0.5])
+def test_a_client_that_sends_no_more_gets_the_response_behind_a_finished_stream(seconds_before_the_end: float) -> None:
+    async def answer(request: Request) -> Response | ShortStream:
+        return ShortStream() if request.path == "/stream" else await asyncio.sleep(1, Response(201, ""))
+
+    async def scenario() -> None:
+        transport = Mock(
+            spec=asyncio.Transport, is_closing=lambda: False, get_write_buffer_size=lambda: 0, get_extra_info={}.get
+        )
+        connection = Server(App({"/": Route((), answer)}).serve, waiting_bytes.WaitingBytes())()
+        connection.connection_made(transport)
+        connection.data_received(b"".join(request_bytes("GET", path, closes=False) for path in ("/stream", "/slow")))
+        if seconds_before_the_end:
+            await asyncio.sleep(seconds_before_the_end)
+        assert connection.eof_received(), "the event loop must not close the connection"  # type: ignore[func-returns-value]
+        await asyncio.sleep(2)
+        assert (statuses(transport), transport.close.called) == ([200, 201], True)
+        connection.connection_lost(None)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("count", "status"), [(MAX_HEADERS - 10, 200), (MAX_HEADERS + 1, 400)])
+def test_the_number_of_headers_is_limited(count: int, status: int) -> None:
+    async def scenario() -> None:
+        with connected() as (send, transport):
+            send(request_bytes("GET", "/", headers="".join(f"X-{number}: 1\r\n" for number in range(count))))
+            await asyncio.sleep(1)
+            assert statuses(transport) == [status]
+
+    in_simulated_time(scenario())

@@ -14,6 +14,7 @@ from etcdpy.http.fast_lane import (
     MAX_BUFFERED_BYTES,
     MAX_REMEMBERED,
     MAX_REMEMBERED_BYTES,
+    MAX_REMEMBERED_OWN,
     Answer,
     FastLane,
     Lane,
@@ -684,5 +685,51 @@ def test_a_connection_that_is_passed_on_ends_if_its_client_sends_no_more() -> No
         assert bench.connection.eof_received()
         bench.keys.replies.pop()(Response(200, "", b"1"))
         assert bench.transport.aborted
+
+    in_loop(test)
+
+
+def test_a_connection_remembers_only_a_few_credentials() -> None:
+    def test(bench: Bench) -> None:
+        for number in range(3 * MAX_REMEMBERED_OWN):
+            bench.receive(get(headers=f"Host: h\r\nAuthorization: {number}\r\n"))
+        assert 0 < len(bench.connection._own_headers) <= MAX_REMEMBERED_OWN
+
+    in_loop(test)
+
+
+def test_a_slow_reader_that_sends_no_more_gets_all_its_responses() -> None:
+    def test(bench: Bench) -> None:
+        bench.transport.client_is_reading = False
+        bench.keys.answer = Response(200, "", bytes(2 * HIGH_WATER))
+        bench.receive(get() * 3)
+        assert bench.connection.eof_received(), "the event loop must not close the connection"
+        for answered in (1, 2, 3):
+            assert (len(bench.keys.asked), bench.transport.aborted) == (answered, False)
+            bench.lane.flush()
+            bench.transport.client_reads(bench.transport.unsent_bytes)
+        assert bench.transport.aborted
+
+    in_loop(test)
+
+
+def test_with_tls_the_connection_ends_when_the_client_sends_no_more() -> None:
+    """TLS has no half-closed connections."""
+
+    def test(bench: Bench) -> None:
+        bench.keys.answer = None
+        bench.receive(get())
+        bench.transport.get_extra_info = Mock(side_effect={"sslcontext": Mock()}.get)  # type: ignore[method-assign]
+        assert not bench.connection.eof_received()
+
+    in_loop(test)
+
+
+@pytest.mark.parametrize("end", [FastLane.close, FastLane.force_close])
+def test_the_waiting_responses_are_sent_before_the_connection_ends(end: Callable[[FastLane], None]) -> None:
+    def test(bench: Bench) -> None:
+        bench.receive(get() * 3)
+        end(bench.connection)
+        assert (len(bench.transport.written), bench.transport.aborted) == (3, True)
 
     in_loop(test)

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
+from unittest.mock import Mock
 
 import pytest
 import uvloop
@@ -130,3 +131,14 @@ def test_one_thread_writes_everything_if_the_system_allows_no_second_one(monkeyp
             assert await one.everything() == b"event"
 
     uvloop.run(scenario())
+
+
+def test_the_transport_gets_the_data_that_its_socket_refuses() -> None:
+    own, other = socket.socketpair()
+    other.close()
+    with own:
+        transport = Mock(
+            asyncio.Transport, get_extra_info={"socket": own}.get, is_closing=bool, get_write_buffer_size=int
+        )
+        write_all([(Output(transport), b"data")])
+    transport.write.assert_called_once_with(b"data")

@@ -6,6 +6,7 @@ import asyncio
 import base64
 from collections.abc import Callable, Coroutine
 from typing import Any
+from weakref import WeakSet
 
 import bcrypt
 import pytest
@@ -15,6 +16,7 @@ from etcdpy.login.passwords import Passwords
 from etcdpy.login.rate_limit import MAX_BUCKETS, PER_ADDRESS, PER_USER_AND_ADDRESS, RateLimit
 from etcdpy.login.verifier import MAX_REMEMBERED, UNKNOWN, Verifier, _Result
 from etcdpy.login.waiting_line import MAX_WAITING_SECONDS
+from tests.support.waiting import until
 
 HASH = bcrypt.hashpw(b"right", bcrypt.gensalt(4)).decode()
 OTHER_HASH = bcrypt.hashpw(b"other", bcrypt.gensalt(4)).decode()
@@ -266,5 +268,18 @@ def test_an_address_with_too_many_waiting_logins_locks_out_no_other(monkeypatch:
     async def scenario(bench: Bench) -> None:
         crowd = [bench.ask("alice", f"wrong{number}") for number in range(3)]
         assert await asyncio.gather(*crowd, bench.ask("alice", "right", "2.2.2.2")) == [None, None, None, "alice"]
+
+    run(scenario)
+
+
+def test_finished_checks_and_waiting_lines_leave_no_tasks_in_memory() -> None:
+    async def scenario(bench: Bench) -> None:
+        while bench.rate_limit.take("alice", "1.1.1.1"):
+            pass
+        user = bench.verifier.user_of(basic("alice", "right"))
+        await asyncio.sleep(0)
+        tasks = WeakSet(asyncio.all_tasks() - {asyncio.current_task()})
+        assert (len(tasks), await user) == (2, "alice")
+        await until(lambda: not tasks, "freed tasks")
 
     run(scenario)

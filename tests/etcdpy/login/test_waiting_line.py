@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 
 from etcdpy.login.rate_limit import PER_ADDRESS, RateLimit
-from etcdpy.login.waiting_line import WaitingLine
+from etcdpy.login.waiting_line import MAX_WAITING_SECONDS, WaitingLine
 from tests.support.simulated_time import in_simulated_time
 
 
@@ -32,5 +33,16 @@ def test_a_login_that_is_cancelled_does_not_block_the_line() -> None:
         await asyncio.sleep(0)
         leaving.cancel()
         assert await staying
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.plain
+def test_a_login_that_gets_no_attempt_is_refused_after_its_time() -> None:
+    async def scenario() -> None:
+        now = asyncio.get_running_loop().time
+        exhausted = Mock(RateLimit, clock=now, take=lambda user, address: False, seconds_until=lambda user, address: 1)
+        assert not await asyncio.wait_for(WaitingLine(exhausted).admit("alice", "1.1.1.1"), 2 * MAX_WAITING_SECONDS)
+        assert now() >= MAX_WAITING_SECONDS
 
     in_simulated_time(scenario())

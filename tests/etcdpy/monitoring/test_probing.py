@@ -57,13 +57,14 @@ def test_another_member_is_probed_at_the_url_that_works_until_it_is_removed() ->
     async def ask(url: str, path: str) -> Answer:
         if url == "http://down:1":
             raise DialError("connection refused")
+        assert url != "http://unneeded:1"
         if url == "http://silent:1":
             await asyncio.Event().wait()
         return answer(NOW, seconds=0.5)
 
     async def scenario() -> None:
         cluster, probes = ClusterService(FakeNode(Store()), lambda: NOW), PeerProbes()
-        other = await cluster.add_member(["http://down:1", "http://silent:1", "http://up:1"])
+        other = await cluster.add_member(["http://down:1", "http://silent:1", "http://up:1", "http://unneeded:1"])
         watching = asyncio.create_task(probes.watch(cluster, ask))
         await asyncio.sleep(3 * PROBE_SECONDS)
         assert list(probes.round_trips) == list(probes.clock_differences) == [other.id]

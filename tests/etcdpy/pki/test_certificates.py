@@ -319,3 +319,9 @@ def test_a_name_has_up_to_64_characters() -> None:
     make_authority("n" * 64, YEAR)
     with pytest.raises(PkiError, match="1 to 64"):
         make_authority("n" * 65, YEAR)
+
+
+def test_a_host_name_has_up_to_253_characters() -> None:
+    self_signed("x", ["a." * 126 + "a"], YEAR)
+    with pytest.raises(PkiError, match="not an address or host name"):
+        self_signed("x", ["a." * 126 + "ab"], YEAR)

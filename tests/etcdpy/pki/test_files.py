@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import os
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -47,3 +48,10 @@ def test_an_old_certificate_is_never_on_disk_with_the_new_key(tmp_path: Path, mo
     with pytest.raises(OSError, match="full"):
         write_pair(files, make_authority("new", YEAR), replace=True)
     assert not files.certificate.exists()
+
+
+def test_each_file_is_complete_on_disk_before_it_gets_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    files, synced = PairFiles.of(tmp_path / "ca.pem"), []
+    monkeypatch.setattr(os, "fsync", lambda file: synced.append((os.fstat(file).st_size, sum(map(Path.exists, files)))))
+    write_pair(files, make_authority("x", YEAR))
+    assert synced == [(files.key.stat().st_size, 0), (files.certificate.stat().st_size, 1)]

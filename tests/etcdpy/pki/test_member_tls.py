@@ -1,14 +1,15 @@
 from __future__ import annotations
 
+import datetime
 import ssl
 from pathlib import Path
 
 import pytest
 
 from etcdpy.config.config import Config, parse
-from etcdpy.pki.certificates import hosts_of
-from etcdpy.pki.files import read_certificate
-from etcdpy.pki.member_tls import make_tls
+from etcdpy.pki.certificates import Period, hosts_of, self_signed
+from etcdpy.pki.files import PairFiles, read_certificate, write_pair
+from etcdpy.pki.member_tls import AUTO_TLS_DAYS_LEFT, make_tls
 from tests.support.certificates import Authority
 
 
@@ -92,3 +93,16 @@ def test_each_port_has_its_own_files_and_members_verify_each_other(tmp_path: Pat
     assert (clients.crl_file, peers.crl_file) == (config.client_crl_file, config.peer_crl_file)
     assert (peers.verify_clients, peers.verify_servers) == (True, True)
     assert tls.expiries().keys() == {server[0], peer[0], str(for_peers.path)}
+
+
+@pytest.mark.parametrize(("days", "is_kept"), [(AUTO_TLS_DAYS_LEFT - 1, False), (AUTO_TLS_DAYS_LEFT + 1, True)])
+def test_a_generated_certificate_is_replaced_before_it_expires(tmp_path: Path, days: int, is_kept: bool) -> None:
+    files = PairFiles(tmp_path / "fixtures/client/cert.pem", tmp_path / "fixtures/client/key.pem")
+    old = self_signed("etcdpy", ["127.0.0.1"], Period.from_now(datetime.datetime.now(datetime.UTC), days))
+    write_pair(files, old)
+    make_tls(parse(["--listen-metrics-urls", "https://127.0.0.1:2381", "--auto-tls"], {}), str(tmp_path))
+    assert (read_certificate(files.certificate) == old.certificate) == is_kept
+
+
+def test_a_port_without_https_gets_no_generated_certificate(tmp_path: Path) -> None:
+    assert make_tls(Config(auto_tls=True, peer_auto_tls=True), str(tmp_path)) == (None, None, None)

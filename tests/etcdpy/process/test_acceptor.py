@@ -11,6 +11,7 @@ import os
 import socket
 from collections.abc import Awaitable, Callable
 from typing import cast
+from weakref import WeakSet
 
 import pytest
 import uvloop
@@ -20,10 +21,11 @@ from etcdpy.golang.url import Url
 from etcdpy.pki.certificates import Period, self_signed
 from etcdpy.pki.files import PairFiles, write_pair
 from etcdpy.process import silent
-from etcdpy.process.acceptor import TLS_HANDSHAKE, Acceptor
+from etcdpy.process.acceptor import KEEP_ALIVE_SECONDS, TLS_HANDSHAKE, Acceptor
 from etcdpy.process.descriptors import RESERVED, limit_for_clients, limit_for_peers
 from tests.etcdpy.process.limit import set_limit
 from tests.support.ports import free_port
+from tests.support.waiting import until
 
 DEADLINE_SECONDS = 20
 
@@ -248,7 +250,9 @@ def test_the_kernel_looks_for_clients_that_have_disappeared(tls: Tls | None, mon
     options: list[int] = []
 
     def answer(echo: Echo, data: bytes) -> None:
-        options.append(echo.transport.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE))
+        option = echo.transport.get_extra_info("socket").getsockopt
+        options.append(option(socket.SOL_SOCKET, socket.SO_KEEPALIVE))
+        options.extend(option(socket.IPPROTO_TCP, name) for name in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL))
         echo.transport.write(data)
 
     async def scenario(connect: Clients) -> None:
@@ -259,4 +263,23 @@ def test_the_kernel_looks_for_clients_that_have_disappeared(tls: Tls | None, mon
 
     monkeypatch.setattr(Echo, "data_received", answer)
     run(tls, scenario)
-    assert options[0]
+    assert options == [1, KEEP_ALIVE_SECONDS, KEEP_ALIVE_SECONDS]
+
+
+def test_a_port_for_https_serves_no_plain_http_and_forgets_the_failed_handshake(certificate: Tls) -> None:
+    def are_freed(tasks: WeakSet[asyncio.Task[object]]) -> bool:
+        gc.collect()
+        return not tasks
+
+    async def scenario() -> None:
+        accepting, address = Acceptor(), ("127.0.0.1", free_port())
+        await accepting.listen(Url("https", *address), Echo, certificate, limit_for_clients())
+        await accepting.start()
+        with contextlib.closing(accepting), socket.create_connection(address) as client:
+            client.sendall(b"G")
+            client.setblocking(False)
+            tasks = WeakSet(await until(lambda: asyncio.all_tasks() - {asyncio.current_task()}, "a handshake"))
+            assert not await is_served(client)
+            await until(lambda: are_freed(tasks), "freed tasks")
+
+    uvloop.run(scenario())

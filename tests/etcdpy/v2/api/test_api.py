@@ -1,4 +1,4 @@
-"""The small modules of this folder: the counters of requests, access to pages, and refused bodies."""
+"""The small modules of this folder: the counters of requests, and refused bodies."""
 
 from __future__ import annotations
 
@@ -38,3 +38,12 @@ def test_each_request_is_counted_and_slow_ones_are_logged(
 
     run(scenario)
     assert "request took too long" in caplog.messages
+
+
+def test_users_and_members_have_the_limit_for_bodies() -> None:
+    async def scenario(api: Api) -> None:
+        for method, path in (("PUT", "/v2/auth/users/a"), ("POST", "/v2/members")):
+            answer = await api.ask(method, path, " " * 101, content_type="application/json")
+            assert (answer.status, b"larger than 100 bytes" in answer.body) == (413, True)
+
+    run(scenario, max_request_bytes=100)

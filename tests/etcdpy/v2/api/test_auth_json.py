@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpy.v2.api.auth_json import UserRequest
+from etcdpy.golang.json_values import JsonError
+from etcdpy.v2.api.auth_json import UserRequest, read_user, roles_json, users_json
+from etcdpy.v2.auth.model import AuthState, Role
 from tests.support.http_fakes import Api, run
 
 
@@ -27,3 +29,20 @@ def test_permissions_must_be_an_object_or_null(permissions: str, status: int) ->
         assert answer.status == status
 
     run(scenario)
+
+
+def test_a_user_is_read_as_in_go() -> None:
+    """The case of a name doesn't matter, and `null` clears a list but not a text."""
+    body = b'{"USER":"a","user":null,"roles":["x"],"roles":null,"grant":[],"revoke":["y"]} more'
+    assert read_user(body) == UserRequest("a", "", None, (), ("y",))
+    with pytest.raises(JsonError):
+        read_user(b'{"roles":"root"}')
+
+
+@pytest.mark.parametrize("show_hidden", [True, False])
+def test_names_with_an_underscore_are_listed_only_on_request(show_hidden: bool) -> None:
+    state = AuthState(lambda: None)
+    state.put_user("_user", "hash", None, None, None, True)
+    state.put_role(Role("_role"))
+    assert users_json(state, show_hidden) == {"users": [{"user": "_user"}] if show_hidden else None}
+    assert ("_role" in str(roles_json(state, show_hidden))) == show_hidden

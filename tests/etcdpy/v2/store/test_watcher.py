@@ -127,3 +127,22 @@ def test_the_old_values_in_waiting_events_count_for_the_limit() -> None:
     for number in range(BACKLOG_LIMIT + 1):
         store.delete(f"/{number}", False, False, NOW)
     assert client.closed == 1
+
+
+def test_past_events_that_were_delivered_do_not_raise_the_limit_for_memory() -> None:
+    store = Store()
+    put(store, "/k", value=LARGE * 10 * BACKLOG_LIMIT)
+    client = Client(store, "/", recursive=True, since=1)
+    client.watcher.pause()
+    for _ in range(2 * BACKLOG_LIMIT):
+        put(store, "/other", value=LARGE)
+    assert (client.indexes, client.closed) == ([1], 1)
+
+
+def test_the_values_of_new_keys_count_for_the_limit() -> None:
+    store = Store()
+    client = Client(store, "/", recursive=True)
+    client.watcher.pause()
+    for number in range(BACKLOG_LIMIT + 1):
+        put(store, f"/{number}", value=LARGE)
+    assert client.closed == 1
