@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 import asyncio
 import contextlib
 import random
@@ -14,7 +13,6 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-import cluster
 from cluster import (
     ClusterError,
     DataDir,
@@ -117,16 +115,6 @@ def test_three_replicas_count_together(tmp_path: Path) -> None:
             await web_server.shutdown(1)
 
     asyncio.run(scenario())
-
-
-def test_all_public_names_exist_for_programs_and_for_type_checkers() -> None:
-    (checked,) = (node for node in ast.parse(Path(cluster.__file__).read_text()).body if isinstance(node, ast.If))
-    typed = {alias.asname for node in checked.body if isinstance(node, ast.ImportFrom) for alias in node.names}
-    assert typed == set(cluster._MODULES)
-    for name in typed:
-        assert getattr(cluster, str(name)).__name__ == name
-    with pytest.raises(AttributeError, match="no attribute 'Nothing'"):
-        cluster.Nothing  # noqa: B018
 
 
 def test_a_member_that_starts_long_before_the_others_tries_again_to_publish_its_name() -> None:

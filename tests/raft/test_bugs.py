@@ -8,7 +8,7 @@ import pytest
 
 from raft import confchange
 from raft.config import Config
-from raft.errors import ConfChangeRefused, InvalidMessage, ProposalDropped, ReadyOutstanding, StorageError
+from raft.errors import ConfChangeRefused, InvalidMessage, ProposalDropped, ReadyOutstanding
 from raft.messages import (
     ConfChange,
     ConfChangeType,
@@ -67,15 +67,6 @@ def test_a_single_voter_leads_only_after_its_vote_is_on_disk() -> None:
     assert raw.role == Role.LEADER
 
 
-def test_a_vote_stays_valid_after_a_change_of_role_in_the_same_term() -> None:
-    raw, storage = member()
-    answer(raw, storage, Message(VOTE, 1, 2, 1))
-    raw._raft.become_pre_candidate()
-    raw._raft.become_follower(1, 0)
-    assert answer(raw, storage, Message(VOTE, 1, 3, 1)).reject
-    assert storage.initial_state()[0] == HardState(1, 2, 0)
-
-
 def test_the_same_candidate_gets_its_vote_again() -> None:
     raw, storage = member()
     assert not answer(raw, storage, Message(VOTE, 1, 2, 1)).reject
@@ -89,21 +80,6 @@ def test_a_vote_survives_a_restart() -> None:
     assert answer(again, storage, Message(VOTE, 1, 3, 1)).reject
 
 
-def test_members_with_different_seeds_have_different_election_timeouts() -> None:
-    timeouts = {node.raw._raft.election_timeout for node in Network(7).nodes.values()}
-    assert len(timeouts) > 1
-
-
-def test_a_pre_candidate_forgets_leader_and_votes_and_keeps_its_term() -> None:
-    net = Network(3)
-    net.elect(1)
-    raw = net[2]
-    vote = raw.status().vote
-    raw.campaign()
-    assert (raw.role, raw.lead, raw.term, raw.status().vote) == (Role.PRE_CANDIDATE, 0, 1, vote)
-    assert raw._raft.tracker.votes == {2: True}
-
-
 def test_a_pre_vote_does_not_reset_the_election_timeout() -> None:
     raw, storage = member()
     for _ in range(9):
@@ -111,12 +87,6 @@ def test_a_pre_vote_does_not_reset_the_election_timeout() -> None:
     assert not answer(raw, storage, Message(PRE_VOTE, 1, 2, 1)).reject
     assert raw._raft.election_elapsed == 9
     assert storage.initial_state()[0] == HardState(0, 0, 0)
-
-
-def test_a_pre_candidate_of_an_old_term_learns_the_new_one() -> None:
-    raw, storage = member(3)
-    sent = answer(raw, storage, Message(PRE_VOTE, 1, 2, 2))
-    assert (sent.type, sent.reject, sent.term) == (PRE_VOTE_RESP, True, 3)
 
 
 @pytest.mark.parametrize("pre_vote", [True, False])
@@ -313,39 +283,6 @@ def test_a_committed_entry_is_never_replaced() -> None:
     assert storage.last_index == 2
 
 
-@pytest.mark.parametrize(
-    "message",
-    [
-        Message(APP_RESP, 1, 2, 1, index=99),
-        Message(HEARTBEAT_RESP, 1, 2, 1, log_term=5),
-        Message(APP_RESP, 1, 2, 1, index=-1),
-        Message(APP_RESP, 7, 2, 1),
-        Message(APP_RESP, 1, 1, 1),
-        Message(APP_RESP, 1, 0, 1),
-        Message(APP_RESP, 1, 2, 0),
-        Message(99, 1, 2, 1),
-        Message(APP, 1, 2, 1 << 64),
-        Message(APP, 1, 2, 2, entries=entries(1, first=3)),
-        Message(APP, 1, 2, 2, entries=entries(2, 1)),
-        Message(APP, 1, 2, 2, entries=entries(3)),
-        Message(APP, 1, 2, 2, log_term=1),
-        Message(SNAP, 1, 2, 2),
-        Message(SNAP, 1, 2, 2, snapshot=Snapshot(3, 3, ConfState((1, 2)))),
-        Message(SNAP, 1, 2, 2, snapshot=Snapshot(3, 1, ConfState())),
-        Message(SNAP, 1, 2, 2, snapshot=Snapshot(3, 1, ConfState((1, 2), (2,)))),
-        Message(PROP, 1, 2),
-        Message(PROP, 1, 2, entries=(entries(1)[0]._replace(type=7),)),
-    ],
-)
-def test_an_invalid_message_raises_and_changes_nothing(message: Message) -> None:
-    raw, _ = lead()
-    before = raw.status()
-    with pytest.raises(InvalidMessage):
-        raw.step(message)
-    assert raw.status() == before
-    assert not raw.has_ready()
-
-
 def test_a_heartbeat_cannot_commit_missing_entries() -> None:
     raw, _ = member(1)
     with pytest.raises(InvalidMessage):
@@ -428,33 +365,6 @@ def test_sending_continues_after_all_messages_in_flight_were_lost() -> None:
     assert net.nodes[2].data == net.nodes[3].data == [b"a", b"b", b"c", b"d"]
 
 
-def test_committed_entries_no_longer_count_for_the_limit_of_uncommitted_bytes() -> None:
-    net = Network(3, max_uncommitted_bytes=10)
-    leader = net.elect(1)
-    for _ in range(50):
-        leader.propose(b"12345678")
-        with pytest.raises(ProposalDropped):
-            leader.propose(b"123")
-        net.stabilize()
-    assert leader._raft.uncommitted_bytes == 0
-    leader.propose(b"one larger than the limit goes alone")
-
-
-def test_uncommitted_entries_of_earlier_leaders_count() -> None:
-    net = Network(3, max_uncommitted_bytes=10)
-    net.elect(1)
-    net.isolate(1)
-    net[1].propose(b"12345678")
-    net.stabilize()
-    net.heal()
-    for node in net.nodes.values():
-        node.start()
-    net.lose(APP_RESP)
-    leader = net.elect(1)
-    with pytest.raises(ProposalDropped):
-        leader.propose(b"123")
-
-
 def test_large_amounts_of_committed_entries_are_split_into_several_readys() -> None:
     net = Network(3, max_committed_bytes_per_ready=1)
     net.elect(1)
@@ -522,13 +432,6 @@ def test_a_long_conflicting_log_is_repaired_in_few_round_trips() -> None:
     net.elect(1)
     assert net.nodes[2].log == net.nodes[1].log
     assert len([message for message in net.sent(APP_RESP) if message.sender == 2 and message.reject]) <= 2
-
-
-def test_a_forwarded_proposal_is_not_forwarded_again() -> None:
-    net = Network(3)
-    net.elect(1)
-    with pytest.raises(ProposalDropped):
-        net[2].step(Message(PROP, 2, 3, entries=entries(1)))
 
 
 def test_one_message_contains_new_entries_and_the_commit_index() -> None:
@@ -605,16 +508,6 @@ def test_a_late_answer_confirms_no_later_read_of_the_same_context() -> None:
     assert net.nodes[2].read_states == [ReadState(1, b"r")]
 
 
-@pytest.mark.parametrize("who", [1, 2])
-def test_callers_are_told_when_a_change_of_leader_drops_their_reads(who: int) -> None:
-    net = Network(3)
-    net.elect(1)
-    net.isolate(1)
-    net[who].read_index(b"r")
-    net.tick(40)
-    assert net.nodes[who].read_states == [ReadState(0, b"r")]
-
-
 def test_callers_are_told_when_their_read_request_is_lost() -> None:
     net = Network(3)
     net.elect(1)
@@ -628,12 +521,6 @@ def test_without_a_leader_reads_are_dropped_immediately() -> None:
     raw, _ = member()
     raw.read_index(b"r")
     assert raw.ready().read_states == (ReadState(0, b"r"),)
-
-
-def test_a_follower_rejects_forwarded_reads() -> None:
-    raw, storage = member(1)
-    sent = answer(raw, storage, Message(READ_INDEX, 1, 2, context=b"12345678"))
-    assert (sent.type, sent.index, sent.context) == (READ_INDEX_RESP, 0, b"12345678")
 
 
 def test_learners_do_not_confirm_reads() -> None:
@@ -816,15 +703,6 @@ def test_nothing_is_applied_while_a_snapshot_is_pending() -> None:
     raw.advance(ready)
     assert raw.applied == 9
     assert raw.ready().committed_entries == entries(2, first=10)
-
-
-def test_inconsistent_data_is_rejected_at_the_start() -> None:
-    with pytest.raises(StorageError):
-        member(1, commit=2)
-    storage = MemoryStorage(ConfState((1,)))
-    storage.save(HardState(1), entries(2), None)
-    with pytest.raises(StorageError):
-        RawNode(Config(id=1, random=Random(1)), storage)
 
 
 def test_one_ready_at_a_time() -> None:

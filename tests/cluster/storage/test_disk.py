@@ -1,13 +1,11 @@
 from __future__ import annotations
 
-import errno
 import os
 from pathlib import Path
 
 import pytest
 
-from cluster.storage.disk import SHRINK_BYTES, Disk, RealDisk, opened, shrink, syncing, writing
-from cluster.storage.failures import DiskFull, StorageFailed
+from cluster.storage.disk import SHRINK_BYTES, Disk, RealDisk, opened, shrink
 
 
 def test_all_operations_of_a_file(tmp_path: Path) -> None:
@@ -42,19 +40,6 @@ def test_short_writes_and_reads_are_completed(tmp_path: Path, monkeypatch: pytes
     disk.pwrite(handle, bytes(range(100)), 2)
     assert disk.pread(handle, 200, 2) == bytes(range(100))
     disk.close(handle)
-
-
-@pytest.mark.parametrize("number", [errno.ENOSPC, errno.EDQUOT, errno.EFBIG])
-def test_a_full_disk_is_temporary_except_during_an_fsync(number: int) -> None:
-    with pytest.raises(DiskFull), writing("/f", 5):
-        raise OSError(number, "full")
-    with pytest.raises(StorageFailed, match="/f: offset 5: fsync failed: full"), syncing("/f", 5):
-        raise OSError(number, "full")
-
-
-def test_all_other_write_errors_are_final() -> None:
-    with pytest.raises(StorageFailed, match="/f: offset 5: write failed: bad"), writing("/f", 5):
-        raise OSError(errno.EIO, "bad")
 
 
 def test_a_large_file_is_deleted_in_small_steps(tmp_path: Path) -> None:

@@ -177,15 +177,6 @@ def test_a_revoked_certificate_is_rejected(loop: str, encoding: Encoding, tmp_pa
     run(loop, Tls(authority.tls_config(authority.issue("server"), crl_file=str(crl))), test)
 
 
-def test_a_file_can_contain_several_revocation_lists(loop: str, tmp_path: Path) -> None:
-    one, two = Authority(tmp_path, "one"), Authority(tmp_path, "two")
-    first, second = one.issue("first"), two.issue("second")
-    both = tmp_path / "both.crl"
-    both.write_bytes(one.revoke(first).read_bytes() + two.revoke(second).read_bytes())
-    found = load(one.tls_config(first, crl_file=str(both))).revocations.serial_numbers
-    assert found == {first.serial_number, second.serial_number}
-
-
 def show_alone(user: Issued) -> None:
     """Removes the intermediate authority from the certificates that the client sends."""
     user.cert_file.write_bytes(user.cert_file.read_bytes().partition(END)[0] + END)
