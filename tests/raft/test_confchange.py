@@ -34,3 +34,7 @@ def test_membership_changes_match_a_model_with_sets(todo: list[ConfChange]) -> N
         assert conf_state.voters == tuple(sorted(member for member, role in roles.items() if role == "voter"))
         assert conf_state.learners == tuple(sorted(member for member, role in roles.items() if role == "learner"))
         assert len(set(before.voters) ^ set(conf_state.voters)) <= 1, "one voter at a time, so majorities meet"
+
+
+def test_the_second_of_two_removals_does_not_remove_the_last_voter() -> None:
+    assert confchange.apply(ConfState((1,), (2,)), ConfChange(ConfChangeType.REMOVE, 1)) == ConfState((1,), (2,))

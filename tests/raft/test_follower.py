@@ -1,4 +1,4 @@
-"""A follower that may not start an election."""
+"""A follower: what it accepts from the leader and from others, and what it forwards."""
 
 from __future__ import annotations
 
@@ -99,3 +99,46 @@ def test_a_rejection_skips_the_entries_of_terms_that_the_leader_does_not_have_th
     raw.step(Message(MessageType.APP, 1, 2, 4, log_term=2, index=5))
     (rejection,) = settle(raw, storage)
     assert (rejection.reject_hint, rejection.log_term) == (2, 1)
+
+
+@pytest.mark.parametrize(
+    "late",
+    [
+        Message(MessageType.APP, 1, 2, 1, commit=3),
+        Message(MessageType.HEARTBEAT, 1, 2, 1),
+        Message(MessageType.SNAP, 1, 2, 1, snapshot=Snapshot(3, 1, ConfState((1, 2, 3)))),
+    ],
+)
+def test_a_late_message_does_not_lower_the_received_commit_index(late: Message) -> None:
+    raw, _ = member()
+    raw.step(Message(MessageType.APP, 1, 2, 1, commit=7))
+    raw.step(late)
+    assert raw.received_commit == 7
+
+
+def test_a_follower_without_a_leader_sends_no_request_for_the_leadership() -> None:
+    raw, storage = member()
+    raw.transfer_leader(1)
+    assert settle(raw, storage) == []
+
+
+def test_a_restarted_follower_ignores_the_answer_to_a_read_from_before() -> None:
+    net = Network(3)
+    net.elect(1)
+    requests = []
+    for _ in range(2):
+        net.restart(2)
+        net.tick(1)
+        net[2].read_index(b"read")
+        requests += net.nodes[2].process()
+    net[2].step(Message(MessageType.READ_INDEX_RESP, 2, 1, 1, index=1, context=requests[0].context))
+    net.collect()
+    assert net.nodes[2].read_states == []
+
+
+def test_a_late_snapshot_from_before_the_first_entry_changes_nothing() -> None:
+    raw, storage = member()
+    for index in (9, 5):
+        raw.step(Message(MessageType.SNAP, 1, 2, 1, snapshot=Snapshot(index, 1, ConfState((1, 2, 3)))))
+        settle(raw, storage)
+    assert (raw.commit, storage.last_index) == (9, 9)

@@ -1,4 +1,4 @@
-"""The limits of a leader: how much it sends to a follower, and how long it waits for a transfer."""
+"""A leader: how much it sends to a follower, how long it waits, and when it hands over."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pytest
 from raft import confchange
 from raft.errors import ConfChangeRefused, ProposalDropped
 from raft.messages import ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType, ReadState, Role
+from raft.progress import ProgressState
 from tests.raft.network import Network
 
 
@@ -182,3 +183,133 @@ def test_a_follower_that_was_unreachable_gets_entries_again_without_waiting_for_
     net.propose(1, b"a")
     net.propose(1, b"b")
     assert len(net.nodes[3].log) == 3
+
+
+def sending_snapshot() -> tuple[Network, Message]:
+    """The leader has sent this snapshot to member 3, and it has not arrived yet."""
+    net = lagging()
+    net[1].tick()
+    net.stabilize(until=lambda: any(message.type == MessageType.SNAP for message in net.wire))
+    net.delivered.clear()
+    return net, net.wire.pop()
+
+
+def test_entries_follow_a_snapshot_even_if_its_acknowledgement_is_lost() -> None:
+    net, snapshot = sending_snapshot()
+    net.deliver(snapshot)
+    net.nodes[3].process()
+    net.propose(1, b"c")
+    assert net.nodes[3].data == [b"a", b"b"], "the leader waits for an answer"
+    net.tick(1)
+    assert (net.nodes[3].data, net.sent(MessageType.SNAP)) == ([b"a", b"b", b"c"], [snapshot])
+
+
+def test_only_the_acknowledgement_of_a_snapshot_ends_the_wait_for_it() -> None:
+    net, snapshot = sending_snapshot()
+    for reject in (False, True):
+        net[1].step(Message(MessageType.APP_RESP, 1, 3, 1, index=3 if reject else 1, reject=reject))
+        assert net.nodes[1].process() == []
+    assert net[1].status().progress[3].pending_snapshot == 3
+    net[3].step(snapshot)
+    net.propose(1, b"c")
+    assert net.nodes[3].data == [b"a", b"b", b"c"]
+
+
+def test_after_a_rejection_the_leader_sends_one_message_at_a_time() -> None:
+    net = Network(3)
+    leader = net.elect(1)
+    net.isolate(3)
+    net.propose(1, b"a")
+    leader.step(Message(MessageType.APP_RESP, 1, 3, 1, log_term=1, index=2, reject=True, reject_hint=1))
+    assert [len(message.entries) for message in net.nodes[1].process()] == [1]
+    leader.propose(b"b")
+    assert [message.to for message in net.nodes[1].process()] == [2]
+
+
+def test_a_lost_probe_is_repeated_even_if_the_follower_has_all_entries() -> None:
+    net = Network(3)
+    leader = net.elect(1)
+    leader.report_unreachable(3)
+    net.lose(MessageType.APP)
+    net.tick(1)
+    net.heal()
+    net.tick(1)
+    assert leader.status().progress[3].state == ProgressState.REPLICATE
+
+
+def test_an_answer_to_a_heartbeat_does_not_raise_the_limit_of_unacknowledged_messages() -> None:
+    net = Network(2, max_inflight_messages=2)
+    net.elect(1)
+    net.lose(MessageType.APP_RESP)
+    net.propose(1, b"a")
+    net.tick(1)
+    net.propose(1, b"b")
+    net.propose(1, b"c")
+    assert len(net.nodes[2].log) == 1 + 2
+
+
+def test_a_heartbeat_does_not_commit_an_entry_that_only_a_minority_has() -> None:
+    net = Network(5)
+    net.elect(1)
+    for member in (3, 4, 5):
+        net.isolate(member)
+    net.propose(1, b"a")
+    net.tick(1)
+    assert (len(net.nodes[2].log), net.nodes[2].data) == (2, [])
+
+
+@pytest.mark.parametrize("answer", [MessageType.APP_RESP, MessageType.HEARTBEAT_RESP])
+def test_the_answer_of_a_removed_member_is_ignored(answer: MessageType) -> None:
+    leader = Network(3).elect(1)
+    leader.step(Message(answer, 1, 9, leader.term, index=1))
+    assert not leader.has_ready()
+
+
+def test_a_transfer_to_a_member_that_lacks_entries_needs_no_heartbeat() -> None:
+    net = Network(3)
+    leader = net.elect(1)
+    net.isolate(3)
+    net.propose(1, b"a")
+    net.heal()
+    leader.transfer_leader(3)
+    net.stabilize()
+    assert net.leaders == [3]
+
+
+def test_a_removed_leader_hands_over_to_a_member_with_all_entries() -> None:
+    net = Network(4)
+    leader = net.elect(1)
+    net.isolate(2)
+    leader.propose_conf_change(remove(1))
+    net.stabilize()
+    assert net.leaders == [3]
+
+
+@pytest.mark.parametrize(("check_quorum", "role"), [(True, Role.FOLLOWER), (False, Role.LEADER)])
+def test_a_new_leader_without_answers_checks_its_majority_after_one_timeout(check_quorum: bool, role: Role) -> None:
+    net = Network(3, check_quorum=check_quorum)
+    net.lose(MessageType.APP_RESP, MessageType.HEARTBEAT_RESP)
+    leader = net.elect(1)
+    net.tick(10)
+    assert leader.role == role
+
+
+def test_a_membership_change_keeps_the_progress_of_the_others_and_probes_a_new_member_at_the_end() -> None:
+    net = Network(2)
+    leader = net.elect(1)
+    net.propose(1, b"a", b"b")
+    leader.apply_conf_change(ConfChange(ConfChangeType.ADD_LEARNER, 3))
+    old, new = leader.status().progress.values()
+    assert (old.match, new.match, new.next) == (3, 0, 3)
+
+
+def test_a_removed_leader_commits_nothing_after_it_has_stepped_down() -> None:
+    net = Network(2)
+    leader = net.elect(1)
+    leader.propose_conf_change(remove(1))
+    net.stabilize(until=lambda: any(message.type == MessageType.APP_RESP for message in net.wire))
+    leader.propose(b"a")
+    leader.step(net.wire.pop())
+    net.nodes[1].process()
+    leader.step(Message(MessageType.APP_RESP, 1, 2, 1, index=3, commit=2))
+    assert (leader.role, leader.commit) == (Role.FOLLOWER, 2)

@@ -107,3 +107,32 @@ def test_applied_entries_are_committed_even_if_the_saved_commit_index_is_older()
     storage = MemoryStorage()
     storage.save(None, [Entry(1, 1), Entry(1, 2)], None)
     assert Log(storage, HardState(1, 0, 1), applied=2).commit == 2
+
+
+def test_a_limit_of_bytes_leaves_no_gap_between_saved_and_unsaved_entries() -> None:
+    storage = MemoryStorage()
+    storage.save(None, [Entry(1, 1, data=b"a"), Entry(1, 2, data=bytes(100))], None)
+    log = Log(storage, HardState(), applied=0)
+    log.append(Entry(1, 3, data=b"c"))
+    assert [entry.index for entry in log.entries(1, 4, max_bytes=10)] == [1]
+
+
+def test_a_start_applies_only_committed_entries_that_the_caller_lacks() -> None:
+    storage = MemoryStorage()
+    storage.save(None, as_entries([1, 1, 1]), None)
+    log = Log(storage, HardState(1, 0, 2), applied=1)
+    assert [log.hand_out_committed(100), log.hand_out_committed(100)] == [(Entry(1, 2),), ()]
+
+
+def test_a_membership_change_is_found_only_within_the_range() -> None:
+    log = Log(MemoryStorage(), HardState(), applied=0)
+    for index, entry_type in enumerate((EntryType.NORMAL, EntryType.CONF_CHANGE, EntryType.NORMAL), 1):
+        log.append(Entry(1, index, entry_type))
+    assert [log.has_conf_change(after, after + 1) for after in range(3)] == [False, True, False]
+
+
+def test_committed_entries_are_handed_out_only_as_far_as_they_are_saved() -> None:
+    log = make_log([1, 1], stable=1, compacted=0)
+    for commit in (2, 1):
+        log.commit_to(commit)
+    assert (log.commit, log.hand_out_committed(100)) == (2, (Entry(1, 1),))

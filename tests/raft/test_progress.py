@@ -58,3 +58,34 @@ def test_a_late_rejection_does_not_move_a_probe() -> None:
     progress = Progress(2, 10, Inflights(3, 100))
     assert not progress.maybe_decrease(rejected=12, hint=3)
     assert progress.next == 10
+
+
+def test_an_acknowledgement_frees_only_the_messages_that_it_covers() -> None:
+    inflights = Inflights(3, 100)
+    for last_index in (1, 2, 3):
+        inflights.add(last_index, 10)
+    inflights.free_to(2)
+    assert inflights.bytes == 10
+
+
+def test_an_acknowledgement_does_not_repeat_later_messages() -> None:
+    progress = Progress(2, 1, Inflights(3, 100))
+    progress.become_replicate()
+    progress.sent_append(5, 10, 0)
+    progress.maybe_update(2)
+    assert not progress.wants_append(last_index=5, commit=0, announce=True)
+
+
+def test_a_rejection_moves_a_probe_back_but_not_before_acknowledged_entries() -> None:
+    progress = Progress(2, 10, Inflights(3, 100))
+    progress.maybe_update(4)
+    for rejected, hint, next_index in ((9, 20, 9), (8, 1, 5)):
+        assert progress.maybe_decrease(rejected, hint)
+        assert progress.next == next_index
+
+
+def test_the_rejection_of_an_acknowledged_position_is_ignored() -> None:
+    progress = Progress(2, 1, Inflights(3, 100))
+    progress.maybe_update(4)
+    progress.become_replicate()
+    assert [progress.maybe_decrease(rejected, hint=0) for rejected in (4, 5)] == [False, True]

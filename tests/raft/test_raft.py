@@ -12,13 +12,15 @@ from raft.messages import (
     ConfState,
     HardState,
     Message,
+    MessageType,
     ReadState,
     Role,
+    Snapshot,
 )
 from raft.rawnode import RawNode
 from raft.storage import MemoryStorage
 from tests.raft.network import Network
-from tests.raft.test_paper import APP_RESP, VOTE, answer, entries, member
+from tests.raft.test_paper import APP_RESP, VOTE, answer, entries, lead, member, settle
 
 
 def test_inconsistent_data_is_rejected_at_the_start() -> None:
@@ -89,3 +91,57 @@ def test_callers_are_told_when_a_change_of_leader_drops_their_reads(who: int) ->
     net[who].read_index(b"r")
     net.tick(40)
     assert net.nodes[who].read_states == [ReadState(0, b"r")]
+
+
+def test_a_member_that_leads_again_has_forgotten_its_earlier_leadership() -> None:
+    """Its uncommitted entry was committed by another leader, and its transfer is over."""
+    net = Network(3, max_uncommitted_bytes=10)
+    first = net.elect(1)
+    first.propose(b"12345678")
+    first.transfer_leader(3)
+    net.lose(MessageType.APP_RESP)
+    net.stabilize()
+    net.heal()
+    net[2].step(Message(MessageType.TIMEOUT_NOW, 2, 1, 1))
+    net.stabilize()
+    net[2].transfer_leader(1)
+    net.stabilize(until=lambda: first.role == Role.LEADER)
+    assert [peer.match for peer in first.status().progress.values()] == [0, 0]
+    first.propose(b"12345678")
+
+
+def test_a_leader_that_steps_down_reports_only_its_own_reads_as_dropped_and_only_once() -> None:
+    raw, _ = lead()
+    raw.read_index(b"own")
+    raw.step(Message(MessageType.READ_INDEX, 1, 2, context=b"forwarded"))
+    for term in (2, 3):
+        raw.step(Message(MessageType.HEARTBEAT, 1, 2, term))
+    assert raw.ready().read_states == (ReadState(0, b"own"),)
+
+
+def test_a_follower_reports_a_dropped_read_only_once() -> None:
+    raw, _ = member()
+    raw.step(Message(MessageType.HEARTBEAT, 1, 2, 1))
+    raw.read_index(b"read")
+    raw.step(Message(MessageType.HEARTBEAT, 1, 3, 2))
+    assert raw.ready().read_states == (ReadState(0, b"read"),)
+
+
+def test_a_member_that_a_snapshot_adds_takes_part_in_the_cluster() -> None:
+    raw = RawNode(Config(id=1, random=Random(1)), storage := MemoryStorage())
+    raw.step(Message(MessageType.SNAP, 1, 2, 1, snapshot=Snapshot(5, 1, ConfState((1, 2)))))
+    settle(raw, storage)
+    raw.propose(b"a")
+    assert raw.conf_state == ConfState((1, 2))
+    assert [message.type for message in settle(raw, storage)] == [MessageType.PROP]
+
+
+def test_the_time_of_its_election_does_not_count_against_a_new_leader() -> None:
+    raw, storage = member()
+    raw.campaign()
+    settle(raw, storage)
+    for _ in range(9):
+        raw.tick()
+    raw.step(Message(MessageType.VOTE_RESP, 1, 2, 1))
+    raw.tick()
+    assert raw.role == Role.LEADER

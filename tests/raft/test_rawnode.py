@@ -1,10 +1,13 @@
-"""`RawNode.ready(announce=False)`: a new commit index waits for the next entries."""
+"""What a `Ready` contains. With `announce=False`, a new commit index waits for the next entries."""
 
 from __future__ import annotations
 
-from raft.messages import Entry, EntryType, HardState, Message, MessageType, Ready
+import pytest
+
+from raft.messages import ConfState, Entry, EntryType, HardState, Message, MessageType, Ready, Role, Snapshot, SoftState
 from raft.rawnode import RawNode
 from raft.storage import MemoryStorage
+from tests.raft.network import Network
 from tests.raft.test_paper import APP_RESP, lead, member
 
 Pair = tuple[RawNode, MemoryStorage]
@@ -85,3 +88,45 @@ def raw_entry(data: bytes, *, term: int = 0, index: int = 0) -> tuple[Entry, ...
 def test_a_member_that_starts_has_nothing_to_save() -> None:
     raw, _ = member(1, 2, vote=3)
     assert not raw.has_ready()
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        Message(MessageType.HEARTBEAT, 1, 2, 2),
+        Message(MessageType.APP, 1, 2, 1, entries=(Entry(1, 1),)),
+        Message(MessageType.SNAP, 1, 2, 1, snapshot=Snapshot(5, 1, ConfState((1, 2, 3)))),
+    ],
+)
+def test_a_new_term_entries_and_a_snapshot_must_each_be_synced(message: Message) -> None:
+    raw, _ = member(term=1)
+    raw.step(message)
+    assert raw.ready(announce=False).must_sync
+
+
+def test_a_snapshot_is_saved_together_with_its_commit_index() -> None:
+    raw, _ = member(term=1)
+    raw.step(Message(MessageType.SNAP, 1, 2, 1, snapshot=Snapshot(5, 1, ConfState((1, 2, 3)))))
+    assert raw.ready(announce=False).hard_state == HardState(1, 0, 5)
+
+
+def test_an_unchanged_state_is_not_reported_again() -> None:
+    raw, _ = lead()
+    raw.tick()
+    ready = raw.ready()
+    assert (ready.soft_state, ready.hard_state) == (None, None)
+
+
+def test_a_change_without_any_message_is_work_for_the_caller() -> None:
+    raw, _ = member()
+    raw.read_index(b"dropped")
+    assert raw.has_ready()
+    raw, _ = member()
+    raw.step(Message(APP_RESP, 1, 2, 5))
+    assert raw.has_ready(), "a new term"
+    learner = (net := Network(1, learners=[2]))[2]
+    net.elect(1)
+    while learner.lead:
+        learner.tick()
+    assert learner.has_ready()
+    assert learner.ready().soft_state == SoftState(0, Role.FOLLOWER)

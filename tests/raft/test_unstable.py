@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raft.messages import Entry
+from raft.messages import ConfState, Entry, Snapshot
 from raft.unstable import Unstable
 
 
@@ -36,3 +36,13 @@ def test_the_unstable_part_matches_a_model_with_a_list_and_a_disk(todo: list[tup
         assert disk[: unstable.offset - 1] == log[: unstable.offset - 1]
         assert unstable.entries == log[unstable.offset - 1 :]
         assert unstable.handed <= len(log)
+
+
+def test_a_snapshot_replaces_unsaved_entries_and_is_handed_out_once() -> None:
+    unstable, snapshot = Unstable(1), Snapshot(5, 2, ConfState((1,)))
+    unstable.append(Entry(1, 1))
+    unstable.restore(snapshot)
+    assert [unstable.term(index) for index in (1, 5, 6)] == [None, 2, None]
+    for expected in (snapshot, None):
+        assert unstable.has_more is (expected is not None)
+        assert unstable.hand_out() == ((), expected)
