@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 from collections.abc import Awaitable, Generator, Iterable, Sequence
+from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
@@ -92,3 +95,12 @@ class DurableDriver:
         last = self.storage.last_index
         self.save(self.storage.initial_state()[0], [self.storage.entries(last, last + 1, 1)[0]])
         return snapshot
+
+
+def open_files(directory: Path) -> list[str]:
+    """The files of a real directory that this process has open, once for each descriptor."""
+    paths = []
+    for link in Path("/proc/self/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):  # closed since the listing
+            paths.append(os.readlink(link))
+    return [path for path in paths if Path(path).is_relative_to(directory)]

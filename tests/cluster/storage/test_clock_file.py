@@ -7,6 +7,7 @@ from pathlib import Path
 from cluster.storage.clock_file import ClockFile
 from cluster.storage.disk import RealDisk
 from cluster.storage.syncer import InlineSyncer
+from tests.support.disk import FakeDisk
 
 
 def test_the_clock_file_returns_the_saved_value(tmp_path: Path) -> None:
@@ -32,3 +33,12 @@ def test_a_damaged_clock_file_is_ignored(tmp_path: Path) -> None:
 
 def test_the_clock_file_ignores_a_full_disk(tmp_path: Path) -> None:
     ClockFile(RealDisk(), str(tmp_path / "missing" / "clock"), InlineSyncer()).save(1)
+
+
+def test_an_update_that_has_failed_is_repeated() -> None:
+    disk = FakeDisk(capacity=0)
+    file = ClockFile(disk, "/clock", InlineSyncer())
+    file.update(5)
+    disk.capacity = 100
+    file.update(5)
+    assert file.load() == 5

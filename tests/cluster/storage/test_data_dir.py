@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from cluster.storage.data_dir import DataDir, DataDirInUse
+from tests.cluster.storage.storage_harness import open_files
 
 HOLDER = """
 import sys
@@ -149,3 +150,26 @@ def test_a_separate_directory_of_the_log_stays_locked_when_its_files_are_set_asi
         directory.set_aside()
         with pytest.raises(DataDirInUse):
             DataDir.open(str(tmp_path / "other"), str(tmp_path / "log"))
+
+
+def test_a_refused_start_leaves_no_file_open(tmp_path: Path) -> None:
+    first = DataDir.open(str(tmp_path / "one"), str(tmp_path / "wal"))
+    with pytest.raises(DataDirInUse):
+        DataDir.open(str(tmp_path / "two"), str(tmp_path / "wal"))
+    first.close()
+    assert open_files(tmp_path) == []
+
+
+@pytest.mark.parametrize("wal", [None, "wal"])
+def test_files_that_are_set_aside_leave_empty_directories_and_never_replace_earlier_ones(
+    tmp_path: Path, wal: str | None
+) -> None:
+    directory = DataDir.open(str(tmp_path / "data"), wal and str(tmp_path / wal))
+    for name in ("first", "second"):
+        Path(directory.wal_dir, "0.wal").write_text(name)
+        Path(directory.snap_dir, "0.snap").write_text(name)
+        places = directory.set_aside()
+        assert [file.read_text() for place in places for file in Path(place).rglob("0.*")] == [name, name]
+        assert not Path(directory.wal_dir, "0.wal").exists()
+        assert os.listdir(directory.snap_dir) == []
+    directory.close()

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster.storage.disk import SHRINK_BYTES, Disk, RealDisk, opened, shrink
+from cluster.storage.disk import SHRINK_BYTES, Disk, RealDisk, opened, replace_file, shrink
+from tests.cluster.storage.storage_harness import open_files
 
 
 def test_all_operations_of_a_file(tmp_path: Path) -> None:
@@ -65,3 +66,22 @@ def test_creating_a_file_empties_an_existing_one(tmp_path: Path) -> None:
     file.write_bytes(b"from before a crash")
     disk.close(disk.create(str(file)))
     assert file.read_bytes() == b""
+
+
+def test_a_sync_reaches_the_operating_system_and_leaves_nothing_open(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synced: list[str] = []
+    for call in ("fdatasync", "fsync"):
+        monkeypatch.setattr(os, call, lambda handle: synced.append(os.readlink(f"/proc/self/fd/{handle}")))
+    replace_file(RealDisk(), str(tmp_path / "a"), b"content")
+    assert synced == [str(tmp_path / "a.tmp"), str(tmp_path)]
+    assert open_files(tmp_path) == []
+
+
+def test_a_file_that_is_overwritten_does_not_block_a_later_reader(tmp_path: Path) -> None:
+    disk, file = RealDisk(), tmp_path / "a"
+    file.touch()
+    handle = disk.reuse(str(file))
+    os.close(os.open(file, os.O_RDONLY | os.O_NONBLOCK))
+    disk.close(handle)

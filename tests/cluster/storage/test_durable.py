@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import errno
+from collections.abc import Callable
 
 import pytest
 
-from cluster.storage.durable import COMPACTED_AT_ONCE, StorageConfig, create_storage, storage_exists
+from cluster.storage.durable import COMPACTED_AT_ONCE, StorageConfig, create_storage, open_storage, storage_exists
 from cluster.storage.failures import StorageFailed
 from cluster.storage.snapshot_format import CorruptSnapshot
+from cluster.storage.syncer import InlineSyncer
 from cluster.storage.wal.record import CorruptLog
+from cluster.storage.wal.wal import ROOM_AHEAD_BYTES
 from raft.errors import StorageError
 from raft.messages import Entry, HardState, Snapshot
 from tests.cluster.storage.storage_harness import CONFIG, METADATA, SNAP_DIR, VOTERS, WAL_DIR, DurableDriver, finish
@@ -451,3 +454,72 @@ def test_writes_are_accepted_again_after_a_full_disk_within_the_prepared_space()
     driver.save(HardState(1, 2, 3), [entry(4)])
     driver.storage.probe()
     assert driver.storage.has_room
+
+
+def test_a_vote_and_entries_are_each_synced_and_a_commit_index_is_visible_at_once() -> None:
+    driver = grown(1)
+    assert driver.save(HardState(2, 3, 0)) == driver.save(None, [entry(2)], must_sync=False) == 1
+    driver.save(HardState(2, 3, 2), must_sync=False)
+    assert driver.storage.initial_state()[0] == HardState(2, 3, 2)
+    driver.reopen()
+    assert driver.storage.initial_state()[0] == HardState(2, 3, 2)
+
+
+def test_after_a_save_the_log_gets_its_space_in_advance_and_no_more() -> None:
+    driver = grown(1, DurableDriver(config=StorageConfig()))
+    assert ROOM_AHEAD_BYTES < driver.disk.used < 1.5 * ROOM_AHEAD_BYTES
+
+
+class SlowSyncer:
+    """Deferred work waits until the test runs it, or until the end."""
+
+    def __init__(self) -> None:
+        self.waiting: list[Callable[[], object]] = []
+        self.run, self.flush = InlineSyncer().run, InlineSyncer().flush
+
+    def defer(self, work: Callable[[], object]) -> None:
+        self.waiting.append(work)
+
+    def close(self) -> None:
+        while self.waiting:
+            self.waiting.pop(0)()
+
+
+@pytest.mark.parametrize("error", [errno.ENOSPC, errno.EIO])
+def test_attempts_to_make_room_neither_pile_up_nor_repeat_without_a_pause(error: int) -> None:
+    disk, syncer = DurableDriver().disk, SlowSyncer()
+    storage = open_storage(disk, WAL_DIR, SNAP_DIR, syncer).storage
+    disk.fail = lambda call, path: error
+    for _ in range(3):
+        storage.probe()
+    syncer.waiting.pop()()
+    assert syncer.waiting == []
+
+
+def test_closing_waits_for_deferred_work() -> None:
+    opened = open_storage(DurableDriver().disk, WAL_DIR, SNAP_DIR, SlowSyncer())
+    opened.clock_file.save(5)
+    opened.storage.close()
+    assert opened.clock_file.load() == 5
+
+
+def test_a_save_that_needs_new_space_or_a_new_file_does_not_block_the_caller() -> None:
+    for config, size in ((CONFIG, CONFIG.segment_bytes), (StorageConfig(), 1 << 20)):
+        driver = DurableDriver(config=config)
+        calls = driver.disk.calls
+        saving = driver.storage.save(None, [entry(1, size=size)], None, must_sync=True)
+        assert driver.disk.calls == calls
+        finish(saving)
+
+
+def test_the_log_of_an_etcd_is_refused_with_the_reason() -> None:
+    driver = DurableDriver()
+    driver.disk.put(f"{WAL_DIR}/{segments(driver)[0]}", b"\4\0\0\0\0\0\0\x84")
+    with pytest.raises(CorruptLog, match="written by etcd"):
+        driver.reopen()
+
+
+def test_without_entries_for_slow_followers_the_log_begins_after_the_snapshot() -> None:
+    driver = grown(5, DurableDriver(config=CONFIG._replace(catch_up_entries=0)))
+    driver.create_snapshot(5)
+    assert driver.storage.first_index == 6

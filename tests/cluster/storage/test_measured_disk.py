@@ -69,7 +69,7 @@ def test_an_old_segment_that_gets_the_descriptor_of_a_closed_one_is_not_measured
 def test_directories_are_synced_unless_fsync_is_off(
     tmp_path: Path, fsync: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(os, "fsync", synced := Mock())
+    monkeypatch.setattr(os, "fsync", synced := Mock(return_value=None))
     MeasuredDisk(lambda seconds: None, fsync=fsync).fsync_dir(str(tmp_path))
     assert synced.called is fsync
 
@@ -81,4 +81,21 @@ def test_the_snapshot_of_a_forked_child_is_not_measured_as_the_log(tmp_path: Pat
     snapshot = disk.create(str(tmp_path / "1.snap"))
     disk.fdatasync(snapshot)
     disk.close(snapshot)
+    assert fsyncs == []
+
+
+@pytest.mark.parametrize("fsync", [True, False])
+def test_files_are_synced_unless_fsync_is_off(fsync: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "fdatasync", synced := Mock(return_value=None))
+    MeasuredDisk(lambda seconds: None, fsync=fsync).fdatasync(9)
+    assert synced.called is fsync
+
+
+def test_a_file_that_gets_the_descriptor_of_a_closed_snapshot_is_not_measured(tmp_path: Path) -> None:
+    fsyncs: list[float] = []
+    disk = MeasuredDisk(fsyncs.append, fsyncs.append)
+    disk.close(disk.create(str(tmp_path / "1.snap")))
+    clock = disk.create(str(tmp_path / "clock"))
+    disk.fdatasync(clock)
+    disk.close(clock)
     assert fsyncs == []

@@ -303,3 +303,21 @@ def test_an_accepted_snapshot_survives_a_power_cut_and_its_transfer_leaves_no_fi
     receiver.accept(SNAPSHOT)
     assert disk.is_durable(path_of(SNAPSHOT))
     assert source.open_handles == disk.open_handles == 0
+
+
+def test_the_files_of_a_failed_child_process_are_found_among_snapshots() -> None:
+    disk, snapshotter = written()
+    complete = disk.paths()
+    disk.put(f"{complete[0]}.4711.0.tmp", b"")
+    snapshotter.discard(4711)
+    assert disk.paths() == complete
+
+
+def test_a_file_that_cannot_be_deleted_only_gives_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+    disk, snapshotter = written()
+    disk.put(f"{DIR}/{SnapshotName(1, 1)}", b"")
+    disk.put(f"{DIR}/any.4711.0.tmp", b"")
+    disk.fail = lambda call, path: errno.EIO
+    snapshotter.discard(4711)
+    snapshotter.purge(SNAPSHOT, keep=1)
+    assert caplog.text.count("could not be deleted") == 2

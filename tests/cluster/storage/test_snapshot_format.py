@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.storage.snapshot_files import SnapshotName, Snapshotter
-from cluster.storage.snapshot_format import CorruptSnapshot
+from cluster.storage.snapshot_format import FORMAT_VERSION, CorruptSnapshot, SnapshotReader, encoded
 from tests.cluster.storage.snapshot_example import DIR, PIECES, SNAPSHOT, at, path_of, written
 from tests.support.disk import FakeDisk
 
@@ -64,3 +64,18 @@ def test_a_renamed_snapshot_is_detected() -> None:
     disk.rename(path_of(SNAPSHOT), path_of(at(21)))
     with pytest.raises(CorruptSnapshot, match="this is snapshot"):
         snapshotter.check(SnapshotName.of(at(21)))
+
+
+def test_a_snapshot_is_synced_once_for_each_mebibyte() -> None:
+    disk = FakeDisk()
+    Snapshotter(disk, DIR).write(SNAPSHOT, b"", [bytes(1 << 18)] * 10)
+    assert sum(line.startswith("fdatasync") for line in disk.log) == 3
+
+
+def test_a_snapshot_in_a_newer_format_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    disk = FakeDisk()
+    with monkeypatch.context() as newer:
+        newer.setattr("cluster.storage.snapshot_format.FORMAT_VERSION", FORMAT_VERSION + 1)
+        disk.put("/file", b"".join(encoded(SNAPSHOT, b"", [])))
+    with pytest.raises(CorruptSnapshot, match="version 2 is not supported"):
+        SnapshotReader(disk, "/file")

@@ -1,4 +1,4 @@
-"""The small modules of this folder: the kinds of disk failures."""
+"""The small modules of this folder: the kinds of disk failures. `test_syncer` covers the flusher."""
 
 from __future__ import annotations
 

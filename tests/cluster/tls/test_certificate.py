@@ -70,3 +70,7 @@ def test_a_certificate_needs_only_one_of_the_members_urls() -> None:
 )
 def test_the_last_common_name_counts_as_in_go(certificate: dict[str, Any], name: str) -> None:
     assert common_name(certificate) == name
+
+
+def test_a_name_of_another_kind_is_no_host_name() -> None:
+    assert not names_host({"subjectAltName": [("email", "one.example"), ("URI", "one.example")]}, "one.example")

@@ -649,3 +649,34 @@ def test_a_new_file_is_noticed_even_with_the_size_and_the_time_of_the_old_one(lo
     before = tls.expiries[str(trusted)]
     new.replace(trusted)
     assert tls.expiries[str(trusted)] > before
+
+
+@pytest.mark.parametrize(("verify_servers", "admitted"), [(True, [True, False]), (False, [True, True])])
+def test_without_a_file_of_authorities_those_of_the_system_verify_servers(
+    loop: str, verify_servers: bool, admitted: list[bool], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    system, other = Authority(tmp_path, "system"), Authority(tmp_path, "other")
+    monkeypatch.setenv("SSL_CERT_FILE", str(system.path))
+    dialler = Tls(TlsConfig(*system.issue("one").files, verify_servers=verify_servers))
+
+    async def test() -> None:
+        for authority, expected in zip((system, other), admitted, strict=True):
+            async with Listener(Tls(TlsConfig(*authority.issue("two").files))) as listener:
+                assert await listener.admits(dialler.dialling()) is expected
+
+    run_on(loop, test)
+
+
+def test_clients_with_certificates_get_no_session_tickets(loop: str, tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    context = client(authority, authority.issue("user"))
+
+    async def test(listener: Listener) -> None:
+        for context.maximum_version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
+            stream = await listener.open(context)
+            assert await stream.ask()
+            session = stream.writer.get_extra_info("ssl_object").session
+            stream.writer.transport.abort()
+            assert not session.has_ticket
+
+    run(loop, Tls(authority.tls_config(authority.issue("server"))), test)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from typing import Any
 from unittest.mock import Mock
 
@@ -246,5 +247,56 @@ def test_only_status_200_is_an_answer(status: int) -> None:
         dialler = Dialler(connect=Scripted(response(b"[]").replace(b"200", b"%d" % status, 1)))
         with pytest.raises(DialError, match=f"status {status}"):
             await dialler.get(URL, "/members")
+
+    in_simulated_time(test())
+
+
+def test_an_http_url_is_called_without_tls_even_if_tls_is_configured() -> None:
+    async def test() -> None:
+        tls = Mock()
+        await Dialler(tls, Scripted(response(b"[]"))).get(URL, "/members")
+        assert tls.mock_calls == []
+
+    in_simulated_time(test())
+
+
+def test_a_connection_sends_without_delay_and_detects_a_dead_peer() -> None:
+    async def test() -> None:
+        connect = Scripted(response(b"[]"))
+        await Dialler(connect=connect).get(URL, "/members")
+        options = connect.writers[0].get_extra_info("socket").setsockopt.call_args_list
+        assert {option.args for option in options} == {
+            (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1),
+            (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
+            (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, dial.DEAD_AFTER_MS),
+        }
+
+    in_simulated_time(test())
+
+
+@pytest.mark.parametrize("status_line", [b"RTSP/1.0 410 Gone", b"HTTP/1.1 0410 Gone"])
+def test_only_an_answer_in_http_has_a_status(status_line: bytes) -> None:
+    """Status 410 would stop this member."""
+
+    async def test() -> None:
+        with pytest.raises(DialError, match="not HTTP") as failure:
+            await Dialler(connect=Scripted(status_line + b"\r\n\r\n")).request(URL, "GET", "/", {}, expect=101)
+        assert failure.value.status == 0
+
+    in_simulated_time(test())
+
+
+def test_a_reset_connection_is_a_failed_call() -> None:
+    async def connect(*address: Any, **options: Any) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        reader = asyncio.StreamReader()
+        reader.set_exception(ConnectionResetError(104, "Connection reset by peer"))
+        return reader, Mock()
+
+    async def test() -> None:
+        dialler = Dialler(connect=connect)
+        with pytest.raises(DialError, match="reset by peer"):
+            await dialler.get(URL, "/members")
+        with pytest.raises(DialError, match="reset by peer"):
+            await dialler.request(URL, "GET", "/", {}, expect=101)
 
     in_simulated_time(test())

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import struct
+from typing import Any
 
 import msgpack
 import pytest
@@ -204,3 +205,22 @@ def test_a_message_over_the_limit_is_not_encoded(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr("cluster.transport.frame.MAX_FRAME_BYTES", size - 1)
     with pytest.raises(FrameError):
         encode_frame(BASE)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"entries": (7,)},
+        {"entries": ((1, -1, 0, b""),)},
+        {"snapshot": 7},
+        {"snapshot": (-1, 1, ((1,), ()))},
+        {"snapshot": (1, 1, 7)},
+        {"snapshot": (1, 1, ((1,),))},
+        {"snapshot": (1, 1, (7, ()))},
+    ],
+    ids=str,
+)
+def test_an_invalid_part_of_an_entry_or_a_snapshot_is_a_frame_error(fields: dict[str, Any]) -> None:
+    message = Message(MessageType.SNAP if "snapshot" in fields else MessageType.APP, 1, 2, 1, **fields)
+    with pytest.raises(FrameError):
+        decode_message(msgpack.packb(message))

@@ -20,6 +20,7 @@ class Connection(asyncio.WriteTransport):
         super().__init__()
         self.written: list[bytes] = []
         self.unsent_bytes = 0
+        self.is_closed = False
         self.stats = TransportStats()
         self.outbound = Outbound(2, self.stats, lambda: None)
         self.outbound.connected(self)
@@ -28,7 +29,7 @@ class Connection(asyncio.WriteTransport):
         self.written.append(data)
 
     def is_closing(self) -> bool:
-        return False
+        return self.is_closed
 
     def get_write_buffer_size(self) -> int:
         return self.unsent_bytes
@@ -59,3 +60,18 @@ def test_a_message_that_is_too_large_is_dropped_alone(monkeypatch: pytest.Monkey
     connection = Connection()
     connection.outbound.send([append(1, 2, bytes(100)), heartbeat(1, 2)], 0.0)
     assert (connection.written, connection.stats.follower(2).fail) == ([BEAT], 1)
+
+
+def test_messages_for_a_connection_that_is_closing_are_dropped_and_add_up() -> None:
+    connection = Connection()
+    connection.is_closed = True
+    for _ in range(2):
+        connection.outbound.send([heartbeat(1, 2)], 0.0)
+    assert (connection.written, connection.stats.heartbeats_dropped, connection.stats.follower(2).fail) == ([], 2, 2)
+
+
+def test_the_rate_of_bytes_covers_all_appends_and_nothing_else() -> None:
+    connection, message = Connection(), append(1, 2, b"a")
+    for now in (0.0, 1.0):
+        connection.outbound.send([message, message, heartbeat(1, 2)], now)
+    assert connection.stats.sent.rates(1.0) == (4, 4 * len(encode_frame(message)))

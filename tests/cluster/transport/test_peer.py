@@ -9,8 +9,8 @@ from itertools import pairwise
 
 import pytest
 
-from cluster.transport.frame import FrameReader
-from cluster.transport.peer import BACKOFF_FIRST_SECONDS, BACKOFF_LAST_SECONDS, HANDSHAKE_SECONDS
+from cluster.transport.frame import PING, FrameReader
+from cluster.transport.peer import BACKOFF_FIRST_SECONDS, BACKOFF_LAST_SECONDS, HANDSHAKE_SECONDS, PING_SECONDS
 from cluster.transport.transport import Transport
 from raft.messages import Entry, Message, MessageType
 from tests.cluster.transport.transport_harness import Member, Scripted, heartbeat
@@ -129,3 +129,42 @@ def test_each_outage_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
 
     in_simulated_time(test())
     assert caplog.messages == ["peer unreachable", "peer lost", "peer unreachable"]
+
+
+def test_an_idle_connection_gets_pings_and_its_end_is_reported() -> None:
+    async def test() -> None:
+        one = Member(1, connect=(connect := Scripted(ACCEPTED)))
+        one.transport.add_peer(2, ["http://two:1"])
+        one.transport.start(one)
+        await asyncio.sleep(3.5 * PING_SECONDS)
+        assert [call.args[0] for call in connect.writers[0].transport.write.call_args_list] == [PING] * 3
+        connect.readers[0].feed_eof()
+        await asyncio.sleep(PING_SECONDS)
+        assert one.unreachable == [2]
+        assert connect.writers[0].transport.abort.called
+        await one.transport.stop()
+
+    in_simulated_time(test())
+
+
+def test_a_member_that_is_added_again_keeps_its_connection() -> None:
+    """Each change of the membership adds all members again."""
+
+    async def test() -> None:
+        async with calling(connect := Scripted(ACCEPTED, ACCEPTED)) as transport:
+            transport.add_peer(2, ["http://two:1"])
+            await asyncio.sleep(LONG_SECONDS)
+            assert len(connect.called_at) == 1
+
+    in_simulated_time(test())
+
+
+def test_a_connection_that_the_kernel_has_given_up_is_opened_again() -> None:
+    async def test() -> None:
+        async with calling(connect := Scripted(ACCEPTED, ACCEPTED)):
+            await asyncio.sleep(LONG_SECONDS)
+            connect.readers[0].set_exception(TimeoutError(110, "Connection timed out"))
+            await asyncio.sleep(BACKOFF_LAST_SECONDS)
+            assert len(connect.readers) == 2
+
+    in_simulated_time(test())

@@ -374,3 +374,27 @@ def test_a_snapshot_does_not_displace_the_messages_after_it(loop: str) -> None:
             await until(lambda: heartbeat(1, 2) in two.received)
 
     run_on(loop, test)
+
+
+def test_a_snapshot_is_received_in_pieces_of_a_limited_size(loop: str) -> None:
+    async def test() -> None:
+        whole, data, files = body(snap(1, 2), bytes(snapshots.PIECE_BYTES + 1)), asyncio.StreamReader(), Mock()
+        data.feed_data(whole)
+        await snapshots.receive_snapshot(data, len(whole), 1, 2, files)
+        assert [len(call.args[0]) for call in files.begin().write.call_args_list] == [snapshots.PIECE_BYTES, 1]
+
+    run_on(loop, test)
+
+
+@pytest.mark.parametrize(
+    ("data", "reason"), [(GOOD[:-1], "connection lost"), (body(heartbeat(1, 2), b""), "not a SNAP message")]
+)
+def test_a_snapshot_that_is_not_received_has_a_reason(loop: str, data: bytes, reason: str) -> None:
+    async def test() -> None:
+        reader = asyncio.StreamReader()
+        reader.feed_data(data)
+        reader.feed_eof()
+        with pytest.raises(snapshots.SnapshotError, match=reason):
+            await snapshots.receive_snapshot(reader, len(GOOD), 1, 2, MemoryFiles())
+
+    run_on(loop, test)

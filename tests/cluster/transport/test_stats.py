@@ -91,3 +91,10 @@ def test_an_append_without_entries_starts_no_round_trip() -> None:
     follower.sent(Message(MessageType.APP, 2, 1, 1, index=5), 1.0)
     follower.received(acknowledged(5), 2.0)
     assert follower.latency.count == 0
+
+
+def test_only_an_acknowledgement_counts_as_a_success() -> None:
+    follower = FollowerStats()
+    for message in (Message(MessageType.HEARTBEAT_RESP, 1, 2, 1), acknowledged(7, reject=True), acknowledged(7)):
+        follower.received(message, 1.0)
+    assert follower.success == 1

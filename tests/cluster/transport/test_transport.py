@@ -551,3 +551,27 @@ def test_a_stop_ends_open_questions(loop: str) -> None:
         assert connect.writers[0].transport.abort.called
 
     run_on(loop, test)
+
+
+def test_messages_and_snapshots_for_a_removed_member_are_dropped_without_a_trace(loop: str) -> None:
+    async def test() -> None:
+        async with without_sockets(2) as one:
+            one.transport.remove_peer(2)
+            one.transport.send([heartbeat(1, 2), snap(1, 2)])
+            await asyncio.sleep(0)
+            assert (one.transport.peer_ids, one.transport.stats.followers, one.unreachable) == (set(), {}, [])
+
+    run_on(loop, test)
+
+
+def test_a_learner_hides_only_the_removal_and_not_other_reasons_for_a_refusal(loop: str) -> None:
+    async def test() -> None:
+        async with without_sockets() as one:
+            one.transport.remove_peer(2)
+            one.transport.informs_removed = False
+            for cluster_id, status in ((CLUSTER, 404), (CLUSTER + 1, 412)):
+                verdict = one.transport.check(request_headers(Identity(cluster_id, 2), 1), None)
+                assert isinstance(verdict, Refusal)
+                assert verdict.status == status
+
+    run_on(loop, test)

@@ -1,15 +1,17 @@
 from __future__ import annotations
 
 import errno
+from pathlib import Path
 
 import pytest
 
-from cluster.storage.disk import SHRINK_BYTES
+from cluster.storage.disk import SHRINK_BYTES, RealDisk
 from cluster.storage.failures import DiskFull, StorageFailed
+from cluster.storage.wal.identity import read_metadata
 from cluster.storage.wal.record import CorruptLog, Mark, RecordTooLarge
 from cluster.storage.wal.repair import Metadata, ReplayedLog
-from cluster.storage.wal.segment import SegmentName
-from cluster.storage.wal.wal import MAX_SAVE_BYTES, WAL
+from cluster.storage.wal.segment import ROOM_STEP_BYTES, SegmentName
+from cluster.storage.wal.wal import MAX_SAVE_BYTES, ROOM_AHEAD_BYTES, WAL
 from raft.messages import Entry, HardState
 from tests.support.disk import FakeDisk
 
@@ -278,18 +280,19 @@ def test_a_large_save_is_split_into_several_records() -> None:
     assert replayed.hard_state == HardState(1, 1, 8)
 
 
-def test_each_record_of_a_large_save_is_consistent() -> None:
+@pytest.mark.parametrize("commit", [0, 8])
+def test_each_record_of_a_large_save_is_consistent(commit: int) -> None:
     disk = FakeDisk()
     entries = [entry(index, data=bytes([index]) * (MAX_SAVE_BYTES // 3)) for index in range(1, 9)]
     wal = create(disk, 1 << 30)
-    wal.save(HardState(5, 1, 8), entries)
+    wal.save(HardState(5, 1, commit), entries)
     wal.close()
     path = f"{DIR}/{segments(disk)[0]}"
     data = disk.content(path)
     disk.put(path, data[: int(1.5 * MAX_SAVE_BYTES)].ljust(len(data), b"\0"))
     replayed = reopen(disk)
     assert 0 < len(replayed.entries) < 8
-    assert replayed.hard_state == HardState(5, 1, len(replayed.entries))
+    assert replayed.hard_state == HardState(5, 1, min(commit, len(replayed.entries)))
 
 
 def test_a_too_large_entry_is_rejected_before_it_is_written() -> None:
@@ -532,3 +535,78 @@ def test_a_log_file_with_an_invalid_name_is_an_error() -> None:
     disk.put(f"{DIR}/renamed.wal", b"")
     with pytest.raises(CorruptLog, match="invalid name"):
         reopen(disk)
+
+
+@pytest.mark.parametrize("damaged", [b"", b"junk" * 200, bytes(512)])
+def test_the_owner_of_a_damaged_log_is_read_from_a_later_file(damaged: bytes) -> None:
+    disk = FakeDisk()
+    filled(disk, 5).close()
+    disk.put(f"{DIR}/{segments(disk)[0]}", damaged)
+    assert (read_metadata(disk, DIR), disk.open_handles) == (METADATA, 0)
+
+
+def test_a_missing_directory_has_no_log_and_no_owner(tmp_path: Path) -> None:
+    missing = str(tmp_path / "missing")
+    assert (WAL.exists(RealDisk(), missing), read_metadata(RealDisk(), missing)) == (False, None)
+
+
+def test_a_new_log_survives_a_power_cut() -> None:
+    disk = FakeDisk()
+    create(disk)
+    assert disk.is_durable(f"{DIR}/{segments(disk)[0]}")
+
+
+def test_a_start_makes_the_name_of_the_newest_file_durable() -> None:
+    """The earlier process may have stopped just after the rename. New saves go into this file."""
+    disk = FakeDisk()
+    wal = filled(disk, 1)
+    disk.fail = lambda name, path: errno.EIO if name == "fsync_dir" else None
+    with pytest.raises(StorageFailed):
+        wal.save(None, [entry(2, data=bytes(SEGMENT))])
+    disk.fail = lambda name, path: None
+    reopen(disk)
+    assert disk.is_durable(f"{DIR}/{segments(disk)[1]}")
+
+
+def test_the_mark_of_an_own_snapshot_does_not_change_the_name_of_the_next_file() -> None:
+    """With a lower index in its name, the file before it would be deleted too early."""
+    disk = FakeDisk()
+    wal = filled(disk, 2)
+    wal.save(None, [], Mark(1, 1, installed=False))
+    wal.save(None, [entry(3, data=bytes(SEGMENT))])
+    assert segments(disk)[-1] == str(SegmentName(1, 3))
+
+
+def test_the_next_file_gets_its_space_only_near_the_end_of_this_one() -> None:
+    disk = FakeDisk()
+    wal = create(disk, ROOM_AHEAD_BYTES + ROOM_STEP_BYTES)
+    for index, size, steps in ((1, 100, 5), (2, ROOM_STEP_BYTES, 5 + 4)):
+        wal.save(None, [entry(index, data=b"r" * size)])
+        while wal.needs_room:
+            wal.make_room()
+        assert disk.used == steps * ROOM_STEP_BYTES
+
+
+def test_a_log_that_has_failed_makes_no_more_room() -> None:
+    disk = FakeDisk()
+    wal = create(disk)
+    with pytest.raises(StorageFailed):
+        wal.synced(OSError(errno.EIO, "Input/output error"))
+    calls = disk.calls
+    wal.make_room()
+    assert disk.calls == calls
+
+
+def test_the_name_of_a_file_is_right_after_a_start_and_after_an_installed_snapshot() -> None:
+    disk = FakeDisk()
+    filled(disk, 2).close()
+    wal, _ = WAL.open(disk, DIR, segment_bytes=SEGMENT)
+    wal.save(None, [entry(3, data=bytes(SEGMENT))])
+    wal.save(None, [], Mark(50, 1, installed=True))
+    wal.save(None, [entry(51, data=bytes(SEGMENT))])
+    assert segments(disk)[1:] == [str(SegmentName(*name)) for name in ((1, 3), (2, 4), (3, 51))]
+
+
+def test_a_directory_without_files_is_no_log() -> None:
+    with pytest.raises(CorruptLog, match="no log files"):
+        reopen(FakeDisk())
