@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from cluster.applier import Applier
+from cluster.applier import Applier, is_readable
 from cluster.codec import Kind, Payload, pack_commands, pack_payload, pack_value, unpack_value, with_prefix
 from cluster.members.cluster_version import ClusterVersion, ProgramTooOld
 from cluster.members.membership import Member, MemberExists, Membership
@@ -215,3 +215,15 @@ def test_a_published_name_is_an_event_of_the_state_machine() -> None:
     bench = Bench()
     bench.applier.apply([entry(3, Kind.ATTRIBUTES, [A.id, "new", []])])
     assert bench.machine.membership_changes == [Position(3, 1, 1)]
+
+
+@pytest.mark.parametrize("type_", [ConfChangeType.UPDATE, ConfChangeType.REMOVE])
+def test_a_change_of_a_known_member_is_an_event_of_the_state_machine(type_: ConfChangeType) -> None:
+    bench = Bench()
+    bench.applier.apply([commands(3, 500, "x"), conf_change(4, type_, A)])
+    assert bench.machine.membership_changes == [Position(4, 1, 500)]
+
+
+def test_valid_entries_of_all_kinds_are_readable() -> None:
+    valid = [entry(3, Kind.ATTRIBUTES, [A.id, "new", []]), entry(3, Kind.VERSION, "0.2.0"), entry(3, 99, None)]
+    assert all(map(is_readable, [*valid, commands(3, 500, "x"), conf_change(3, ConfChangeType.REMOVE, A)]))

@@ -106,3 +106,27 @@ def test_the_first_entry_with_a_time_from_the_wall_clock_confirms_it_while_later
     time.clock.stamp_ns()
     time.clock.not_before(first)
     assert time.clock.is_known
+
+
+def test_a_slow_clock_is_not_earlier_than_any_applied_entry() -> None:
+    time = Time(wall=0)
+    time.clock.set_by_leader(100)
+    for stamp in (500, 400):
+        time.clock.not_before(stamp)
+    assert time.clock.now_ns() == 500
+
+
+def test_a_late_vote_does_not_set_back_the_time_of_a_leader() -> None:
+    time = Time(wall=50_000)
+    time.clock.stamp_ns()
+    time.clock.set_by_voter(40_000)
+    assert time.clock.now_ns() == 50_000
+
+
+def test_an_old_leader_does_not_go_back_before_its_own_entries() -> None:
+    time = Time(wall=0)
+    time.clock.set_by_leader(50_000)
+    time.passes(700)
+    stamp = time.clock.stamp_ns()
+    time.clock.set_by_leader(50_100)
+    assert time.clock.now_ns() == stamp

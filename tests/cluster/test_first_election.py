@@ -95,3 +95,12 @@ def test_a_voter_starts_only_one_election_and_a_learner_none(member_id: int, ele
     for _ in range(5 * TICKS_PER_TURN):
         election.check()
     assert node.campaign.call_count == elections
+
+
+def test_a_member_that_has_known_a_leader_waits_for_its_election_timeout() -> None:
+    node = Mock(membership=Mock(voters=(1, 2, 3)), reachable=lambda: {1, 2})
+    election = FirstElection(node)
+    for lead in (2, 0):
+        node.status = Mock(lead=lead, member_id=1)
+        election.check()
+    assert not node.campaign.called

@@ -6,7 +6,9 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-from cluster.joining import fetch_membership
+import pytest
+
+from cluster.joining import RETRY_SECONDS, TIMEOUT_SECONDS, NoPeerAnswers, fetch_membership
 from cluster.transport.dial import Dialler
 from tests.cluster.transport.transport_harness import Scripted, response
 from tests.support.in_process import Cluster, run
@@ -46,5 +48,16 @@ def test_a_peer_that_is_down_does_not_hide_the_others() -> None:
         working = Scripted(response(b'[{"id": 2, "peerURLs": ["http://a:1"]}]'))
         dialler = Dialler(connect=lambda host, port, **options: working() if host == "up" else Scripted()())
         assert (await fetch_membership(["http://down:1", "http://up:1"], ["http://a:1"], dialler)).get(2)
+
+    in_simulated_time(scenario())
+
+
+def test_silent_peers_are_asked_with_pauses_until_a_timeout_and_the_error_names_them() -> None:
+    async def scenario() -> None:
+        connect = Scripted()
+        with pytest.raises(NoPeerAnswers, match=r"http://a:1: ConnectionRefusedError; http://b:1: Conn"):
+            await fetch_membership(["http://a:1", "http://b:1"], ["http://c:1"], Dialler(connect=connect))
+        assert connect.called_at[2] == RETRY_SECONDS
+        assert connect.called_at[-1] == pytest.approx(TIMEOUT_SECONDS, abs=2 * RETRY_SECONDS)
 
     in_simulated_time(scenario())

@@ -83,3 +83,17 @@ def test_a_learner_becomes_the_voter_of_its_new_cluster() -> None:
     snapshot, membership, commands = force(begun(command(2, "a"), commit=2, is_learner=True))
     assert snapshot.conf_state.voters == membership.voters == (OWN,)
     assert commands == ["a"]
+
+
+def test_the_member_keeps_its_new_peer_urls() -> None:
+    moved = member(OWN)._replace(peer_urls=("http://moved:1",))
+    update = confchange.encode(ConfChange(ConfChangeType.UPDATE, OWN, pack_value([2, moved])))
+    _, membership, _ = force(begun(Entry(1, 2, EntryType.CONF_CHANGE, update), commit=2))
+    assert membership.members == [moved]
+
+
+def test_a_member_whose_log_removes_all_others_stays_as_it_is() -> None:
+    disk = begun(change(2, ConfChangeType.REMOVE, 1), change(3, ConfChangeType.REMOVE, 3), commit=3)
+    files = open_storage(disk, WAL_DIR, SNAP_DIR, InlineSyncer(), Pause, CONFIG)
+    finish(force_new_cluster(files, Ledger(), ClusterVersion()))
+    assert (files.storage.last_index, disk.open_handles) == (3, 0)

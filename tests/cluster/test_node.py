@@ -18,6 +18,7 @@ from cluster.proposals import MAX_COMMAND_BYTES
 from cluster.storage.wal.record import MAX_PAYLOAD_BYTES
 from cluster.transport.frame import MAX_FRAME_BYTES
 from raft import confchange
+from raft.candidate import TRANSFER
 from raft.config import Config
 from raft.messages import ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType
 from tests.cluster import node_harness
@@ -579,5 +580,84 @@ def test_a_vote_does_not_contain_a_time_that_only_the_wall_clock_says() -> None:
             cluster.nodes[1].receive(Message(MessageType.VOTE, 1, 2, 1))
             await until(lambda: sent)
             assert (sent[0].type, sent[0].stamp_ns) == (MessageType.VOTE_RESP, 0)
+
+    in_simulated_time(scenario())
+
+
+def test_a_vote_contains_the_time_of_the_last_leader() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            sent: list[Message] = []
+            cluster.network.is_lost = sent.append
+            cluster.nodes[1].receive(Message(MessageType.HEARTBEAT, 1, 2, 1, stamp_ns=10**15))
+            cluster.nodes[1].receive(Message(MessageType.VOTE, 1, 3, 2, context=TRANSFER))
+            await until(lambda: sent)
+            assert [message.stamp_ns >= 10**15 for message in sent if message.type == MessageType.VOTE_RESP] == [True]
+
+    in_simulated_time(scenario())
+
+
+def test_a_new_leader_sends_the_time_of_its_wall_clock_before_its_first_write() -> None:
+    async def scenario() -> None:
+        cluster = Cluster(3)
+        cluster.wall_ns = 10**15
+        async with cluster:
+            await cluster.elect()
+            await asyncio.sleep(2 * TICK_SECONDS)
+            cluster.wall_ns = 0
+            assert cluster.follower().now_ns() >= 10**15
+
+    in_simulated_time(scenario())
+
+
+def test_a_late_heartbeat_of_the_same_leader_in_an_earlier_term_does_not_set_the_time() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            node = cluster.nodes[1]
+            for term, stamp_ns in ((5, 10**12), (4, 10**15)):
+                node.receive(Message(MessageType.HEARTBEAT, 1, 2, term, stamp_ns=stamp_ns))
+            await asyncio.sleep(TICK_SECONDS)
+            assert 10**12 <= node.now_ns() < 10**13
+
+    in_simulated_time(scenario())
+
+
+def test_entries_from_the_leader_do_not_stop_the_time_of_a_follower() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            node = cluster.nodes[1]
+            node.receive(Message(MessageType.HEARTBEAT, 1, 2, 1, stamp_ns=10**12))
+            await asyncio.sleep(2 * TICK_SECONDS)
+            before = node.now_ns()
+            node.receive(Message(MessageType.APP, 1, 2, 1))
+            await asyncio.sleep(TICK_SECONDS)
+            assert node.now_ns() > before
+
+    in_simulated_time(scenario())
+
+
+def test_a_read_goes_to_a_new_leader_without_a_pause() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            node = cluster.nodes[1]
+            cluster.network.is_lost = lost = Mock(return_value=True)
+            read(node)
+            for leader in (2, 3):
+                node.receive(Message(MessageType.HEARTBEAT, 1, leader, term=leader))
+                await asyncio.sleep(TICK_SECONDS / 4)
+            sent = [call.args[0] for call in lost.call_args_list]
+            assert {message.to for message in sent if message.type == MessageType.READ_INDEX} == {2, 3}
+
+    in_simulated_time(scenario())
+
+
+def test_late_heartbeats_add_up() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            leader = await cluster.elect()
+            for disk in cluster.disks.values():
+                disk.seconds = LATE_SECONDS
+            propose(leader, "x")
+            await until(lambda: leader.heartbeats_late >= 4)
 
     in_simulated_time(scenario())

@@ -63,3 +63,10 @@ def test_one_promotion_runs_at_a_time_and_a_learner_that_stays_does_not_block_it
         _, member, done = node.change_membership.call_args.args
         assert (member.id, node.change_membership.call_count) == (3, count)
         done(result)
+
+
+def test_of_two_learners_that_have_caught_up_only_one_is_promoted_at_first() -> None:
+    status = Mock(last_index=5, progress=dict.fromkeys((2, 3), Mock(match=5, recent_active=True)))
+    node = Mock(membership=Membership(7, [LEARNER, LEARNER._replace(id=3)]))
+    Promotion(node, Mock(role=Role.LEADER, conf_state=ConfState((1,), (2, 3)), status=lambda: status)).check()
+    assert node.change_membership.call_count == 1

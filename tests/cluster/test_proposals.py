@@ -159,14 +159,15 @@ def test_commands_are_refused_when_too_many_wait(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(module, "MAX_WAITING_COMMANDS", 2)
     proposals, answers = asked("a", "b", "c")
     assert [type(answer) for answer in answers] == [TooManyRequests]
+    assert len(proposals) == 2
     propose(proposals)
     proposals.ask("d", answers.append, 0.0)
     assert len(answers) == 1
 
 
 def test_a_command_over_the_size_limit_is_refused() -> None:
-    _, answers = asked(b"x" * MAX_COMMAND_BYTES)
-    assert [type(answer) for answer in answers] == [RequestTooLarge]
+    proposals, answers = asked(b"x" * MAX_COMMAND_BYTES)
+    assert ([type(answer) for answer in answers], len(proposals)) == ([RequestTooLarge], 0)
 
 
 def test_proposal_ids_stay_within_64_bits() -> None:
@@ -187,3 +188,17 @@ def test_a_postponed_write_stays_before_later_ones() -> None:
     postpone_all(proposals)
     proposals.ask("young", answers.append, 0.0)
     assert [commands(proposal) for proposal in proposals.take_due()] == [["old"], ["young"]]
+
+
+def test_a_lost_write_does_not_displace_a_postponed_one() -> None:
+    proposals, answers = asked("lost")
+    propose(proposals, term=1)
+    proposals.ask("postponed", answers.append, 0.0)
+    postpone_all(proposals)
+    proposals.repeat_lost(applied_term=2)
+    assert sorted(command for due in proposals.take_due() for command in commands(due)) == ["lost", "postponed"]
+
+
+def test_many_small_commands_fill_several_proposals() -> None:
+    proposals, _ = asked(*[bytes(MAX_BATCH_BYTES // 4)] * 7)
+    assert [len(commands(proposal)) for proposal in proposals.take_due()] == [3, 3, 1]

@@ -94,3 +94,37 @@ def test_a_repeated_read_is_answered_once_and_then_forgotten() -> None:
         reads.ask_again(sent_before=1.0)
     assert answers == [None]
     assert reads.take_expired(begun_before=1.0) == []
+
+
+def test_a_round_is_repeated_when_it_is_old_and_its_repetition_is_not() -> None:
+    reads = Reads()
+    for _ in range(2):
+        asked(reads, 1)
+        reads.begin_round(now=5.0)
+        for sent_before, waiting in ((5.0, 0), (5.1, 1)):
+            reads.ask_again(sent_before)
+            assert len(reads) == waiting
+        reads.begin_round(now=6.0)
+        reads.ask_again(sent_before=99.0)
+        assert len(reads) == 0
+
+
+def test_a_new_leader_is_asked_once_for_each_open_or_dropped_read() -> None:
+    reads = Reads()
+    asked(reads, 1)
+    reads.confirm([ReadState(0, reads.begin_round(now=0.0))])
+    asked(reads, 1)
+    reads.begin_round(now=0.0)
+    for _ in range(2):
+        reads.ask_new_leader()
+        assert len(reads) == 2
+
+
+def test_a_read_that_has_timed_out_gets_no_second_answer() -> None:
+    reads = Reads()
+    answers = asked(reads, 1)
+    context = reads.begin_round(now=0.0)
+    reads.take_expired(begun_before=1.0)
+    reads.confirm([ReadState(1, context)])
+    reads.answer(applied_index=1)
+    assert answers == []

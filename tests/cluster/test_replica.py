@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import random
 import socket
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -31,8 +33,14 @@ from cluster import (
     real_runtime,
 )
 from cluster.codec import pack_commands, pack_value, with_prefix
+from cluster.errors import NotCapable, NotEnoughStartedMembers, Stopped
+from cluster.members import membership
+from cluster.members.cluster_version import Version
+from cluster.replica import HAND_OVER_SECONDS, LAST_SAVE_SECONDS
+from cluster.storage.snapshot_files import Snapshotter
 from cluster.storage.syncer import InlineSyncer
-from raft.messages import Entry, Message, MessageType
+from raft import confchange
+from raft.messages import ConfChange, ConfChangeType, ConfState, Entry, EntryType, Message, MessageType, Snapshot
 from tests.cluster.storage.storage_harness import CONFIG, SNAP_DIR, WAL_DIR
 from tests.cluster.transport.transport_harness import Scripted
 from tests.support.disk import FakeDisk
@@ -40,6 +48,7 @@ from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
 DEADLINE_SECONDS = 20.0
+NEWCOMER = membership.Member(9, "", ("http://new:1",))
 
 
 class Counter:
@@ -141,6 +150,7 @@ class Alone:
 
     def __init__(self, name: str = "a", names: str = "ab") -> None:
         self.disk, self.sent = FakeDisk(), list[Message]()
+        self.peers: dict[int, Sequence[str]] = {}
         self.children: list[asyncio.Task[None] | None] = []
         initial = InitialCluster(name, {each: (f"http://{each}:1",) for each in names}, "counters")
         create_first_member(self.disk, DataDir("/", WAL_DIR, SNAP_DIR, []), initial, Counter().dump())
@@ -150,7 +160,7 @@ class Alone:
             random=random.Random(seed), monotonic_ns=lambda: 0, wall_ns=lambda: 0, run_in_child=self.endless_child
         )
         files = open_storage(self.disk, WAL_DIR, SNAP_DIR, InlineSyncer())
-        self.replica = Replica(files, Counter(), self, runtime, ReplicaConfig(**config))  # type: ignore[arg-type]
+        self.replica = Replica(files, Counter(), self, runtime, ReplicaConfig(**config))
         return self.replica
 
     @contextlib.asynccontextmanager
@@ -171,16 +181,22 @@ class Alone:
         self.replica.receive(Message(kind, self.replica.id, self.other, 2, **fields))
         await asyncio.sleep(0.001)
 
-    async def lead(self) -> None:
+    async def win(self) -> None:
         self.replica.node.campaign()
         await asyncio.sleep(0.001)
         await self.hear(MessageType.PRE_VOTE_RESP)
         await self.hear(MessageType.VOTE_RESP)
+
+    async def lead(self) -> None:
+        await self.win()
         await self.hear(MessageType.APP_RESP, index=self.replica.storage.last_index)
         assert self.replica.node.is_leader
 
     def send(self, messages: Iterable[Message]) -> None:
         self.sent += messages
+
+    def add_peer(self, member_id: int, urls: Sequence[str]) -> None:
+        self.peers[member_id] = urls
 
     async def stop(self) -> None:
         self.is_stopped = True
@@ -188,7 +204,7 @@ class Alone:
     def ignore(self, *arguments: object) -> None:
         pass
 
-    start = add_peer = active_since = version_of = ignore
+    start = remove_peer = ask_members = active_since = version_of = ignore
 
 
 def test_a_single_member_leads_after_its_first_tick_and_then_raises_the_version() -> None:
@@ -339,5 +355,193 @@ def test_a_member_publishes_its_client_urls() -> None:
         async with Alone(names="a").running(name="a", client_urls=("http://a:2379",)) as replica:
             await asyncio.sleep(1)
             assert [member.client_urls for member in replica.membership.members] == [("http://a:2379",)]
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("ok", "then"), [(True, MessageType.APP), (False, MessageType.SNAP)])
+def test_entries_follow_a_snapshot_only_if_it_has_arrived(ok: bool, then: MessageType) -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            await alone.win()
+            await alone.hear(MessageType.APP_RESP, index=1, reject=True)
+            assert alone.sent[-1].type == MessageType.SNAP
+            replica.report_snapshot(alone.other, ok)
+            await asyncio.sleep(0.001)
+            alone.sent.clear()
+            await alone.hear(MessageType.HEARTBEAT_RESP)
+            assert [message.type for message in alone.sent] == [then]
+
+    in_simulated_time(scenario())
+
+
+def test_a_snapshot_brings_state_peers_and_a_time_that_counts_after_a_restart() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            assert alone.peers.keys() == {replica.id, alone.other}
+            members = membership.Membership(7, [*replica.membership.members, NEWCOMER])
+            snapshot = Snapshot(5, 2, ConfState(members.voters))
+            Snapshotter(alone.disk, SNAP_DIR).write(snapshot, pack_value([members.pack(), 10**15]), [b"42"])
+            await alone.hear(MessageType.SNAP, snapshot=snapshot)
+            assert (replica.node.status.applied_index, alone.peers[NEWCOMER.id]) == (5, NEWCOMER.peer_urls)
+        assert alone.open().node.now_ns() == 10**15
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("takes_over", [True, False])
+def test_a_leader_that_stops_waits_a_limited_time_for_its_successor(takes_over: bool) -> None:
+    async def scenario() -> None:
+        (alone := Alone()).open(tick_seconds=1.0).start()
+        await alone.lead()
+        stopping = asyncio.create_task(alone.replica.stop())
+        await asyncio.sleep(HAND_OVER_SECONDS / 2)
+        assert (alone.sent[-1].type, stopping.done()) == (MessageType.TIMEOUT_NOW, False)
+        if takes_over:
+            alone.replica.receive(Message(MessageType.HEARTBEAT, alone.replica.id, alone.other, 3))
+        await asyncio.wait_for(stopping, HAND_OVER_SECONDS / (10 if takes_over else 1))
+
+    in_simulated_time(scenario())
+
+
+def test_a_stop_waits_a_limited_time_for_space_on_the_disk_and_answers_the_write() -> None:
+    async def scenario() -> None:
+        (alone := Alone(names="a")).open().start()
+        await asyncio.sleep(1)
+        alone.disk.fail = lambda call, path: errno.ENOSPC if call == "pwrite" else None
+        answers: list[object] = []
+        alone.replica.node.propose(1, answers.append)
+        await asyncio.sleep(0.001)
+        stopping = asyncio.create_task(alone.replica.stop())
+        await asyncio.sleep(LAST_SAVE_SECONDS - 1)
+        assert answers == []
+        await asyncio.wait_for(stopping, 2)
+        assert [type(answer) for answer in answers] == [Stopped]
+
+    in_simulated_time(scenario())
+
+
+def test_a_failed_check_ends_the_member_with_its_exception() -> None:
+    async def scenario() -> None:
+        async with Alone().running() as replica:
+            replica.at_each_tick(lambda: 1 // 0)
+            with pytest.raises(ZeroDivisionError):
+                await asyncio.wait_for(replica.wait(), 1)
+
+    in_simulated_time(scenario())
+
+
+def test_a_follower_ends_when_it_has_applied_its_removal() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            change = ConfChange(ConfChangeType.REMOVE, replica.id, pack_value([1, [replica.id, "", [], []]]))
+            removal = Entry(2, 2, EntryType.CONF_CHANGE, confchange.encode(change))
+            await alone.hear(MessageType.APP, log_term=1, index=1, entries=(removal,), commit=2)
+            assert (replica.ended.is_set(), replica.removed) == (True, True)
+
+    in_simulated_time(scenario())
+
+
+def test_an_unknown_peer_is_checked() -> None:
+    async def scenario() -> None:
+        async with Alone().running() as replica:
+            replica.report_unknown_peer(NEWCOMER.id, NEWCOMER.peer_urls)
+            assert replica.unknown_peers.is_checking
+
+    in_simulated_time(scenario())
+
+
+def test_a_learner_is_promoted_as_soon_as_it_has_caught_up() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone(names="a")).running(tick_seconds=1.0) as replica:
+            await asyncio.sleep(1.1)
+            replica.node.change_membership(ConfChangeType.ADD_LEARNER, NEWCOMER, alone.ignore)
+            await asyncio.sleep(0.1)
+            replica.receive(Message(MessageType.APP_RESP, replica.id, NEWCOMER.id, 2, index=2))
+            await asyncio.sleep(0.1)
+            assert NEWCOMER.id in replica.membership.voters
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("strict", "refusals"), [(True, [NotEnoughStartedMembers]), (False, [])])
+def test_only_a_strict_member_refuses_a_removal_that_loses_the_majority(strict: bool, refusals: list[type]) -> None:
+    async def scenario() -> None:
+        async with Alone().running(strict_reconfig=strict) as replica:
+            answers: list[object] = []
+            for member in (NEWCOMER, membership.Member(replica.id, "", ())):
+                replica.node.change_membership(ConfChangeType.REMOVE, member, answers.append)
+            assert [type(answer) for answer in answers] == [membership.MemberNotFound, *refusals]
+            assert replica.node.proposals_pending == 1 + (not strict), "the first one publishes its name"
+
+    in_simulated_time(scenario())
+
+
+def test_a_command_that_is_newer_than_the_cluster_is_refused() -> None:
+    async def scenario() -> None:
+        async with Alone().running(version="0.2.0", since=lambda command: Version(0, command)) as replica:
+            answers: list[object] = []
+            for command in (1, 2):
+                replica.node.propose(command, answers.append)
+            assert [type(answer) for answer in answers] == [NotCapable]
+
+    in_simulated_time(scenario())
+
+
+def test_no_request_waits_for_a_tick() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running(tick_seconds=1.0) as replica:
+            await alone.lead()
+            await asyncio.sleep(0.01)
+            node = replica.node
+            for ask in (partial(node.propose, 1), node.read_index, partial(node.publish, NEWCOMER)):
+                alone.sent.clear()
+                ask(alone.ignore)
+                await asyncio.sleep(0.01)
+                assert alone.sent
+                await alone.hear(MessageType.APP_RESP, index=replica.storage.last_index)
+                await asyncio.sleep(0.01)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("term", "now_ns"), [(2, 10**15), (1, 0)])
+def test_a_candidate_takes_the_time_from_the_votes_of_its_election(term: int, now_ns: int) -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            replica.node.campaign()
+            await asyncio.sleep(0.001)
+            await alone.hear(MessageType.PRE_VOTE_RESP)
+            replica.receive(Message(MessageType.VOTE_RESP, replica.id, alone.other, term, stamp_ns=10**15))
+            await asyncio.sleep(0.001)
+            assert replica.node.now_ns() == now_ns
+
+    in_simulated_time(scenario())
+
+
+def test_a_leader_drops_a_forwarded_write_during_a_transfer_and_continues() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            await alone.lead()
+            replica.node.transfer_leadership()
+            await asyncio.sleep(0.001)
+            proposal = Entry(0, 0, data=with_prefix(2, pack_commands(1, [pack_value(1)])))
+            await alone.hear(MessageType.PROP, entries=(proposal,))
+            assert not replica.ended.is_set()
+
+    in_simulated_time(scenario())
+
+
+def test_each_new_commit_index_is_sent_without_new_entries() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running(tick_seconds=1.0) as replica:
+            await alone.lead()
+            replica.node.propose(1, alone.ignore)
+            replica.node.publish(NEWCOMER, alone.ignore)
+            await asyncio.sleep(0.01)
+            for index in (replica.storage.last_index - 1, replica.storage.last_index):
+                await alone.hear(MessageType.APP_RESP, index=index)
+                await asyncio.sleep(0.01)
+                assert alone.sent[-1].commit == index
 
     in_simulated_time(scenario())

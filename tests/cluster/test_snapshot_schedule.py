@@ -6,6 +6,7 @@ import asyncio
 import errno
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
@@ -208,3 +209,23 @@ def test_only_one_child_process_runs_at_a_time() -> None:
         assert len(state.created) == 2
 
     scenario(test)
+
+
+def test_the_child_process_writes_the_state_with_pauses() -> None:
+    state, parts = Mock(applied_commands=1), Mock()
+    parts.create_task.side_effect = lambda finishing: finishing.close()
+    parts.monotonic.return_value = state.applied_bytes = 0
+    SnapshotSchedule(
+        applier=state,
+        state_machine=state,
+        storage=parts,
+        files=parts,
+        conf_state=ConfState,
+        runtime=parts,
+        snapshot_count=1,
+    ).check()
+    assert not state.dump.called, "the event loop would wait for it"
+    (work,) = parts.run_in_child.call_args.args
+    work()
+    parts.with_pauses.assert_called_once_with(state.dump())
+    assert parts.write.call_args.args[1:] == (state.header(), parts.with_pauses())

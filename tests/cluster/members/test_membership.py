@@ -120,3 +120,8 @@ def test_a_promoted_learner_is_like_any_other_voter() -> None:
     apply(membership, ConfChangeType.ADD_LEARNER, B._replace(stays_learner=True))
     apply(membership, ConfChangeType.ADD_VOTER, B)
     assert membership.get(B.id) == B
+
+
+def test_a_learner_cannot_be_added_twice() -> None:
+    with pytest.raises(MemberExists):
+        apply(Membership(9, [A, B._replace(is_learner=True)]), ConfChangeType.ADD_LEARNER, B)

@@ -37,3 +37,7 @@ def test_a_removal_is_allowed_if_the_reachable_members_keep_a_majority(
 
 def test_adding_a_learner_is_always_allowed() -> None:
     check_reconfiguration(ConfChange(ConfChangeType.ADD_LEARNER, 9), {1, 2, 3}, {1})
+
+
+def test_the_urls_of_a_voter_can_change_while_only_a_bare_majority_is_reachable() -> None:
+    check_reconfiguration(ConfChange(ConfChangeType.UPDATE, 1), voters=(1, 2, 3), reachable={1, 2})

@@ -104,3 +104,10 @@ def test_one_peer_is_checked_at_a_time() -> None:
     questions = dict(bench.transport.questions)
     bench.unknown_peers.check(10, STATED)
     assert bench.transport.questions == questions
+
+
+def test_half_of_the_members_are_no_majority() -> None:
+    bench = Bench(4)
+    bench.answer(2, 1, 2)
+    bench.fail(3, 4)
+    assert bench.transport.added == [(PEER, STATED)]
