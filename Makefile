@@ -13,6 +13,7 @@ SINGLE ?= 300
 CHANGES ?= 1000
 CLUSTER ?= 100
 JOBS ?= 4
+SUITE ?= trixie
 FAULT_TESTS := tests/faults tests/security tests/jepsen/faults
 BIN := .venv/bin
 MEMBERS := infra1 infra2 infra3
@@ -24,7 +25,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry test test-compiled test-faults test-docker install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick restless powercuts fuzz
+.PHONY: help run registry test test-compiled test-faults test-docker test-debian install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick restless powercuts fuzz
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
@@ -41,6 +42,7 @@ help:
 	@echo 'make test-compiled       run the tests with compiled modules'
 	@echo 'make test-faults         test power cuts, broken disks, wrong clocks and attacks on the ports'
 	@echo 'make test-docker         test with real Docker daemons on simulated hosts (as root)'
+	@echo 'make test-debian         run the tests with compiled modules on another Debian; SUITE=trixie (as root)'
 	@echo 'make sim                 simulate clusters with random faults; SEEDS=500 STEPS=5000, or a single SEED=7'
 	@echo 'make sim-mutants         check that the simulation finds known bugs, and write docs/simulation.md; RESUME=1'
 	@echo 'make conformance         send random requests to etcd and etcdpy, and compare; SEEDS=20 REQUESTS=2000'
@@ -89,6 +91,9 @@ test-faults: .venv/ready-dev
 
 test-docker: .venv/ready-dev
 	$(BIN)/python -m pytest tests/docker
+
+test-debian:
+	.ci/debian $(SUITE) bash -c '.ci/packages && make test-compiled test'
 
 sim: SEEDS = 500
 sim: .venv/ready-dev
