@@ -130,3 +130,9 @@ def test_a_change_without_any_message_is_work_for_the_caller() -> None:
         learner.tick()
     assert learner.has_ready()
     assert learner.ready().soft_state == SoftState(0, Role.FOLLOWER)
+
+
+def test_an_empty_proposal_becomes_an_entry() -> None:
+    pair = raw, _ = lead()
+    raw.propose(b"")
+    assert [(entry.index, entry.data) for entry in pay(pair).entries] == [(2, b"")]

@@ -638,7 +638,10 @@ def test_a_rejected_client_is_logged_once_and_many_do_not_fill_the_log(
     assert [vars(line)["fields"]["remote"] for line in caplog.records] == ["a", "b"]
 
 
-def test_a_new_file_is_noticed_even_with_the_size_and_the_time_of_the_old_one(loop: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("in_place", [False, True])
+def test_a_new_file_is_noticed_even_with_the_size_and_the_time_of_the_old_one(
+    loop: str, in_place: bool, tmp_path: Path
+) -> None:
     """Images and package managers give all files the same time. The expiry changes without a new connection."""
     trusted, new = tmp_path / "trusted.pem", tmp_path / "new.pem"
     authorities = Authority(tmp_path, "old", days=10), Authority(tmp_path, "renewed", days=20)
@@ -647,7 +650,14 @@ def test_a_new_file_is_noticed_even_with_the_size_and_the_time_of_the_old_one(lo
         os.utime(file, (0, 0))
     tls = Tls(authorities[0].tls_config(authorities[0].issue("server"), trusted_ca_file=str(trusted)))
     before = tls.expiries[str(trusted)]
-    new.replace(trusted)
+    if in_place:  # as with `cp -p`
+        changed_ns = trusted.stat().st_ctime_ns
+        trusted.write_bytes(new.read_bytes())
+        os.utime(trusted, (0, 0))
+        while trusted.stat().st_ctime_ns == changed_ns:  # the clock of a file system advances in steps
+            os.utime(trusted, (0, 0))
+    else:
+        new.replace(trusted)
     assert tls.expiries[str(trusted)] > before
 
 

@@ -63,6 +63,7 @@ def test_debug_vars() -> None:
         ('{"Level":"info"', 400, "Invalid json body"),
         ("{}", 400, "Invalid log level "),
         ('{"Level":"nope"}', 400, "Invalid log level nope"),
+        ('{"Level":"info","level":"nope"}', 400, "Invalid log level nope"),
     ],
 )
 def test_log_level(body: str, status: int, message: str | None) -> None:

@@ -90,6 +90,10 @@ def test_plain_http_on_other_addresses_gives_a_warning(host: str, kind: str, fie
         ({"peer_auto_tls": True}, "does not verify their identity"),
         ({"peer_cert_file": "c", "peer_key_file": "k"}, "--peer-trusted-ca-file is not given"),
         ({"auto_tls": True, "cert_file": "c", "key_file": "k"}, "--auto-tls is ignored"),
+        (
+            {"peer_auto_tls": True, "peer_cert_file": "c", "peer_key_file": "k", "peer_trusted_ca_file": "a"},
+            "--peer-auto-tls is ignored",
+        ),
     ],
 )
 def test_settings_that_are_less_secure_than_they_seem_give_a_warning(settings: dict[str, Any], reason: str) -> None:

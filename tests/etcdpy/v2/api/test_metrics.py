@@ -35,3 +35,9 @@ def test_only_present_watchers_count() -> None:
     watchers = [store.watch("/a", False, True, 0, lambda event: None, lambda: None) for _ in range(3)]
     store.unwatch(watchers[0])
     assert value("etcd_debugging_store_watchers", store) == 2
+
+
+def test_only_successful_reads_count() -> None:
+    store = Store()
+    store.stats.counters.update(getsSuccess=1, getsFail=2)
+    assert value("etcd_debugging_store_reads_total", store) == 1

@@ -237,3 +237,10 @@ def test_members_reach_the_same_state_with_and_without_snapshots(seed: int) -> N
             fresh.load(second.dump())
             second = fresh
     assert b"".join(first.dump()) == b"".join(second.dump())
+
+
+def test_reading_and_writing_are_revoked_separately() -> None:
+    auth = machine().auth
+    auth.put_role(Role("app", Permissions(("/a", "/b"), ("/a", "/b"))))
+    changed = auth.put_role(Role("app", revoke=Permissions(read=("/a",), write=("/b",))))
+    assert changed.permissions == Permissions(read=("/b",), write=("/a",))
