@@ -69,7 +69,7 @@ run: private SHELL := bash
 run: .venv/ready pki/issued
 	@exec > >(trap "" HUP INT PIPE QUIT TERM; exec tee /dev/null); \
 	trap 'trap "" HUP INT QUIT TERM; kill $$honchos $$compiler 2>/dev/null' HUP INT QUIT TERM; \
-	$(COMPILE) --in-background & compiler=$$!; \
+	$(COMPILE) --in-background & compiler=$$!; disown; \
 	for member in $$(sed -n 's/:.*//p' Procfile); do setsid $(BIN)/honcho start $$member & honchos="$$honchos $$!"; done; \
 	wait $$honchos || wait $$honchos; kill $$compiler 2>/dev/null || true
 
@@ -182,16 +182,18 @@ pki/issued: pki/ca.pem
 	$(BIN)/etcdpyctl pki issue peer $(MEMBERS) --host 127.0.0.1 --force
 	@touch $@
 
-# The packages for `make run`, and the setuptools version that installs the checkout itself.
+# The packages for `make run`, and the setuptools version that installs the checkout itself. Without bytecode for all of
+# their modules, the first start is a quarter faster: Python compiles only those that it imports.
 .venv/ready: requirements.txt pyproject.toml
 	test -x $(BIN)/python || $(PYTHON) -m venv .venv
-	$(PIP_INSTALL) --require-hashes --no-deps -r requirements.txt
+	$(PIP_INSTALL) --no-compile --require-hashes --no-deps -r requirements.txt
 	$(PIP_INSTALL) --no-build-isolation --no-deps -e .
 	@touch $@
 
 # Without build isolation, because python-etcd is built from source with that setuptools version.
 .venv/ready-dev: .venv/ready requirements-dev.txt
 	$(PIP_INSTALL) --require-hashes --no-deps --use-pep517 --no-build-isolation -r requirements-dev.txt
+	$(BIN)/python -m compileall -q -j 0 .venv/lib
 	@touch $@
 
 PIP_COMPILE := .venv/lock/bin/pip-compile --quiet --upgrade --generate-hashes --allow-unsafe --strip-extras \

@@ -98,6 +98,7 @@ def stop(terminal: Terminal, directory: Path, urls: list[str]) -> None:
     assert terminal.wait() == -signal.SIGINT, terminal.shown  # as usual for make and Ctrl-C
     assert "***" not in terminal.shown
     assert "Traceback" not in terminal.shown
+    assert "Killed" not in terminal.shown
     for url in urls:
         with pytest.raises(urllib.error.URLError, match="refused"):
             call(directory, f"{url}/health")
