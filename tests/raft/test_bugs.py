@@ -149,16 +149,16 @@ def test_a_leader_without_its_majority_steps_down_and_keeps_its_term() -> None:
     assert (net[1].lead, net[1].term) == (0, 1)
 
 
-@pytest.mark.parametrize("who", [4, 5])
-def test_learners_and_non_members_never_start_an_election(who: int) -> None:
+@pytest.mark.parametrize("member", [4, 5])
+def test_learners_and_non_members_never_start_an_election(member: int) -> None:
     net = Network(3, learners=[4], outsiders=[5])
-    net[who].campaign()
+    net[member].campaign()
     for _ in range(100):
-        net[who].tick()
-    net.nodes[who].start()
+        net[member].tick()
+    net.nodes[member].start()
     for _ in range(100):
-        net[who].tick()
-    assert (net[who].role, net[who].term) == (Role.FOLLOWER, 0)
+        net[member].tick()
+    assert (net[member].role, net[member].term) == (Role.FOLLOWER, 0)
 
 
 def test_a_member_with_a_membership_change_to_apply_starts_no_election() -> None:

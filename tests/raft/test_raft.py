@@ -83,14 +83,14 @@ def test_uncommitted_entries_of_earlier_leaders_count() -> None:
         leader.propose(b"123")
 
 
-@pytest.mark.parametrize("who", [1, 2])
-def test_callers_are_told_when_a_change_of_leader_drops_their_reads(who: int) -> None:
+@pytest.mark.parametrize("member", [1, 2])
+def test_callers_are_told_when_a_change_of_leader_drops_their_reads(member: int) -> None:
     net = Network(3)
     net.elect(1)
     net.isolate(1)
-    net[who].read_index(b"r")
+    net[member].read_index(b"r")
     net.tick(40)
-    assert net.nodes[who].read_states == [ReadState(0, b"r")]
+    assert net.nodes[member].read_states == [ReadState(0, b"r")]
 
 
 def test_a_member_that_leads_again_has_forgotten_its_earlier_leadership() -> None:
