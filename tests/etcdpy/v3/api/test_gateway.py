@@ -1,4 +1,4 @@
-"""Requests to the JSON gateway: limits, and who may use it."""
+"""Requests to the JSON gateway: limits and permissions."""
 
 from __future__ import annotations
 
