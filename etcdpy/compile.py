@@ -101,7 +101,8 @@ def _show_progress(checkout: Path, ended: threading.Event) -> None:
     """On a terminal, updates one line every second. Otherwise, prints a line for each step."""
     began, shown = time.monotonic(), ""
     while not ended.wait(1):
-        step = _step(checkout)
+        begun = _log(checkout).read_text().count("building '") if _log(checkout).exists() else 0
+        step = {0: "checking types", 1: "the C compiler takes some minutes"}.get(begun, "linking the modules")
         if sys.stdout.isatty():
             print(f"\rCompiling, {time.monotonic() - began:.0f} s: {step:<60}", end="", flush=True)
         elif step != shown:
@@ -109,12 +110,6 @@ def _show_progress(checkout: Path, ended: threading.Event) -> None:
         shown = step
     if shown and sys.stdout.isatty():
         print()
-
-
-def _step(checkout: Path) -> str:
-    """The present step of the running build, which another process may have started."""
-    begun = _log(checkout).read_text().count("building '") if _log(checkout).exists() else 0
-    return {0: "checking types", 1: "the C compiler takes some minutes"}.get(begun, "linking the modules")
 
 
 @contextmanager

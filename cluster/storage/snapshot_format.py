@@ -78,8 +78,10 @@ class _TemporaryFile:
 def encoded(snapshot: Snapshot, header: bytes, pieces: Iterable[bytes]) -> Iterator[bytes]:
     """Yields the content of a snapshot file."""
     yield _MAGIC
+    voters, learners = snapshot.conf_state
+    first = msgpack.packb((FORMAT_VERSION, snapshot.index, snapshot.term, voters, learners, header))
     frames = checksum = 0
-    for data in chain([_pack_first(snapshot, header)], pieces):
+    for data in chain([first], pieces):
         frames += 1
         checksum = _checksum(len(data), data, checksum)
         yield _FRAME.pack(len(data), checksum) + data
@@ -226,12 +228,6 @@ class _RawFile(io.RawIOBase):
 
 def _checksum(length: int, data: bytes, before: int) -> int:
     return zlib.crc32(data, zlib.crc32(_LENGTH.pack(length), before))
-
-
-def _pack_first(snapshot: Snapshot, header: bytes) -> bytes:
-    voters, learners = snapshot.conf_state
-    packed: bytes = msgpack.packb((FORMAT_VERSION, snapshot.index, snapshot.term, voters, learners, header))
-    return packed
 
 
 def _unpack_first(data: bytes) -> tuple[Snapshot, bytes]:

@@ -57,7 +57,12 @@ class InboundStream:
         try:
             messages = self._reader.feed(data)
             for message in messages:
-                self._check(message)
+                if message.to != self._member_id:
+                    raise FrameError("message for another member")
+                if message.sender != self.sender:
+                    raise FrameError("message with another member's id as sender")
+                if message.type == MessageType.SNAP:
+                    raise FrameError("SNAP message on a message stream")
         except FrameError as error:
             self._reject(str(error))
             return
@@ -73,14 +78,6 @@ class InboundStream:
         self._http_protocol.connection_lost(exc)
         if not self.closed.done():
             self.closed.set_result(None)
-
-    def _check(self, message: Message) -> None:
-        if message.to != self._member_id:
-            raise FrameError("message for another member")
-        if message.sender != self.sender:
-            raise FrameError("message with another member's id as sender")
-        if message.type == MessageType.SNAP:
-            raise FrameError("SNAP message on a message stream")
 
     def _check_idle(self, silent_rounds: int) -> None:
         # One silent round is not enough: after a pause of this process, the timer may run before the waiting data is

@@ -35,14 +35,12 @@ def export_(target: Target, key: str, output: IO[str]) -> None:
     """
     with client_of(target) as etcd:
         node = etcd.get(key, recursive=True, sorted=True, quorum=True)
-    output.writelines(json.dumps(_fields(one), ensure_ascii=False) + "\n" for one in walk(node) if one.key != "/")
-
-
-def _fields(node: Node) -> dict[str, Any]:
-    content: dict[str, Any] = {"dir": True} if node.dir else {"value": node.value}
-    lifetime = {} if node.ttl is None else {"ttl": node.ttl}
-    indexes = {"createdIndex": node.created_index, "modifiedIndex": node.modified_index}
-    return {"key": node.key, **content, **lifetime, **indexes}
+    for one in walk(node):
+        if one.key != "/":
+            content: dict[str, Any] = {"dir": True} if one.dir else {"value": one.value}
+            lifetime = {} if one.ttl is None else {"ttl": one.ttl}
+            indexes = {"createdIndex": one.created_index, "modifiedIndex": one.modified_index}
+            output.write(json.dumps({"key": one.key, **content, **lifetime, **indexes}, ensure_ascii=False) + "\n")
 
 
 @click.command("import")

@@ -22,6 +22,10 @@ class ConnectionFailed(Exception):
         self.sent = sent
         self.silent = silent
 
+    def had_no_effect(self, request: Request) -> bool:
+        """Whether the member has closed the connection, and the request has surely changed nothing."""
+        return not self.silent and not (self.sent and request.writes)
+
 
 class Request:
     """One request for any member. An `anonymous` one doesn't contain the user's name and password."""

@@ -113,7 +113,11 @@ def _value_at(text: str, start: int, *, is_stream: bool) -> tuple[Parsed, int]:
         value: Parsed
         value, end = _DECODER.raw_decode(text, start)
     except json.JSONDecodeError as error:
-        raise JsonError(_explained(text, error, is_stream)) from None
+        at, context = _place_of(text, error)
+        if is_stream and at >= len(text):
+            raise JsonError("unexpected EOF") from None
+        reason = f"invalid character {_quoted(text, at)} {context}" if context else "unexpected end of JSON input"
+        raise JsonError(reason) from None
     except RecursionError:
         raise JsonError("exceeded max depth") from None
     return value, _after_space(text, end)
@@ -151,14 +155,6 @@ def _quoted(text: str, at: int) -> str:
     """The character in single quotes. Go shows one byte, and a space at the end of the text."""
     char = chr(text[at].encode()[0]) if at < len(text) else " "
     return {"'": r"'\''", '"': "'\"'"}.get(char) or f"'{go_quote(char)[1:-1]}'"
-
-
-def _explained(text: str, error: json.JSONDecodeError, is_stream: bool) -> str:
-    """Go's text for Python's error."""
-    at, context = _place_of(text, error)
-    if is_stream and at >= len(text):
-        return "unexpected EOF"
-    return f"invalid character {_quoted(text, at)} {context}" if context else "unexpected end of JSON input"
 
 
 def _place_of(text: str, error: json.JSONDecodeError) -> tuple[int, str]:

@@ -72,8 +72,9 @@ class Framing(NamedTuple):
 def encode(response: Response, date: str, framing: Framing = Framing()) -> bytes:  # noqa: B008 - immutable
     """Encodes a complete response."""
     status, headers, body = response.status, response.headers, response.body
-    if len(body) > BUFFER_BYTES:
-        return _encode_long(response, date, framing)
+    if len(body) > BUFFER_BYTES:  # Go sends the head before it knows the length, and then chunks
+        head = encode_stream_head(status, headers, date, framing)
+        return head if framing.head_only else head + chunk(body, framing) + last_chunk(framing)
     has_length = status not in _NO_BODY and (body or not framing.head_only)
     length = f"Content-Length: {len(body)}\r\n" if has_length else ""
     guessed = _GUESSED_TYPE if body and not headers else ""
@@ -82,14 +83,6 @@ def encode(response: Response, date: str, framing: Framing = Framing()) -> bytes
         f"Date: {date}\r\n{length}{guessed}{framing.connection}\r\n"
     ).encode("utf-8", "surrogateescape")
     return head if framing.head_only else head + body
-
-
-def _encode_long(response: Response, date: str, framing: Framing) -> bytes:
-    """Encodes a long body in chunks. Go does this because it sends the head before it knows the length."""
-    head = encode_stream_head(response.status, response.headers, date, framing)
-    if framing.head_only:
-        return head
-    return head + chunk(response.body, framing) + last_chunk(framing)
 
 
 def ends_with_connection(body_bytes: int, framing: Framing) -> bool:

@@ -131,12 +131,9 @@ class Verifier:
     async def _compare(self, digest: bytes, login: Login, address: str) -> str | None:
         password_hash = self._hash_of(login.user)
         is_right = await self._passwords.is_right(login.password, password_hash, login.user, address)
-        self._remember(digest, _Result(login.user, password_hash, is_right))
+        if len(self._results) >= MAX_REMEMBERED:
+            del self._results[next(iter(self._results))]
+        self._results[digest] = _Result(login.user, password_hash, is_right)
         if is_right:
             self._rate_limit.give_back(login.user, address)
         return login.user if is_right and password_hash == self._hash_of(login.user) else None
-
-    def _remember(self, digest: bytes, result: _Result) -> None:
-        if len(self._results) >= MAX_REMEMBERED:
-            del self._results[next(iter(self._results))]
-        self._results[digest] = result

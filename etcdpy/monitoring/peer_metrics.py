@@ -28,7 +28,11 @@ class PeerMetrics(Collector):
     def collect(self) -> Iterable[Family]:
         own_id = self._cluster.node.status.member_id
         others = [member.id for member in self._cluster.members if member.id != own_id]
-        yield self._connected(own_id, others)
+        connected = GaugeMetricFamily("etcd_network_active_peers", "Connected members.", labels=["Local", "Remote"])
+        versions = self._cluster.node.member_versions()
+        for member_id in others:
+            connected.add_metric([f"{own_id:x}", f"{member_id:x}"], int(versions.get(member_id) is not None))
+        yield connected
         yield from self._of_traffic(others)
         yield self._of_round_trips(others)
         yield from self._of_members()
@@ -37,13 +41,6 @@ class PeerMetrics(Collector):
             "Heartbeats that this member sent too late or not at all, as leader.",
             self._cluster.node.heartbeats_late + self._stats.heartbeats_dropped,
         )
-
-    def _connected(self, own_id: int, others: list[int]) -> Family:
-        family = GaugeMetricFamily("etcd_network_active_peers", "Connected members.", labels=["Local", "Remote"])
-        versions = self._cluster.node.member_versions()
-        for member_id in others:
-            family.add_metric([f"{own_id:x}", f"{member_id:x}"], int(versions.get(member_id) is not None))
-        return family
 
     def _of_traffic(self, others: list[int]) -> Iterator[Family]:
         sent = CounterMetricFamily("etcd_network_peer_sent_bytes", "Bytes sent to members.", labels=["To"])

@@ -147,7 +147,10 @@ def _generated(data_dir: str, port: str, listened: Sequence[Url], advertised: Se
     """The files of a self-signed certificate for the hosts of these URLs. None if the port doesn't use TLS."""
     if not any(url.is_tls for url in listened):
         return None
-    hosts = [host for url in (*listened, *advertised) if url.is_tls for host in _hosts(url)]
+    hosts: list[str] = []
+    for url in (*listened, *advertised):
+        if url.is_tls:  # a port that listens on all addresses can be reached as localhost
+            hosts += LOCALHOST if url.host in ALL_ADDRESSES else (url.host,)
     directory = Path(data_dir, "fixtures", port)
     files = PairFiles(directory / "cert.pem", directory / "key.pem")
     if not _is_usable(files, hosts):
@@ -155,11 +158,6 @@ def _generated(data_dir: str, port: str, listened: Sequence[Url], advertised: Se
         now = datetime.datetime.now(datetime.UTC)
         write_pair(files, self_signed("etcdpy", hosts, Period.from_now(now, AUTO_TLS_DAYS)), replace=True)
     return str(files.certificate), str(files.key)
-
-
-def _hosts(url: Url) -> Sequence[str]:
-    """A port that listens on all addresses can be reached as localhost."""
-    return LOCALHOST if url.host in ALL_ADDRESSES else (url.host,)
 
 
 def _is_usable(files: PairFiles, hosts: Sequence[str]) -> bool:

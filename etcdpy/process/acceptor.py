@@ -153,14 +153,10 @@ async def _bound(url: Url) -> socket.socket:
     family, _, _, _, address = next((info for info in found if info[0] == socket.AF_INET), found[0])
     listening = socket.create_server(address, family=family, backlog=BACKLOG)
     listening.setblocking(False)
-    _detect_lost_clients(listening)
-    return listening
-
-
-def _detect_lost_clients(listening: socket.socket) -> None:
-    """TCP keep-alive detects clients that disappear, as in etcd; otherwise their watches would never end. Connections
-    inherit this from their listener."""
+    # TCP keep-alive detects clients that disappear, as in etcd; otherwise their watches would never end. Connections
+    # inherit this from their listener.
     listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     if hasattr(socket, "TCP_KEEPIDLE"):  # Linux
         listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEP_ALIVE_SECONDS)
         listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEP_ALIVE_SECONDS)
+    return listening

@@ -116,8 +116,10 @@ class Toxiproxy:
             raise ToxiproxyError(f"{self.url} gave no answer within {self._timeout:g} s") from None
         except (OSError, ConnectionFailed) as failure:
             raise ToxiproxyError(f"{self.url} gave no answer: {failure}") from None
-        if answer.status >= 400:
-            raise ToxiproxyError(_reason(answer), answer.status)
+        if answer.status >= 400:  # JSON as text/plain, plain text for unknown paths, and nothing for wrong methods
+            error = answer.json()
+            text = error["error"] if isinstance(error, dict) and "error" in error else answer.text().strip()
+            raise ToxiproxyError(str(text) or f"status {answer.status}", answer.status)
         return answer
 
 
@@ -125,13 +127,6 @@ def version_in(text: str) -> str:
     """Version 2.5 answers with the bare version, 2.6 with invalid JSON, and newer ones with JSON."""
     found = re.search(r'"version": *"([^"]*)"', text)
     return found[1] if found else text.strip()
-
-
-def _reason(answer: Answer) -> str:
-    """The server sends JSON as text/plain, plain text for unknown paths, and nothing for wrong methods."""
-    error = answer.json()
-    text = error["error"] if isinstance(error, dict) and "error" in error else answer.text().strip()
-    return str(text) or f"status {answer.status}"
 
 
 @dataclass

@@ -704,7 +704,7 @@ EDITS = [
     Edit(
         "watchers_miss_recursive_deletes",
         "watchers below a deleted directory see no event",
-        "etcdpy.v2.store.watcher_hub:WatcherHub._deliver_at_and_below",
+        "etcdpy.v2.store.watcher_hub:WatcherHub.notify",
         "if isinstance(removed, Directory):",
         "if False:",
     ),

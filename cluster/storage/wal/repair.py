@@ -155,15 +155,12 @@ class _Segment:
         except BadRecord as bad:
             self._classify(str(bad), torn=bad.torn)
             return None
-        if record is None and not self._has_only_zeros_left():
-            self._classify("data without a record header", torn=True)
         if record is None:
+            zeros = bytes(max(0, len(self._data) - self.offset))
+            if not self._data.endswith(zeros):  # `rstrip` would take much longer for the megabytes of space
+                self._classify("data without a record header", torn=True)
             self._check_length()
         return record
-
-    def _has_only_zeros_left(self) -> bool:
-        """`rstrip` would take much longer for the megabytes of space in a segment."""
-        return self._data.endswith(bytes(max(0, len(self._data) - self.offset)))
 
     def _check_length(self) -> None:
         """Only the last segment has space after its records. For the others, the next head proves that they are

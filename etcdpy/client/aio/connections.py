@@ -274,7 +274,7 @@ class Connections:
                 await connection.receive(first_byte)
             except BaseException as failure:
                 connection.close()
-                if connection.is_reused and _may_repeat(failure, request):
+                if connection.is_reused and isinstance(failure, ConnectionFailed) and failure.had_no_effect(request):
                     continue
                 raise
             return connection, answer
@@ -307,11 +307,6 @@ class Connections:
         set_options(transport.get_extra_info("socket"))
         self._all.add(connection)
         return connection
-
-
-def _may_repeat(failure: BaseException, request: Request) -> bool:
-    """Whether the member had already closed the idle connection, and the request surely had no effect."""
-    return isinstance(failure, ConnectionFailed) and not failure.silent and not (failure.sent and request.writes)
 
 
 async def _receive(connection: Connection, seconds: float) -> None:

@@ -223,7 +223,7 @@ class Connections:
                 connection.receive(answer, first_byte)
             except BaseException as failure:
                 connection.close()
-                if connection.is_reused and _may_repeat(failure, request):
+                if connection.is_reused and isinstance(failure, ConnectionFailed) and failure.had_no_effect(request):
                     continue
                 raise
             return connection, answer
@@ -256,11 +256,6 @@ def _forget_inherited() -> None:
 
 
 os.register_at_fork(after_in_child=_forget_inherited)
-
-
-def _may_repeat(failure: BaseException, request: Request) -> bool:
-    """Whether the member had already closed the idle connection, and the request surely had no effect."""
-    return isinstance(failure, ConnectionFailed) and not failure.silent and not (failure.sent and request.writes)
 
 
 def _receive(connection: Connection, answer: Answer, seconds: float) -> None:

@@ -61,8 +61,13 @@ class WatcherHub:
             if branch.watchers and depth > last_hidden:
                 self._deliver(branch, event, only_recursive=True)
             branch = branch.branches.get(name)
-        if branch is not None:
-            self._deliver_at_and_below(branch, event, removed)
+        if branch is None:
+            return
+        if removed is not None and self._quirks:
+            self._deliver(branch, event)
+        self._deliver(branch, event)
+        if isinstance(removed, Directory):
+            self._deliver_below(branch, event, removed)
 
     def catch_up(self, history: EventHistory, after_index: int) -> None:
         """Called after a snapshot has replaced the state at `after_index`. Watchers get the events that they missed. If
@@ -74,22 +79,13 @@ class WatcherHub:
                 self._evict(watcher)
                 continue
             for event in missed:
-                if watcher.active:
-                    self._hand(watcher, event)
-
-    def _hand(self, watcher: Watcher, event: Event) -> None:
-        if not watcher.stream:
-            self._detach(watcher)
-            watcher.offer(event)
-        elif not watcher.offer(event):
-            self._evict(watcher)
-
-    def _deliver_at_and_below(self, branch: _Branch, event: Event, removed: Node | None) -> None:
-        if removed is not None and self._quirks:
-            self._deliver(branch, event)
-        self._deliver(branch, event)
-        if isinstance(removed, Directory):
-            self._deliver_below(branch, event, removed)
+                if not watcher.active:
+                    break
+                if not watcher.stream:
+                    self._detach(watcher)
+                    watcher.offer(event)
+                elif not watcher.offer(event):
+                    self._evict(watcher)
 
     def _deliver_below(self, branch: _Branch, event: Event, removed: Directory) -> None:
         pending = [(branch, removed)]

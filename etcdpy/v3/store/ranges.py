@@ -92,16 +92,10 @@ def count(keys: Keyspace, key: bytes, end: bytes, revision: int = 0) -> int:
         return living
     if keys.revision - revision > living + len(keys.deleted):
         return sum(1 for _ in at_revision(keys, key, end, revision))
-    return living - _growth(keys, key, end, revision)
-
-
-def _growth(keys: Keyspace, key: bytes, end: bytes, revision: int) -> int:
-    """The number of keys that were created in a range after the revision, minus the deleted ones."""
-    growth = 0
-    for record in _changes_after(keys, revision):
+    for record in _changes_after(keys, revision):  # undoes the creations and deletions since then
         if record.version <= 1 and key <= record.key and (end == OPEN_END or record.key < end):
-            growth += 1 if record.version else -1
-    return growth
+            living += -1 if record.version else 1
+    return living
 
 
 def _changes_after(keys: Keyspace, revision: int) -> Iterator[Record]:
