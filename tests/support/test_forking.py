@@ -1,14 +1,16 @@
-"""A forked member behaves as a newly started one."""
+"""A forked program behaves as a newly started one."""
 
 from __future__ import annotations
 
 import os
 import signal
+from pathlib import Path
 
 import psutil
 import pytest
 
 from tests.support.cluster import Cluster
+from tests.support.forking import ETCDPYCTL, run
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 0), (signal.SIGINT, 0), (signal.SIGKILL, -9)])
@@ -27,3 +29,11 @@ def test_it_has_its_own_environment_and_log() -> None:
         member.start()
         assert member.wait() == 2
         assert "ETCD_SNAPSHOT_COUNT" in member.log_text
+
+
+def test_a_command_has_its_own_streams_and_directory(tmp_path: Path) -> None:
+    (tmp_path / "keys").write_text("in a file")
+    for file, line in (("-", "in a pipe"), ("keys", "in a file")):
+        ended = run(ETCDPYCTL, "import", file, input="in a pipe", cwd=tmp_path)
+        assert (ended.returncode, ended.stdout) == (1, "")
+        assert ended.stderr == f"Error: line 1 is not an exported key: {line}\n"
