@@ -24,6 +24,8 @@ from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
 from etcdpy import __version__
 from etcdpy import command_line as command
 from etcdpy.config.config import Config
+from etcdpy.testing.cluster import PROGRAM
+from tests.support import forking
 
 SINGLE_MEMBER = [
     *("--listen-client-urls", "http://127.0.0.1:0", "--advertise-client-urls", "http://127.0.0.1:1"),
@@ -60,9 +62,7 @@ def serve_instead(monkeypatch: pytest.MonkeyPatch, outcome: int | BaseException)
 
 
 def run(*arguments: str, **options: Any) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-m", "etcdpy", *arguments], capture_output=True, text=True, timeout=30, check=False, **options
-    )
+    return forking.run(*PROGRAM, *arguments, **options)
 
 
 def test_help(capsys: pytest.CaptureFixture[str]) -> None:
@@ -180,7 +180,7 @@ def test_a_data_directory_that_cannot_be_created(tmp_path: Path) -> None:
 
 
 def start(*arguments: str) -> subprocess.Popen[str]:
-    return subprocess.Popen([sys.executable, "-m", "etcdpy", *arguments], stderr=subprocess.PIPE, text=True)
+    return forking.Forked([*PROGRAM, *arguments], stderr=subprocess.PIPE, text=True)
 
 
 def stop_once_started(process: subprocess.Popen[str], number: int) -> list[str]:

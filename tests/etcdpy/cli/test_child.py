@@ -35,7 +35,7 @@ while True:
 
 
 def test_each_signal_is_passed_on_once() -> None:
-    with subprocess.Popen([*RUN, sys.executable, "-c", COUNTING], stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen([*RUN, sys.executable, "-S", "-c", COUNTING], stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
         for number in SIGNALS:
@@ -48,7 +48,7 @@ def test_each_signal_is_passed_on_once() -> None:
 
 def test_a_signal_for_the_whole_group_reaches_the_command_once() -> None:
     """Service managers send such signals."""
-    words = [*RUN, sys.executable, "-c", COUNTING]
+    words = [*RUN, sys.executable, "-S", "-c", COUNTING]
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
@@ -60,7 +60,7 @@ def test_a_signal_for_the_whole_group_reaches_the_command_once() -> None:
 
 @pytest.mark.parametrize(("key", "number"), [("\x03", 2), ("\x1c", 3)])
 def test_a_key_for_a_signal_reaches_the_command_once(key: str, number: int) -> None:
-    with Terminal([*RUN, sys.executable, "-c", COUNTING]) as terminal:
+    with Terminal([*RUN, sys.executable, "-S", "-c", COUNTING]) as terminal:
         terminal.wait_for("ready")
         terminal.process.send_signal(signal.SIGSTOP)  # so that a second signal would arrive after the first
         terminal.press(key)
@@ -72,7 +72,7 @@ def test_a_key_for_a_signal_reaches_the_command_once(key: str, number: int) -> N
 
 
 def test_a_signal_from_another_terminal_is_passed_on() -> None:
-    with Terminal([*RUN, sys.executable, "-c", COUNTING]) as terminal:
+    with Terminal([*RUN, sys.executable, "-S", "-c", COUNTING]) as terminal:
         terminal.wait_for("ready")
         terminal.process.send_signal(signal.SIGINT)
         terminal.wait_for("got 2\r\n")

@@ -7,9 +7,7 @@ import itertools
 import signal
 import socket
 import subprocess
-import sys
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 
 import dns.message
 import dns.query
@@ -18,16 +16,16 @@ import dns.rcode
 from etcdpy.testing import Cluster
 from etcdpy.testing.ports import reserved_ports
 from tests.support.cluster import eventually
+from tests.support.forking import ETCDPYCTL, Forked, run
 
-PROGRAM = str(Path(sys.executable).with_name("etcdpyctl"))
 SECONDS = 10
 
 
 class DnsServer:
     def __init__(self, port: int, endpoints: Sequence[str], flags: Sequence[str]) -> None:
         self.port = port
-        command = [PROGRAM, "dns", "--endpoints", ",".join(endpoints), "--listen", f"127.0.0.1:{port}", *flags]
-        self.process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
+        command = [ETCDPYCTL, "dns", "--endpoints", ",".join(endpoints), "--listen", f"127.0.0.1:{port}", *flags]
+        self.process = Forked(command, stderr=subprocess.PIPE, text=True)
 
     def ask(self, name: str, kind: str = "A") -> set[str] | int | None:
         """The records or the code of an answer. None without an answer."""
@@ -45,7 +43,7 @@ class DnsServer:
     def stop(self) -> str:
         """Returns its output."""
         self.process.send_signal(signal.SIGTERM)
-        _, output = self.process.communicate(timeout=SECONDS)
+        output: str = self.process.communicate(timeout=SECONDS)[1]
         assert self.process.returncode == 0
         return output
 
@@ -92,7 +90,7 @@ def test_nothing_is_known_if_the_cluster_is_away_at_the_start() -> None:
 
 
 def test_a_user_who_may_read_only_one_directory() -> None:
-    with Cluster() as cluster, cluster.client() as etcd:
+    with Cluster(flags=["--bcrypt-cost=4"]) as cluster, cluster.client() as etcd:
         etcd.set("/services/web/1", "10.0.0.1:80")
         etcd.users.add("root", "secret")
         etcd.roles.add("dns")
@@ -112,6 +110,6 @@ def test_a_user_who_may_read_only_one_directory() -> None:
 def test_a_port_that_is_in_use() -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
-        ended = subprocess.run([PROGRAM, "dns", "--listen", f"127.0.0.1:{port}"], capture_output=True, text=True)
+        ended = run(ETCDPYCTL, "dns", "--listen", f"127.0.0.1:{port}")
         assert (ended.returncode, ended.stdout) == (1, "")
         assert ended.stderr == f"Error: can't listen on 127.0.0.1:{port}: Address already in use\n"

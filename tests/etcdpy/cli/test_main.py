@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from etcdpy.cli.main import MORE_COMMANDS
+from etcdpy.client import Client
+from tests.support.forking import ETCDPYCTL, run
 
-PROGRAM = Path(sys.executable).with_name("etcdpyctl")
 HEAVY = (
     "aiohttp",
     "asyncio",
@@ -25,21 +25,17 @@ HEAVY = (
 REPORT = f"import atexit, sys; atexit.register(lambda: print(sorted(set({HEAVY!r}).intersection(sys.modules))))"
 
 
-def run(*arguments: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([PROGRAM, *arguments], capture_output=True, text=True, timeout=30)
-
-
 def test_help_names_every_command_and_each_has_its_own() -> None:
-    shown = run("--help").stdout
+    shown = run(ETCDPYCTL, "--help").stdout
     for name, purpose in MORE_COMMANDS.items():
         assert name in shown
         assert purpose in shown
-        assert run(*name.split(), "--help").returncode == 0
+        assert run(ETCDPYCTL, *name.split(), "--help").returncode == 0
     assert "cluster-health" in shown
 
 
 def test_an_unknown_flag_is_an_invalid_command_line() -> None:
-    ended = run("--nonsense", "get", "/a")
+    ended = run(ETCDPYCTL, "--nonsense", "get", "/a")
     assert ended.returncode == 2
     assert "-nonsense" in ended.stderr
 
@@ -50,3 +46,11 @@ def test_a_command_loads_only_what_it_needs(command: str) -> None:
     words = [sys.executable, "-c", program, "--endpoints", "http://127.0.0.1:1", *command.split()]
     ended = subprocess.run(words, capture_output=True, text=True, timeout=30)
     assert ended.stdout.splitlines()[-1] == "[]"
+
+
+@pytest.mark.parametrize("command", ["get /full", "tree /full"])
+def test_a_full_disk_is_an_error(etcd: Client, command: str) -> None:
+    etcd.set("/full", "1")
+    with open("/dev/full", "w") as full:
+        ended = run(ETCDPYCTL, *command.split(), stdout=full)
+    assert (ended.returncode, ended.stderr) == (1, "etcdpyctl: No space left on device\n")

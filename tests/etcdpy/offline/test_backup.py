@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import subprocess
-import sys
 import threading
 from pathlib import Path
 
@@ -11,13 +10,11 @@ import pytest
 
 from etcdpy.client import Client
 from etcdpy.testing import Cluster
-
-PROGRAM = Path(sys.executable).with_name("etcdpyctl")
+from tests.support.forking import ETCDPYCTL, run
 
 
 def back_up(source: Path, target: Path) -> subprocess.CompletedProcess[str]:
-    command: list[str | Path] = [PROGRAM, "backup", "--data-dir", source, "--backup-dir", target]
-    return subprocess.run(command, capture_output=True, text=True, timeout=30)
+    return run(ETCDPYCTL, "backup", "--data-dir", source, "--backup-dir", target)
 
 
 def test_a_member_starts_from_the_backup_of_a_busy_one(tmp_path: Path) -> None:

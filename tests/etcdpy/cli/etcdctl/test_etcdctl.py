@@ -5,8 +5,10 @@ Each program has its own member. Both members get the same commands in the same 
 
 from __future__ import annotations
 
+import io
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -16,6 +18,7 @@ from typing import NamedTuple
 
 import pytest
 
+from etcdpy.cli.etcdctl.program import main
 from tests.conformance import servers
 
 ETCDCTL = shutil.which("etcdctl")
@@ -165,20 +168,25 @@ class Program:
     def __init__(self, path: str, server: servers.Server) -> None:
         self._path = path
         self._server = server
+        self._environment = {"PATH": os.environ["PATH"], "ETCDCTL_API": "2", "ETCDCTL_ENDPOINTS": server.url}
 
     def run(self, command: str) -> Outcome:
-        environment = {"PATH": os.environ["PATH"], "ETCDCTL_API": "2", "ETCDCTL_ENDPOINTS": self._server.url}
         done = subprocess.run(
             f"{self._path} {command}",
             shell=True,
             capture_output=True,
             text=True,
             timeout=30,
-            env=environment,
+            env=self._environment,
             stdin=subprocess.DEVNULL,
         )
         code = 1 if done.returncode == BAD_ARGUMENTS_IN_3_5 else done.returncode
         return Outcome(code, self._plain(done.stdout), self._plain(done.stderr))
+
+    def call(self, command: str, capture: pytest.CaptureFixture[str]) -> Outcome:
+        """Runs our program in this process, because its start takes much longer than a command."""
+        code = main(shlex.split(command), self._environment)
+        return Outcome(code, *map(self._plain, capture.readouterr()))
 
     def _plain(self, text: str) -> str:
         """Replaces ids, addresses, times and the version of etcdctl."""
@@ -203,11 +211,14 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Program
 
 
 @pytest.mark.timeout(300)
-def test_the_same_commands_have_the_same_outcome(programs: tuple[Program, Program]) -> None:
+def test_the_same_commands_have_the_same_outcome(
+    programs: tuple[Program, Program], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO()))
     theirs, ours = programs
     differences = []
     for command in COMMANDS.strip().splitlines():
-        expected, found = theirs.run(command), ours.run(command)
+        expected, found = theirs.run(command), ours.call(command, capsys)
         if expected != found:
             differences.append(f"{command}\n  etcdctl: {expected}\n  ours:    {found}")
     assert not differences, "\n".join(differences)

@@ -72,7 +72,7 @@ class Website(BaseHTTPRequestHandler):
 @pytest.mark.parametrize("command", ["get /a", "ls", "member list"])
 def test_another_kind_of_server_is_an_error(command: str, capsys: pytest.CaptureFixture[str]) -> None:
     with ThreadingHTTPServer(("127.0.0.1", 0), Website) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         assert main(["--endpoints", f"http://127.0.0.1:{server.server_port}", *command.split()], {}) > 0
         server.shutdown()
     assert "etcd" in capsys.readouterr().err

@@ -1,0 +1,24 @@
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from etcdpy.client import Client
+from etcdpy.testing import Cluster
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(flags=["--bcrypt-cost=4"]) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def etcd(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
+    """A client of the cluster that commands use without flags. The store is empty."""
+    monkeypatch.setenv("ETCDCTL_ENDPOINTS", cluster.endpoints[0])
+    with cluster.client() as client:
+        yield client
+        for directory in client.ls("/"):
+            client.delete(directory.key, recursive=True)

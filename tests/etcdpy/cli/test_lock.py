@@ -1,0 +1,59 @@
+"""`etcdpyctl lock`."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from etcdpy.client import Client
+from tests.support.cluster import eventually
+from tests.support.forking import ETCDPYCTL, Forked, run
+
+
+def test_lock_has_the_exit_code_of_its_command(etcd: Client, tmp_path: Path) -> None:
+    (tmp_path / "no-program").touch()
+    for command, code in {"exit 7": 7, "kill -9 $$": 137, "test $ETCDPY_LOCK_TOKEN -gt 0": 0}.items():
+        assert run(ETCDPYCTL, "lock", "a", "--", "sh", "-c", command).returncode == code
+    assert run(ETCDPYCTL, "lock", "a", "--", "no-such-command").returncode == 127
+    refused = run(ETCDPYCTL, "lock", "a", "--", tmp_path / "no-program")
+    assert (refused.returncode, refused.stderr.endswith("Permission denied\n")) == (126, True)
+    assert etcd.ls("/locks/a") == []
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+def test_lock_leaves_the_queue_when_it_is_stopped(etcd: Client, number: int) -> None:
+    with etcd.lock("/locks/queue", ttl=60):
+        waiting = Forked([ETCDPYCTL, "lock", "queue", "--ttl", "600", "--", "true"])
+        eventually(lambda: len(etcd.ls("/locks/queue")) == 2, "second entry in the queue")
+        waiting.send_signal(number)
+        assert waiting.wait(20) != 0
+        assert len(etcd.ls("/locks/queue")) == 1
+
+
+def test_lock_keeps_waiting_under_nohup(etcd: Client) -> None:
+    with etcd.lock("/locks/nohup", ttl=60):
+        waiting = subprocess.Popen(["nohup", ETCDPYCTL, "lock", "nohup", "--", "true"])
+        eventually(lambda: len(etcd.ls("/locks/nohup")) == 2, "second entry in the queue")
+        waiting.send_signal(signal.SIGHUP)
+    assert waiting.wait(20) == 0
+
+
+def test_a_command_ends_with_its_children_when_its_lock_is_lost(etcd: Client) -> None:
+    command = "trap 'echo bye; exit' TERM; echo ready; sleep 60 & wait"
+    words = [ETCDPYCTL, "lock", "lost", "--ttl", "3", "--", "sh", "-c", command]
+    with Forked(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == "ready\n"
+        etcd.delete(etcd.ls("/locks/lost")[0].key)
+        shown, error = process.communicate(timeout=20)  # also the end of `sleep`, which has the same pipe
+    assert (process.returncode, shown) == (1, "bye\n")
+    assert "was lost, so the command was stopped" in error
+
+
+def test_a_command_gets_the_input_after_the_password(etcd: Client) -> None:
+    words = [ETCDPYCTL, "--username", "ann", "lock", "a", "--", "cat"]
+    ended = run(*words, input="secret\nfor cat")
+    assert ended.stdout == "Password: \nfor cat"
