@@ -1,6 +1,6 @@
 """Runs all examples in the documentation of the client and of `etcdpyctl`.
 
-The examples of a page run one after the other with their own cluster. A comment after a `print` is the expected output.
+The examples of a page run one after the other on an empty store. A comment after a `print` is the expected output.
 """
 
 from __future__ import annotations
@@ -34,16 +34,25 @@ def examples(page: str, language: str, *, chapter: str = "", toxiproxy: bool = F
     return "\n".join(block for block in blocks if ("toxiproxy" in block) is toxiproxy)
 
 
-@pytest.fixture
-def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
-    """A directory like that of `make run`, with `pki/ca.pem` and `.venv`, and a running cluster."""
-    with Cluster(members=3, tls=True) as cluster:
-        assert cluster.ca is not None
-        (tmp_path / "pki").mkdir()
-        (tmp_path / "pki" / "ca.pem").symlink_to(cluster.ca)
-        (tmp_path / ".venv").symlink_to(Path(sys.prefix))
-        monkeypatch.chdir(tmp_path)
+@pytest.fixture(scope="module")
+def shared() -> Iterator[Cluster]:
+    with Cluster(members=3, tls=True, flags=["--bcrypt-cost=4"]) as cluster:
         yield cluster
+
+
+@pytest.fixture
+def cluster(shared: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Cluster:
+    """A directory like that of `make run`, with `pki/ca.pem` and `.venv`, and a running cluster without keys of v2."""
+    assert shared.ca is not None
+    (tmp_path / "pki").mkdir()
+    (tmp_path / "pki" / "ca.pem").symlink_to(shared.ca)
+    (tmp_path / ".venv").symlink_to(Path(sys.prefix))
+    monkeypatch.chdir(tmp_path)
+    with shared.client() as etcd:
+        for node in etcd.get("/", quorum=True).nodes:
+            etcd.delete(node.key, recursive=True)
+    catch_up(shared)
+    return shared
 
 
 def run_script(script: str, **variables: str) -> str:
@@ -135,7 +144,7 @@ def test_security(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "etcdctl").symlink_to(Path(sys.prefix, "bin", "etcdpyctl"))
-    with Cluster() as cluster:
+    with Cluster(flags=["--bcrypt-cost=4"]) as cluster:
         path = f"{tmp_path / 'bin'}:{Path(sys.prefix, 'bin')}:{os.environ['PATH']}"
         output = run_script(examples("docs/security.md", "sh"), PATH=path, ETCDCTL_ENDPOINTS=cluster.endpoints[0])
         assert "Authentication Enabled" in output

@@ -5,6 +5,7 @@ In these tests, the compiler is a `setup.py` that writes empty modules.
 
 from __future__ import annotations
 
+import ast
 import os
 import runpy
 import signal
@@ -128,6 +129,22 @@ def test_every_compiled_module_is_one_that_the_server_imports(imported: set[str]
 def test_folders_that_are_compiled_as_a_whole(folder: str, imported: set[str]) -> None:
     compiled = {file for file in hot_files() if Path(file).parent == Path(folder)}
     assert compiled == {file for file in imported if Path(file).parent == Path(folder)} - {f"{folder}/__init__.py"}
+
+
+def test_no_plain_class_derives_from_a_compiled_one(imported: set[str]) -> None:
+    """Creating an object of such a class raises TypeError. Only the server uses compiled modules."""
+    native = {node.name for file in hot_files() for node in classes(file) if "Protocol" not in bases(node)}
+    assert len(native) > 50
+    plain = [node for file in imported - set(hot_files()) for node in classes(file)]
+    assert {node.name: native & bases(node) for node in plain if native & bases(node)} == {}
+
+
+def bases(node: ast.ClassDef) -> set[str]:
+    return {ast.unparse(base).split(".")[-1] for base in node.bases}
+
+
+def classes(file: str) -> list[ast.ClassDef]:
+    return [node for node in ast.walk(ast.parse((ROOT / file).read_text())) if isinstance(node, ast.ClassDef)]
 
 
 @pytest.mark.parametrize("command", ["build_ext", "bdist_wheel"])

@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from etcdpy import compiled
-from etcdpy.compile import dependencies
 from etcdpy.compiled import SUFFIX, CompiledModules, fingerprint, is_compiled, is_fresh, prefer
 
 ROOT = Path(__file__).parents[2]
@@ -83,7 +82,8 @@ def test_compiled_modules_are_not_used_once_a_plain_one_is_imported(
 IDENTITY = """
 import sys
 from etcdpy import __main__, command_line, compiled
-import etcdpy.server
+with command_line._without_system_certificates():
+    import etcdpy.server
 ours = {name: module for name, module in sys.modules.items() if name.split(".")[0] in compiled.PACKAGES}
 files = [module.__file__ for name, module in ours.items() if module.__file__]
 assert len(files) == len(set(files))
@@ -105,14 +105,16 @@ def hot_sources() -> list[Path]:
     return [ROOT / file for file in runpy.run_path(str(ROOT / "setup.py"))["hot_files"](ROOT)]
 
 
-SOURCES = pytest.mark.parametrize("source", hot_sources(), ids=lambda file: str(file.relative_to(ROOT)))
+@pytest.fixture(scope="module", params=hot_sources(), ids=lambda file: str(file.relative_to(ROOT)))
+def nodes(request: pytest.FixtureRequest) -> list[ast.AST]:
+    """All nodes of a compiled module's syntax tree."""
+    return list(ast.walk(ast.parse(request.param.read_text())))
 
 
-@SOURCES
-def test_no_compiled_coroutine_awaits_while_it_handles_an_exception(source: Path) -> None:
+def test_no_compiled_coroutine_awaits_while_it_handles_an_exception(nodes: list[ast.AST]) -> None:
     """If a compiled coroutine is suspended while it handles an exception, the exception gets lost or the process
     crashes. `async with` handles exceptions, too."""
-    for node in ast.walk(ast.parse(source.read_text())):
+    for node in nodes:
         assert not isinstance(node, ast.AsyncWith), f"line {node.lineno}"
         handling = node.body if isinstance(node, ast.ExceptHandler) else []
         handling = node.finalbody if isinstance(node, ast.Try) else handling
@@ -120,31 +122,13 @@ def test_no_compiled_coroutine_awaits_while_it_handles_an_exception(source: Path
             assert not isinstance(inner, ast.Await | ast.AsyncFor | ast.Yield | ast.YieldFrom), f"line {inner.lineno}"
 
 
-@SOURCES
-def test_compiled_functions_reuse_no_name_for_exceptions_of_another_type(source: Path) -> None:
+def test_compiled_functions_reuse_no_name_for_exceptions_of_another_type(nodes: list[ast.AST]) -> None:
     """mypyc gives the variable of a second `except ... as` the type of the first."""
-    for function in ast.walk(ast.parse(source.read_text())):
+    for function in nodes:
         if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
             handlers = [node for node in ast.walk(function) if isinstance(node, ast.ExceptHandler) and node.type]
             types = {(node.name, ast.unparse(node.type)) for node in handlers if node.name and node.type}
             assert len(types) == len({name for name, _ in types}), function.name
-
-
-def test_no_plain_class_derives_from_a_compiled_one() -> None:
-    """Creating an object of such a class raises TypeError. Only the server uses compiled modules."""
-    sources = {ROOT / file for file in dependencies(ROOT)}
-    native = {node.name for file in hot_sources() for node in classes(file) if "Protocol" not in bases(node)}
-    assert len(native) > 50
-    plain = [node for file in sources - set(hot_sources()) for node in classes(file)]
-    assert {node.name: native & bases(node) for node in plain if native & bases(node)} == {}
-
-
-def bases(node: ast.ClassDef) -> set[str]:
-    return {ast.unparse(base).split(".")[-1] for base in node.bases}
-
-
-def classes(source: Path) -> list[ast.ClassDef]:
-    return [node for node in ast.walk(ast.parse(source.read_text())) if isinstance(node, ast.ClassDef)]
 
 
 def test_is_compiled() -> None:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import shutil
+import socket
 import ssl
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from itertools import permutations
 from pathlib import Path
 
@@ -18,7 +19,7 @@ import pytest
 
 from etcdpy.testing.network import Link, between, bridge, ring
 from etcdpy.testing.toxiproxy import Proxy, Toxiproxy
-from tests.support.cluster import DEADLINE_SECONDS, Cluster, Member, eventually
+from tests.support.cluster import DEADLINE_SECONDS, HOST, Cluster, Member, eventually
 
 SILENT_SECONDS = 0.5
 """An answer that has not arrived by then is lost."""
@@ -109,10 +110,11 @@ def test_a_link_that_stays_cut_stays_silent(cluster: Cluster) -> None:
 
 def check_no_quorum(member: Member) -> None:
     """Neither a write nor a read with a quorum gets an answer."""
-    with pytest.raises(TimeoutError):
-        member.request("PUT", "/v2/keys/lost", "value=1", SILENT_SECONDS)
-    with pytest.raises(TimeoutError):
-        member.request("GET", "/v2/keys/lost?quorum=true", seconds=SILENT_SECONDS)
+    with ThreadPoolExecutor() as threads:
+        write = threads.submit(member.request, "PUT", "/v2/keys/lost", "value=1", SILENT_SECONDS)
+        read = threads.submit(member.request, "GET", "/v2/keys/lost?quorum=true", seconds=SILENT_SECONDS)
+    assert isinstance(write.exception(), TimeoutError)
+    assert isinstance(read.exception(), TimeoutError)
 
 
 def next_leader(cluster: Cluster, old: Member) -> Member:
@@ -168,34 +170,35 @@ def test_a_slow_network_delays_each_message(cluster: Cluster) -> None:
 
 
 def test_the_members_have_no_other_connections(cluster: Cluster) -> None:
-    """Neither to exchange messages, nor to ask for the members when one joins."""
     ports = {int(member.peer_url.rpartition(":")[2]) for member in cluster.members}
     for member in cluster.members:
         connections = [one for one in psutil.Process(member.pid).net_connections() if one.raddr]
         assert len(connections) >= 4
         assert not ports & {one.raddr.port for one in connections}
 
+
+def test_a_member_that_joins_asks_for_the_members_through_its_proxies(cluster: Cluster, tmp_path: Path) -> None:
+    """Here, the test listens in the place of one proxy."""
+    addresses = {}
+
+    async def disable(toxiproxy: Toxiproxy) -> None:
+        for name, proxy in (await toxiproxy.proxies()).items():
+            addresses[name] = (HOST, int(proxy.listen.rpartition(":")[2]))
+            await proxy.update(enabled=not name.startswith("m3"))
+
     joining = cluster.members[2]
-    joining.stop()
-    kept = joining.data_dir.rename(joining.data_dir.with_name("kept"))
-    joining.command.append("--initial-cluster-state=existing")
-    set_proxies_of(cluster, joining, enabled=False)
-    joining.start()
-    assert joining.wait() == 1
-    assert "cannot fetch the cluster's members from any peer" in joining.log_text
-    joining.command.pop()
-    shutil.rmtree(joining.data_dir)
-    kept.rename(joining.data_dir)
-
-
-def set_proxies_of(cluster: Cluster, member: Member, *, enabled: bool) -> None:
-    async def change() -> None:
-        async with Toxiproxy(cluster.network.url) as toxiproxy:
-            for name, proxy in (await toxiproxy.proxies()).items():
-                if name.startswith(member.name):
-                    await proxy.update(enabled=enabled)
-
-    asyncio.run(change())
+    joining.kill()
+    cluster.network.run(disable)
+    usual = joining.command
+    joining.command = [*usual, "--initial-cluster-state=existing", f"--data-dir={tmp_path}"]
+    with socket.create_server(addresses["m3-m1"]) as listener:
+        listener.settimeout(DEADLINE_SECONDS)
+        joining.start()
+        joining.command = usual
+        with listener.accept()[0] as connection:
+            request = connection.recv(100)
+            joining.kill()
+    assert request.startswith(b"GET /members ")
 
 
 def test_own_toxics_stay_until_the_cluster_heals(cluster: Cluster) -> None:

@@ -1,0 +1,54 @@
+"""A user's run of pytest, with members that are newly started programs."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+TESTS = """
+from etcdpy.testing import Cluster
+
+def test_fails_with_the_fixture(etcd):
+    assert etcd.ls() == []
+    etcd.set("/_hidden", "1")
+    etcd.set("/a", "1")
+    raise AssertionError("on purpose")
+
+def test_second_has_an_empty_store(etcd):
+    assert etcd.ls() == []
+    try:
+        etcd.get("/_hidden")
+    except Exception as error:
+        assert type(error).__name__ == "KeyNotFound"
+    else:
+        assert False
+
+def test_fails_with_a_cluster():
+    with Cluster():
+        raise AssertionError("on purpose")
+"""
+
+
+@pytest.fixture(scope="module")
+def report(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """The output of pytest, in a project with folders that have our packages' names."""
+    directory = tmp_path_factory.mktemp("project")
+    for name in ("cluster", "raft"):
+        (directory / name).mkdir()
+        (directory / name / "__init__.py").write_text("raise RuntimeError('this is the user\\'s')")
+    (directory / "test_mine.py").write_text(TESTS)
+    unused = [f"-pno:{plugin}" for plugin in ("cacheprovider", "hypothesispytest", "xdist")]
+    command = [sys.executable, "-P", "-m", "pytest", "-rp", "--tb=short", *unused]
+    return subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, text=True, timeout=100).stdout
+
+
+def test_each_test_has_an_empty_store(report: str) -> None:
+    assert report.count("AssertionError: on purpose") == 2, report
+    assert "PASSED test_mine.py::test_second_has_an_empty_store" in report
+
+
+def test_a_failed_test_shows_the_members_logs(report: str) -> None:
+    assert "2 failed, 1 passed in" in report
+    assert report.count("member started") == 2

@@ -1,0 +1,26 @@
+"""The members that start before their tests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from etcdpy.testing import Cluster, spare
+
+
+def test_a_member_that_fails_to_start_fails_only_one_test(monkeypatch: pytest.MonkeyPatch) -> None:
+    started: Iterator[Cluster | RuntimeError] = iter([RuntimeError("no memory"), Cluster(), Cluster()])
+
+    def start() -> Cluster:
+        cluster = next(started)
+        if isinstance(cluster, RuntimeError):
+            raise cluster
+        return cluster
+
+    monkeypatch.setattr(spare, "_start_unnoticed", start)
+    with spare.Spares() as spares:
+        with pytest.raises(RuntimeError, match="no memory"), spares.take():
+            pass
+        with spares.take() as cluster:
+            assert cluster.members
