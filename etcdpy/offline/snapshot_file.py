@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from cluster.codec import unpack_value
 from cluster.storage.disk import RealDisk
@@ -27,11 +27,14 @@ class Status(NamedTuple):
     bytes: int
 
 
-class ReadOnlyDisk(RealDisk):
-    """Also reads files that this user can't change."""
+class ReadOnlyDisk:
+    """Also reads files that this user can't change. It is no subclass, because `RealDisk` may be compiled."""
 
     def open(self, path: str) -> int:
         return os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(RealDisk(), name)
 
 
 def read_status(path: Path) -> Status:

@@ -132,10 +132,12 @@ def test_folders_that_are_compiled_as_a_whole(folder: str, imported: set[str]) -
 
 
 def test_no_plain_class_derives_from_a_compiled_one(imported: set[str]) -> None:
-    """Creating an object of such a class raises TypeError. Only the server uses compiled modules."""
+    """Creating an object of such a class raises TypeError. In an installed package, `etcdpyctl` uses compiled modules,
+    too."""
     native = {node.name for file in hot_files() for node in classes(file) if "Protocol" not in bases(node)}
     assert len(native) > 50
-    plain = [node for file in imported - set(hot_files()) for node in classes(file)]
+    tools = {str(file) for folder in ("cli", "offline") for file in (ROOT / "etcdpy" / folder).rglob("*.py")}
+    plain = [node for file in (imported | tools) - set(hot_files()) for node in classes(file)]
     assert {node.name: native & bases(node) for node in plain if native & bases(node)} == {}
 
 
