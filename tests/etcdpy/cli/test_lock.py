@@ -57,3 +57,9 @@ def test_a_command_gets_the_input_after_the_password(etcd: Client) -> None:
     words = [ETCDPYCTL, "--username", "ann", "lock", "a", "--", "cat"]
     ended = run(*words, input="secret\nfor cat")
     assert ended.stdout == "Password: \nfor cat"
+
+
+def test_the_command_does_not_run_if_the_lock_stays_taken(etcd: Client) -> None:
+    with etcd.lock("/own/place", ttl=60):
+        ended = run(ETCDPYCTL, "lock", "/own/place", "--wait", "0.05", "--", "echo", "started")
+    assert (ended.returncode, ended.stdout, ended.stderr.count("\n")) == (1, "", 1)

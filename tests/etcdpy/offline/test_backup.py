@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import threading
+from itertools import chain, repeat
 from pathlib import Path
+from unittest.mock import DEFAULT, Mock
 
 import pytest
 
 from etcdpy.client import Client
+from etcdpy.offline.backup import ATTEMPTS
 from etcdpy.testing import Cluster
+from tests.support.etcdctl import etcdctl
 from tests.support.forking import ETCDPYCTL, run
 
 
@@ -69,3 +74,21 @@ def test_a_failed_backup_leaves_nothing_behind(tmp_path: Path) -> None:
     done = back_up(tmp_path, tmp_path / "target")
     assert done.returncode == 1
     assert not (tmp_path / "target").exists()
+
+
+@pytest.mark.parametrize(("failures", "is_made"), [(ATTEMPTS - 1, True), (ATTEMPTS, False)])
+def test_a_backup_begins_again_if_the_member_removes_a_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failures: int, is_made: bool
+) -> None:
+    """Here, both logs have their own directories."""
+    with Cluster(flags=[f"--wal-dir={tmp_path}/log"]) as cluster:
+        cluster.members[0].stop()
+        removed = chain([FileNotFoundError] * failures, repeat(DEFAULT))
+        monkeypatch.setattr(shutil, "copyfile", Mock(wraps=shutil.copyfile, side_effect=removed))
+        source = f"--data-dir {cluster.members[0].data_dir} --wal-dir {tmp_path}/log"
+        done = etcdctl(f"backup {source} --backup-dir {tmp_path}/copy --backup-wal-dir {tmp_path}/copied-log")
+    assert done.code == (0 if is_made else 1)
+    assert [(tmp_path / name).exists() for name in ("copy", "copied-log")] == [is_made] * 2
+    assert {file.stat().st_mode & 0o777 for file in tmp_path.glob("copied-log/*.wal")} == (
+        {0o600} if is_made else set()
+    )

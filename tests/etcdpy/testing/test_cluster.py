@@ -58,3 +58,15 @@ def test_a_member_that_can_not_start_shows_why() -> None:
 def test_a_cluster_without_members(members: int) -> None:
     with pytest.raises(ValueError, match="members"):
         Cluster(members)
+
+
+def test_a_paused_member_can_be_stopped_cleanly() -> None:
+    with Cluster() as cluster:
+        cluster.members[0].pause()
+        assert cluster.members[0].stop() == 0
+
+
+def test_nothing_is_left_after_the_block() -> None:
+    with Cluster() as cluster:
+        pass
+    assert (cluster.members[0].is_running, cluster.directory.exists()) == (False, False)

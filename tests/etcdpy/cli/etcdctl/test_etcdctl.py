@@ -5,21 +5,18 @@ Each program has its own member. Both members get the same commands in the same 
 
 from __future__ import annotations
 
-import io
 import os
 import re
-import shlex
 import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 
-from etcdpy.cli.etcdctl.program import main
 from tests.conformance import servers
+from tests.support.etcdctl import Outcome, etcdctl
 
 ETCDCTL = shutil.which("etcdctl")
 BAD_ARGUMENTS_IN_3_5 = 128
@@ -156,12 +153,6 @@ auth enable
 """
 
 
-class Outcome(NamedTuple):
-    code: int
-    output: str
-    errors: str
-
-
 class Program:
     """One of the two programs, with its member."""
 
@@ -183,10 +174,10 @@ class Program:
         code = 1 if done.returncode == BAD_ARGUMENTS_IN_3_5 else done.returncode
         return Outcome(code, self._plain(done.stdout), self._plain(done.stderr))
 
-    def call(self, command: str, capture: pytest.CaptureFixture[str]) -> Outcome:
-        """Runs our program in this process, because its start takes much longer than a command."""
-        code = main(shlex.split(command), self._environment)
-        return Outcome(code, *map(self._plain, capture.readouterr()))
+    def call(self, command: str) -> Outcome:
+        """Runs our program in this process."""
+        code, output, errors = etcdctl(command, environment=self._environment)
+        return Outcome(code, self._plain(output), self._plain(errors))
 
     def _plain(self, text: str) -> str:
         """Replaces ids, addresses, times and the version of etcdctl."""
@@ -211,14 +202,11 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Program
 
 
 @pytest.mark.timeout(300)
-def test_the_same_commands_have_the_same_outcome(
-    programs: tuple[Program, Program], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO()))
+def test_the_same_commands_have_the_same_outcome(programs: tuple[Program, Program]) -> None:
     theirs, ours = programs
     differences = []
     for command in COMMANDS.strip().splitlines():
-        expected, found = theirs.run(command), ours.call(command, capsys)
+        expected, found = theirs.run(command), ours.call(command)
         if expected != found:
             differences.append(f"{command}\n  etcdctl: {expected}\n  ours:    {found}")
     assert not differences, "\n".join(differences)

@@ -66,7 +66,7 @@ class Server:
 
     def end(self) -> str:
         """Returns everything from stderr."""
-        return self.process.communicate(timeout=20)[1]
+        return str(self.process.communicate(timeout=20)[1])
 
     def __enter__(self) -> Server:
         return self

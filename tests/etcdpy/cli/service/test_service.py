@@ -103,3 +103,23 @@ def test_watching(etcd: Client) -> None:
         assert change() == ("removed", "web", 81)
         process.send_signal(signal.SIGINT)
     assert process.returncode == 0
+
+
+def test_an_entry_can_have_its_own_directory_and_a_datagram_port(etcd: Client) -> None:
+    assert run("register", "dns", "ns.example:53/udp", "--tag", "main", "--prefix", "/east").exit_code == 0
+    assert run("list").stdout == ""
+    (dns,) = json.loads(run("list", "--json", "--prefix", "/east").stdout)
+    assert (dns["id"], dns["protocol"], dns["tags"]) == ("ns.example:dns:53:udp", "udp", ["main"])
+    assert run("deregister", "dns", dns["id"], "--prefix", "/east").exit_code == 0
+
+
+def test_removing_an_entry_with_a_ttl_warns_that_it_may_come_back(etcd: Client) -> None:
+    etcd.set("/services/web/a", "10.0.0.1:80", ttl=1000)
+    etcd.set("/services/web/b", "10.0.0.2:80")
+    assert "registers itself again" in run("deregister", "web", "a").stderr
+    assert run("deregister", "web", "b").stderr == ""
+
+
+def test_an_entry_cannot_change_the_terminal(etcd: Client) -> None:
+    etcd.set("/services/web/a", json.dumps({"address": "10.0.0.1", "port": 80, "tags": ["a\nb\x1b[2J"]}))
+    assert r"a\nb\x1b[2J" in run("list").stdout

@@ -1,0 +1,77 @@
+"""The commands for the members, and the health of a cluster that has lost some."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.support.canned import Reply, canned
+from tests.support.etcdctl import Outcome, etcdctl
+
+HEALTHY, UNHEALTHY = Reply({"health": "true"}), Reply({"health": "false"})
+NOWHERE = "http://127.0.0.1:1"
+
+
+def listing(*client_urls: list[str]) -> Reply:
+    """Members with the ids a1, a2 and so on. One without client URLs has never started."""
+    members = [
+        {"id": f"a{n}", "name": f"m{n}" if urls else "", "peerURLs": [f"http://m{n}:1"], "clientURLs": urls}
+        for n, urls in enumerate(client_urls, 1)
+    ]
+    return Reply({"members": members})
+
+
+def test_the_list_marks_the_leader_and_members_that_never_started() -> None:
+    with canned(listing(["http://a:2"], ["http://b:2"], []), Reply({"id": "a2"})) as member:
+        assert etcdctl(f"--no-sync --endpoints {member.url} member list").output.splitlines() == [
+            "a1: name=m1 peerURLs=http://m1:1 clientURLs=http://a:2 isLeader=false",
+            "a2: name=m2 peerURLs=http://m2:1 clientURLs=http://b:2 isLeader=true",
+            "a3[unstarted]: peerURLs=http://m3:1",
+        ]
+
+
+def test_adding_a_member_prints_the_settings_for_its_start() -> None:
+    with canned(Reply({"id": "a2"}, 201), listing([NOWHERE], [])) as member:
+        done = etcdctl(f"--no-sync --endpoints {member.url} member add new http://m2:1")
+    assert json.loads(member.received[0].body) == {"peerURLs": ["http://m2:1"]}
+    assert 'ETCD_INITIAL_CLUSTER="m1=http://m1:1,new=http://m2:1"' in done.output
+
+
+def test_a_member_is_removed_only_by_its_id() -> None:
+    with canned(*[listing([NOWHERE], [NOWHERE])] * 2, Reply(status=204)) as member:
+        by_name, by_id = (etcdctl(f"--no-sync --endpoints {member.url} member remove {one}") for one in ("m2", "a2"))
+    assert (by_name.code, "etcdctl member remove a2" in by_name.errors) == (1, True)
+    assert by_id == Outcome(0, "Removed member a2 from cluster\n")
+    assert [one.line for one in member.received if "DELETE" in one.line] == ["DELETE /v2/members/a2"]
+
+
+def test_a_member_can_get_several_peer_urls() -> None:
+    with canned(Reply(status=204)) as member:
+        assert etcdctl(f"--no-sync --endpoints {member.url} member update a1 http://a:1,http://b:1").code == 0
+    (request,) = member.received
+    assert request.line == "PUT /v2/members/a1"
+    assert json.loads(request.body) == {"peerURLs": ["http://a:1", "http://b:1"]}
+
+
+@pytest.mark.parametrize(
+    ("kinds", "code", "state"),
+    [
+        (["healthy", "second URL"], 0, "healthy"),
+        (["healthy", "unhealthy"], 5, "degraded"),
+        (["healthy", "not started"], 5, "degraded"),
+        (["unhealthy", "away"], 5, "unavailable"),
+    ],
+)
+def test_a_cluster_is_healthy_only_if_all_members_are(kinds: list[str], code: int, state: str) -> None:
+    with canned(HEALTHY) as healthy, canned(UNHEALTHY) as unhealthy:
+        urls = {
+            "healthy": [healthy.url],
+            "unhealthy": [unhealthy.url],
+            "second URL": [NOWHERE, healthy.url],
+            "away": [NOWHERE],
+            "not started": [],
+        }
+        with canned(listing(*(urls[kind] for kind in kinds))) as member:
+            done = etcdctl(f"--no-sync --endpoints {member.url} cluster-health")
+    assert (done.code, done.output.splitlines()[-1]) == (code, f"cluster is {state}")

@@ -1,0 +1,68 @@
+"""The command lines of `snapshot`. `tests/e2e/test_snapshot.py` saves and restores clusters."""
+
+from __future__ import annotations
+
+import socket
+from pathlib import Path
+
+import pytest
+
+from etcdpy.cli.etcdctl.snapshot import size
+from etcdpy.client import Client
+from tests.support.etcdctl import etcdctl
+from tests.support.forking import ETCDPYCTL, Forked, run
+
+
+@pytest.mark.parametrize(
+    ("number", "text"),
+    [
+        (0, "0 B"),
+        (9, "9 B"),
+        (999, "999 B"),
+        (1000, "1.0 kB"),
+        (1250, "1.3 kB"),
+        (9950, "10 kB"),
+        (82_854_982, "83 MB"),
+    ],
+)
+def test_sizes_are_written_as_in_etcdctl(number: int, text: str) -> None:
+    assert size(number) == text
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("save", "exactly one file name"),
+        ("status a b", "exactly one file name"),
+        ("status a -w extended", "unsupported output format extended"),
+        ("restore a --initial-cluster m1=nonsense", "--initial-cluster: "),
+        ("restore a --initial-advertise-peer-urls nonsense", "--initial-advertise-peer-urls: "),
+        ("restore a --initial-cluster m1=http://a:1 --name m2", "no member with the name m2"),
+        ("restore a --initial-cluster default=http://a:1 --initial-advertise-peer-urls http://b:1", "other URLs"),
+    ],
+)
+def test_an_invalid_command_line_says_why(line: str, reason: str) -> None:
+    done = etcdctl(f"snapshot {line}")
+    assert (done.code, done.output) == (1, "")
+    assert reason in done.errors
+
+
+def test_a_wrong_checksum_is_ignored_only_on_request(etcd: Client, tmp_path: Path) -> None:
+    file = tmp_path / "backup.db"
+    etcd.set("/a", "a value")
+    assert run(ETCDPYCTL, "snapshot", "save", file).returncode == 0
+    file.write_bytes(file.read_bytes().replace(b"a value", b"damaged"))
+    restore = (ETCDPYCTL, "snapshot", "restore", str(file), "--name=m1")
+    assert "checksum mismatch" in run(*restore, cwd=tmp_path).stderr
+    assert run(*restore, "--skip-hash-check", cwd=tmp_path).returncode == 0
+    assert (tmp_path / "m1.etcd" / "member").is_dir()
+
+
+def test_sigterm_interrupts_a_save_as_ctrl_c_does(tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        words = [ETCDPYCTL, f"--endpoints=127.0.0.1:{silent.getsockname()[1]}", "snapshot", "save", "file"]
+        with Forked(words, cwd=tmp_path) as process, silent.accept()[0] as connection:
+            connection.recv(1000)
+            process.terminate()
+            assert process.wait() == 130
+    assert list(tmp_path.iterdir()) == []

@@ -1,0 +1,50 @@
+"""What the commands for users and roles do. `test_etcdctl.py` compares their output with that of etcdctl."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdpy.client import Client
+from tests.support.etcdctl import etcdctl
+
+
+def succeed(*lines: str) -> None:
+    for line in lines:
+        assert (done := etcdctl(line)).code == 0, done.errors
+
+
+@pytest.mark.parametrize(
+    ("flag", "read", "write"), [("read", "\t/a\n", ""), ("write", "", "\t/a\n"), ("readwrite", "\t/a\n", "\t/a\n")]
+)
+def test_a_role_gets_and_loses_only_the_given_access(etcd: Client, flag: str, read: str, write: str) -> None:
+    succeed(f"role add {flag}", f"role grant {flag} --path /a --{flag}")
+    assert etcdctl(f"role get {flag}").output == f"Role: {flag}\nKV Read:\n{read}KV Write:\n{write}"
+    succeed(f"role revoke {flag} --path /a --{flag}")
+    assert "/a" not in etcdctl(f"role get {flag}").output
+
+
+def test_two_kinds_of_access_are_refused(etcd: Client) -> None:
+    assert "exactly one of" in etcdctl("role grant any --path /a --read --write").errors
+
+
+def test_a_user_gets_and_loses_roles(etcd: Client) -> None:
+    succeed("user add bob:x", "role add a", "role add b", "user grant bob --roles a --roles b")
+    succeed("user revoke bob --roles a")
+    assert etcdctl("user get bob").output.split() == ["User:", "bob", "Roles:", "b"]
+
+
+def test_a_new_password_replaces_the_old_one(etcd: Client) -> None:
+    succeed("user add root:a:b", "auth enable")
+    assert etcdctl("-u root:a:b user passwd root", input=b"new\n").code == 0
+    assert etcdctl("-u root:a:b auth disable").code == 1
+    succeed("-u root:new auth disable")
+
+
+def test_a_new_password_creates_no_user(etcd: Client) -> None:
+    assert etcdctl("user passwd nobody", input=b"new\n").code == 1
+    assert "nobody" not in etcdctl("user list").output
+
+
+def test_a_name_can_have_characters_that_are_special_in_urls(etcd: Client) -> None:
+    succeed("user add a?b#c:x")
+    assert "a?b#c\n" in etcdctl("user list").output

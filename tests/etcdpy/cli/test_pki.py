@@ -1,0 +1,40 @@
+"""The flags and the output of `etcdpyctl pki`. `tests/etcdpy/pki` checks the certificates."""
+
+from __future__ import annotations
+
+import datetime
+import re
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from etcdpy.cli.more import commands
+
+
+@pytest.fixture(autouse=True)
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def pki(line: str) -> str:
+    return CliRunner().invoke(commands, f"pki {line}", catch_exceptions=False).output
+
+
+def test_by_default_an_authority_lasts_ten_years_and_a_certificate_one() -> None:
+    assert re.fullmatch(r"pki/ca.pem: \w+ 'etcdpy CA', expires .* \(3650 days left\)\n", pki("init"))
+    assert re.fullmatch(r"pki/client-ann.pem: client 'ann', expires .* \(365 days left\)\n", pki("issue client ann"))
+
+
+def test_each_name_gets_its_own_certificate() -> None:
+    assert "'mine'" in pki("init --name mine")
+    pki("issue client ann bob")
+    renewed = pki("renew pki/client-ann.pem pki/client-bob.pem --days 9")
+    assert re.findall(r"'(\w+)'.*9 days left", renewed) == ["ann", "bob"]
+
+
+@pytest.mark.parametrize(("days", "text"), [(-2, "not valid before"), (15, "(5 days ago)")])
+def test_a_certificate_that_is_not_valid_now_is_marked(monkeypatch: pytest.MonkeyPatch, days: int, text: str) -> None:
+    pki("init --days 10")
+    monkeypatch.setattr("etcdpy.cli.pki._now", lambda: datetime.datetime.now(datetime.UTC) + datetime.timedelta(days))
+    assert text in pki("show")

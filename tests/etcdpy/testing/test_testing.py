@@ -1,0 +1,40 @@
+"""The small parts of a cluster: its ports, its processes, and the routes of the launcher."""
+
+from __future__ import annotations
+
+import json
+import socket
+from pathlib import Path
+
+import pytest
+
+from etcdpy.testing.launcher import route
+from etcdpy.testing.ports import reserved_ports
+from etcdpy.testing.process import Process
+from tests.support.cluster import eventually
+
+
+def test_only_a_server_can_take_a_reserved_port() -> None:
+    with reserved_ports(1) as (port,):
+        socket.create_server(("127.0.0.1", port)).close()
+        with socket.socket() as other, pytest.raises(OSError, match="in use"):
+            other.bind(("127.0.0.1", port))
+
+
+def test_a_process_does_not_get_the_variables_of_the_users_etcd(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("ETCD_DATA_DIR", "/var/lib/etcd")
+    monkeypatch.setenv("OTHER", "kept")
+    process = Process("echo", tmp_path)
+    process.command = ["sh", "-c", "echo $ETCD_DATA_DIR $OTHER"]
+    process.start()
+    eventually(lambda: not process.is_running, "end of the process")
+    assert process.log_text == "kept\n"
+
+
+def test_a_member_uses_only_its_own_proxies(tmp_path: Path) -> None:
+    proxies = [{"name": f"{name}-m2", "upstream": "m2:1", "listen": f"of-{name}:1"} for name in ("m10", "m1")]
+    (file := tmp_path / "proxies.json").write_text(json.dumps(proxies))
+    assert route(file, "m1", "m2:1") == "of-m1:1"
+    assert route(file, "m1", "added:1") == "added:1"
