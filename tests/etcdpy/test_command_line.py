@@ -179,6 +179,17 @@ def test_a_data_directory_that_cannot_be_created(tmp_path: Path) -> None:
     assert str(tmp_path / "file") in done.stderr
 
 
+def test_a_member_that_reaches_no_peer_does_not_join(
+    monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("cluster.joining.TIMEOUT_SECONDS", 0.01)
+    members = "default=http://localhost:2380,other=http://127.0.0.1:1"
+    assert command.main([*SINGLE_MEMBER, f"--initial-cluster={members}", "--initial-cluster-state=existing"]) == 1
+    for handler in logging.getLogger().handlers:
+        handler.close()  # writes the queued lines
+    assert "cannot fetch the cluster's members from any peer" in capfd.readouterr().err
+
+
 def start(*arguments: str) -> subprocess.Popen[str]:
     return forking.Forked([*PROGRAM, *arguments], stderr=subprocess.PIPE, text=True)
 

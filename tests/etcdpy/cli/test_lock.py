@@ -60,6 +60,11 @@ def test_a_command_gets_the_input_after_the_password(etcd: Client) -> None:
 
 
 def test_the_command_does_not_run_if_the_lock_stays_taken(etcd: Client) -> None:
-    with etcd.lock("/own/place", ttl=60):
-        ended = run(ETCDPYCTL, "lock", "/own/place", "--wait", "0.05", "--", "echo", "started")
+    with etcd.lock("/locks/taken", ttl=60):
+        ended = run(ETCDPYCTL, "lock", "taken", "--wait", "0.05", "--", "echo", "started")
     assert (ended.returncode, ended.stdout, ended.stderr.count("\n")) == (1, "", 1)
+
+
+def test_a_name_with_a_slash_is_a_key(etcd: Client) -> None:
+    ended = run(ETCDPYCTL, "lock", "/own/place", "--", ETCDPYCTL, "ls", "/own/place")
+    assert ended.stdout.startswith("/own/place/")

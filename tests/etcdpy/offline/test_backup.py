@@ -14,6 +14,7 @@ import pytest
 from etcdpy.client import Client
 from etcdpy.offline.backup import ATTEMPTS
 from etcdpy.testing import Cluster
+from tests.support.cluster import eventually
 from tests.support.etcdctl import etcdctl
 from tests.support.forking import ETCDPYCTL, run
 
@@ -30,6 +31,7 @@ def test_a_member_starts_from_the_backup_of_a_busy_one(tmp_path: Path) -> None:
             writer = threading.Thread(target=write_until, args=(etcd, ended))
             writer.start()
             try:
+                eventually(lambda: etcd.get("/before").index > 200, "writes for a snapshot")
                 for number in range(3):
                     done = back_up(cluster.leader.data_dir, tmp_path / str(number))
                     assert (done.returncode, done.stderr) == (0, "")

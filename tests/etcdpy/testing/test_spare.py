@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from etcdpy.testing import Cluster, spare
+from etcdpy.testing.cluster import running
 
 
 def test_a_member_that_fails_to_start_fails_only_one_test(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -24,3 +25,9 @@ def test_a_member_that_fails_to_start_fails_only_one_test(monkeypatch: pytest.Mo
             pass
         with spares.take() as cluster:
             assert cluster.members
+
+
+def test_a_failed_test_does_not_show_the_log_of_the_next_member() -> None:
+    with spare.Spares() as spares, spares.take() as cluster:
+        assert cluster in running
+        assert spares._next.result() not in running
