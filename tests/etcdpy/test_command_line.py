@@ -24,6 +24,8 @@ from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
 from etcdpy import __version__
 from etcdpy import command_line as command
 from etcdpy.config.config import Config
+from etcdpy.testing.cluster import PROGRAM
+from tests.support import forking
 
 SINGLE_MEMBER = [
     *("--listen-client-urls", "http://127.0.0.1:0", "--advertise-client-urls", "http://127.0.0.1:1"),
@@ -60,9 +62,7 @@ def serve_instead(monkeypatch: pytest.MonkeyPatch, outcome: int | BaseException)
 
 
 def run(*arguments: str, **options: Any) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-m", "etcdpy", *arguments], capture_output=True, text=True, timeout=30, check=False, **options
-    )
+    return forking.run(*PROGRAM, *arguments, **options)
 
 
 def test_help(capsys: pytest.CaptureFixture[str]) -> None:
@@ -179,8 +179,19 @@ def test_a_data_directory_that_cannot_be_created(tmp_path: Path) -> None:
     assert str(tmp_path / "file") in done.stderr
 
 
+def test_a_member_that_reaches_no_peer_does_not_join(
+    monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("cluster.joining.TIMEOUT_SECONDS", 0.01)
+    members = "default=http://localhost:2380,other=http://127.0.0.1:1"
+    assert command.main([*SINGLE_MEMBER, f"--initial-cluster={members}", "--initial-cluster-state=existing"]) == 1
+    for handler in logging.getLogger().handlers:
+        handler.close()  # writes the queued lines
+    assert "cannot fetch the cluster's members from any peer" in capfd.readouterr().err
+
+
 def start(*arguments: str) -> subprocess.Popen[str]:
-    return subprocess.Popen([sys.executable, "-m", "etcdpy", *arguments], stderr=subprocess.PIPE, text=True)
+    return forking.Forked([*PROGRAM, *arguments], stderr=subprocess.PIPE, text=True)
 
 
 def stop_once_started(process: subprocess.Popen[str], number: int) -> list[str]:

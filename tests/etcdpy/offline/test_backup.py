@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
-import sys
 import threading
+from itertools import chain, repeat
 from pathlib import Path
+from unittest.mock import DEFAULT, Mock
 
 import pytest
 
 from etcdpy.client import Client
+from etcdpy.offline.backup import ATTEMPTS
 from etcdpy.testing import Cluster
-
-PROGRAM = Path(sys.executable).with_name("etcdpyctl")
+from tests.support.cluster import eventually
+from tests.support.etcdctl import etcdctl
+from tests.support.forking import ETCDPYCTL, run
 
 
 def back_up(source: Path, target: Path) -> subprocess.CompletedProcess[str]:
-    command: list[str | Path] = [PROGRAM, "backup", "--data-dir", source, "--backup-dir", target]
-    return subprocess.run(command, capture_output=True, text=True, timeout=30)
+    return run(ETCDPYCTL, "backup", "--data-dir", source, "--backup-dir", target)
 
 
 def test_a_member_starts_from_the_backup_of_a_busy_one(tmp_path: Path) -> None:
@@ -28,6 +31,7 @@ def test_a_member_starts_from_the_backup_of_a_busy_one(tmp_path: Path) -> None:
             writer = threading.Thread(target=write_until, args=(etcd, ended))
             writer.start()
             try:
+                eventually(lambda: etcd.get("/before").index > 200, "writes for a snapshot")
                 for number in range(3):
                     done = back_up(cluster.leader.data_dir, tmp_path / str(number))
                     assert (done.returncode, done.stderr) == (0, "")
@@ -72,3 +76,21 @@ def test_a_failed_backup_leaves_nothing_behind(tmp_path: Path) -> None:
     done = back_up(tmp_path, tmp_path / "target")
     assert done.returncode == 1
     assert not (tmp_path / "target").exists()
+
+
+@pytest.mark.parametrize(("failures", "is_made"), [(ATTEMPTS - 1, True), (ATTEMPTS, False)])
+def test_a_backup_begins_again_if_the_member_removes_a_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failures: int, is_made: bool
+) -> None:
+    """Here, both logs have their own directories."""
+    with Cluster(flags=[f"--wal-dir={tmp_path}/log"]) as cluster:
+        cluster.members[0].stop()
+        removed = chain([FileNotFoundError] * failures, repeat(DEFAULT))
+        monkeypatch.setattr(shutil, "copyfile", Mock(wraps=shutil.copyfile, side_effect=removed))
+        source = f"--data-dir {cluster.members[0].data_dir} --wal-dir {tmp_path}/log"
+        done = etcdctl(f"backup {source} --backup-dir {tmp_path}/copy --backup-wal-dir {tmp_path}/copied-log")
+    assert done.code == (0 if is_made else 1)
+    assert [(tmp_path / name).exists() for name in ("copy", "copied-log")] == [is_made] * 2
+    assert {file.stat().st_mode & 0o777 for file in tmp_path.glob("copied-log/*.wal")} == (
+        {0o600} if is_made else set()
+    )

@@ -12,11 +12,11 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 
 from tests.conformance import servers
+from tests.support.etcdctl import Outcome, etcdctl
 
 ETCDCTL = shutil.which("etcdctl")
 BAD_ARGUMENTS_IN_3_5 = 128
@@ -153,32 +153,31 @@ auth enable
 """
 
 
-class Outcome(NamedTuple):
-    code: int
-    output: str
-    errors: str
-
-
 class Program:
     """One of the two programs, with its member."""
 
     def __init__(self, path: str, server: servers.Server) -> None:
         self._path = path
         self._server = server
+        self._environment = {"PATH": os.environ["PATH"], "ETCDCTL_API": "2", "ETCDCTL_ENDPOINTS": server.url}
 
     def run(self, command: str) -> Outcome:
-        environment = {"PATH": os.environ["PATH"], "ETCDCTL_API": "2", "ETCDCTL_ENDPOINTS": self._server.url}
         done = subprocess.run(
             f"{self._path} {command}",
             shell=True,
             capture_output=True,
             text=True,
             timeout=30,
-            env=environment,
+            env=self._environment,
             stdin=subprocess.DEVNULL,
         )
         code = 1 if done.returncode == BAD_ARGUMENTS_IN_3_5 else done.returncode
         return Outcome(code, self._plain(done.stdout), self._plain(done.stderr))
+
+    def call(self, command: str) -> Outcome:
+        """Runs our program in this process."""
+        code, output, errors = etcdctl(command, environment=self._environment)
+        return Outcome(code, self._plain(output), self._plain(errors))
 
     def _plain(self, text: str) -> str:
         """Replaces ids, addresses, times and the version of etcdctl."""
@@ -207,7 +206,7 @@ def test_the_same_commands_have_the_same_outcome(programs: tuple[Program, Progra
     theirs, ours = programs
     differences = []
     for command in COMMANDS.strip().splitlines():
-        expected, found = theirs.run(command), ours.run(command)
+        expected, found = theirs.run(command), ours.call(command)
         if expected != found:
             differences.append(f"{command}\n  etcdctl: {expected}\n  ours:    {found}")
     assert not differences, "\n".join(differences)
