@@ -8,6 +8,7 @@ from contextlib import ExitStack
 import pytest
 
 from etcdpy.client import AsyncClient, Client
+from etcdpy.client.recipes import keeping
 from tests.conformance import servers
 from tests.etcdpy.client.asyncio_facade import Facade, Loop
 from tests.etcdpy.client.relay import Relay
@@ -15,7 +16,7 @@ from tests.etcdpy.client.relay import Relay
 
 @pytest.fixture(scope="session")
 def etcdpy_url() -> Iterator[str]:
-    with servers.etcdpy() as server:
+    with servers.etcdpy("--unsafe-no-fsync") as server:
         yield server.url
 
 
@@ -23,7 +24,7 @@ def etcdpy_url() -> Iterator[str]:
 def etcd_url() -> Iterator[str]:
     if servers.ETCD is None:
         pytest.skip(servers.NO_ETCD)
-    with servers.etcd() as server:
+    with servers.etcd("--unsafe-no-fsync") as server:
         yield server.url
 
 
@@ -58,3 +59,18 @@ def etcd(make_client: Callable[..., Client], url: str) -> Client:
 def relay(url: str) -> Iterator[Relay]:
     with Relay(url) as relay:
         yield relay
+
+
+@pytest.fixture
+def unreliable(etcd: Client, make_client: Callable[..., Client], relay: Relay) -> Client:
+    """A client that uses only the relay: it doesn't learn the server's own URL."""
+    client = make_client(relay.url)
+    client.get("/")
+    client.session.endpoints.learn([])  # the facade passes this on to the asyncio client
+    return client
+
+
+@pytest.fixture
+def frequent_refreshes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A key with a TTL of 60 s is refreshed ten times in a second."""
+    monkeypatch.setattr(keeping, "REFRESHES_PER_TTL", 600)

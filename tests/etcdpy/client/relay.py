@@ -18,6 +18,9 @@ class Relay:
         self._pairs: list[tuple[socket.socket, socket.socket]] = []
         self._silent: set[socket.socket] = set()
         self._swallowing = False
+        self.requests: list[bytes] = []
+        self.gate = threading.Lock()
+        """While a test holds this, new connections must wait."""
         threading.Thread(target=self._accept, daemon=True).start()
 
     def cut(self) -> None:
@@ -39,17 +42,20 @@ class Relay:
         with contextlib.suppress(OSError):
             while True:
                 client, _ = self._listener.accept()
-                server = socket.create_connection(self._target)
+                with self.gate:
+                    server = socket.create_connection(self._target)
+                    self._pairs.append((client, server))
                 for end in (client, server):
                     end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                self._pairs.append((client, server))
                 for ends in ((client, server, False), (server, client, True)):
                     threading.Thread(target=self._copy, args=ends, daemon=True).start()
 
     def _copy(self, source: socket.socket, target: socket.socket, is_answer: bool) -> None:
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 16):
-                if is_answer and self._swallowing:
+                if not is_answer:
+                    self.requests.append(data)
+                elif self._swallowing:
                     self._swallowing = False
                     break
                 if source not in self._silent:

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any, NamedTuple
+
+import pytest
 
 from etcdpy.client.flow import Exchange, Flow, Sleep
 from etcdpy.client.http import Answer, ConnectionFailed, Request
@@ -38,11 +41,14 @@ SILENT = ConnectionFailed("no answer in time", sent=True, silent=True)
 
 
 class Script:
-    """`reply` is a member's reaction to a request. `/v2/members` is answered by `lists`, by URL."""
+    """`reply` is a member's reaction to a request. `/v2/members` is answered by `lists`, by URL.
+
+    The flow sees a simulated clock. Pauses and silent members advance it, so they take no real time."""
 
     def __init__(self, reply: Callable[[str], Reply], lists: dict[str, Reply] | None = None) -> None:
         self.asked: list[Asked] = []
         self.effects: list[Exchange] = []
+        self.time = 1000.0
         self._reply = reply
         self._lists = lists or {}
 
@@ -52,15 +58,22 @@ class Script:
         return [url for url, request in self.asked if request.target != "/v2/members"]
 
     def play(self, flow: Flow[Any]) -> Any:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("etcdpy.client.flow.time", SimpleNamespace(clock_gettime=lambda _: self.time))
+            return self._play(flow)
+
+    def _play(self, flow: Flow[Any]) -> Any:
         try:
             effect = next(flow)
             while True:
                 if isinstance(effect, Sleep):
+                    self.time += effect.seconds
                     effect = flow.send(None)
                     continue
                 assert isinstance(effect, Exchange)
                 self.effects.append(effect)
                 reply = self._answer(effect)
+                self.time += effect.first_byte if reply is SILENT else 0.001
                 effect = flow.throw(reply) if isinstance(reply, ConnectionFailed) else flow.send(reply)
         except StopIteration as end:
             return end.value

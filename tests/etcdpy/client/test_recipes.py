@@ -24,15 +24,6 @@ from tests.etcdpy.client.script import BROKEN, REFUSED, SILENT, Reply, Script, a
 from tests.support.cluster import eventually
 
 
-@pytest.fixture
-def unreliable(etcd: Client, make_client: Callable[..., Client], relay: Relay) -> Client:
-    """A client that uses only the relay: it doesn't learn the server's own URL."""
-    client = make_client(relay.url)
-    client.get("/")
-    client.session.endpoints.learn([])  # the facade passes this on to the asyncio client
-    return client
-
-
 def at_once(count: int, work: Callable[[int], None]) -> None:
     threads = [threading.Thread(target=work, args=(number,)) for number in range(count)]
     for thread in threads:
@@ -78,8 +69,9 @@ def wait_for_refreshes(etcd: Client, directory: str) -> None:
         eventually(lambda first=first: (etcd.ls(directory)[0].expiration or first) > first, "refresh")  # type: ignore[misc]
 
 
+@pytest.mark.usefixtures("frequent_refreshes")
 def test_a_lock_is_kept_alive(etcd: Client) -> None:
-    with etcd.lock("/locks/a", ttl=2) as lock:
+    with etcd.lock("/locks/a", ttl=60) as lock:
         wait_for_refreshes(etcd, "/locks/a")
         assert lock.held
 
@@ -101,8 +93,9 @@ def test_threads_can_share_one_lock_object(etcd: Client) -> None:
     assert most == [1] * 9
 
 
+@pytest.mark.usefixtures("frequent_refreshes")
 def test_a_lock_object_can_be_used_again(etcd: Client) -> None:
-    lock = etcd.lock("/locks/a", ttl=2)
+    lock = etcd.lock("/locks/a", ttl=60)
     for _ in range(2):
         with lock:
             wait_for_refreshes(etcd, "/locks/a")
@@ -157,8 +150,9 @@ def test_a_cancelled_task_leaves_the_queue_at_once(etcdpy_url: str) -> None:
     asyncio.run(work())
 
 
+@pytest.mark.usefixtures("frequent_refreshes")
 def test_a_holder_learns_that_its_lock_is_lost(etcd: Client) -> None:
-    lock = etcd.lock("/locks/a", ttl=1)
+    lock = etcd.lock("/locks/a", ttl=60)
     lock.__enter__()
     etcd.delete("/locks/a", recursive=True)
     eventually(lambda: not lock.held, "loss of the lock")
@@ -221,9 +215,10 @@ def test_an_election_shows_its_winner(etcd: Client) -> None:
             pass
 
 
+@pytest.mark.usefixtures("frequent_refreshes")
 def test_a_lease_has_exactly_its_value_and_wakes_no_watcher(etcd: Client) -> None:
     watch = etcd.watch("/instances", recursive=True)
-    with etcd.lease("/instances/a", "10.0.0.1:80", ttl=2) as lease:
+    with etcd.lease("/instances/a", "10.0.0.1:80", ttl=60) as lease:
         wait_for_refreshes(etcd, "/instances")
         assert lease.held
         assert etcd.get("/instances/a").value == "10.0.0.1:80"
@@ -233,8 +228,9 @@ def test_a_lease_has_exactly_its_value_and_wakes_no_watcher(etcd: Client) -> Non
     assert [next(events).action, next(events).action] == ["set", "compareAndDelete"]  # type: ignore[union-attr]
 
 
+@pytest.mark.usefixtures("frequent_refreshes")
 def test_a_lease_that_somebody_else_has_taken_stays_theirs(etcd: Client) -> None:
-    lease = etcd.lease("/instance", "mine", ttl=1)
+    lease = etcd.lease("/instance", "mine", ttl=60)
     lease.__enter__()
     etcd.set("/instance", "theirs")
     eventually(lambda: not lease.held, "loss of the lease")
@@ -243,8 +239,9 @@ def test_a_lease_that_somebody_else_has_taken_stays_theirs(etcd: Client) -> None
     assert etcd.get("/instance").value == "theirs"
 
 
+@pytest.mark.usefixtures("frequent_refreshes")
 def test_a_lease_survives_a_lost_answer(etcd: Client, unreliable: Client, relay: Relay) -> None:
-    with unreliable.lease("/instances/a", "1", ttl=3) as lease:
+    with unreliable.lease("/instances/a", "1", ttl=60) as lease:
         relay.lose_next_answer()
         wait_for_refreshes(etcd, "/instances")
         wait_for_refreshes(etcd, "/instances")
@@ -283,8 +280,7 @@ def test_an_addition_in_doubt_is_never_said_to_have_no_effect() -> None:
         Script(lambda url: next(replies, REFUSED)).play(flow)
 
 
-def test_a_taken_value_in_doubt_is_never_said_to_be_there(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(queue, "TAKEN_SECONDS", 1)
+def test_a_taken_value_in_doubt_is_never_said_to_be_there() -> None:
     entries = answer({"action": "get", "node": {"key": "/jobs", "dir": True, "nodes": [node("/jobs/1", "mark a")]}})
     replies: Iterator[Reply] = iter([entries, BROKEN])
     flow = queue.Queue(Session(["http://a:2379"], None, None, 0.1), "/jobs").get(None)
@@ -335,9 +331,10 @@ def test_a_plain_write_after_a_lost_answer_says_so(etcd: Client, unreliable: Cli
     assert etcd.get("/a").value == "1"
 
 
+@pytest.mark.usefixtures("frequent_refreshes")
 def test_a_waiting_client_without_its_entry_queues_again_and_holds_the_lock(etcd: Client) -> None:
     def hold() -> bool:
-        with etcd.lock("/locks/again", ttl=2) as lock:
+        with etcd.lock("/locks/again", ttl=60) as lock:
             return lock.held
 
     with ThreadPoolExecutor() as pool:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import shutil
 import threading
-import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from itertools import islice
 from typing import Any, NamedTuple, TypeVar
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -19,8 +21,10 @@ from etcdpy.client.http import Answer
 from etcdpy.client.session import Session
 from etcdpy.client.watching import Watching
 from etcdpy.testing import Cluster
+from tests.conformance.wire import Wire
 from tests.etcdpy.client.relay import Relay
 from tests.etcdpy.client.script import answer
+from tests.support.cluster import HOST, eventually
 
 T = TypeVar("T")
 
@@ -38,6 +42,19 @@ def write(etcd: Client, count: int, key: str = "/dir/{}") -> list[str]:
     for number in range(count):
         etcd.set(key.format(number % 5), str(number))
     return [str(number) for number in range(count)]
+
+
+def fill_history(url: str, count: int) -> None:
+    """Changes another key. A member's history has the last 1,000 changes."""
+    with closing(Wire((HOST, urlsplit(url).port or 0))) as wire:
+        wire.send(b"PUT /v2/keys/other?value=1 HTTP/1.1\r\nHost: a\r\n\r\n" * count)
+        assert {wire.read_answer().status for _ in range(count)} <= {"200 OK", "201 Created"}
+
+
+def wait_for_new_stream(relay: Relay) -> None:
+    """Waits until the watch has replaced its silent stream once, from the beginning to the end."""
+    relay.requests.clear()
+    eventually(lambda: sum(b"waitIndex" in request for request in relay.requests) >= 3, "new stream")
 
 
 @pytest.fixture
@@ -97,31 +114,35 @@ def test_a_silent_connection_is_replaced(etcd: Client, make_client: Callable[...
 
 
 @pytest.mark.parametrize("recursive", [False, True])
-def test_a_quiet_key_on_a_busy_cluster(etcd: Client, recursive: bool) -> None:
+def test_a_quiet_key_on_a_busy_cluster(
+    etcd: Client, url: str, unreliable: Client, relay: Relay, monkeypatch: pytest.MonkeyPatch, recursive: bool
+) -> None:
     """After a thousand other changes, the history no longer reaches back. The client reads the key instead, and knows
     that it has missed nothing. Refreshes of its TTL are no changes."""
+    monkeypatch.setattr(watching, "SILENCE_SECONDS", 0.05)
     etcd.set("/quiet/a", "1", ttl=100)
-    watch = etcd.watch("/quiet" if recursive else "/quiet/a", recursive=recursive)
-    found: list[Any] = []
-    reader = threading.Thread(target=lambda: found.append(next(watch)))
-    reader.start()
-    for _ in range(3):
-        write(etcd, 450)
-        etcd.refresh("/quiet/a", 100)
-        time.sleep(2 * watching.SILENCE_SECONDS)
-    etcd.set("/quiet/a", "2")
-    reader.join()
-    assert [(type(one), one.node.value) for one in found] == [(Event, "2")]
+    watch = unreliable.watch("/quiet" if recursive else "/quiet/a", recursive=recursive)
+    with ThreadPoolExecutor() as pool, watch:
+        found = pool.submit(next, iter(watch))
+        for count in (350, 700):
+            fill_history(url, count)
+            etcd.refresh("/quiet/a", 100)
+            wait_for_new_stream(relay)
+        etcd.set("/quiet/a", "2")
+        event = found.result()
+    assert isinstance(event, Event)
+    assert event.node.value == "2"
 
 
-def test_what_the_members_have_forgotten_becomes_a_resync(etcd: Client) -> None:
+def test_what_the_members_have_forgotten_becomes_a_resync(etcd: Client, url: str) -> None:
     index = etcd.set("/dir/0", "old").index
-    write(etcd, 1100)
+    write(etcd, 10)
+    fill_history(url, 1000)
     watch = etcd.watch("/dir", recursive=True, after=index)
     resync = next(iter(watch))
     assert isinstance(resync, Resync)
     assert isinstance(resync.node, Node)
-    assert [node.value for node in resync.node.nodes] == ["1095", "1096", "1097", "1098", "1099"]
+    assert [node.value for node in resync.node.nodes] == ["5", "6", "7", "8", "9"]
     etcd.set("/dir/0", "new")
     assert values(watch, 1) == ["new"]
 
@@ -195,10 +216,10 @@ def test_a_watch_begins_although_the_history_is_shorter_than_a_read() -> None:
     assert not member.open_streams
 
 
-def test_a_resync_says_that_the_key_is_gone(etcd: Client) -> None:
+def test_a_resync_says_that_the_key_is_gone(etcd: Client, url: str) -> None:
     index = etcd.set("/gone", "1").index
     etcd.delete("/gone")
-    write(etcd, 1100)
+    fill_history(url, 1000)
     assert next(iter(etcd.watch("/gone", after=index))) == Resync(None, etcd.get("/", quorum=True).index)
 
 

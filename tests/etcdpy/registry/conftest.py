@@ -14,7 +14,7 @@ from tests.etcdpy.registry.library import Library, libraries
 @pytest.fixture(scope="session")
 def member() -> Iterator[Cluster]:
     """A cluster of one member that always runs."""
-    with Cluster() as cluster:
+    with Cluster(flags=["--unsafe-no-fsync"]) as cluster:
         yield cluster
 
 

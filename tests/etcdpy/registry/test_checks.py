@@ -40,7 +40,7 @@ class Health(http.server.BaseHTTPRequestHandler):
 def web() -> Iterator[http.server.HTTPServer]:
     """A server that answers /health?status=N with this status."""
     with http.server.HTTPServer((ADDRESS, 0), Health) as server:
-        threading.Thread(target=server.serve_forever).start()
+        threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
         yield server
         server.shutdown()
 

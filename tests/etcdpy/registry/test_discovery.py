@@ -12,7 +12,8 @@ from itertools import islice
 import pytest
 
 from etcdpy.client import Client, PermissionDenied, Unavailable
-from etcdpy.registry import Discovery, Instance
+from etcdpy.client.flow import now
+from etcdpy.registry import Discovery, Instance, freshness
 from etcdpy.testing import Cluster
 from tests.etcdpy.client.relay import Relay
 from tests.etcdpy.registry.library import Library, libraries, listening
@@ -20,6 +21,23 @@ from tests.support.cluster import eventually
 
 A = Instance("web", "a", "10.0.0.1", 80)
 B = Instance("web", "b", "10.0.0.2", 80)
+ASK_SECONDS = 0.2
+
+
+@pytest.fixture
+def frequent_questions(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`test_freshness.py` checks the usual times, with a simulated clock."""
+    monkeypatch.setattr(freshness, "ASK_SECONDS", ASK_SECONDS)
+
+
+def wait_for_confirmation(*copies: Discovery) -> None:
+    """Waits until the copies are known to be newer than this call."""
+    called = now()
+    eventually(lambda: all(now() - called > copy.age for copy in copies), "confirmation")
+
+
+def wait_until_old(copy: Discovery) -> None:
+    eventually(lambda: copy.age > 3 * ASK_SECONDS, "greater age")
 
 
 def put(etcd: Client, *instances: Instance, health: str = "passing") -> None:
@@ -104,8 +122,9 @@ def test_without_an_answer_the_first_call_fails_with_the_reason(library: Library
         member.members[0].resume()
 
 
+@pytest.mark.usefixtures("frequent_questions")
 def test_an_application_may_have_no_permission_for_other_directories(kind: str) -> None:
-    with Cluster() as cluster, cluster.client() as etcd:
+    with Cluster(flags=["--bcrypt-cost=4"]) as cluster, cluster.client() as etcd:
         put(etcd, A)
         etcd.users.add("root", "secret")
         etcd.roles.add("reader")
@@ -118,7 +137,7 @@ def test_an_application_may_have_no_permission_for_other_directories(kind: str) 
         with libraries(kind, cluster.endpoints, username="ann", password="secret") as library:
             web = library.discover("web")
             assert web.instances() == [A]
-            eventually(lambda: web.age < 1, "confirmation")
+            wait_for_confirmation(web)
             web.close()
         with libraries(kind, cluster.endpoints, username="bob", password="secret") as library:
             web = library.discover("web")
@@ -135,28 +154,30 @@ def kind(request: pytest.FixtureRequest) -> str:
     return text
 
 
-def test_the_copy_answers_while_the_cluster_is_away(kind: str) -> None:
+@pytest.mark.usefixtures("frequent_questions")
+def test_the_copy_answers_while_the_cluster_is_away(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(freshness, "ANSWER_SECONDS", 1.0)
     with Cluster(members=3) as cluster, cluster.client() as etcd, libraries(kind, cluster.endpoints) as library:
         put(etcd, A)
         web = library.discover("web")
         assert web.instances() == [A]
         cluster.leader.kill()
-        eventually(lambda: web.age < 1, "confirmation by the other members")
+        wait_for_confirmation(web)
         for member in cluster.members:
             member.kill()
-        eventually(lambda: web.age > 4, "greater age")
+        wait_until_old(web)
         assert web.instances() == [A]
         cluster.start()
         put(etcd, B)
         eventually(lambda: web.instances() == [A, B], "change")
-        eventually(lambda: web.age < 1, "confirmation")
+        wait_for_confirmation(web)
         for member in cluster.members:
             member.pause()
-        eventually(lambda: web.age > 4, "greater age while the members are paused")
+        wait_until_old(web)
         assert web.instances() == [A, B]
         for member in cluster.members:
             member.resume()
-        eventually(lambda: web.age < 1, "confirmation after the pause")
+        wait_for_confirmation(web)
         web.close()
 
 
@@ -178,23 +199,29 @@ def relay(member: Cluster) -> Iterator[Relay]:
         yield relay
 
 
-def test_a_silently_dead_connection_is_replaced(etcd: Client, kind: str, relay: Relay) -> None:
+@pytest.mark.usefixtures("frequent_questions")
+def test_a_silently_dead_connection_is_replaced(
+    etcd: Client, kind: str, relay: Relay, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(freshness, "ANSWER_SECONDS", 1.0)
     put(etcd, A)
     with libraries(kind, [relay.url]) as library:
         library.client.get("/")
         library.client.session.endpoints.learn([])  # so that the client doesn't learn the member's own URL
         web = library.discover("web")
         assert web.instances() == [A]
-        eventually(lambda: web.age > 1, "pause between two questions")
-        eventually(lambda: web.age < 1, "confirmation")
-        relay.go_silent()
-        put(etcd, B)
-        eventually(lambda: web.age > 3, "greater age")
+        library.client.session.timeout = 1.0
+        wait_for_confirmation(web)
+        with relay.gate:
+            relay.go_silent()
+            put(etcd, B)
+            wait_until_old(web)
         eventually(lambda: web.instances() == [A, B], "change over another connection")
-        eventually(lambda: web.age < 1, "confirmation")
+        wait_for_confirmation(web)
         web.close()
 
 
+@pytest.mark.usefixtures("frequent_questions")
 def test_many_copies_ask_as_rarely_as_one(member: Cluster, library: Library) -> None:
     def questions() -> int:
         return int(member.members[0].ask("/v2/stats/store")["getsFail"])
@@ -202,10 +229,10 @@ def test_many_copies_ask_as_rarely_as_one(member: Cluster, library: Library) -> 
     copies = [library.discover("web") for _ in range(50)]
     for copy in copies:
         copy.instances()
-    before = questions()
-    eventually(lambda: questions() > before + 2, "questions")
-    assert all(copy.age < 4 for copy in copies)
-    assert questions() < before + 6
+    begin, before = now(), questions()
+    for _ in range(2):
+        wait_for_confirmation(*copies)
+    assert 0 < questions() - before < 4 + (now() - begin) / (ASK_SECONDS / 2)
     for copy in copies:
         copy.close()
 

@@ -10,12 +10,19 @@ from typing import Any
 import pytest
 
 from etcdpy.client import Client, KeyNotFound, NotADirectory
+from etcdpy.registry import entry
 from etcdpy.testing import Cluster
 from tests.etcdpy.registry.library import ADDRESS, Library, libraries, listening
 from tests.support.cluster import eventually
 from tests.support.ports import free_port
 
 KEY = "/services/web/1"
+
+
+@pytest.fixture
+def frequent_refreshes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An entry with a TTL of 60 s is refreshed ten times in a second. `test_entry.py` checks the usual time."""
+    monkeypatch.setattr(entry, "REFRESHES_PER_TTL", 600)
 
 
 def value(etcd: Client, key: str = KEY) -> str | None:
@@ -100,15 +107,18 @@ def test_in_plain_formats_a_critical_instance_has_no_entry(
         eventually(lambda: value(etcd, key) is None, "removal")
 
 
+@pytest.mark.usefixtures("frequent_refreshes")
 def test_refreshes_keep_the_entry_and_wake_no_watcher(etcd: Client, library: Library) -> None:
-    with listening() as port, library.register("web", port, id="1", ttl=3), etcd.watch("/services/web/1") as watch:
+    with listening() as port, library.register("web", port, id="1", ttl=60), etcd.watch("/services/web/1") as watch:
         first = etcd.get(KEY)
-        for _ in range(4):  # more than one TTL
-            before = etcd.get(KEY).modified_index
-            eventually(lambda before=before: etcd.get(KEY).modified_index > before, "refresh")  # type: ignore[misc]
+        eventually(lambda: etcd.get(KEY).modified_index > first.modified_index + 2, "refreshes")
+        last = etcd.get(KEY)
         etcd.set(KEY, "the first event")
         assert next(watch).node.value == "the first event"  # type: ignore[union-attr]
-    assert first.ttl in (2, 3)
+    assert first.expiration is not None
+    assert last.expiration is not None
+    assert first.expiration < last.expiration
+    assert 30 < (last.ttl or 0) <= 60
 
 
 def test_a_lost_entry_comes_back(etcd: Client, library: Library) -> None:
@@ -118,11 +128,12 @@ def test_a_lost_entry_comes_back(etcd: Client, library: Library) -> None:
         assert eventually(lambda: value(etcd), "new entry") == before
 
 
+@pytest.mark.usefixtures("frequent_refreshes")
 def test_a_successor_keeps_its_entry(etcd: Client, library: Library) -> None:
     """As when a program is started again before the old process has ended."""
     with listening() as port:
-        with library.register("web", port, id="1", ttl=3):
-            successor = library.register("web", port, id="1", ttl=3, tags=["new"])
+        with library.register("web", port, id="1", ttl=60):
+            successor = library.register("web", port, id="1", ttl=60, tags=["new"])
             with successor:
                 written = etcd.get(KEY)
                 eventually(lambda: etcd.get(KEY).modified_index > written.modified_index + 4, "refreshes")

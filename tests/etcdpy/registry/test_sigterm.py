@@ -59,6 +59,11 @@ async def main():
     sys.exit(7)
 """
 
+LESS_TIME = """
+from etcdpy.registry import sigterm
+sigterm.SECONDS = 0.2
+"""
+
 FORK = """
 with Client(url) as etcd, Registration(etcd, "web", **details):
     ready, begun = os.pipe()
@@ -121,7 +126,7 @@ def test_a_forked_child_ends_and_its_parent_stays_registered(member: Cluster, po
 
 @pytest.mark.parametrize("program", [BLOCKING, ASYNCIO])
 def test_the_program_also_ends_without_the_cluster(member: Cluster, port: int, program: str) -> None:
-    process = start(member.endpoints[0], port, program)
+    process = start(member.endpoints[0], port, LESS_TIME + program)
     member.members[0].pause()
     try:
         process.terminate()
@@ -175,6 +180,14 @@ def test_a_handler_that_the_program_sets_in_between_stays(received: list[str]) -
     first.__exit__(None, None, None)
     second.__exit__(None, None, None)
     assert signal.getsignal(signal.SIGTERM) is new_handler
+
+
+@pytest.mark.usefixtures("received")
+def test_all_work_together_gets_two_seconds() -> None:
+    left: list[float] = []
+    with before_sigterm(left.append), before_sigterm(left.append):
+        os.kill(os.getpid(), signal.SIGTERM)
+    assert 2 >= left[0] > left[1]
 
 
 def test_failed_work_stops_nothing(received: list[str], caplog: pytest.LogCaptureFixture) -> None:

@@ -144,7 +144,7 @@ def test_the_answer_about_a_failed_container_arrives_before_its_event(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_removed: bool
 ) -> None:
     """Both arrive in one pause of `show`. After `docker run --rm`, the answer may be that there is no container."""
-    monkeypatch.setattr("etcdpy.registry.containers.daemon.PAUSE_SECONDS", 1.5)
+    monkeypatch.setattr("etcdpy.registry.containers.daemon.PAUSE_SECONDS", 0.4)
 
     async def work() -> None:
         docker = FakeDocker({"failed": "running"})

@@ -83,7 +83,7 @@ async def work(cluster: Cluster, folder: Path) -> None:
 
 def test_a_thousand_changes_under_faults(tmp_path: Path) -> None:
     """No dead instance is left, and no living one is missing."""
-    with Cluster(3) as cluster:
+    with Cluster(3, flags=["--unsafe-no-fsync"]) as cluster:
         asyncio.run(work(cluster, tmp_path))
 
 
@@ -108,7 +108,6 @@ async def stop_during_failures(cluster: Cluster, folder: Path) -> None:
         await runner.cleanup()
 
 
-def test_a_failure_does_not_hide_the_order_to_stop(tmp_path: Path) -> None:
+def test_a_failure_does_not_hide_the_order_to_stop(member: Cluster, tmp_path: Path) -> None:
     """When a host shuts down, the registrar loses its connections and gets SIGTERM at the same time."""
-    with Cluster(1) as cluster:
-        asyncio.run(stop_during_failures(cluster, tmp_path))
+    asyncio.run(stop_during_failures(member, tmp_path))
