@@ -84,3 +84,7 @@ class Script:
         if request.target == "/v2/members":
             return self._lists.get(url, answer({"message": "no list"}, 404))
         return self._reply(url)
+
+
+def node(key: str, value: str) -> dict[str, object]:
+    return {"key": key, "value": value, "modifiedIndex": 5, "createdIndex": 5}

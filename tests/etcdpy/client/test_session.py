@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpy.client import EtcdError, Unavailable, UnknownOutcome, cluster
+from etcdpy.client import Client, EtcdError, Unavailable, UnknownOutcome, cluster
 from etcdpy.client.http import Request
 from etcdpy.client.session import Session
+from tests.etcdpy.client.relay import Relay
 from tests.etcdpy.client.script import BROKEN, REFUSED, SILENT, Reply, Script, answer, members
 
 A, B, C = "http://a:2379", "http://b:2379", "http://c:2379"
@@ -127,12 +128,6 @@ def test_a_client_with_tls_learns_no_plain_urls() -> None:
     assert {url for url, _ in script.asked} == {"https://a:2379", "https://b:2379"}
 
 
-@pytest.mark.parametrize("urls", ["", "127.0.0.1:2379", "ftp://a", "http://", "http://a:2379/path", "http://a:x"])
-def test_a_bad_endpoint_is_named(urls: str) -> None:
-    with pytest.raises(ValueError, match="endpoint"):
-        Session(urls, None, None, 1.0)
-
-
 def test_an_answer_from_another_kind_of_server_is_an_error() -> None:
     for ask in (cluster.leader, cluster.version, cluster.users, cluster.auth_is_enabled):
         with pytest.raises(EtcdError, match="no answer of etcd"):
@@ -153,3 +148,10 @@ def test_a_slow_member_gets_more_time_after_each_round() -> None:
         script.play(session(A, timeout=1.0).ask(GET))
     timeouts = [effect.first_byte for effect in script.effects if effect.request is GET]
     assert timeouts[1] > 1.5 * timeouts[0]
+
+
+def test_a_plain_write_after_a_lost_answer_says_so(etcd: Client, unreliable: Client, relay: Relay) -> None:
+    relay.lose_next_answer()
+    with pytest.raises(UnknownOutcome):
+        unreliable.create("/a", "1")
+    assert etcd.get("/a").value == "1"

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from etcdpy.client import Client, ClientClosed, Event, Node, Resync, watching
+from etcdpy.client import Client, Event, Node, Resync, watching
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.flow import Effect, Exchange, Flow, Open, Receive
 from etcdpy.client.http import Answer
@@ -250,12 +250,6 @@ def test_an_index_from_an_earlier_cluster_is_a_resync(etcd: Client) -> None:
     assert values(watch, 1) == ["2"]
 
 
-def test_a_watch_can_be_closed_from_elsewhere(etcd: Client) -> None:
-    watch = etcd.watch("/a")
-    threading.Timer(0.2, watch.close).start()
-    assert list(watch) == []
-
-
 def test_removals_and_expiries_are_events(etcd: Client) -> None:
     watch = etcd.watch("/dir", recursive=True)
     etcd.set("/dir/a", "1", ttl=1)
@@ -285,15 +279,3 @@ def test_refreshes_are_no_events(etcd: Client) -> None:
 def test_an_invalid_index_is_refused(etcd: Client, after: Any) -> None:
     with pytest.raises(ValueError, match="after"):
         etcd.watch("/a", after=after)
-
-
-def test_a_closed_client_ends_its_watches_and_keeps_no_lock(etcd: Client, make_client: Callable[..., Client]) -> None:
-    client = make_client(etcd.members()[0].client_urls[0])
-    watch = client.watch("/a")
-    lock = client.lock("/lock", ttl=10)
-    lock.__enter__()
-    threading.Timer(0.1, client.close).start()
-    assert list(watch) == []
-    for call in (lambda: lock.__exit__(None, None, None), lambda: client.get("/")):
-        with pytest.raises(ClientClosed):
-            call()

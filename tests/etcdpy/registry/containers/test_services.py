@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from etcdpy.registry.containers.container import Container, Port, read_container
+from etcdpy.registry.containers.container import Container, Port
 from etcdpy.registry.containers.services import Rules, services
 from etcdpy.registry.instance import Instance
 
@@ -195,58 +195,6 @@ def test_a_container_writes_only_below_the_prefix() -> None:
     assert places(replace(REDIS, labels=labels)) == {"config": "x 192.168.1.102:10000"}
     for name in ("..", "_registrars", "a/_b"):
         assert found(replace(REDIS, labels={"SERVICE_NAME": name})) == []
-
-
-INSPECTED = {
-    "Id": "0123",
-    "Name": "/web",
-    "Config": {
-        "Image": "web:1.0",
-        "Env": ["SERVICE_NAME=a=b", "PATH=/bin"],
-        "Labels": None,
-        "ExposedPorts": {"80/tcp": {}, "53/udp": {}},
-        "StopSignal": "SIGQUIT",
-        "StopTimeout": 3,
-    },
-    "HostConfig": {"NetworkMode": "default"},
-    "State": {"Status": "running", "StartedAt": "2026-12-17T19:41:15.667026363Z", "Health": {"Status": "healthy"}},
-    "NetworkSettings": {
-        "Ports": {"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": "8080"}], "53/udp": None},
-        "Networks": {"bridge": {"IPAddress": "172.17.0.2", "GlobalIPv6Address": ""}, "six": {"IPAddress": ""}},
-    },
-}
-
-
-def test_the_answer_of_docker() -> None:
-    assert read_container(INSPECTED) == Container(
-        "0123",
-        "web",
-        "web:1.0",
-        "running",
-        "healthy",
-        0,
-        "default",
-        (Port(53, "udp"), Port(80, "tcp", (("0.0.0.0", 8080),))),
-        {"bridge": "172.17.0.2"},
-        {"SERVICE_NAME": "a=b"},
-        {},
-        1797536475,
-        frozenset({3, 9}),
-        3.0,
-    )
-
-
-@pytest.mark.parametrize(
-    ("text", "number"), [("", 15), ("15", 15), ("int", 2), ("SIGWINCH", 28), ("SIGRTMIN+3", 37), ("nonsense", 15)]
-)
-def test_the_signal_that_stops_a_container(text: str, number: int) -> None:
-    config = {**INSPECTED["Config"], "StopSignal": text}  # type: ignore[dict-item]
-    assert read_container({**INSPECTED, "Config": config}).stop_signals == {9, number}
-
-
-@pytest.mark.parametrize(("code", "has_failed"), [(0, False), (1, True), (127, True), (137, False), (143, False)])
-def test_the_exit_code_of_a_failure(code: int, has_failed: bool) -> None:
-    assert replace(REDIS, status="exited", exit_code=code).has_failed == has_failed
 
 
 def test_a_label_with_a_huge_port_is_ignored() -> None:

@@ -17,6 +17,13 @@ from etcdpy.registry.dns.responder import Responder
 from etcdpy.registry.dns.zone import Zone
 
 DOMAIN = "services.internal"
+WEB: dict[str, Any] = {
+    "web/a": {"address": "10.0.0.1", "port": 80, "tags": ["v1", "host1:web.2:80"], "attributes": {"zone": "east"}},
+    "web/host1:web.2:80": {"address": "10.0.0.2", "port": 81, "attributes": {"zone": "west", "motd": "x=y z"}},
+    "web/six": {"address": "fd00::6", "port": 82, "tags": ["v1"]},
+    "web/sick": {"address": "10.0.0.9", "port": 80, "tags": ["v1"], "health": "critical"},
+    "web/u": {"address": "10.0.0.3", "port": 53, "protocol": "udp"},
+}
 
 
 def zone_with(entries: Mapping[str, Any], *, domain: str = DOMAIN) -> Zone:

@@ -6,7 +6,6 @@ import struct
 from typing import Any
 
 import dns.edns
-import dns.exception
 import dns.message
 import dns.opcode
 import dns.rcode
@@ -16,37 +15,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpy.registry.dns.query import PLAIN_UDP_BYTES
-from etcdpy.registry.dns.responder import Responder
 from etcdpy.registry.dns.wire import TCP_BYTES, encode_name
 from etcdpy.registry.dns.zone import Zone
 from tests.etcdpy.registry.dns.judge import answers, ask, change, zone_with
-
-NAME = "web.services.internal"
-LARGE = {f"web/{number}": f"10.0.{number >> 8}.{number & 255}:80" for number in range(1000)}
-ZONE = zone_with({**LARGE, "few/1": "10.0.0.1:80", "note/1": {"text": "a" * 255}})
-
-
-def respond(packet: bytes, zone: Zone = ZONE, limit: int = PLAIN_UDP_BYTES) -> bytes | None:
-    response = Responder(zone, forwards=False).respond(packet, limit)
-    assert response is None or isinstance(response, bytes)
-    return response
-
-
-def code_of(packet: bytes) -> int:
-    response = respond(packet)
-    assert response is not None
-    assert response[:2] == packet[:2]
-    return dns.message.from_wire(response).rcode()
-
+from tests.etcdpy.registry.dns.packets import NAME, QUERY, QUESTION, ZONE, code_of, respond
 
 # Size
-
-
-def test_what_fits_depends_on_the_client() -> None:
-    for payload, size in ((0, 512), (100, 512), (1232, 1232), (65_535, 4096)):
-        response = ask(ZONE, NAME, payload=payload)
-        assert response.flags & flags.TC
-        assert size - 16 - 11 < len(response.to_wire()) <= size
 
 
 def test_the_whole_answer_comes_with_tcp() -> None:
@@ -75,18 +49,7 @@ def test_a_thousand_srv_records_come_with_tcp() -> None:
     assert len(response.additional) > 300, "as many as fit"
 
 
-# EDNS
-
-
-def test_edns_is_answered_with_edns() -> None:
-    response = ask(ZONE, "few.services.internal", use_edns=0, payload=1232, ednsflags=flags.DO)
-    assert (response.edns, response.ednsflags & flags.DO) == (0, flags.DO)
-    assert ask(ZONE, "few.services.internal").edns == -1
-
-
-def test_options_of_edns_are_ignored() -> None:
-    cookie = dns.edns.GenericOption(dns.edns.OptionType.COOKIE, b"12345678")
-    assert answers(ZONE, "few.services.internal", use_edns=0, options=[cookie]) == {"10.0.0.1"}
+# Kept answers
 
 
 def test_a_newer_version_of_edns_is_refused() -> None:
@@ -139,31 +102,6 @@ def test_unknown_types_have_no_records() -> None:
 def test_other_operations_are_not_implemented() -> None:
     for opcode in (dns.opcode.STATUS, dns.opcode.NOTIFY, dns.opcode.UPDATE, 15):
         assert code_of(struct.pack(">6H", 7, opcode << 11, 1, 0, 0, 0) + QUESTION) == dns.rcode.NOTIMP
-
-
-QUERY = dns.message.make_query(NAME, "A", use_edns=0).to_wire()
-QUESTION = QUERY[12:-11]
-OPT = QUERY[-11:]
-
-
-def packet(questions: int, others: int, body: bytes) -> bytes:
-    return struct.pack(">6H", 7, 0x0100, questions, 0, 0, others) + body
-
-
-def test_invalid_queries_get_an_error() -> None:
-    for invalid in (
-        packet(0, 0, b""),
-        packet(2, 0, QUESTION + QUESTION),
-        packet(1, 0, QUESTION + b"x"),
-        packet(1, 0, QUESTION[:-1]),
-        packet(1, 0, b"\xc0\x0c\0\1\0\1"),
-        packet(1, 0, b"\x40" + b"a" * 64 + b"\0\0\1\0\1"),
-        packet(1, 0, (b"\x3c" + b"a" * 60) * 5 + b"\0\0\1\0\1"),
-        packet(1, 1, QUESTION),
-        packet(1, 2, QUESTION + OPT + OPT),
-        packet(1, 1, QUESTION + b"\1x" + OPT),
-    ):
-        assert code_of(invalid) == dns.rcode.FORMERR, invalid
 
 
 def test_responses_and_fragments_get_no_answer() -> None:

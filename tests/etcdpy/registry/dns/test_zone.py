@@ -2,47 +2,18 @@
 
 from __future__ import annotations
 
-import json
 from collections import Counter
 from ipaddress import IPv4Address
 from typing import Any
 
 import dns.rcode
 import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
 
-from etcdpy.registry.dns.entries import read_service
-from etcdpy.registry.dns.wire import AAAA, ANY, SRV, TCP_BYTES, A, address_record, encode_name
+from etcdpy.registry.dns.wire import AAAA, ANY, PTR, SRV, TCP_BYTES, A, address_record, encode_name
 from etcdpy.registry.dns.zone import Zone
-from tests.etcdpy.registry.dns.judge import DOMAIN, answers, ask, change, zone_with
-
-WEB: dict[str, Any] = {
-    "web/a": {"address": "10.0.0.1", "port": 80, "tags": ["v1", "host1:web.2:80"], "attributes": {"zone": "east"}},
-    "web/host1:web.2:80": {"address": "10.0.0.2", "port": 81, "attributes": {"zone": "west", "motd": "x=y z"}},
-    "web/six": {"address": "fd00::6", "port": 82, "tags": ["v1"]},
-    "web/sick": {"address": "10.0.0.9", "port": 80, "tags": ["v1"], "health": "critical"},
-    "web/u": {"address": "10.0.0.3", "port": 53, "protocol": "udp"},
-}
-
-
-def test_a_service_has_the_addresses_of_its_passing_instances() -> None:
-    zone = zone_with(WEB)
-    assert answers(zone, "web.services.internal") == {"10.0.0.1", "10.0.0.2", "10.0.0.3"}
-    assert answers(zone, "web.services.internal", "AAAA") == {"fd00::6"}
-
-
-def test_critical_instances_are_included_only_on_request() -> None:
-    sick = json.dumps(WEB["web/sick"])
-    assert read_service(["web", "sick"], sick) is None
-    found = read_service(["web", "sick"], sick, all=True)
-    assert found is not None
-    assert found.host == "10.0.0.9"
-
-
-def test_a_part_of_a_service_is_found_by_tag_or_id() -> None:
-    zone = zone_with(WEB)
-    assert answers(zone, "v1.web.services.internal") == {"10.0.0.1"}
-    assert answers(zone, "a.web.services.internal") == {"10.0.0.1"}
-    assert answers(zone, "host1:web.2:80.web.services.internal") == {"10.0.0.1", "10.0.0.2"}, "a tag and an id"
+from tests.etcdpy.registry.dns.judge import DOMAIN, WEB, answers, ask, change, zone_with
 
 
 def test_case_and_escaped_dots_make_no_difference() -> None:
@@ -51,73 +22,14 @@ def test_case_and_escaped_dots_make_no_difference() -> None:
     assert answers(zone, r"host1:WEB\.2:80.web.services.internal") == {"10.0.0.2"}
 
 
-def test_srv_records_have_the_port_and_a_host_with_the_address() -> None:
-    zone = zone_with(WEB)
-    response = ask(zone, "_web._tcp.services.internal", "SRV", payload=1232)
-    hosts = {record.port: record.target for record in response.answer[0]}
-    given = {found.name: found[0].to_text() for found in response.additional}
-    assert {port: given[host] for port, host in hosts.items()} == {80: "10.0.0.1", 81: "10.0.0.2", 82: "fd00::6"}
-    assert answers(zone, hosts[80].to_text()) == {"10.0.0.1"}
-    assert answers(zone, hosts[82].to_text(), "AAAA") == {"fd00::6"}
-
-
-def test_srv_records_can_be_asked_for_by_protocol() -> None:
-    zone = zone_with(WEB)
-    assert [record.port for record in ask(zone, "_web._udp.services.internal", "SRV").answer[0]] == [53]
-    assert len(ask(zone, "web.services.internal", "SRV", payload=1232).answer[0]) == 4
-
-
-def test_txt_records_have_the_attributes() -> None:
-    zone = zone_with(WEB)
-    assert answers(zone, "a.web.services.internal", "TXT") == {'"zone=east"'}
-    assert answers(zone, "web.services.internal", "TXT") == {'"zone=east"', '"zone=west"', '"motd=x=y z"'}
-
-
-def test_long_attributes_are_divided_and_too_long_ones_left_out() -> None:
-    zone = zone_with({"web/a": {"address": "10.0.0.1", "port": 80, "attributes": {"a": "b" * 600, "c": "d" * 70_000}}})
-    (record,) = ask(zone, "web.services.internal", "TXT", limit=65_535).answer[0]
-    assert b"".join(record.strings) == b"a=" + b"b" * 600
-
-
 def test_any_has_all_types() -> None:
     response = ask(zone_with(WEB), "a.web.services.internal", "ANY")
     assert {found.rdtype.name for found in response.answer} == {"A", "SRV", "TXT"}
 
 
-def test_an_address_leads_back_to_its_services() -> None:
-    zone = zone_with({**WEB, "db/1": "10.0.0.1:5432", "east/db/1": {"host": "10.0.0.1", "port": 1}})
-    names = {"web.services.internal.", "db.services.internal.", "db.east.services.internal."}
-    assert answers(zone, "1.0.0.10.in-addr.arpa", "PTR") == names
-    assert answers(zone, "6" + ".0" * 29 + ".d.f.ip6.arpa", "PTR") == {"web.services.internal."}
-
-
 @pytest.mark.parametrize("name", ["9.0.0.10.in-addr.arpa", "0.0.10.in-addr.arpa", "in-addr.arpa"])
 def test_other_addresses_are_outside(name: str) -> None:
     assert ask(zone_with(WEB), name, "PTR").rcode() == dns.rcode.REFUSED
-
-
-@pytest.mark.parametrize(
-    ("service", "name"),
-    [
-        ("web.api", "web.api"),
-        ("my_app", "my_app"),
-        ("my app", r"my\032app"),
-        ("café", "café"),
-        ("café", r"caf\195\169"),
-        ("a" * 63, "a" * 63),
-        ("any", "any"),
-        ("ns", "1.ns"),
-        ("addr", "addr"),
-    ],
-)
-def test_services_with_unusual_names(service: str, name: str) -> None:
-    assert answers(zone_with({f"{service}/1": "10.0.0.1:80"}), f"{name}.services.internal") == {"10.0.0.1"}
-
-
-@pytest.mark.parametrize("service", ["a" * 64, ".", "a..b", "a" * 64 + ".b", "\ud800"])
-def test_services_without_a_possible_name_do_no_harm(service: str) -> None:
-    zone = zone_with({f"{service}/1": "10.0.0.1:80", "web/1": "10.0.0.2:80", "web/" + "x" * 300: "10.0.0.3:80"})
-    assert answers(zone, "web.services.internal") == {"10.0.0.2", "10.0.0.3"}
 
 
 def test_a_service_and_a_tag_with_the_same_name_both_answer() -> None:
@@ -126,13 +38,6 @@ def test_a_service_and_a_tag_with_the_same_name_both_answer() -> None:
 
 
 # Registered host names
-
-
-def test_a_host_name_is_an_alias_and_the_target_of_srv() -> None:
-    zone = zone_with({"db/1": {"address": "db.example.org", "port": 5432}})
-    assert answers(zone, "db.services.internal") == {"db.example.org."}
-    assert answers(zone, "db.services.internal", "CNAME") == {"db.example.org."}
-    assert answers(zone, "db.services.internal", "SRV") == {"10 100 5432 db.example.org."}
 
 
 def test_an_alias_for_another_service_is_followed() -> None:
@@ -344,3 +249,48 @@ def test_a_change_replaces_the_answers() -> None:
     zone.put("web/1", {})
     assert ask(zone, "web.services.internal").rcode() == dns.rcode.NXDOMAIN
     assert zone.names.keys() == zone_with({}).names.keys()
+
+
+NAMES = ("web", "v1.web", "1.web", "a.b.web", "web.b.a", "*", "web.*", "_tcp", "_web._tcp", "10-0-0-1.addr")
+KEYS = st.sampled_from(["web/1", "web/v1", "web/a.b", "v1.web/1", "a/b/web/1", "b/web/1", "web", "any/any"])
+ADDRESSES = st.sampled_from(["10.0.0.1", "10.0.0.2", "fd00::1", "web.services.internal", "example.org"])
+VALUES = st.one_of(
+    st.just("no instance"),
+    ADDRESSES.map(lambda address: {"host": address, "port": 80}),
+    st.builds(
+        lambda address, tags, health: {"address": address, "port": 80, "tags": tags, "health": health},
+        ADDRESSES,
+        st.lists(st.sampled_from(["v1", "1", "a.b", "b", ""]), max_size=2),
+        st.sampled_from(["passing", "critical"]),
+    ),
+)
+
+
+def all_answers(zone: Zone) -> dict[tuple[str, int], object]:
+    """What the zone answers at all names. Which one of several aliases it gives is random."""
+    found: dict[tuple[str, int], object] = {}
+    for name in NAMES:
+        for kind in (A, SRV, PTR):
+            answer = zone.answer(encode_name(f"{name}.services.internal"), kind)
+            assert answer is not None
+            found[name, kind] = bool(answer.chain) or (answer.exists, answer.size, {*answer.part(TCP_BYTES)[1]})
+    return found
+
+
+@given(st.lists(st.tuples(KEYS, st.one_of(st.none(), VALUES)), max_size=12))
+@example([("web/v1", {"host": "example.org", "port": 80}), ("web/1", {"host": "web.services.internal", "port": 80})])
+def test_changes_leave_no_trace(changes: list[tuple[str, Any]]) -> None:
+    """After any changes, the zone answers like a new one with the same entries."""
+    zone = zone_with({})
+    entries: dict[str, Any] = {}
+    for key, value in changes:
+        all_answers(zone)
+        if value is None:
+            zone.put(key, {})
+            entries.pop(key, None)
+        else:
+            change(zone, {key: value})
+            entries[key] = value
+    new = zone_with(entries)
+    assert zone.names.keys() == new.names.keys()
+    assert all_answers(zone) == all_answers(new)

@@ -1,0 +1,152 @@
+"""A lock has one holder at a time, also while answers are lost and clients are paused."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from etcdpy.client import Client, LeaseLost
+from etcdpy.client.blocking.connections import Connections
+from etcdpy.client.flow import Exchange
+from etcdpy.client.recipes.lock import Lock
+from etcdpy.client.session import Session
+from tests.etcdpy.client.relay import Relay
+from tests.etcdpy.client.script import REFUSED, SILENT, Reply, Script, answer
+from tests.etcdpy.client.threads import at_once
+from tests.support.cluster import eventually
+
+
+def test_one_holder_at_a_time_and_tokens_grow(etcd: Client) -> None:
+    inside = 0
+    tokens: list[int] = []
+
+    def work(_: int) -> None:
+        nonlocal inside
+        for _ in range(5):
+            with etcd.lock("/locks/a", ttl=10) as lock:
+                inside += 1
+                assert inside == 1
+                assert lock.held
+                tokens.append(lock.token)
+                time.sleep(0)
+                inside -= 1
+
+    at_once(6, work)
+    assert len(tokens) == 30
+    assert tokens == sorted(set(tokens))
+    assert etcd.ls("/locks/a") == []
+
+
+def test_waiting_has_an_end(etcd: Client) -> None:
+    with etcd.lock("/locks/a", ttl=10) as lock:
+        for wait in (0, 0.3):
+            with pytest.raises(TimeoutError, match="/locks/a"), etcd.lock("/locks/a", ttl=10, wait=wait):
+                pass
+        assert [node.created_index for node in etcd.ls("/locks/a")] == [lock.token]
+
+
+def test_waiting_has_an_end_while_no_member_answers() -> None:
+    replies: Iterator[Reply] = iter([answer({"action": "create", "node": {"key": "/locks/a/1"}}, 201)])
+    flow = Lock(Session(["http://a:2379"], None, None, 5.0), "/locks/a", "name", ttl=10, wait=0.2).begin()
+    with pytest.raises(TimeoutError, match="refused"):
+        Script(lambda url: next(replies, REFUSED)).play(flow)
+
+
+def test_a_silent_member_does_not_make_waiting_longer() -> None:
+    script = Script(lambda url: SILENT)
+    with pytest.raises(TimeoutError):
+        script.play(Lock(Session(["http://a:2379"], None, None, 5.0), "/locks/a", "name", ttl=10, wait=0.1).begin())
+    assert max(effect.seconds for effect in script.effects) <= 1.0
+
+
+def test_an_interrupted_entry_leaves_nothing(etcd: Client) -> None:
+    """As after Ctrl-C, or a cancelled task, before the answer has arrived."""
+    lock = Lock(Session([etcd.members()[0].client_urls[0]], None, None, 5.0), "/locks/a", "name", 30, None)
+    connections = Connections("", None)
+    flow = lock.begin()
+    effect = next(flow)
+    while not (isinstance(effect, Exchange) and effect.request.writes):
+        effect = flow.send(connections._perform(effect, None))
+    connections._perform(effect, None)
+    flow.close()
+    with pytest.raises(LeaseLost):
+        connections.run(lock.end())
+    assert etcd.ls("/locks/a") == []
+    connections.close()
+
+
+@pytest.mark.usefixtures("frequent_refreshes")
+def test_a_holder_learns_that_its_lock_is_lost(etcd: Client) -> None:
+    lock = etcd.lock("/locks/a", ttl=60)
+    lock.__enter__()
+    etcd.delete("/locks/a", recursive=True)
+    eventually(lambda: not lock.held, "loss of the lock")
+    with pytest.raises(LeaseLost):
+        lock.__exit__(None, None, None)
+
+
+def test_a_lock_after_a_lost_answer(etcd: Client, unreliable: Client, relay: Relay) -> None:
+    relay.lose_next_answer()
+    with unreliable.lock("/locks/a", ttl=10) as lock:
+        assert [node.created_index for node in etcd.ls("/locks/a")] == [lock.token]
+    assert etcd.ls("/locks/a") == []
+
+
+HOLDER = """
+import sys, time
+from etcdpy.client import Client
+with Client(sys.argv[1]) as etcd:
+    try:
+        with etcd.lock("/locks/a", ttl=1) as lock:
+            print("holds", flush=True)
+            sys.stdin.readline()
+            print(lock.held, flush=True)
+    except Exception as error:
+        print(type(error).__name__, flush=True)
+"""
+
+
+def test_while_the_holder_is_paused_the_lock_goes_on_and_the_holder_sees_it(etcd: Client, url: str) -> None:
+    command = [sys.executable, "-c", HOLDER, url]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as holder:
+        assert holder.stdout is not None
+        assert holder.stdin is not None
+        assert holder.stdout.readline() == "holds\n"
+        holder.send_signal(signal.SIGSTOP)
+        with etcd.lock("/locks/a", ttl=10, wait=20) as lock:
+            holder.stdin.write("\n")
+            holder.stdin.flush()
+            holder.send_signal(signal.SIGCONT)
+            assert holder.stdout.read() == "False\nLeaseLost\n"
+            assert lock.held
+
+
+def test_an_election_shows_its_winner(etcd: Client) -> None:
+    with etcd.election("/leader", "node 1", ttl=10) as leader:
+        assert leader.held
+        (entry,) = etcd.ls("/leader")
+        assert (entry.value or "").startswith("node 1 ")
+        with pytest.raises(TimeoutError, match="node 1"), etcd.election("/leader", "node 2", ttl=10, wait=0):
+            pass
+
+
+@pytest.mark.usefixtures("frequent_refreshes")
+def test_a_waiting_client_without_its_entry_queues_again_and_holds_the_lock(etcd: Client) -> None:
+    def hold() -> bool:
+        with etcd.lock("/locks/again", ttl=60) as lock:
+            return lock.held
+
+    with ThreadPoolExecutor() as pool:
+        with etcd.lock("/locks/again", ttl=60):
+            waiting = pool.submit(hold)
+            eventually(lambda: len(etcd.ls("/locks/again")) == 2, "second entry")
+            removed = max(etcd.ls("/locks/again"), key=lambda node: node.created_index)
+            etcd.delete(removed.key)
+            eventually(lambda: len(etcd.ls("/locks/again")) == 2, "new second entry")
+        assert waiting.result(20)
