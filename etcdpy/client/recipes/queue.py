@@ -6,6 +6,7 @@ answer."""
 
 from __future__ import annotations
 
+import contextlib
 import secrets
 from collections import deque
 from typing import Final
@@ -32,14 +33,15 @@ class Queue:
         self._index = 0
 
     def put(self, value: str) -> Flow[None]:
-        """Raises UnknownOutcome if the answer got lost and there is no entry, because it may still arrive."""
+        """Raises UnknownOutcome if the answer got lost and no entry is found, because it may still arrive."""
         mark = secrets.token_hex(8)
         try:
             yield from post(self._session, self._path, f"{mark} {checked_value(value)}", None)
         except UnknownOutcome:
-            entries = yield from self._read()
-            if not any((node.value or "").startswith(mark) for node in entries):
-                raise
+            with contextlib.suppress(Unavailable):  # this error would say that nothing was changed
+                if any((node.value or "").startswith(mark) for node in (yield from self._read())):
+                    return
+            raise
 
     def get(self, wait: float | None) -> Flow[str]:
         """Returns the oldest value. Raises TimeoutError if there is none within `wait` seconds."""

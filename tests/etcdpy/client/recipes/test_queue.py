@@ -50,3 +50,10 @@ def test_a_taken_value_in_doubt_is_never_said_to_be_there() -> None:
     flow = queue.Queue(Session(["http://a:2379"], None, None, 0.1), "/jobs").get(None)
     with pytest.raises(UnknownOutcome):
         Script(lambda url: next(replies, REFUSED)).play(flow)
+
+
+def test_a_put_value_in_doubt_is_never_said_to_have_no_effect() -> None:
+    replies: Iterator[Reply] = iter([BROKEN])
+    flow = queue.Queue(Session(["http://a:2379"], None, None, 5.0), "/jobs").put("job")
+    with pytest.raises(UnknownOutcome):
+        Script(lambda url: next(replies, REFUSED)).play(flow)
