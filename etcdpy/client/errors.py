@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 
@@ -30,6 +31,10 @@ class Unavailable(EtcdError):
     def __init__(self, message: str, *, reasons: Mapping[str, str]) -> None:
         super().__init__(message, cause="; ".join(f"{url}: {reason}" for url, reason in reasons.items()))
         self.reasons = dict(reasons)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """For `pickle`. By default, it would call this class with the arguments of `EtcdError`."""
+        return partial(Unavailable, reasons=self.reasons), (self.message,)
 
 
 class UnknownOutcome(EtcdError):
