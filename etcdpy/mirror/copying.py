@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
-from etcdpy.client import AsyncClient, EtcdError, Event, Resync
+from etcdpy.client import AsyncClient, EtcdError, Event, Resync, Unavailable
 from etcdpy.client.flow import now
+from etcdpy.client.watching import REMOVALS
 from etcdpy.mirror.changes import Change, Renew, Write, between, of_events
 from etcdpy.mirror.destination import Destination
 from etcdpy.mirror.following import Arrival
 from etcdpy.mirror.record import spared
 from etcdpy.mirror.refused import Refused
-from etcdpy.mirror.source import look
+from etcdpy.mirror.source import look, read_tree
 from etcdpy.mirror.tree import Tree, is_listed, is_within, tree_of
 
 KEYS_AT_ONCE: Final = 2000
@@ -41,6 +42,8 @@ class Copying:
         """When the oldest of them arrived."""
         self._source = source
         self._looked_at = 0.0
+        self._damaged: set[str] = set()
+        """The roots that must be copied again, because a late removal has taken newer keys."""
 
     async def accept(self, arrivals: Collection[Arrival]) -> None:
         """Raises Refused if the source has lost data: the destination must not lose it, too."""
@@ -49,13 +52,16 @@ class Copying:
         for arrival in arrivals:
             if isinstance(arrival.change, Resync):
                 events = [event for event in events if event.root != arrival.root]
-                await self._synchronise(arrival.root, arrival.change, arrival.time)
+                self.advance(arrival.root, arrival.change.index)
+                await self._synchronise(arrival.root, tree_of(arrival.change.node, arrival.time))
             else:
                 events.append(arrival)
+        changed = sorted((one.change for one in events if isinstance(one.change, Event)), key=lambda event: event.index)
+        self._damaged.update(root for event in changed for root in self.applied if self._removes_newer(event, root))
         for event in events:
             self.advance(event.root, event.change.index)
-        changed = sorted((one.change for one in events if isinstance(one.change, Event)), key=lambda event: event.index)
         await self.write(of_events(changed, events[-1].time if events else 0.0))
+        await self._repair()
         self.since = float("inf")
 
     async def write(self, changes: list[Change]) -> None:
@@ -85,9 +91,23 @@ class Copying:
                 await self.destination.write(block, self.seen)
         self._looked_at = now()
 
-    async def _synchronise(self, root: str, present: Resync, time: float) -> None:
-        self.advance(root, present.index)
-        source, destination = tree_of(present.node, time), await self.destination.read(root)
+    def _removes_newer(self, event: Event, root: str) -> bool:
+        """Each root has its own watch. So the removal of a directory may arrive after later changes of another root."""
+        key = event.node.key
+        overlaps = is_within(root, key) or is_listed(key, root)
+        return event.node.dir and event.action in REMOVALS and overlaps and event.index < self.applied[root]
+
+    async def _repair(self) -> None:
+        for root in [*self._damaged]:
+            try:
+                reading = await read_tree(self._source, root)
+            except Unavailable:
+                return
+            await self._synchronise(root, reading.tree)
+            self._damaged.remove(root)
+
+    async def _synchronise(self, root: str, source: Tree) -> None:
+        destination = await self.destination.read(root)
         foreign = self.destination.foreign(destination)
         await self.write(between(spared(source, foreign), spared(destination, foreign)))
         lifetimes = self.destination.lifetimes

@@ -1,0 +1,151 @@
+"""Trees, events and extended TTLs of the source arrive at the destination."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from etcdpy.client import Client, Event, Resync, Unavailable
+from etcdpy.client.flow import now
+from etcdpy.mirror.copying import HOLD_SECONDS, Copying
+from etcdpy.mirror.following import Arrival
+from etcdpy.mirror.refused import Refused
+from tests.etcdpy.mirror.sides import Sides, fail_next, files, present
+
+Skip = Callable[[float], None]
+AWAY = Unavailable("no member answered", reasons={})
+
+
+def arrived(event: Event, root: str = "/") -> Arrival:
+    return Arrival(root, event, now())
+
+
+def test_after_missed_events_the_trees_are_equal_except_for_foreign_keys(
+    sides: Sides, here: Client, there: Client
+) -> None:
+    for key in ("/changed", "/removed", "/same"):
+        here.set(key, "old")
+    copying = sides.copying(here)
+    same = there.get("/same").modified_index
+    outdated = arrived(here.set("/changed", "outdated"))
+    here.set("/changed", "new")
+    here.delete("/removed")
+    here.set("/both", "ours")
+    there.set("/both", "theirs")
+    there.set("/dir/theirs", "1")
+    sides.run(copying.accept([outdated, present(here)]))
+    assert files(there) == {"/changed": "new", "/same": "old", "/both": "theirs", "/dir/theirs": "1"}
+    assert there.get("/same").modified_index == same
+    assert (copying.left, copying.since) == (0, float("inf"))
+
+
+def test_the_events_of_several_watches_count_in_their_order(sides: Sides, here: Client, there: Client) -> None:
+    here.mkdir("/dir/_hidden")
+    copying = sides.copying(here, "/dir/_hidden")
+    removal = arrived(here.delete("/dir", recursive=True))
+    later = arrived(here.set("/dir/_hidden/a", "1"), "/dir/_hidden")
+    sides.run(copying.accept([later, removal]))
+    assert there.get("/dir/_hidden/a").value == "1"
+    assert copying.applied == {"/": removal.change.index, "/dir/_hidden": later.change.index}
+    assert sides.record().seen == later.change.index
+
+
+def test_a_source_that_has_lost_data_removes_nothing(sides: Sides, here: Client, there: Client) -> None:
+    index = here.set("/a", "1").index
+    running = sides.copying(here)
+    restarted = Copying(sides.source, sides.destination("second"), ("/",), seen=index)
+    for copying in (running, restarted):
+        with pytest.raises(Refused, match=f"went back from {index} to {index - 1}"):
+            sides.run(copying.accept([Arrival("/", Resync(None, index - 1), now())]))
+    assert files(there) == {"/a": "1"}
+
+
+@pytest.mark.parametrize(("limit", "value"), [("KEYS_AT_ONCE", 2), ("NAMES_AT_ONCE", len("/1/2"))])
+def test_the_record_names_only_a_part_of_many_keys(
+    sides: Sides, here: Client, there: Client, monkeypatch: pytest.MonkeyPatch, limit: str, value: int
+) -> None:
+    monkeypatch.setattr(f"etcdpy.mirror.copying.{limit}", value)
+    for number in range(6):
+        here.set(f"/{number}", "1")
+    sides.copying(here)
+    assert files(there) == files(here)
+    assert len(sides.record().writing) == 2
+
+
+def test_a_ttl_is_extended_only_if_a_client_has_extended_it(
+    sides: Sides, here: Client, there: Client, skip: Skip
+) -> None:
+    here.set("/alive", "1", ttl=1000)
+    here.set("/dying", "1", ttl=1000)
+    copying = sides.copying(here)
+    dying = there.get("/dying").modified_index
+    skip(600)
+    here.refresh("/alive", 5000)
+    here.refresh("/dying", 300)
+    sides.run(copying.keep_alive())
+    assert (there.get("/alive").ttl or 0) > 4000
+    assert there.get("/dying").modified_index == dying
+    skip(300)
+    here.refresh("/dying", 5000)
+    sides.run(copying.keep_alive())
+    assert (there.get("/dying").ttl or 0) > 4000
+
+
+def test_the_keys_of_an_earlier_run_are_extended_too(sides: Sides, here: Client, there: Client, skip: Skip) -> None:
+    here.set("/a", "1", ttl=1000)
+    sides.copying(here)
+    there.refresh("/a", 1000)  # both keys get the same time, however long the copy took
+    here.refresh("/a", 1000)
+    restarted = sides.copying(here)
+    skip(600)
+    here.refresh("/a", 5000)
+    sides.run(restarted.keep_alive())
+    assert (there.get("/a").ttl or 0) > 4000
+
+
+def test_nothing_expires_while_the_source_is_away(sides: Sides, here: Client, there: Client, skip: Skip) -> None:
+    here.set("/a", "1", ttl=1000)
+    copying = sides.copying(here)
+    skip(1000)
+    there.delete("/a")
+    fail_next(sides.source, AWAY)
+    sides.run(copying.keep_alive())
+    assert HOLD_SECONDS / 3 < (there.get("/a").ttl or 0) <= HOLD_SECONDS
+
+
+def test_a_directory_that_expired_too_early_returns_with_its_contents(
+    sides: Sides, here: Client, there: Client, skip: Skip
+) -> None:
+    here.mkdir("/dir", ttl=1000)
+    here.set("/dir/a", "1")
+    copying = sides.copying(here)
+    skip(1100)
+    there.delete("/dir", recursive=True)
+    sides.run(copying.keep_alive())
+    assert files(there) == {"/dir/a": "1"}
+
+
+def test_a_key_in_a_removed_directory_is_forgotten_after_its_time(sides: Sides, here: Client, skip: Skip) -> None:
+    here.set("/dir/a", "1", ttl=1000)
+    copying = sides.copying(here)
+    sides.run(copying.accept([arrived(here.delete("/dir", recursive=True))]))
+    skip(1100)
+    sides.run(copying.keep_alive())
+    assert len(copying.destination.lifetimes) == 0
+
+
+@pytest.mark.parametrize(("late", "key"), [("/dir/_hidden", "/dir/a"), ("/", "/dir/_hidden/a")])
+def test_a_removal_that_one_watch_shows_late_loses_no_newer_key(
+    sides: Sides, here: Client, there: Client, late: str, key: str
+) -> None:
+    """Both watches show the removal of `/dir`. The source is away at the first attempt to read it."""
+    here.mkdir("/dir/_hidden")
+    copying = sides.copying(here, "/dir/_hidden")
+    (early,) = copying.applied.keys() - {late}
+    removal, newer = here.delete("/dir", recursive=True), here.set(key, "1")
+    sides.run(copying.accept([arrived(removal, early), arrived(newer, early)]))
+    fail_next(sides.source, AWAY)
+    sides.run(copying.accept([arrived(removal, late)]))
+    sides.run(copying.accept([]))
+    assert there.get(key).value == "1"
