@@ -7,7 +7,10 @@ import pytest
 from etcdpy.client import (
     Client,
     EtcdError,
+    cluster,
 )
+from etcdpy.client.session import Session
+from tests.etcdpy.client.script import REFUSED, Reply, Script, answer
 
 
 def test_the_cluster(etcd: Client, url: str) -> None:
@@ -43,3 +46,25 @@ def test_users_and_roles(etcd: Client) -> None:
     etcd.roles.remove("reader")
     with pytest.raises(EtcdError, match="ann"):
         etcd.users.get("ann")
+
+
+def session() -> Session:
+    return Session("http://a:2379", None, None, 5.0, learns=False)
+
+
+@pytest.mark.parametrize("reply", [answer({"health": "false"}), answer({"health": "false"}, 503), REFUSED])
+def test_a_cluster_without_a_quorum_is_not_healthy(reply: Reply) -> None:
+    assert Script(lambda url: reply).play(cluster.is_healthy(session())) is False
+
+
+def test_a_name_is_one_part_of_the_path() -> None:
+    script = Script(lambda url: answer({}))
+    script.play(cluster.remove(session(), "users", "../roles/a b?"))
+    assert script.asked[0].request.target == "/v2/auth/users/..%2Froles%2Fa%20b%3F"
+    with pytest.raises(ValueError, match="empty"):
+        script.play(cluster.remove(session(), "users", ""))
+
+
+def test_a_permission_is_for_reading_or_writing() -> None:
+    with pytest.raises(ValueError, match="read=True"):
+        cluster.permissions("/a", read=False, write=False)

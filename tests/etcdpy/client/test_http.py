@@ -1,0 +1,73 @@
+"""Requests become bytes, and bytes in any pieces become answers."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdpy.client.http import FORM, Answer, ConnectionFailed, Request
+
+LOGIN = "Authorization: Basic eA==\r\n"
+CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+
+
+def fed(data: bytes) -> Answer:
+    answer = Answer()
+    answer.feed(data)
+    return answer
+
+
+def chunk(data: bytes) -> bytes:
+    return b"%x\r\n%s\r\n" % (len(data), data)
+
+
+def test_a_write_has_the_length_of_its_body_in_bytes() -> None:
+    head = f"PUT /a HTTP/1.1\r\nHost: h:1\r\n{LOGIN}{FORM}Content-Length: 3\r\n\r\n"
+    assert Request("PUT", "/a", "ü\udcff", FORM).encode("h:1", LOGIN) == head.encode() + b"\xc3\xbc\xff"
+
+
+def test_an_anonymous_read_has_no_password_and_no_length() -> None:
+    assert Request("GET", "/a", anonymous=True).encode("h", LOGIN) == b"GET /a HTTP/1.1\r\nHost: h\r\n\r\n"
+
+
+@pytest.mark.parametrize("method", ["PUT", "POST", "DELETE"])
+def test_all_other_methods_than_get_write(method: str) -> None:
+    assert Request(method, "/a").writes
+
+
+def test_only_plain_requests_for_keys_are_fast() -> None:
+    targets = ("/v2/keys/a?quorum=true", "/v2/keys/a?wait=true", "/v2/members")
+    assert [Request("GET", target).is_fast for target in targets] == [True, False, False]
+
+
+def test_an_answer_may_arrive_byte_by_byte() -> None:
+    head = b"HTTP/1.1 201 Created\r\nX-ETCD-INDEX: 7\r\nx-etcd-cluster-id: ff\r\nContent-Length: 4\r\n\r\n"
+    answer, states = Answer(), []
+    for byte in head + '"ü"'.encode():
+        answer.feed(bytes([byte]))
+        states.append((answer.has_head, answer.is_complete))
+    assert states == [(False, False)] * (len(head) - 1) + [(True, False)] * 4 + [(True, True)]
+    assert (answer.status, answer.store_index, answer.cluster_id, answer.json()) == (201, 7, b"ff", "ü")
+
+
+def test_another_kind_of_server_has_no_index_and_no_json() -> None:
+    answer = fed(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n<\xff")
+    assert (answer.store_index, answer.cluster_id, answer.json(), answer.text()) == (0, b"", None, "<\udcff")
+
+
+def test_a_connection_is_kept_only_after_a_whole_answer_that_allows_it() -> None:
+    assert fed(CHUNKED + chunk(b"")).keeps_connection
+    assert not fed(CHUNKED).keeps_connection
+    assert not fed(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n").keeps_connection
+
+
+def test_each_line_is_taken_once_and_only_when_it_is_whole() -> None:
+    answer = fed(CHUNKED + chunk(b"one\n\ntw"))
+    assert (answer.take_lines(), answer.take_lines()) == ([b"one"], [])
+    answer.feed(chunk(b"o\nlast") + chunk(b""))
+    assert (answer.take_lines(), answer.take_lines()) == ([b"two", b"last"], [])
+
+
+def test_after_bytes_that_are_no_http_a_write_must_not_be_repeated() -> None:
+    with pytest.raises(ConnectionFailed, match="no HTTP") as caught:
+        fed(b"SSH-2.0-OpenSSH\r\n")
+    assert (caught.value.sent, caught.value.silent) == (True, False)

@@ -1,0 +1,74 @@
+"""The data of the page shows each user only what this user may read. `tests/page` uses it in a browser."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
+
+import pytest
+
+from tests.support.cluster import Cluster, Member
+
+ANN, ROOT = "ann:secret", "root:secret"
+
+
+@pytest.fixture(scope="module")
+def member() -> Iterator[Member]:
+    """ann may read the service `web`, and guests nothing."""
+    with Cluster(1, flags=["--unsafe-no-fsync", "--bcrypt-cost=4"]) as cluster:
+        with cluster.client(username="root", password="secret") as etcd:
+            for key in ("web/b", "web/a", "web/_hidden", "db/a", "no-service"):
+                etcd.set(f"/services/{key}", "10.0.0.1:80")
+            etcd.set("/skydns/internal/services/mail/a", '{"host": "10.0.0.2", "port": 25}')
+            etcd.roles.add("reader")
+            etcd.roles.grant("reader", "/services/web/*", read=True)
+            etcd.users.add("ann", "secret", roles=["reader"])
+            etcd.users.add("root", "secret")
+            etcd.auth.enable()
+            etcd.roles.revoke("guest", "/*", read=True, write=True)
+        yield cluster.members[0]
+
+
+def ask(member: Member, target: str, login: str = "") -> Any:
+    """The JSON of the answer, or the status of an error."""
+    headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"} if login else {}
+    with closing(member.connection()) as connection:
+        connection.request("GET", target, headers=headers)
+        response = connection.getresponse()
+        if response.status != 200:
+            return response.status
+        assert response.headers["Cache-Control"] == "no-store"
+        return json.load(response)
+
+
+@pytest.mark.parametrize(
+    ("login", "names"), [(ROOT, ["db/a", "mail/a", "web/a", "web/b"]), (ANN, ["web/a", "web/b"]), ("", [])]
+)
+def test_a_user_sees_the_instances_that_it_may_read(member: Member, login: str, names: list[str]) -> None:
+    assert [f"{one['name']}/{one['id']}" for one in ask(member, "/ui/services", login)] == names
+
+
+def test_the_search_has_a_place_a_text_and_the_permissions_of_the_user(member: Member) -> None:
+    def finds(key: str, query: str, login: str) -> bool:
+        return key in json.dumps(ask(member, f"/ui/search?{query}", login))
+
+    assert finds("/services/db/a", "text=10.0.0.1", ROOT)
+    assert finds("/services/web/a", "text=10.0.0.1", ANN)
+    assert not finds("/services/db/a", "text=10.0.0.1", ANN)
+    assert not finds("/services/db/a", "text=10.0.0.2", ROOT)
+    assert not finds("/services/db/a", "text=10.0.0.1&below=/skydns", ROOT)
+    assert ask(member, "/ui/search?text=%zz", ROOT) == 400
+
+
+@pytest.mark.parametrize("target", ["/ui/members", "/ui/search?text=a", "/ui/services"])
+def test_a_wrong_password_gets_nothing(member: Member, target: str) -> None:
+    assert ask(member, target, "root:wrong") == 401
+
+
+def test_the_page_learns_what_its_user_may_do(member: Member) -> None:
+    login = {"is_enabled": True, "user": "ann", "is_administrator": False, "read": ["/services/web/*"], "write": []}
+    assert ask(member, "/ui/members", ANN)["login"] == login
+    assert ask(member, "/ui/members", ROOT)["login"]["is_administrator"]
