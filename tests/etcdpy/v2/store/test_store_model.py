@@ -3,28 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import product
 from typing import Any
-
-from hypothesis import settings
-from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from etcdpy.v2.errors import EtcdError
 from etcdpy.v2.store import snapshot
 from etcdpy.v2.store.event import Event
 from etcdpy.v2.store.store import NODE_BYTES, Store
 from etcdpy.v2.store.watcher import Watcher
+from tests.support.random_steps import lists, rule, run_random_steps
 from tests.support.store_model import SECOND, Model, Refused, Wait, plain
 
 CAPACITY = 12
 
 # Few and related paths, so that operations and watches affect each other.
 TREE = ["/a", "/a/b", "/a/b/c", "/a/_h", "/a/_h/x", "/ab", "/ab/b", "/_h", "/_h/b"]
-paths = st.sampled_from(["/", *TREE])
-values = st.sampled_from(["", "x", "y", "é\udcff"])
-ttls = st.sampled_from([None, None, 0, 1 * SECOND, 5 * SECOND, 7 * SECOND + 1])
-flags = st.booleans()
-ages = st.integers(-3, CAPACITY + 3)
+paths = ["/", *TREE]
+values = ["", "x", "y", "é\udcff"]
+ttls = [None, None, 0, 1 * SECOND, 5 * SECOND, 7 * SECOND + 1]
+flags = [False, True]
+ages = range(-3, CAPACITY + 4)
 
 
 def outcome(operation: Callable[..., Any], *args: Any) -> Any:
@@ -40,17 +38,16 @@ def in_order(row: Any) -> tuple[Any, ...]:
     return (*own, nodes and tuple(sorted(map(in_order, nodes))))
 
 
-class StoreMachine(RuleBasedStateMachine):
+class StoreMachine:
     def __init__(self) -> None:
-        super().__init__()
         self.now = 1_700_000_000 * SECOND
         self.store = Store(history_capacity=CAPACITY)
         self.model = Model(CAPACITY)
         self.watches: list[tuple[Watcher, list[int], Wait]] = []
 
-    @initialize(made=st.sets(st.sampled_from(TREE)), watched=st.lists(st.tuples(paths, flags, flags), max_size=4))
-    def begin_with_something(self, made: set[str], watched: list[tuple[str, bool, bool]]) -> None:
-        for path in sorted(made):
+    @rule(made=lists(TREE, longest=9), watched=lists(list(product(paths, flags, flags)), longest=4))
+    def begin_with_something(self, made: list[str], watched: list[tuple[str, bool, bool]]) -> None:
+        for path in made:
             self.both("create", path, "y", False, False, None)
         for path, recursive, stream in watched:
             self.watch(path, recursive, stream, 0, True)
@@ -81,7 +78,7 @@ class StoreMachine(RuleBasedStateMachine):
     def update(self, path: str, value: str, ttl: int | None, refresh: bool) -> None:
         self.both("update", path, value, ttl, refresh)
 
-    @rule(path=paths, prev=values, age=st.integers(0, 9), value=values, ttl=ttls, refresh=flags)
+    @rule(path=paths, prev=values, age=range(10), value=values, ttl=ttls, refresh=flags)
     def swap(self, path: str, prev: str, age: int, value: str, ttl: int | None, refresh: bool) -> None:
         self.both("compare_and_swap", path, prev, self.some_index(path, age), value, ttl, refresh)
 
@@ -89,7 +86,7 @@ class StoreMachine(RuleBasedStateMachine):
     def delete(self, path: str, dir: bool, recursive: bool) -> None:
         self.both("delete", path, dir, recursive)
 
-    @rule(path=paths, prev=values, age=st.integers(0, 9))
+    @rule(path=paths, prev=values, age=range(10))
     def compare_and_delete(self, path: str, prev: str, age: int) -> None:
         self.both("compare_and_delete", path, prev, self.some_index(path, age))
 
@@ -98,7 +95,7 @@ class StoreMachine(RuleBasedStateMachine):
         place = self.model.places.get(path)
         return 0 if choice < 4 else choice if choice < 6 or place is None else place.modified
 
-    @rule(nanoseconds=st.sampled_from([1, SECOND, 4 * SECOND]))
+    @rule(nanoseconds=[1, SECOND, 4 * SECOND])
     def wait_and_expire(self, nanoseconds: int) -> None:
         self.now += nanoseconds
         assert [plain(event) for event in self.store.expire(self.now)] == self.model.expire(self.now)
@@ -135,24 +132,26 @@ class StoreMachine(RuleBasedStateMachine):
         watcher.resume()
         self.watches.append((watcher, got, wait))
 
-    @precondition(lambda self: self.watches)
-    @rule(data=st.data())
-    def unwatch(self, data: st.DataObject) -> None:
-        watcher, _, wait = self.watches.pop(data.draw(st.integers(0, len(self.watches) - 1)))
+    @rule(choice=range(60))
+    def unwatch(self, choice: int) -> None:
+        if not self.watches:
+            return
+        watcher, _, wait = self.watches.pop(choice % len(self.watches))
         self.store.unwatch(watcher)
         self.model.waits.remove(wait)
 
-    @precondition(lambda self: self.watches)
-    @rule(data=st.data(), paused=flags)
-    def pause_or_resume(self, data: st.DataObject, paused: bool) -> None:
-        watcher, got, _ = data.draw(st.sampled_from(self.watches))
+    @rule(choice=range(60))
+    def pause_and_resume(self, choice: int) -> None:
+        if not self.watches:
+            return
+        watcher, got, _ = self.watches[choice % len(self.watches)]
         watcher.pause()
         before = list(got)
         self.both("set", "/a/b", "x", False, None, False)
         assert got == before
         watcher.resume()
 
-    @rule(luck=st.integers(0, 3))
+    @rule(luck=range(4))
     def restart(self, luck: int) -> None:
         """Continues with the state in a new process. There are no watches any more."""
         if luck:
@@ -166,13 +165,15 @@ class StoreMachine(RuleBasedStateMachine):
         self.watches.clear()
         self.model.waits.clear()
 
-    @invariant()
+    def check(self) -> None:
+        self.watchers_got_what_they_should()
+        self.bookkeeping_agrees()
+
     def watchers_got_what_they_should(self) -> None:
         for watcher, got, wait in self.watches:
             assert got == wait.got, (watcher.path, watcher.recursive)
             assert watcher.active != wait.over
 
-    @invariant()
     def bookkeeping_agrees(self) -> None:
         assert self.store.index == self.store.history.last_index == self.model.index
         assert self.store.hub.count == sum(watcher.active for watcher, _, _ in self.watches)
@@ -183,5 +184,5 @@ class StoreMachine(RuleBasedStateMachine):
         assert self.store.deadlines.live() == due
 
 
-TestStoreAgainstModel = StoreMachine.TestCase
-TestStoreAgainstModel.settings = settings(max_examples=250, stateful_step_count=40)
+def test_the_store_behaves_like_its_model() -> None:
+    run_random_steps(StoreMachine, runs=400, length=60)

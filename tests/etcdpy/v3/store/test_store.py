@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import permutations, product
 from typing import Any
-
-from hypothesis import settings
-from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from etcdpy.v3.checks import check
 from etcdpy.v3.commands import Compare, DeleteRange, Put, Range, Txn
@@ -19,42 +16,36 @@ from etcdpy.v3.store.store import Store
 from etcdpy.v3.store.transaction import DeleteResult, PutResult
 from etcdpy.v3.store.watcher import Watcher
 from tests.etcdpy.v3.store.model import SECOND, Model, Pair, Refused, within
+from tests.support.random_steps import Choices, built, lists, one_of, rule, run_random_steps
 
 # Few and related keys, so that operations affect each other.
-keys = st.sampled_from([b"a", b"a\0", b"ab", b"b", b"ba", b"\xff"])
-ends = st.sampled_from([b"", b"", b"\0", b"b", b"ac", b"c", b"a"])
-values = st.sampled_from([b"", b"x", b"y"])
-leases = st.sampled_from([0, 0, 0, 7, -8])
-flags = st.booleans()
-numbers = st.integers(0, 8)
-bounds = st.sampled_from([0, 0, 0, 0, 2, 5, 9])
-
-
-def built(kind: Callable[..., Any], *fields: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
-    return st.tuples(*fields).map(lambda row: kind(*row))
-
+keys = [b"a", b"a\0", b"ab", b"b", b"ba", b"\xff"]
+ends = [b"", b"", b"\0", b"b", b"ac", b"c", b"a"]
+values = [b"", b"x", b"y"]
+leases = [0, 0, 0, 7, -8]
+flags = [False, True]
+numbers = range(9)
+bounds = [0, 0, 0, 0, 2, 5, 9]
 
 ranges = built(
-    Range, keys, ends, st.integers(-1, 3), st.just(0), st.integers(0, 2), st.integers(0, 4), flags, flags,
+    Range, keys, ends, range(-1, 4), [0], range(3), range(5), flags, flags,
     bounds, bounds, bounds, bounds,
 )  # fmt: skip
 puts = built(Put, keys, values, leases, flags)
-keeping_puts = built(Put, keys, st.just(b""), st.just(0), flags, flags, flags)
+keeping_puts = built(Put, keys, [b""], [0], flags, flags, flags)
 deletions = built(DeleteRange, keys, ends, flags)
-compares = st.one_of(
-    built(Compare, keys, ends, st.sampled_from([0, 1, 2, 4]), st.integers(0, 3), numbers),
-    built(Compare, keys, ends, st.just(3), st.integers(0, 3), values),
+compares = one_of(
+    built(Compare, keys, ends, [0, 1, 2, 4], range(4), numbers),
+    built(Compare, keys, ends, [3], range(4), values),
 )
 
 
-def txns(operations: st.SearchStrategy[Any]) -> st.SearchStrategy[Txn]:
-    return built(
-        Txn, st.lists(compares, max_size=2), st.lists(operations, max_size=4), st.lists(operations, max_size=2)
-    )
+def txns(operations: Choices) -> Choices:
+    return built(Txn, lists(compares, longest=2), lists(operations, longest=4), lists(operations, longest=2))
 
 
-single = st.one_of(ranges, puts, keeping_puts, deletions)
-transactions = txns(st.one_of(single, single, txns(st.one_of(single, txns(single)))))
+single = one_of(ranges, puts, keeping_puts, deletions)
+transactions = txns(one_of(single, single, txns(one_of(single, txns(single)))))
 
 
 def outcome(operation: Callable[..., Any], *args: Any) -> Any:
@@ -89,18 +80,17 @@ class Watch:
         self.seen = seen
 
 
-class StoreMachine(RuleBasedStateMachine):
+class StoreMachine:
     def __init__(self) -> None:
-        super().__init__()
         self.now = 1_700_000_000 * SECOND
         self.store = Store()
         self.model = Model()
         self.watches: list[Watch] = []
         self.calls = 0
 
-    @initialize(made=st.sets(keys))
-    def begin_with_something(self, made: set[bytes]) -> None:
-        for key in sorted(made):
+    @rule(made=lists(keys, longest=8))
+    def begin_with_something(self, made: list[bytes]) -> None:
+        for key in made:
             self.put(Put(key, b"x"))
 
     def both(self, operation: str, *args: Any) -> Any:
@@ -110,7 +100,7 @@ class StoreMachine(RuleBasedStateMachine):
         assert answer == expected
         return answer
 
-    @rule(put=st.one_of(puts, keeping_puts))
+    @rule(put=one_of(puts, keeping_puts))
     def put(self, put: Put) -> None:
         self.both("put", put)
 
@@ -118,12 +108,12 @@ class StoreMachine(RuleBasedStateMachine):
     def delete_range(self, deletion: DeleteRange) -> None:
         self.both("delete_range", deletion)
 
-    @rule(request=ranges, age=st.integers(-2, 12), from_now=flags)
+    @rule(request=ranges, age=range(-2, 13), from_now=flags)
     def read(self, request: Range, age: int, from_now: bool) -> None:
         revision = 0 if from_now else self.store.revision - age
         self.both("range", request._replace(revision=revision))
 
-    @rule(txn=transactions, age=st.integers(-2, 12))
+    @rule(txn=transactions, age=range(-2, 13))
     def transaction(self, txn: Txn, age: int) -> None:
         txn = at_revision(txn, self.store.revision - age)
         try:
@@ -140,15 +130,15 @@ class StoreMachine(RuleBasedStateMachine):
         else:
             assert answer == expected
 
-    @rule(age=st.integers(-1, 10))
+    @rule(age=range(-1, 11))
     def compact(self, age: int) -> None:
         self.both("compact", self.store.revision - age)
 
-    @rule(limit=st.integers(0, 4))
+    @rule(limit=range(5))
     def trim(self, limit: int) -> None:
         self.store.trim(limit)
 
-    @rule(id=st.sampled_from([7, -8]), ttl=st.sampled_from([2, 5]))
+    @rule(id=[7, -8], ttl=[2, 5])
     def grant(self, id: int, ttl: int) -> None:
         answer = outcome(lambda: self.store.grant_lease(id, ttl, self.now).ttl and None)
         if id in self.model.leases:
@@ -156,13 +146,13 @@ class StoreMachine(RuleBasedStateMachine):
         else:
             self.model.leases[id] = (ttl, self.now + ttl * SECOND)
 
-    @rule(id=st.sampled_from([7, -8]))
+    @rule(id=[7, -8])
     def revoke(self, id: int) -> None:
         answer = outcome(self.store.revoke_lease, id)
         assert answer == outcome(self.model.revoke, id)
         self.model.commit()
 
-    @rule(ids=st.lists(st.sampled_from([7, -8, 9]), max_size=2))
+    @rule(ids=lists([7, -8, 9], longest=2))
     def renew(self, ids: list[int]) -> None:
         ttls = [self.model.leases.get(id, (0, 0))[0] for id in ids]
         assert self.store.renew_leases(ids, self.now) == ttls
@@ -170,8 +160,8 @@ class StoreMachine(RuleBasedStateMachine):
             if ttl:
                 self.model.leases[id] = (ttl, self.now + ttl * SECOND)
 
-    @rule(seconds=st.sampled_from([1, 3]), ids=st.permutations([7, -8, 9]))
-    def wait_and_expire(self, seconds: int, ids: list[int]) -> None:
+    @rule(seconds=[1, 3], ids=list(permutations([7, -8, 9])))
+    def wait_and_expire(self, seconds: int, ids: tuple[int, ...]) -> None:
         self.now += seconds * SECOND
         due = [id for id, (_, deadline) in self.model.leases.items() if deadline <= self.now]
         assert sorted(self.store.keys.leases.due(self.now, 0, 0, 10)) == sorted(due)
@@ -181,7 +171,7 @@ class StoreMachine(RuleBasedStateMachine):
                 self.model.revoke(id)
                 self.model.commit()
 
-    @rule(key=keys, end=ends, age=st.integers(-2, 10), from_now=flags, options=st.tuples(flags, flags, flags))
+    @rule(key=keys, end=ends, age=range(-2, 11), from_now=flags, options=list(product(flags, repeat=3)))
     def watch(self, key: bytes, end: bytes, age: int, from_now: bool, options: tuple[bool, bool, bool]) -> None:
         start = 0 if from_now else max(1, self.store.revision - age)
         watcher = Watcher(key, end, start, self.called, *options)
@@ -194,10 +184,11 @@ class StoreMachine(RuleBasedStateMachine):
     def called(self) -> None:
         self.calls += 1
 
-    @precondition(lambda self: self.watches)
-    @rule(data=st.data(), revisions=st.sampled_from([1, 2, 100]), size=st.sampled_from([1, 10**6]))
-    def read_events(self, data: st.DataObject, revisions: int, size: int) -> None:
-        watch = data.draw(st.sampled_from(self.watches))
+    @rule(choice=range(60), revisions=[1, 2, 100], size=[1, 10**6])
+    def read_events(self, choice: int, revisions: int, size: int) -> None:
+        if not self.watches:
+            return
+        watch = self.watches[choice % len(self.watches)]
         watcher = watch.watcher
         try:
             read = self.store.watches.read(watcher, self.store.keys, revisions, size)
@@ -222,17 +213,17 @@ class StoreMachine(RuleBasedStateMachine):
                     events.append((pair or Pair(key, b"", 0, revision, 0, 0), previous))
         return events
 
-    @precondition(lambda self: self.watches)
-    @rule(data=st.data())
-    def unwatch(self, data: st.DataObject) -> None:
-        self.end(data.draw(st.sampled_from(self.watches)))
+    @rule(choice=range(60))
+    def unwatch(self, choice: int) -> None:
+        if self.watches:
+            self.end(self.watches[choice % len(self.watches)])
 
     def end(self, watch: Watch) -> None:
         self.store.unwatch(watch.watcher)
         self.store.unwatch(watch.watcher)
         self.watches.remove(watch)
 
-    @rule(luck=st.integers(0, 3))
+    @rule(luck=range(4))
     def load_snapshot(self, luck: int) -> None:
         """The watches stay, as when a member gets a snapshot from the leader."""
         if luck:
@@ -247,13 +238,15 @@ class StoreMachine(RuleBasedStateMachine):
         assert loaded.bytes <= self.store.keys.bytes  # which still has the deletions of keys that exist again
         self.store.restore(loaded)
 
-    @invariant()
+    def check(self) -> None:
+        self.no_watcher_misses_an_event()
+        self.bookkeeping_agrees()
+
     def no_watcher_misses_an_event(self) -> None:
         for watch in self.watches:
             if not watch.watcher.unread:
                 assert self.expected(watch, self.model.revision) == []
 
-    @invariant()
     def bookkeeping_agrees(self) -> None:
         keys = self.store.keys
         assert keys.revision == self.model.revision == keys.history.last
@@ -277,5 +270,5 @@ def at_revision(txn: Txn, revision: int) -> Txn:
     return txn._replace(success=[changed(one) for one in txn.success], failure=[changed(one) for one in txn.failure])
 
 
-TestStoreAgainstModel = StoreMachine.TestCase
-TestStoreAgainstModel.settings = settings(max_examples=250, stateful_step_count=40)
+def test_the_store_behaves_like_its_model() -> None:
+    run_random_steps(StoreMachine, runs=400, length=60)
