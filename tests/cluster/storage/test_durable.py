@@ -19,6 +19,12 @@ from tests.cluster.storage.storage_harness import CONFIG, METADATA, SNAP_DIR, VO
 from tests.support.disk import FakeDisk, PowerCut
 
 
+@pytest.fixture
+def _small_files(monkeypatch: pytest.MonkeyPatch) -> None:
+    """One step of space is still enough for a whole segment."""
+    monkeypatch.setattr("cluster.storage.wal.segment.ROOM_STEP_BYTES", 2 * CONFIG.segment_bytes)
+
+
 def entry(index: int, term: int = 1, size: int = 300) -> Entry:
     return Entry(term, index, 0, bytes([index % 255 + 1]) * size)
 
@@ -57,6 +63,7 @@ def test_a_new_member_has_its_initial_state() -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.usefixtures("_small_files")
 def test_a_power_cut_during_the_first_start_leaves_a_complete_member_or_none(seed: int) -> None:
     for point in range(25):
         disk = FakeDisk()
@@ -370,6 +377,7 @@ def _live(driver: DurableDriver, acknowledged: list[int]) -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
+@pytest.mark.usefixtures("_small_files")
 def test_repeated_power_cuts_lose_no_acknowledged_entry(seed: int) -> None:
     whole = DurableDriver()
     _live(whole, [])

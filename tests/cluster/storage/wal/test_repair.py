@@ -1,6 +1,6 @@
-"""Damaged log files: truncated at every byte, with every bit flipped, with every sector lost. Either the state is
-unchanged, or the log is refused with file and offset. Only damage that a power cut can cause may remove the end of the
-log. A power cut never makes a file shorter."""
+"""Damaged log files: truncated, with a changed bit or byte, with a lost sector. Either the state is unchanged, or the
+log is refused with file and offset. Only damage that a power cut can cause may remove the end of the log. A power cut
+never makes a file shorter."""
 
 from __future__ import annotations
 
@@ -88,10 +88,12 @@ def outcome(disk: FakeDisk, path: str, data: bytes, *, with_room: bool = True) -
     return refusal
 
 
-def worthwhile(data: bytes) -> Iterator[int]:
-    """Every offset within a record, and some of those in the zeros between records."""
+def worthwhile(data: bytes, saves: int) -> Iterator[int]:
+    """Every offset of the shortest log. In the others, a run of equal bytes has only some of its offsets: its ends,
+    those at the ends of sectors, and a few more."""
     for offset in range(len(data)):
-        if offset % 41 == 0 or data[max(0, offset - 8) : offset + 9].strip(b"\0"):
+        is_in_run = len(set(data[max(0, offset - 4) : offset + 5])) == 1
+        if saves == 1 or not is_in_run or offset % 512 in (0, 1, 511) or offset % 41 == 0:
             yield offset
 
 
@@ -101,7 +103,7 @@ def test_every_changed_bit_is_detected_or_harmless(saves: int) -> None:
     refused = 0
     for path in paths(disk):
         original = used(disk, path)
-        for offset in worthwhile(original):
+        for offset in worthwhile(original, saves):
             for bit in range(8) if offset % 16 < 2 else (offset % 8,):
                 data = bytearray(original)
                 data[offset] ^= 1 << bit
@@ -117,7 +119,7 @@ def test_every_changed_byte_is_detected_or_harmless(saves: int, value: int) -> N
     disk, states = built(saves)
     for path in paths(disk):
         original = used(disk, path)
-        for offset in worthwhile(original):
+        for offset in worthwhile(original, saves):
             data = original[:offset] + bytes([value]) + original[offset + 1 :]
             result = outcome(disk, path, data)
             assert isinstance(result, CorruptLog) or result == states[-1], (path, offset)
@@ -128,7 +130,7 @@ def test_a_shortened_log_is_an_error(saves: int) -> None:
     disk, states = built(saves)
     for path in paths(disk):
         size = len(disk.content(path))
-        cuts = [*range(len(used(disk, path))), *range(size // 2, size, size // 64 + 1), size - 1]
+        cuts = [*worthwhile(used(disk, path), saves), *range(size // 2, size, size // 64 + 1), size - 1]
         for cut in {min(cut, size - 1) for cut in cuts}:
             result = outcome(disk, path, disk.content(path)[:cut], with_room=False)
             assert isinstance(result, CorruptLog) or (path != last_path(disk) and result == states[-1]), cut

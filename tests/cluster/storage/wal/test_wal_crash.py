@@ -19,6 +19,12 @@ SEGMENT = 6000
 SAVES = 14
 
 
+@pytest.fixture(autouse=True)
+def small_files(monkeypatch: pytest.MonkeyPatch) -> None:
+    """One step of space is enough for a whole segment."""
+    monkeypatch.setattr("cluster.storage.wal.segment.ROOM_STEP_BYTES", 8192)
+
+
 def _entry(index: int, round_: int) -> Entry:
     data = [b"v" * 1500, bytes(2000), b"small", bytes(range(256)) * 5][index % 4]
     return Entry(1 + round_, index, 0, data)
