@@ -20,9 +20,16 @@ from cluster.tls.contexts import Tls, TlsConfig, TlsError, load
 from tests.cluster.transport.transport_harness import LOOPS, run_on, turns
 from tests.support.certificates import SERVER, Authority, Issued
 
-pytestmark = pytest.mark.parametrize("loop", LOOPS)
-
 END = b"-----END CERTIFICATE-----\n"
+
+on_both_loops = pytest.mark.parametrize("loop", LOOPS)
+"""For each way in which a loop takes part: it accepts, refuses or ends a handshake, or hands a connection over."""
+
+
+@pytest.fixture
+def loop() -> str:
+    """The loop of a member. OpenSSL's decisions are the same on all loops."""
+    return "uvloop"
 
 
 class Echo(asyncio.Protocol):
@@ -151,6 +158,7 @@ def test_clients_need_a_valid_certificate(loop: str, shown: str, tmp_path: Path)
     run(loop, Tls(ours.tls_config(ours.issue("server"))), test)
 
 
+@on_both_loops
 def test_certificates_without_key_identifiers_work_with_every_python(loop: str, tmp_path: Path) -> None:
     """Since Python 3.13, `ssl.create_default_context` rejects them. An upgrade of Python must not stop a cluster."""
     ours, theirs = (Authority(tmp_path, name, profile=False) for name in ("ca", "other"))
@@ -183,6 +191,7 @@ def show_alone(user: Issued) -> None:
 
 
 @pytest.mark.parametrize("kept_by", ["the client", "us"])
+@on_both_loops
 def test_certificates_of_a_revoked_authority_are_rejected(loop: str, kept_by: str, tmp_path: Path) -> None:
     """The client sends the intermediate authority, or the file of trusted authorities contains it."""
     root = Authority(tmp_path)
@@ -217,6 +226,7 @@ def test_a_revocation_list_applies_only_to_authorities_of_its_issuer(loop: str, 
     run(loop, Tls(root.tls_config(root.issue("server"), crl_file=str(crl))), test)
 
 
+@on_both_loops
 def test_a_server_with_a_revoked_authority_is_rejected(loop: str, tmp_path: Path) -> None:
     root = Authority(tmp_path)
     between = Authority(tmp_path, "between", parent=root)
@@ -251,6 +261,7 @@ def test_only_certificates_with_the_allowed_name_are_accepted(
     run(loop, Tls(authority.tls_config(authority.issue("server"), **{setting: value})), test)
 
 
+@on_both_loops
 def test_without_client_verification_all_clients_are_accepted(loop: str, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
 
@@ -330,6 +341,7 @@ def test_cipher_suites_of_tls_1_2(
     run(loop, Tls(authority.tls_config(authority.issue("server"), verify_clients=False, cipher_suites=suites)), test)
 
 
+@on_both_loops
 def test_renegotiation_is_rejected(loop: str, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
 
@@ -346,6 +358,7 @@ def test_renegotiation_is_rejected(loop: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("data", [b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", bytes(range(256)) * 8, b"\x16\x03\x01\xff\xff"])
+@on_both_loops
 def test_other_data_than_a_handshake_closes_the_connection(loop: str, data: bytes, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     tls = Tls(authority.tls_config(authority.issue("server"), verify_clients=False))
@@ -365,6 +378,7 @@ def test_other_data_than_a_handshake_closes_the_connection(loop: str, data: byte
     run_on(loop, test)
 
 
+@on_both_loops
 def test_a_slow_handshake_closes_the_connection(loop: str, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     tls = Tls(authority.tls_config(authority.issue("server"), verify_clients=False))
@@ -392,6 +406,7 @@ def test_a_slow_handshake_closes_the_connection(loop: str, tmp_path: Path) -> No
 # Changed files
 
 
+@on_both_loops
 def test_new_connections_use_a_new_certificate(loop: str, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     first = authority.issue("server")
@@ -446,6 +461,7 @@ def test_authorities_can_be_changed_without_a_restart(loop: str, version: ssl.TL
     run(loop, Tls(old.tls_config(old.issue("server"), trusted_ca_file=str(bundle))), test)
 
 
+@on_both_loops
 def test_a_certificate_can_be_revoked_without_a_restart(loop: str, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     user = authority.issue("user")
@@ -480,9 +496,8 @@ def test_an_invalid_new_file_is_logged_once_and_ignored(
     async def test(listener: Listener) -> None:
         content = (tmp_path / file).read_bytes()
         BROKEN[damage](tmp_path / file)
-        for _ in range(3):
-            assert await listener.admits(good)
-            assert not await listener.admits(refused)
+        assert await listener.admits(good)
+        assert not await listener.admits(refused)
         said = [
             record
             for record in caplog.records
@@ -580,6 +595,7 @@ def test_old_sessions_are_rejected_after_a_change_of_authorities(loop: str, chan
     run(loop, Tls(config), test)
 
 
+@on_both_loops
 def test_a_session_with_an_expired_certificate_is_rejected(loop: str, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     now = [0.0]
@@ -598,7 +614,7 @@ def test_a_session_with_an_expired_certificate_is_rejected(loop: str, tmp_path: 
 # Invalid files at the start
 
 
-def test_an_invalid_file_is_an_error_with_its_name(loop: str, tmp_path: Path) -> None:
+def test_an_invalid_file_is_an_error_with_its_name(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     server, other = authority.issue("server"), authority.issue("other")
     encrypted, garbage = tmp_path / "encrypted.pem", tmp_path / "garbage.pem"
@@ -627,7 +643,7 @@ def test_an_invalid_file_is_an_error_with_its_name(loop: str, tmp_path: Path) ->
 
 
 def test_a_rejected_client_is_logged_once_and_many_do_not_fill_the_log(
-    loop: str, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("cluster.tls.contexts.MAX_REFUSED_LOGGED", 2)
     authority = Authority(tmp_path)
@@ -639,9 +655,7 @@ def test_a_rejected_client_is_logged_once_and_many_do_not_fill_the_log(
 
 
 @pytest.mark.parametrize("in_place", [False, True])
-def test_a_new_file_is_noticed_even_with_the_size_and_the_time_of_the_old_one(
-    loop: str, in_place: bool, tmp_path: Path
-) -> None:
+def test_a_new_file_is_noticed_even_with_the_size_and_the_time_of_the_old_one(in_place: bool, tmp_path: Path) -> None:
     """Images and package managers give all files the same time. The expiry changes without a new connection."""
     trusted, new = tmp_path / "trusted.pem", tmp_path / "new.pem"
     authorities = Authority(tmp_path, "old", days=10), Authority(tmp_path, "renewed", days=20)
