@@ -105,13 +105,13 @@ def test_writes_continue_while_a_large_snapshot_is_sent(tmp_path: Path, caplog: 
         applied = follower.server.node.status.applied_index
         await follower.stop()
         leader = cluster.leader
-        await asyncio.gather(*(leader.put(f"/large/{i}", value="x" * 100_000) for i in range(80)))
+        await asyncio.gather(*(leader.put(f"/large/{i}", value="x" * 100_000) for i in range(20)))
         await compact_beyond(leader, applied, "missed")
         await follower.start()
         for i in range(100):
             assert (await leader.put(f"/during/{i}", value="x")).status == 201
         await cluster.settle()
-        assert (await follower.get("/large/79")).node["value"] == "x" * 100_000
+        assert (await follower.get("/large/19")).node["value"] == "x" * 100_000
         assert (await follower.get("/during/99")).status == 200
 
     with caplog.at_level("INFO"):

@@ -118,14 +118,17 @@ def test_a_member_joins_over_mutual_tls(tmp_path: Path) -> None:
     run_prepared(tmp_path, mutual(pki), scenario)
 
 
-def test_a_member_does_not_join_a_cluster_with_an_unknown_authority(tmp_path: Path) -> None:
+def test_a_member_does_not_join_a_cluster_with_an_unknown_authority(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster.joining.TIMEOUT_SECONDS", 0.5)
     ours, theirs = Authority(tmp_path), Authority(tmp_path / "other")
 
     async def scenario(cluster: Cluster) -> None:
         with pytest.raises(NoPeerAnswers, match="certificate"):
             await (await joining(cluster, theirs)).start()
 
-    run_prepared(tmp_path, mutual(ours), scenario)
+    run_prepared(tmp_path, mutual(ours), scenario, size=1)
 
 
 INTRUDERS: dict[str, Callable[[Authority, Authority], ssl.SSLContext | None]] = {
@@ -163,21 +166,20 @@ def forged_stream(victim: MemberProcess, sender: int | None = None) -> tuple[byt
     return "\r\n".join([*head, "", ""]).encode(), encode_frame(message)
 
 
-@pytest.mark.parametrize("intruder", INTRUDERS)
-def test_an_attacker_on_the_peer_port_changes_nothing(tmp_path: Path, intruder: str) -> None:
+def test_an_attacker_on_the_peer_port_changes_nothing(tmp_path: Path) -> None:
     ours, theirs = Authority(tmp_path), Authority(tmp_path / "other", "other")
 
     async def scenario(cluster: Cluster) -> None:
-        victim = cluster.followers[0]
-        status = victim.server.node.status
-        context = INTRUDERS[intruder](ours, theirs)
-        said = await answers(victim.peer_address, context, *forged_stream(victim))
-        assert not said or said.startswith(b"HTTP/1.1 403 "), said[:200]
-        now = victim.server.node.status
-        assert (now.lead, now.term, now.role) == (status.lead, status.term, status.role)
-        assert (await victim.put("/a", value="still here")).status == 201
-        await cluster.settle()
-        assert victim.server.node.status.term == status.term
+        for intruder, context_of in INTRUDERS.items():
+            victim = cluster.followers[0]
+            status = victim.server.node.status
+            said = await answers(victim.peer_address, context_of(ours, theirs), *forged_stream(victim))
+            assert not said or said.startswith(b"HTTP/1.1 403 "), (intruder, said[:200])
+            now = victim.server.node.status
+            assert (now.lead, now.term, now.role) == (status.lead, status.term, status.role), intruder
+            assert (await victim.put(f"/{intruder}", value="still here")).status == 201
+            await cluster.settle()
+            assert victim.server.node.status.term == status.term, intruder
 
     run_prepared(tmp_path, mutual(ours), scenario)
 

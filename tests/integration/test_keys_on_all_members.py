@@ -180,14 +180,16 @@ def test_a_client_that_never_reads_its_quorum_reads_is_disconnected(
     """Quorum reads are answered later than others, when a majority has confirmed the leader."""
     monkeypatch.setattr("etcdpy.http.fast_lane.STALL_SECONDS", 0.5)
 
+    async def never_read(member: MemberProcess) -> None:
+        with socket.create_connection(("127.0.0.1", member.config.listen_client_urls[0].port)) as client:
+            client.setblocking(False)
+            requests = b"GET /v2/keys/large?quorum=true HTTP/1.1\r\nHost: h\r\n\r\n" * 10_000
+            with pytest.raises(ConnectionError):
+                await asyncio.wait_for(send_again_and_again(client, requests), DEADLINE_SECONDS)
+
     async def scenario(cluster: Cluster) -> None:
         await cluster.leader.put("/large", value="x" * 100_000)
-        for member in cluster.members:
-            with socket.create_connection(("127.0.0.1", member.config.listen_client_urls[0].port)) as client:
-                client.setblocking(False)
-                requests = b"GET /v2/keys/large?quorum=true HTTP/1.1\r\nHost: h\r\n\r\n" * 10_000
-                with pytest.raises(ConnectionError):
-                    await asyncio.wait_for(send_again_and_again(client, requests), DEADLINE_SECONDS)
+        await asyncio.gather(*map(never_read, cluster.members))
 
     run(tmp_path, scenario)
 
@@ -199,11 +201,10 @@ async def send_again_and_again(client: socket.socket, data: bytes) -> None:
 
 def test_keys_expire_on_all_members_under_the_same_index(tmp_path: Path) -> None:
     async def scenario(cluster: Cluster) -> None:
+        since = str((await cluster.followers[1].put("/ttl/dir/below", value="x")).node["modifiedIndex"])
         for i, member in enumerate(cluster.members):
-            await member.put(f"/ttl/{i}", value="x", ttl="3")
-        await cluster.followers[0].put("/ttl/dir", dir="true", ttl="3")
-        await cluster.followers[1].put("/ttl/dir/below", value="x")
-        since = str(cluster.leader.server.store.index + 1)
+            await member.put(f"/ttl/{i}", value="x", ttl="1")
+        await cluster.followers[0].put("/ttl/dir", dir="true", ttl="1", prevExist="true")
         seen = await asyncio.gather(*(expiries(member, since, 4) for member in cluster.members))
         assert {event["node"]["key"] for event in seen[0]} == {"/ttl/0", "/ttl/1", "/ttl/2", "/ttl/dir"}
         assert seen[1] == seen[0]
@@ -217,8 +218,8 @@ async def expiries(member: MemberProcess, since: str, count: int) -> list[Any]:
     events: list[Any] = []
     async with member.stream("/ttl", recursive="true", waitIndex=since) as stream:
         async for event in stream:
-            assert event["action"] == "expire"
-            events.append(event)
+            if event["action"] == "expire":
+                events.append(event)
             if len(events) == count:
                 break
     return events

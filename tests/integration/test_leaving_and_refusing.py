@@ -29,10 +29,10 @@ def test_a_stopping_leader_transfers_the_leadership_within_a_second(tmp_path: Pa
         longest, i = 0.0, 0
         while not stop.is_set():
             begun = time.monotonic()
-            answer = await member.put(f"/{name}/{i}", value=str(i))
+            answer = await member.put(f"/load/{name}-{i}", value=str(i))
             longest = max(longest, time.monotonic() - begun)
             assert answer.status == 201, answer
-            acknowledged[f"/{name}/{i}"] = str(i)
+            acknowledged[f"/load/{name}-{i}"] = str(i)
             i += 1
         return longest
 
@@ -53,8 +53,7 @@ def test_a_stopping_leader_transfers_the_leadership_within_a_second(tmp_path: Pa
         assert taken < 1
         assert max(gaps) < 1.4
         for member in cluster.members:
-            for key, value in acknowledged.items():
-                assert (await member.get(key)).node["value"] == value
+            assert await member.values("/load") == acknowledged
 
     run(tmp_path, scenario, heartbeat_interval_ms=100, election_timeout_ms=1500)
 

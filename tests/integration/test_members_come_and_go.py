@@ -46,9 +46,9 @@ def test_all_members_are_replaced_one_by_one_under_load_and_no_write_is_lost(tmp
             member = cluster.running[i % len(cluster.running)]
             i += 1
             with contextlib.suppress(aiohttp.ClientError):  # the member has stopped: the result is unknown
-                answer = await member.put(f"/{name}/{i}", value=str(i))
+                answer = await member.put(f"/load/{name}-{i}", value=str(i))
                 if answer.status == 201:
-                    acknowledged[f"/{name}/{i}"] = str(i)
+                    acknowledged[f"/load/{name}-{i}"] = str(i)
 
     async def scenario(cluster: Cluster) -> None:
         writers = [asyncio.create_task(write(cluster, f"w{n}")) for n in range(4)]
@@ -63,8 +63,7 @@ def test_all_members_are_replaced_one_by_one_under_load_and_no_write_is_lost(tmp
         assert {member.name for member in cluster.running} == {"new-m0", "new-m1", "new-m2"}
         for member in cluster.running:
             assert len(member.server.node.membership.members) == 3
-            for key, value in acknowledged.items():
-                assert (await member.get(key)).node["value"] == value
+            assert (await member.values("/load")).items() >= acknowledged.items()
 
     run(tmp_path, scenario)
 

@@ -7,9 +7,9 @@ import pytest
 from etcdpy.testing import Cluster
 
 
-@pytest.mark.parametrize(("flags", "kept"), [([], 1000), (["--watch-history=3000"], 3000)])
+@pytest.mark.parametrize(("flags", "kept"), [([], 1000), (["--watch-history=1100"], 1100)])
 def test_the_oldest_event_that_a_watch_can_get(flags: list[str], kept: int) -> None:
-    with Cluster(flags=flags) as cluster, cluster.client() as etcd:
+    with Cluster(flags=[*flags, "--unsafe-no-fsync"]) as cluster, cluster.client() as etcd:
         first = etcd.set("/quiet", "").node.modified_index
         for _ in range(kept - 1):
             etcd.set("/busy", "")

@@ -104,6 +104,10 @@ class MemberProcess:
     async def delete(self, key: str, **parameters: str) -> Answer:
         return await self.request("DELETE", f"/v2/keys{quote(key)}?{urlencode(parameters)}")
 
+    async def values(self, directory: str) -> dict[str, str]:
+        """The value of each key in the directory."""
+        return {node["key"]: node["value"] for node in (await self.get(directory)).node["nodes"]}
+
     @asynccontextmanager
     async def stream(self, key: str, **parameters: str) -> AsyncIterator[AsyncIterator[Any]]:
         """The events of a `stream=true` watch. The watch is active when the `async with` block begins."""
