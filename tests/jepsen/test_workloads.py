@@ -37,6 +37,7 @@ def test_a_workload_does_all_its_operations_and_passes_its_checks(
 ) -> None:
     monkeypatch.setattr(v3, "FOLLOW_SECONDS", (0.01, 0.1))
     monkeypatch.setattr(v3, "COMPACT_SECONDS", 0.1)
+    monkeypatch.setattr("tests.jepsen.client.PAUSE_SECONDS", 0.0)
     asyncio.run(_work(name, tmp_path / "history.jsonl"))
     history = read_history(tmp_path / "history.jsonl")
     assert history.of(name) == history.operations

@@ -33,7 +33,7 @@ QUICK = {
 )
 def test_a_bug_is_caught(mutant: Mutant) -> None:
     with small():
-        assert catch(mutant, 1500).by == QUICK[mutant.name]
+        assert catch(mutant).by == QUICK[mutant.name]
 
 
 def test_nothing_stays_planted() -> None:

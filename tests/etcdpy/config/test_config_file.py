@@ -121,7 +121,7 @@ def test_advertised_client_urls_may_be_missing_as_in_etcd() -> None:
         ("[a]: b", "etcd.yml, line 1: expected a name"),
         ("name: a\nb: c: d", "etcd.yml, line 2: invalid YAML: mapping values are not allowed here"),
         ("name: \x01", "etcd.yml: invalid YAML: unacceptable character #x0001: special characters are not allowed"),
-        ("[" * 5000, "etcd.yml: invalid YAML: maximum recursion depth exceeded"),
+        ("- " * 5000, "etcd.yml: invalid YAML: maximum recursion depth exceeded"),
         ("proxy: 'on'", 'invalid value "on" for proxy: proxy mode is not supported'),
     ],
 )

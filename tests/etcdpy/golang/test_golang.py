@@ -38,9 +38,10 @@ def test_quoted_strings_are_valid_json(raw: bytes) -> None:
 
 def test_exactly_the_characters_that_go_escapes_are_escaped() -> None:
     escaped = {*map(chr, (*range(0x20), *b'"\\<>&', 0x2028, 0x2029, *range(0xD800, 0xE000)))}
-    for code in range(0x110000):
-        char = chr(code)
-        assert (quote(f"a{char}") != f'"a{char}"') is (char in escaped), hex(code)
+    assert [char for char in escaped if quote(f"a{char}") == f'"a{char}"'] == []
+    for first in range(0, 0x110000, 0x100):
+        others = "".join(char for char in map(chr, range(first, first + 0x100)) if char not in escaped)
+        assert quote(others) == f'"{others}"', hex(first)
 
 
 def test_flags_may_stand_between_the_arguments() -> None:

@@ -17,7 +17,6 @@ VISITED_AT_MOST = 15_000
 def collector() -> Iterator[None]:
     thresholds = gc.get_threshold()
     yield
-    gc.unfreeze()
     gc.set_threshold(*thresholds)
     gc.enable()
 

@@ -52,10 +52,11 @@ def invented_value(operations: Sequence[Operation]) -> Wrong:
 
 
 def lost_element(operations: Sequence[Operation]) -> Wrong:
+    adds = _known(operations, "add")
     for read in _known(operations, "read"):
-        for add in _known(operations, "add"):
-            if add.answered < read.called:
-                yield read, replace(read, value=[element for element in read.value if element != add.asked])
+        if earlier := [add for add in adds if add.answered < read.called]:
+            lost = random.Random(read.called).choice(earlier).asked
+            yield read, replace(read, value=[element for element in read.value if element != lost])
 
 
 def invented_element(operations: Sequence[Operation]) -> Wrong:

@@ -285,7 +285,7 @@ def test_ttl_wraps_around_with_quirks() -> None:
     assert ttl_ns(5, quirks=True) == 5 * SECOND
 
 
-TEXT = st.text(st.characters(codec="latin-1"), max_size=40)
+TEXT = st.text(st.characters(max_codepoint=0xFF), max_size=40)
 NAMES = st.sampled_from(["value", "ttl", "dir", "prevIndex", "prevExist", "refresh", "wait", "prevValue", "x"])
 PAIRS = st.builds("{}={}".format, NAMES, st.sampled_from(["", "1", "true", "-1", "%zz", "%41", "x;y", "é"]) | TEXT)
 FORMS = st.lists(PAIRS, max_size=5).map("&".join) | TEXT

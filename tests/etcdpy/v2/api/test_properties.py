@@ -3,15 +3,15 @@ nothing, and the member continues. EXAMPLES=5000 runs more of them (`make fuzz`)
 
 from __future__ import annotations
 
-import asyncio
 import json
 import os
 from collections.abc import Iterator
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 from typing import Any
 from urllib.parse import quote
 
 import pytest
+import uvloop
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -34,7 +34,7 @@ class Bench:
     """An API that tests can call without being coroutines."""
 
     def __init__(self, fast_lane: bool) -> None:
-        self._loop = asyncio.new_event_loop()
+        self._loop = uvloop.new_event_loop()
         self._stack = AsyncExitStack()
         entering = self._stack.enter_async_context(running_api(fast_lane=fast_lane))
         self.api: Api = self._loop.run_until_complete(entering)
@@ -68,11 +68,11 @@ class Bench:
         )
 
 
-@pytest.fixture(scope="module", params=[True, False], ids=["fast-lane", "aiohttp-lane"])
-def bench(request: pytest.FixtureRequest) -> Iterator[Bench]:
-    made = Bench(request.param)
-    yield made
-    made.close()
+@pytest.fixture(scope="module")
+def benches() -> Iterator[list[Bench]]:
+    """Both lanes get each request, because drawing it takes longer than answering it."""
+    with closing(Bench(fast_lane=True)) as fast, closing(Bench(fast_lane=False)) as slow:
+        yield [fast, slow]
 
 
 NAMES = st.sampled_from(["root", "alice", "guest", "r", "", "nobody", "*", "ü", "\ufffd", "a/b", "\x00"]) | st.text(
@@ -178,7 +178,7 @@ def check(bench: Bench, method: str, target: str, body: str | None, content_type
 @LOOK
 @given(METHODS, PLACES, NAMES, QUERIES, bodies() | st.none(), TYPES, HEADERS, st.booleans())
 def test_json_endpoints(
-    bench: Bench,
+    benches: list[Bench],
     method: str,
     place: str,
     name: str,
@@ -188,8 +188,9 @@ def test_json_endpoints(
     headers: str,
     auth: bool,
 ) -> None:
-    bench.begin(auth=auth)
-    check(bench, method, place.format(quote(name, safe="")) + query, body, content_type, headers)
+    for bench in benches:
+        bench.begin(auth=auth)
+        check(bench, method, place.format(quote(name, safe="")) + query, body, content_type, headers)
 
 
 VALUES = st.sampled_from(
@@ -215,7 +216,7 @@ KEYS = st.lists(
 @LOOK
 @given(METHODS, KEYS, PARAMETERS, PARAMETERS | st.text(max_size=20), TYPES, HEADERS, st.booleans())
 def test_keys(
-    bench: Bench,
+    benches: list[Bench],
     method: str,
     key: str,
     query: str,
@@ -224,6 +225,7 @@ def test_keys(
     headers: str,
     auth: bool,
 ) -> None:
-    bench.begin(auth=auth)
     target = f"/v2/keys{key}?{query}".encode().decode("latin-1") if not query.isascii() else f"/v2/keys{key}?{query}"
-    check(bench, method, target.replace(" ", "%20"), form, content_type, headers)
+    for bench in benches:
+        bench.begin(auth=auth)
+        check(bench, method, target.replace(" ", "%20"), form, content_type, headers)

@@ -9,12 +9,13 @@ from urllib.parse import unquote
 
 import bcrypt
 import pytest
+import uvloop
 
 from etcdpy.login.rate_limit import PER_USER_AND_ADDRESS
 from etcdpy.v2.auth.check import MAX_REMEMBERED, may_access
 from etcdpy.v2.auth.model import AuthState, Permissions, Role
 from etcdpy.v2.commands import Access
-from tests.support.http_fakes import Api, parse_answer, request_bytes, run
+from tests.support.http_fakes import Api, parse_answer, request_bytes, run, running_api
 
 READ = {"alice": ["/app/*", "/one", "/pre*"], "writer": [], "nothing": [], "reader": ["/*"]}
 WRITE = {"alice": ["/app/*", "/two"], "writer": ["/app/*", "/one"], "nothing": [], "reader": []}
@@ -101,12 +102,18 @@ async def set_up(api: Api, guest: str) -> None:
         api.store.set(path, "v", False, None, False, 0)
 
 
-async def status(api: Api, method: str, target: str, identity: str) -> int:
-    """Reads only the status line, because a watch has no end."""
-    body = "value=x" if method in ("PUT", "POST") else None
+async def statuses(api: Api, identity: str, method: str, targets: list[str]) -> list[int]:
+    """Sends the requests on one connection. A watch may have no end, so each watch has its own connection."""
+    if len(targets) > 1 and "wait=true" in targets[0]:
+        return [status for target in targets for status in await statuses(api, identity, method, [target])]
+    body, header = "value=x" if method in ("PUT", "POST") else None, authorization(identity)
+    found = []
     async with api.connected() as (reader, writer):
-        writer.write(request_bytes(method, target, body, headers=authorization(identity), closes=False))
-        return parse_answer(await reader.readuntil(b"\r\n\r\n"), "HEAD").status
+        writer.write(b"".join(request_bytes(method, target, body, headers=header, closes=False) for target in targets))
+        for _ in targets:
+            await reader.readuntil(b"HTTP/1.1 ")
+            found.append(int(await reader.readexactly(3)))
+    return found
 
 
 def test_wrong_passwords_count_for_the_clients_address(caplog: pytest.LogCaptureFixture) -> None:
@@ -127,31 +134,37 @@ def test_wrong_passwords_count_for_the_clients_address(caplog: pytest.LogCapture
     run(scenario)
 
 
+@pytest.mark.parametrize("fast_lane", [True, False])
 @pytest.mark.parametrize("guest", ["open", "none"])
-def test_requests_that_get_401(guest: str) -> None:
+def test_requests_that_get_401(guest: str, fast_lane: bool) -> None:
     async def scenario(api: Api) -> None:
         cells = 0
         await set_up(api, guest)
         for identity in IDENTITIES:
-            for (method, query), key in itertools.product(KEYS_REQUESTS, KEYS):
-                allowed = is_allowed_key(identity, method, query, key, guest)
-                got = await status(api, method, f"/v2/keys{key}{query}", identity)
-                assert (got != 401) is allowed, (identity, method, key, query, got)
-                cells += 1
+            for method, query in KEYS_REQUESTS:
+                found = await statuses(api, identity, method, [f"/v2/keys{key}{query}" for key in KEYS])
+                for key, got in zip(KEYS, found, strict=True):
+                    allowed = is_allowed_key(identity, method, query, key, guest)
+                    assert (got != 401) is allowed, (identity, method, key, query, got)
+                    cells += 1
             for (method, query), key in itertools.product(KEYS_REQUESTS[::5], UNCLEAN):
-                got = await status(api, method, f"/v2/keys{key}{query}", identity)
+                (got,) = await statuses(api, identity, method, [f"/v2/keys{key}{query}"])
                 assert got == 301, "a redirect does nothing, and its target checks the access again"
                 cells += 1
             for method, path in OTHER_REQUESTS:
                 allowed = is_allowed_elsewhere(identity, method, path, guest)
-                got = await status(api, method, path, identity)
+                (got,) = await statuses(api, identity, method, [path])
                 assert (got != 401) is allowed, (identity, method, path, got)
                 cells += 1
                 api.node.machine.auth.enabled = True  # an allowed request may have disabled it
                 api.node.machine.auth.decisions.clear()
         assert cells > 4000
 
-    run(scenario, auth_guest="etcd" if guest == "open" else "none")
+    async def main() -> None:
+        async with running_api(fast_lane=fast_lane, auth_guest="etcd" if guest == "open" else "none") as api:
+            await scenario(api)
+
+    uvloop.run(main())  # its connections take much less time
 
 
 def test_requests_for_many_keys_do_not_fill_the_memory() -> None:

@@ -32,7 +32,9 @@ def test_the_whole_api_can_be_switched_off() -> None:
     run(scenario, enable_grpc_gateway=False)
 
 
-def test_while_there_may_be_old_members_only_their_list_and_the_status_work() -> None:
+def test_while_there_may_be_old_members_only_their_list_and_the_status_work(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.v3.service.START_SECONDS", 0.1)
+
     async def main() -> None:
         async with running_api() as api:
             api.node.cluster_version = "0.1.0"

@@ -18,7 +18,7 @@ from etcdpy.v3.api import watch
 from etcdpy.v3.commands import DeleteRange, Put
 from etcdpy.v3.service import Service
 from etcdpy.v3.store.watches import REVISIONS_AT_ONCE
-from tests.support.http_fakes import Api, FakeNode, Watching, request_bytes, run
+from tests.support.http_fakes import Api, FakeNode, Watching, request_bytes, run, running_api
 from tests.support.passwords import basic
 from tests.support.simulated_time import in_simulated_time
 from tests.support.v3 import enable_users, result
@@ -149,8 +149,8 @@ def test_large_messages_are_split_only_if_the_client_wants_it() -> None:
 
 
 def test_17529_a_client_that_reads_slowly_gets_all_events() -> None:
-    async def scenario(api: Api) -> None:
-        async with watching(api) as stream:
+    async def main() -> None:
+        async with running_api() as api, watching(api) as stream:
             await stream.next()
             for number in range(300):
                 await put(api, str(number), value="x" * 50_000)
@@ -159,7 +159,7 @@ def test_17529_a_client_that_reads_slowly_gets_all_events() -> None:
                 seen += [key for _, key, _ in await stream.changes()]
             assert seen == [str(number) for number in range(300)]
 
-    run(scenario)
+    asyncio.run(main())
 
 
 def test_15220_no_progress_is_reported_before_the_events() -> None:
