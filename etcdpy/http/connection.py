@@ -293,6 +293,12 @@ class Connection(web.RequestHandler):
         if self._is_stream:
             self.force_close()
 
+    async def shutdown(self, timeout: float | None = None) -> None:  # noqa: ASYNC109  # aiohttp's signature
+        """Waits only for a response that will end. aiohttp would also wait for an idle connection, and for a stream."""
+        self.close()
+        self._close_stream()
+        await super().shutdown(timeout)
+
     def request_ends(self) -> None:
         """The response is written, and the connection stays open."""
         self._is_answering = False

@@ -287,3 +287,35 @@ def test_the_number_of_headers_is_limited(count: int, status: int) -> None:
             assert statuses(transport) == [status]
 
     in_simulated_time(scenario())
+
+
+class EndlessStream:
+    headers = ""
+
+    async def send(self, client: Client, framing: Framing) -> bool:
+        return await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize(("path", "seconds"), [("/", 0), ("/watch", 0), ("/slow", 2)])
+def test_a_shutdown_waits_for_a_response_but_not_for_an_idle_connection_or_a_stream(path: str, seconds: int) -> None:
+    async def answer(request: Request) -> Response | EndlessStream:
+        return EndlessStream() if path == "/watch" else await asyncio.sleep(seconds + 1, Response(200, ""))
+
+    async def scenario() -> None:
+        loop, server = (
+            asyncio.get_running_loop(),
+            Server(App({"/": Route((), answer)}).serve, waiting_bytes.WaitingBytes()),
+        )
+        connection = server()
+        transport = Mock(
+            spec=asyncio.Transport, is_closing=lambda: False, get_write_buffer_size=lambda: 0, get_extra_info={}.get
+        )
+        transport.close.side_effect = lambda: loop.call_soon(connection.connection_lost, None)
+        connection.connection_made(transport)
+        connection.data_received(request_bytes("GET", path, closes=False))
+        await asyncio.sleep(1.1)
+        begun = loop.time()
+        await server.shutdown(60)
+        assert (round(loop.time() - begun), statuses(transport), transport.close.called) == (seconds, [200], True)
+
+    in_simulated_time(scenario())
