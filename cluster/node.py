@@ -190,8 +190,11 @@ class ClusterNode:
         self._propose_alone(proposal_id, change, done)
 
     def _propose_alone(self, proposal_id: int, payload: bytes | ConfChange, done: Done) -> None:
-        self._proposals.ask_alone(proposal_id, payload, done, self._monotonic())
-        self._wake()
+        if self.stopping:
+            done(Stopped())
+        else:
+            self._proposals.ask_alone(proposal_id, payload, done, self._monotonic())
+            self._wake()
 
     def reachable(self) -> set[int]:
         """The connected members, including this one."""
@@ -217,8 +220,11 @@ class ClusterNode:
     def read_index(self, done: ReadDone) -> None:
         """`done` gets None when this member has applied everything that was committed before this call, or a
         `ClusterError`."""
-        self._reads.ask(done, self._monotonic())
-        self._wake()
+        if self.stopping:
+            done(Stopped())
+        else:
+            self._reads.ask(done, self._monotonic())
+            self._wake()
 
     def receive(self, message: Message) -> None:
         """Handles a message from a peer."""
@@ -275,7 +281,7 @@ class ClusterNode:
         self._wake()
 
     def stop(self) -> None:
-        """Ends `run` after the present `Ready`. All waiting requests get `Stopped`."""
+        """Ends `run` after the present `Ready`. All waiting and all later requests get `Stopped`."""
         self.stopping = True
         self._wake()
 

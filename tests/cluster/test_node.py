@@ -12,6 +12,7 @@ import pytest
 
 from cluster.codec import Kind, pack_value, with_prefix
 from cluster.errors import NoSpace, RequestTimeout, RequestTimeoutLeaderFailure, RequestTooLarge, Stopped
+from cluster.members.cluster_version import Version
 from cluster.members.membership import Member
 from cluster.node import MAX_WAITING_MESSAGES, ClusterNode
 from cluster.proposals import MAX_COMMAND_BYTES
@@ -215,6 +216,7 @@ MALFORMED = {
     "no msgpack": normal(b"\xc1"),
     "cut off": normal(pack_value([Kind.COMMANDS, 1, ["x"]])[:-1]),
     "two fields": normal(pack_value([Kind.COMMANDS, 1])),
+    "a text as kind": normal(pack_value(["commands", 1, []])),
     "a list as id": normal(pack_value([Kind.COMMANDS, [], []])),
     "a number as commands": normal(pack_value([Kind.COMMANDS, 1, 2])),
     "attributes without URLs": normal(pack_value([Kind.ATTRIBUTES, 1, [1, "name"]])),
@@ -659,5 +661,18 @@ def test_late_heartbeats_add_up() -> None:
                 disk.seconds = LATE_SECONDS
             propose(leader, "x")
             await until(lambda: leader.heartbeats_late >= 4)
+
+    in_simulated_time(scenario())
+
+
+def test_after_the_stop_every_kind_of_request_is_refused_immediately() -> None:
+    async def scenario() -> None:
+        async with Cluster(1) as cluster:
+            node = await cluster.elect()
+        answers = read(node)
+        node.publish(Member(1, "name", ()), answers.append)
+        node.raise_version(Version(0, 2), answers.append)
+        node.change_membership(ConfChangeType.ADD_LEARNER, Member(2, "", ("http://m2:1",)), answers.append)
+        assert [type(answer) for answer in answers] == [Stopped] * 4
 
     in_simulated_time(scenario())
