@@ -36,27 +36,41 @@ def is_readable(entry: Entry) -> bool:
     Commands and unknown kinds are not checked."""
     try:
         if entry.type == EntryType.CONF_CHANGE:
-            proposal_id, fields = unpack_value(confchange.decode(entry.data).context)
-            if not _is_well_formed(unpack_member(fields)):
-                return False
+            _decode_conf_change(entry.data)
         else:
-            kind, proposal_id, body = unpack_payload(entry.data)
-            if kind == Kind.COMMANDS and not isinstance(body, list):
-                return False
-            if kind == Kind.ATTRIBUTES:
-                member_id, name, client_urls = body
-                if not _is_well_formed(Member(member_id, name, (), tuple(client_urls))):
-                    return False
-            if kind == Kind.VERSION:
-                Version.parse(body)
+            _decode_proposal(entry.data)
     except (ValueError, TypeError, AttributeError, ConfChangeRefused):
         return False
-    return isinstance(proposal_id, int)
+    return True
 
 
-def _is_well_formed(member: Member) -> bool:
+def _decode_proposal(data: bytes) -> tuple[int, int, Any]:
+    """The kind, the proposal's id, and the body: a list of commands, a `Member`, or the text of a version."""
+    kind, proposal_id, body = unpack_payload(data)
+    if kind == Kind.COMMANDS:
+        if not isinstance(body, list):
+            raise TypeError("commands must be a list")
+    elif kind == Kind.ATTRIBUTES:
+        member_id, name, client_urls = body
+        body = _checked(Member(member_id, name, (), tuple(client_urls)))
+    elif kind == Kind.VERSION:
+        Version.parse(body)
+    return kind, proposal_id, body
+
+
+def _decode_conf_change(data: bytes) -> tuple[ConfChange, int, Member]:
+    change = confchange.decode(data)
+    proposal_id, fields = unpack_value(change.context)
+    if not isinstance(proposal_id, int):
+        raise TypeError("the id of a proposal must be a number")
+    return change, proposal_id, _checked(unpack_member(fields))
+
+
+def _checked(member: Member) -> Member:
     texts = (member.name, *member.peer_urls, *member.client_urls)
-    return type(member.id) is int and set(map(type, texts)) == {str}
+    if type(member.id) is not int or set(map(type, texts)) != {str}:
+        raise TypeError("the id of a member must be a number, and its name and URLs must be texts")
+    return member
 
 
 class Applier:
@@ -96,7 +110,7 @@ class Applier:
 
     def _apply_proposal(self, entry: Entry) -> None:
         self.stamp_ns = max(self.stamp_ns, prefix_of(entry.data))
-        kind, proposal_id, body = unpack_payload(entry.data)
+        kind, proposal_id, body = _decode_proposal(entry.data)
         position = Position(entry.index, entry.term, self.stamp_ns)
         results: Sequence[Any] = [None]
         if kind == Kind.COMMANDS:
@@ -106,8 +120,7 @@ class Applier:
                 raise self._version.explain(unknown) from None
             self.applied_commands += len(body)
         elif kind == Kind.ATTRIBUTES:
-            member_id, name, client_urls = body
-            self._membership.publish(member_id, name, tuple(client_urls))
+            self._membership.publish(body.id, body.name, body.client_urls)
             self._state_machine.membership_changed(position)
         elif kind == Kind.VERSION:
             self._version.change(body)
@@ -116,9 +129,8 @@ class Applier:
         self._proposals.answer(proposal_id, results)
 
     def _apply_conf_change(self, entry: Entry) -> None:
-        change = confchange.decode(entry.data)
-        proposal_id, fields = unpack_value(change.context)
-        result = self._change_membership(change, unpack_member(fields), entry)
+        change, proposal_id, member = _decode_conf_change(entry.data)
+        result = self._change_membership(change, member, entry)
         self._configure(change if result is None else None)
         self._proposals.answer(proposal_id, [result])
 

@@ -67,5 +67,9 @@ def prefix_of(data: bytes) -> int:
     return number
 
 
-def unpack_payload(data: bytes) -> Payload:
-    return Payload(*unpack_value(memoryview(data)[PREFIX_SIZE:]))
+def unpack_payload(data: bytes) -> tuple[int, int, Any]:
+    """The fields of a `Payload`, as a plain tuple, which is faster. Raises ValueError, TypeError."""
+    kind, proposal_id, body = unpack_value(memoryview(data)[PREFIX_SIZE:])
+    if not isinstance(kind, int) or not isinstance(proposal_id, int):
+        raise TypeError("the kind and the id of a proposal must be numbers")
+    return kind, proposal_id, body
