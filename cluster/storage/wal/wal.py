@@ -293,11 +293,15 @@ class WAL:
     @property
     def needs_room(self) -> bool:
         """Whether `make_room` should be called."""
-        current, end = self._current, self._segment_bytes
-        if current.allocated < min(self._offset + ROOM_AHEAD_BYTES, end):
+        if self._current_is_short:
             return True
+        end = self._segment_bytes
         near_end = self._offset + ROOM_AHEAD_BYTES >= end
         return near_end and (self._next is None or self._next.allocated < min(ROOM_AHEAD_BYTES, end))
+
+    @property
+    def _current_is_short(self) -> bool:
+        return self._current.allocated < min(self._offset + ROOM_AHEAD_BYTES, self._segment_bytes)
 
     def make_room(self) -> None:
         """Prepares one step of space in this segment or the next one. Blocks. Errors are only recorded in `full` and
@@ -306,10 +310,10 @@ class WAL:
         if self.failed is not None:
             return
         try:
-            if self.needs_room:
-                is_short = self._current.allocated < min(self._offset + ROOM_AHEAD_BYTES, self._segment_bytes)
-                file = self._current if is_short else (self._next or self._create_next())
-                file.extend()
+            if self._current_is_short:
+                self._current.extend()
+            elif self.needs_room:
+                (self._next or self._create_next()).extend()
             self.full = False
         except DiskFull:
             self.full = True
