@@ -25,7 +25,7 @@ HOT = {
     "cluster/storage": "disk durable flusher measured_disk syncer",
     "cluster/storage/wal": "record segment wal",
     "cluster/transport": "frame inbound outbound stats transport",
-    "etcdpy": "cluster_service histogram quota state_machine",
+    "etcdpy": "cluster_service histogram quota snapshot_rows state_machine",
     "etcdpy/golang": "form json_string path quote",
     "etcdpy/http": "boundaries client_name fast_lane guard request request_line responses stream two_threads wire",
     "etcdpy/login": "credentials rate_limit verifier",

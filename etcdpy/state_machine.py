@@ -14,9 +14,10 @@ from itertools import chain
 from typing import Any, Final
 
 from cluster.state_machine import Position
+from etcdpy.snapshot_rows import SnapshotFormatError
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store import snapshot
-from etcdpy.v2.store.snapshot import SnapshotFormatError, Summary
+from etcdpy.v2.store.snapshot import Summary
 from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
 from etcdpy.v3.commands import FIRST_OP
 from etcdpy.v3.state_machine import VersionedStateMachine

@@ -66,7 +66,7 @@ class EtcdStateMachine:
         return snapshot.dump(self.store, self.auth.as_value())
 
     def load(self, pieces: Iterable[bytes]) -> None:
-        """Raises snapshot.SnapshotFormatError if the data is incomplete, or has an unknown version."""
+        """Raises SnapshotFormatError if the data is incomplete, or has an unknown version."""
         self.auth.restore(snapshot.load(self.store, pieces))
 
     def _apply_one(self, command: Any, now_ns: int) -> Result:

@@ -8,10 +8,10 @@ import msgpack
 import pytest
 
 from cluster.state_machine import Position, UnknownCommand
+from etcdpy.snapshot_rows import SnapshotFormatError
 from etcdpy.state_machine import SEVERAL, StateMachine, summarize
 from etcdpy.v2.commands import Set
 from etcdpy.v2.state_machine import EtcdStateMachine
-from etcdpy.v2.store.snapshot import SnapshotFormatError
 from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
 from etcdpy.v3.commands import Alarm, LeaseGrant, LeaseRenew, Put, Range, UserAdd
 from etcdpy.v3.errors import RequestError

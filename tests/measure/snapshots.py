@@ -22,6 +22,7 @@ from etcdpy import compiled
 compiled.prefer()
 
 from cluster.forked import with_pauses  # noqa: E402  # after `prefer`
+from etcdpy.snapshot_rows import PIECE_BYTES, unpacked  # noqa: E402
 from etcdpy.v2.store import snapshot  # noqa: E402
 from etcdpy.v2.store.key_node import File  # noqa: E402
 from etcdpy.v2.store.store import Store  # noqa: E402
@@ -137,7 +138,7 @@ def sliced(keys: int) -> None:
             return piece is not None
 
         rate = load.run(goes_on)
-    tell(f"sliced walk, pieces of {snapshot.PIECE_BYTES >> 10} KiB", rate, load.longest, time.perf_counter() - begun)
+    tell(f"sliced walk, pieces of {PIECE_BYTES >> 10} KiB", rate, load.longest, time.perf_counter() - begun)
 
 
 def persistent(keys: int) -> None:
@@ -177,7 +178,7 @@ def collector(keys: int) -> None:
     for on in (True, False):
         store = Store()
         begun = time.perf_counter()
-        rows = snapshot._unpacked(pieces)
+        rows = unpacked(pieces)
         if on:
             snapshot._Loaded(rows)
         else:

@@ -511,8 +511,8 @@ EDITS = [
         "snapshots_forget_deadlines",
         "a snapshot lacks the deadlines (etcd 14571)",
         "etcdpy.v2.store.snapshot:_values",
-        "_counted(store.deadlines.live())",
-        "_counted(())",
+        "counted(store.deadlines.live())",
+        "counted(())",
     ),
     Edit(
         "snapshots_forget_expirations",

@@ -22,14 +22,11 @@ The snapshot file has checksums, so this module checks only for other versions a
 
 from __future__ import annotations
 
-import gc
 from collections import deque
-from collections.abc import Generator, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple, TypeAlias
 
-import msgpack
-
+from etcdpy.snapshot_rows import SnapshotFormatError, collector_off, counted, expect, packed, rows_until, unpacked
 from etcdpy.v2.store.event import Event, NodeView
 from etcdpy.v2.store.event_history import Slot
 from etcdpy.v2.store.key_node import Directory, File, Node
@@ -40,37 +37,20 @@ FORMAT: Final = "etcdpy store"
 VERSION: Final = 2
 VERSION_WITH_STOPPED_TTLS: Final = 3
 READABLE_VERSIONS: Final = (1, VERSION, VERSION_WITH_STOPPED_TTLS)
-PIECE_BYTES: Final = 64 << 10
-"""Small, so that the process that writes the snapshot can pause often."""
-
-
-_MAX_VALUE_BYTES: Final = 2**31 - 1  # the largest value that msgpack accepts
 
 Row: TypeAlias = tuple[int, str, str | None, int, int, int | None]
 
 
-class SnapshotFormatError(ValueError):
-    """The snapshot is incomplete, or its version is not supported."""
-
-
 def dump(store: Store, auth: Any = None) -> Iterator[bytes]:
-    """Yields the store and `auth` in pieces of at most PIECE_BYTES. The store must not change until the last piece."""
-    pack = msgpack.Packer(unicode_errors="surrogateescape").pack
-    piece = bytearray()
-    for value in _values(store, auth):
-        piece += pack(value)
-        while len(piece) >= PIECE_BYTES:
-            yield bytes(piece[:PIECE_BYTES])
-            del piece[:PIECE_BYTES]
-    if piece:
-        yield bytes(piece)
+    """Yields the store and `auth` in small pieces. The store must not change until the last piece."""
+    return packed(_values(store, auth))
 
 
 def load(store: Store, pieces: Iterable[bytes]) -> Any:
     """Replaces the store's state, and returns the saved `auth`. Raises SnapshotFormatError, and then the store is
     unchanged."""
-    with _collector_off():
-        loaded = _Loaded(_unpacked(pieces))
+    with collector_off():
+        loaded = _Loaded(unpacked(pieces))
     header = loaded.header
     store.restore(
         header["index"],
@@ -93,11 +73,11 @@ class Summary(NamedTuple):
 
 def summarize(pieces: Iterable[bytes]) -> Summary:
     """Reads all pieces, but keeps none of them in memory. Raises SnapshotFormatError."""
-    values = _unpacked(pieces)
+    values = unpacked(pieces)
     header = _checked_header(next(values, None))
-    _expect("nodes", values)
-    keys = sum(row[2] is not None for row in _rows_until("deadlines", values))
-    deque(_rows_until("end", values), maxlen=0)
+    expect("nodes", values)
+    keys = sum(row[2] is not None for row in rows_until("deadlines", values))
+    deque(rows_until("end", values), maxlen=0)
     deque(values, maxlen=0)
     return Summary(header["index"], keys)
 
@@ -108,21 +88,13 @@ def _values(store: Store, auth: Any) -> Iterator[Any]:
         header |= {"version": VERSION_WITH_STOPPED_TTLS, "stopped": store.stopped_ns}
     yield {**header, "auth": auth}
     yield "nodes"
-    nodes = yield from _counted(_node_rows(store.root))
+    nodes = yield from counted(_node_rows(store.root))
     yield "deadlines"
-    deadlines = yield from _counted(store.deadlines.live())
+    deadlines = yield from counted(store.deadlines.live())
     yield "events"
-    events = yield from _counted(_event_rows(store.history.slots()))
+    events = yield from counted(_event_rows(store.history.slots()))
     yield "end"
     yield [nodes, deadlines, events]
-
-
-def _counted(rows: Iterable[Any]) -> Generator[Any, None, int]:
-    count = 0
-    for row in rows:
-        count += 1
-        yield row
-    return count
 
 
 def _node_rows(root: Directory) -> Iterator[Row]:
@@ -156,10 +128,10 @@ class _Loaded:
         self.root = Directory(0, 0, None)
         self.deadlines: list[Deadline] = []
         self.slots: list[Slot] = []
-        _expect("nodes", values)
+        expect("nodes", values)
         nodes = self._take_nodes(values)
-        self.deadlines.extend(_rows_until("events", values))
-        self.slots.extend(map(_slot, _rows_until("end", values)))
+        self.deadlines.extend(rows_until("events", values))
+        self.slots.extend(map(_slot, rows_until("end", values)))
         found = (nodes, len(self.deadlines), len(self.slots))
         if next(values, None) != found:
             raise SnapshotFormatError(f"the store snapshot has {found} rows, but its end has other numbers")
@@ -169,7 +141,7 @@ class _Loaded:
     def _take_nodes(self, values: Iterator[Any]) -> int:
         directories = [self.root]
         count = text_bytes = 0
-        for row in _rows_until("deadlines", values):
+        for row in rows_until("deadlines", values):
             number, name, value, created_index, modified_index, expiration_ns = row
             if created_index == modified_index:
                 modified_index = created_index  # uses the same object for both numbers, which saves memory
@@ -196,42 +168,8 @@ def _checked_header(value: Any) -> dict[str, Any]:
     return value
 
 
-def _expect(marker: str, values: Iterator[Any]) -> None:
-    if next(values, None) != marker:
-        raise SnapshotFormatError(f"store snapshot without the expected marker {marker!r}")
-
-
-def _rows_until(marker: str, values: Iterator[Any]) -> Iterator[Any]:
-    for value in values:
-        if value == marker:
-            return
-        yield value
-    raise SnapshotFormatError(f"incomplete store snapshot: the marker {marker!r} is missing")
-
-
 def _slot(row: Any) -> Slot:
     if row is None:
         return None
     action, node, prev_node = row
     return Event(action, NodeView(*node), prev_node and NodeView(*prev_node), node[3])
-
-
-def _unpacked(pieces: Iterable[bytes]) -> Iterator[Any]:
-    unpacker = msgpack.Unpacker(
-        use_list=False, unicode_errors="surrogateescape", max_buffer_size=_MAX_VALUE_BYTES, strict_map_key=True
-    )
-    for piece in pieces:
-        unpacker.feed(piece)
-        yield from unpacker
-
-
-@contextmanager
-def _collector_off() -> Iterator[None]:
-    """Disables the garbage collector, which would visit millions of new objects repeatedly, and find nothing."""
-    was_on = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_on:
-            gc.enable()

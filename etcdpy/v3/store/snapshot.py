@@ -20,13 +20,10 @@ checksums, so this module checks only for other versions and for incomplete data
 
 from __future__ import annotations
 
-import gc
-from collections.abc import Generator, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-import msgpack
-
+from etcdpy.snapshot_rows import SnapshotFormatError, collector_off, counted, expect, packed, rows_until, unpacked
 from etcdpy.v3.commands import OPEN_END
 from etcdpy.v3.store import ranges
 from etcdpy.v3.store.history import History
@@ -37,57 +34,33 @@ from etcdpy.v3.store.sorted_records import SortedRecords
 
 FORMAT: Final = "etcdpy versioned store"
 VERSION: Final = 1
-PIECE_BYTES: Final = 64 << 10
-"""Small, so that the process that writes the snapshot can pause often."""
-
-_MAX_VALUE_BYTES: Final = 2**31 - 1  # the largest value that msgpack accepts
-
-
-class SnapshotFormatError(ValueError):
-    """The snapshot is incomplete, or its version is not supported."""
 
 
 def dump(keys: Keyspace) -> Iterator[bytes]:
-    """Yields pieces of at most PIECE_BYTES. The store must not change until the last piece."""
-    pack = msgpack.Packer().pack
-    piece = bytearray()
-    for value in _values(keys):
-        piece += pack(value)
-        while len(piece) >= PIECE_BYTES:
-            yield bytes(piece[:PIECE_BYTES])
-            del piece[:PIECE_BYTES]
-    if piece:
-        yield bytes(piece)
+    """Yields small pieces. The store must not change until the last piece."""
+    return packed(_values(keys))
 
 
 def load(pieces: Iterable[bytes]) -> Keyspace:
     """Raises SnapshotFormatError."""
-    with _collector_off():
-        return _Loading(_unpacked(pieces)).keys
+    with collector_off():
+        return _Loading(unpacked(pieces)).keys
 
 
 def _values(keys: Keyspace) -> Iterator[Any]:
     first = keys.compacted if keys.compacted > 1 else 1  # revision 1 has no keys and no changes
     yield {"format": FORMAT, "version": VERSION, "revision": keys.revision, "compacted": keys.compacted}
     yield "leases"
-    leases = yield from _counted((lease.id, lease.ttl, lease.deadline_ns) for lease in keys.leases)
+    leases = yield from counted((lease.id, lease.ttl, lease.deadline_ns) for lease in keys.leases)
     yield "keys"
-    living = yield from _counted(map(_row, ranges.at_revision(keys, b"\0", OPEN_END, first) if first > 1 else ()))
+    living = yield from counted(map(_row, ranges.at_revision(keys, b"\0", OPEN_END, first) if first > 1 else ()))
     yield "compacted"
-    compacted = yield from _counted(map(_row, keys.history.at(first)))
+    compacted = yield from counted(map(_row, keys.history.at(first)))
     yield "changes"
     revisions = range(first + 1, keys.revision + 1)
-    changes = yield from _counted([_change(record) for record in keys.history.at(revision)] for revision in revisions)
+    changes = yield from counted([_change(record) for record in keys.history.at(revision)] for revision in revisions)
     yield "end"
     yield leases, living, compacted, changes
-
-
-def _counted(rows: Iterable[Any]) -> Generator[Any, None, int]:
-    count = 0
-    for row in rows:
-        count += 1
-        yield row
-    return count
 
 
 def _row(record: Record) -> Any:
@@ -106,12 +79,12 @@ class _Loading:
         self.keys = keys = Keyspace()
         keys.living, keys.deleted = SortedRecords(is_sorted=False), SortedRecords(is_sorted=False)
         self._ended: list[Lease] = []
-        _expect("leases", values)
-        keys.leases = Leases(Lease(*row) for row in _rows_until("keys", values))
+        expect("leases", values)
+        keys.leases = Leases(Lease(*row) for row in rows_until("keys", values))
         leases = len(keys.leases)
-        living = self._take_keys(_rows_until("compacted", values))
-        compacted = self._take_compacted(header["compacted"], _rows_until("changes", values))
-        changes = self._take_changes(_rows_until("end", values))
+        living = self._take_keys(rows_until("compacted", values))
+        compacted = self._take_compacted(header["compacted"], rows_until("changes", values))
+        changes = self._take_changes(rows_until("end", values))
         found = (leases, living, compacted, changes)
         if next(values, None) != found or keys.revision != header["revision"]:
             raise SnapshotFormatError(f"the store snapshot has {found} rows, but its end has other numbers")
@@ -176,35 +149,3 @@ def _checked_header(value: Any) -> dict[str, Any]:
     if value["version"] != VERSION:
         raise SnapshotFormatError(f"store snapshot of version {value['version']}, but only {VERSION} is supported")
     return value
-
-
-def _expect(marker: str, values: Iterator[Any]) -> None:
-    if next(values, None) != marker:
-        raise SnapshotFormatError(f"store snapshot without the expected marker {marker!r}")
-
-
-def _rows_until(marker: str, values: Iterator[Any]) -> Iterator[Any]:
-    for value in values:
-        if value == marker:
-            return
-        yield value
-    raise SnapshotFormatError(f"incomplete store snapshot: the marker {marker!r} is missing")
-
-
-def _unpacked(pieces: Iterable[bytes]) -> Iterator[Any]:
-    unpacker = msgpack.Unpacker(use_list=False, max_buffer_size=_MAX_VALUE_BYTES, strict_map_key=True)
-    for piece in pieces:
-        unpacker.feed(piece)
-        yield from unpacker
-
-
-@contextmanager
-def _collector_off() -> Iterator[None]:
-    """Disables the garbage collector, which would visit millions of new objects repeatedly, and find nothing."""
-    was_on = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_on:
-            gc.enable()

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 import msgpack
 import pytest
 
+from etcdpy.snapshot_rows import PIECE_BYTES, SnapshotFormatError
 from etcdpy.v2.errors import EtcdError
 from etcdpy.v2.store import snapshot
 from etcdpy.v2.store.event import Event, NodeView
@@ -85,7 +86,7 @@ def test_the_size_of_pieces_is_limited_and_does_not_matter() -> None:
     store.set("/large", "é" * 1_700_000, False, None, False, NOW)
     pieces = list(snapshot.dump(store))
     assert len(pieces) > 3
-    assert max(map(len, pieces)) <= snapshot.PIECE_BYTES
+    assert max(map(len, pieces)) <= PIECE_BYTES
     whole = b"".join(pieces)
     for size in (1000, len(whole)):
         copy = copied(store, (whole[at : at + size] for at in range(0, len(whole), size)))
@@ -117,7 +118,7 @@ def test_an_incomplete_snapshot_raises_and_changes_nothing() -> None:
     store = busy_store(5)
     before = b"".join(snapshot.dump(store))
     for length in range(len(whole)):
-        with pytest.raises(snapshot.SnapshotFormatError):
+        with pytest.raises(SnapshotFormatError):
             snapshot.load(store, [whole[:length]])
     assert b"".join(snapshot.dump(store)) == before
 
@@ -131,7 +132,7 @@ def test_an_incomplete_snapshot_raises_and_changes_nothing() -> None:
     ],
 )
 def test_another_format_is_an_error(header: object, complaint: str) -> None:
-    with pytest.raises(snapshot.SnapshotFormatError, match=complaint):
+    with pytest.raises(SnapshotFormatError, match=complaint):
         copied(Store(), [msgpack.packb(header)])
 
 
@@ -141,7 +142,7 @@ def test_a_missing_row_is_detected() -> None:
     values = list(unpacker)
     del values[values.index("nodes") + 1]
     packed = [msgpack.packb(value, unicode_errors="surrogateescape") for value in values]
-    with pytest.raises((snapshot.SnapshotFormatError, IndexError)):
+    with pytest.raises((SnapshotFormatError, IndexError)):
         copied(Store(), packed)
 
 

@@ -8,8 +8,9 @@ from typing import Any
 import msgpack
 import pytest
 
+from etcdpy.snapshot_rows import PIECE_BYTES, SnapshotFormatError
 from etcdpy.v3.commands import DeleteRange, Put
-from etcdpy.v3.store.snapshot import PIECE_BYTES, SnapshotFormatError, dump, load
+from etcdpy.v3.store.snapshot import dump, load
 from etcdpy.v3.store.store import Store
 
 HEADER: dict[str, Any] = {"format": "etcdpy versioned store", "version": 1, "revision": 5, "compacted": 3}
