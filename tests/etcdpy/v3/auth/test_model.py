@@ -24,24 +24,9 @@ from etcdpy.v3.commands import (
     UserRevokeRole,
 )
 from etcdpy.v3.errors import ErrorKind, RequestError
+from tests.etcdpy.v3.auth.states import state_with
 
 READ, WRITE, READWRITE = PermissionKind
-SET_UP = (
-    UserAdd("root", "hash"),
-    UserGrantRole("root", "root"),
-    RoleAdd("app"),
-    RoleGrantPermission("app", READ, b"a", b""),
-    UserAdd("ann", "hash"),
-    UserGrantRole("ann", "app"),
-    AuthEnable(b"secret"),
-)
-
-
-def state_with(*commands: Any) -> AuthState:
-    state = AuthState()
-    for command in (*SET_UP, *commands):
-        state.change(command)
-    return state
 
 
 def rights(state: AuthState, user: str = "ann", key: bytes = b"a") -> list[PermissionKind]:

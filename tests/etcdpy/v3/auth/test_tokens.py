@@ -8,29 +8,17 @@ import pytest
 
 from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.auth.tokens import caller_of, make_token
-from etcdpy.v3.commands import AuthDisable, AuthEnable, Caller, UserAdd, UserChangePassword, UserDelete, UserGrantRole
+from etcdpy.v3.commands import AuthDisable, AuthEnable, Caller, UserAdd, UserChangePassword, UserDelete
 from etcdpy.v3.errors import RequestError
+from tests.etcdpy.v3.auth.states import state_with
 
-SET_UP = (
-    UserAdd("root", "hash 0"),
-    UserGrantRole("root", "root"),
-    UserAdd("änn.b", "hash 1"),
-    UserAdd("bob", "hash 1"),
-    AuthEnable(b"secret"),
-)
-
-
-def state_with(*commands: Any) -> AuthState:
-    state = AuthState()
-    for command in (*SET_UP, *commands):
-        state.change(command)
-    return state
+USERS = (UserAdd("änn.b", "hash 1"), UserAdd("bob", "hash 1"))
 
 
 def test_a_token_is_valid_on_every_member_and_after_a_restart() -> None:
-    token = make_token(state_with(), "änn.b")
+    token = make_token(state_with(*USERS), "änn.b")
     other = AuthState()
-    other.restore(state_with().as_value())
+    other.restore(state_with(*USERS).as_value())
     for given in (token, f"Bearer {token}"):
         assert caller_of(other, given) == Caller("änn.b", other.revision)
 
@@ -44,13 +32,13 @@ def test_a_token_is_valid_on_every_member_and_after_a_restart() -> None:
     ],
 )
 def test_a_token_ends(change: list[Any]) -> None:
-    token = make_token(state_with(), "änn.b")
+    token = make_token(state_with(*USERS), "änn.b")
     with pytest.raises(RequestError, match="invalid auth token"):
-        caller_of(state_with(*change), token)
+        caller_of(state_with(*USERS, *change), token)
 
 
 def test_a_token_cannot_be_changed_to_another_user() -> None:
-    state = state_with()
+    state = state_with(*USERS)
     signature = make_token(state, "änn.b").rpartition(".")[2]
     name = make_token(state, "bob").rpartition(".")[0]
     for token in (f"{name}.{signature}", f"{name}.", "", ".", "x", "é.é", f"{name}.{signature}=="):
