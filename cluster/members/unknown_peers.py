@@ -48,10 +48,6 @@ class UnknownPeers:
         self._running: _Check | None = None
         self._not_before = 0.0
 
-    @property
-    def is_checking(self) -> bool:
-        return self._running is not None
-
     def check(self, peer: int, stated_urls: Sequence[str]) -> None:
         """Begins to check a peer, and returns immediately. Ignored while another check is running, because a refused
         peer connects again. `stated_urls` are the URLs that the peer states."""

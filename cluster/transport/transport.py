@@ -111,11 +111,6 @@ class Transport:
         if inbound is not None:
             inbound.close()
 
-    @property
-    def peer_ids(self) -> set[int]:
-        """The members that are not removed."""
-        return set(self._peers)
-
     def active_since(self, member_id: int) -> float | None:
         """The time (loop clock) at which the connection to this member was opened. None if there is no connection."""
         peer = self._peers.get(member_id)

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequenc
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from aiohttp import web
@@ -444,9 +445,10 @@ def test_a_follower_ends_when_it_has_applied_its_removal() -> None:
 
 def test_an_unknown_peer_is_checked() -> None:
     async def scenario() -> None:
-        async with Alone().running() as replica:
-            replica.report_unknown_peer(NEWCOMER.id, NEWCOMER.peer_urls)
-            assert replica.unknown_peers.is_checking
+        async with (alone := Alone()).running() as replica:
+            with patch.object(alone, "ask_members") as ask_members:
+                replica.report_unknown_peer(NEWCOMER.id, NEWCOMER.peer_urls)
+            assert ask_members.call_args.args[0].id == alone.other
 
     in_simulated_time(scenario())
 

@@ -76,8 +76,8 @@ def test_renewed_certificates_need_no_restart(tmp_path: Path) -> None:
 
 def all_connected(cluster: Cluster) -> bool:
     transports = [member.server._transport for member in cluster.running]
-    return all(t.active_since(peer) is not None for t in transports for peer in t.peer_ids) and all(
-        len(t._inbound) == len(t.peer_ids) for t in transports
+    return all(t.active_since(peer) is not None for t in transports for peer in t._peers) and all(
+        len(t._inbound) == len(t._peers) for t in transports
     )
 
 
@@ -151,7 +151,7 @@ def revoked(pki: Authority) -> ssl.SSLContext:
 def forged_stream(victim: MemberProcess, sender: int | None = None) -> tuple[bytes, bytes]:
     """A stream in the name of another member, with a message that claims the leadership in a very high term."""
     identity = victim.server._transport.identity
-    sender = sender or next(iter(victim.server._transport.peer_ids))
+    sender = sender or next(iter(victim.server._transport._peers))
     headers = {
         "Host": "peer",
         "Connection": "Upgrade",
@@ -196,10 +196,10 @@ def test_an_unknown_peer_with_a_valid_certificate_changes_nothing(tmp_path: Path
         for _ in range(3):
             said = await answers(victim.peer_address, context, head[:-2] + stated, frame)
             assert said.startswith(b"HTTP/1.1 404 "), said[:200]
-        await until(lambda: not victim.server.replica.unknown_peers.is_checking, "the answers of the others")
+        await until(lambda: victim.server.replica.unknown_peers._running is None, "the answers of the others")
         now = victim.server.node.status
         assert (now.lead, now.term, now.role) == (status.lead, status.term, status.role)
-        assert 0xBAD not in victim.server._transport.peer_ids
+        assert 0xBAD not in victim.server._transport._peers
 
     run_prepared(tmp_path, mutual(pki), scenario)
 

@@ -44,7 +44,7 @@ async def insist(victim: MemberProcess) -> set[bytes]:
     heard = set()
     for _ in range(4):
         heard.add((await call(victim)).split(b"\r\n")[0])
-        await until(lambda: not victim.server.replica.unknown_peers.is_checking, "the others' answers")
+        await until(lambda: victim.server.replica.unknown_peers._running is None, "the others' answers")
     return heard
 
 
@@ -54,7 +54,7 @@ def test_an_attacker_is_rejected_while_a_majority_is_reachable(tmp_path: Path) -
         victim = cluster.followers[0]
         term = victim.server.node.status.term
         assert await insist(victim) == {b"HTTP/1.1 404 sender is not a member"}
-        assert UNKNOWN_ID not in victim.server._transport.peer_ids
+        assert UNKNOWN_ID not in victim.server._transport._peers
         assert victim.server.node.status.term == term
         assert (await victim.put("/a", value="1")).status == 201
 
@@ -107,7 +107,7 @@ def test_a_new_member_is_accepted_when_another_member_knows_it(tmp_path: Path) -
         new_member = await replace(cluster, other, 0)
         await away.start()
         await cluster.check_alike()
-        assert new_member.server.node.status.member_id in away.server._transport.peer_ids
+        assert new_member.server.node.status.member_id in away.server._transport._peers
         with_another_liar = await insist(away)
         assert with_another_liar == {b"HTTP/1.1 404 sender is not a member"}
 

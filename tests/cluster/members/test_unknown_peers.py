@@ -87,7 +87,7 @@ def test_members_of_another_cluster_confirm_nobody_and_do_not_count() -> None:
 
 def test_a_member_that_is_alone_accepts_nobody() -> None:
     bench = Bench(1)
-    assert (bench.transport.added, bench.unknown_peers.is_checking) == ([], False)
+    assert (bench.transport.added, bench.transport.questions) == ([], {})
 
 
 @pytest.mark.parametrize(("seconds", "asks"), [(PAUSE_SECONDS / 2, False), (PAUSE_SECONDS * 2, True)])
@@ -95,8 +95,9 @@ def test_after_a_refusal_members_are_not_asked_again_at_once(seconds: float, ask
     bench = Bench(2)
     bench.answer(2)
     bench.now += seconds
+    bench.transport.questions.clear()
     bench.unknown_peers.check(PEER, STATED)
-    assert bench.unknown_peers.is_checking is asks
+    assert bool(bench.transport.questions) is asks
 
 
 def test_one_peer_is_checked_at_a_time() -> None:

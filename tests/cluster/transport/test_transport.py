@@ -559,7 +559,7 @@ def test_messages_and_snapshots_for_a_removed_member_are_dropped_without_a_trace
             one.transport.remove_peer(2)
             one.transport.send([heartbeat(1, 2), snap(1, 2)])
             await asyncio.sleep(0)
-            assert (one.transport.peer_ids, one.transport.stats.followers, one.unreachable) == (set(), {}, [])
+            assert (one.transport._peers, one.transport.stats.followers, one.unreachable) == ({}, {}, [])
 
     run_on(loop, test)
 
