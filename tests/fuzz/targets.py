@@ -40,6 +40,7 @@ from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store import snapshot
 from etcdpy.v2.store.store import Store
 from raft.messages import ConfState, Entry, EntryType, HardState, Message, MessageType, Snapshot
+from tests.cluster.storage.wal.wal_harness import save
 
 FORM = "application/x-www-form-urlencoded"
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE")
@@ -218,8 +219,8 @@ def _store() -> Store:
 def _wal_seeds() -> list[bytes]:
     with tempfile.TemporaryDirectory(prefix="fuzz-") as directory:
         log = WAL.create(RealDisk(), directory, Metadata(1, 2), segment_bytes=1 << 14)
-        log.save(HardState(1, 1, 3), ENTRIES[:3])
-        log.save(HardState(1, 1, 5), ENTRIES[3:])
+        save(log, HardState(1, 1, 3), ENTRIES[:3])
+        save(log, HardState(1, 1, 5), ENTRIES[3:])
         log.close()
         return [Path(directory, _wal_name()).read_bytes()]
 

@@ -27,7 +27,7 @@ from cluster.storage.wal.record import (
     encode_save,
     record_bytes,
 )
-from cluster.storage.wal.repair import Metadata, ReplayedLog, Tail, cut_torn_tail, list_segments, read_log, write_again
+from cluster.storage.wal.repair import Metadata, ReplayedLog, Tail, cut_torn_tail, list_segments, write_again
 from cluster.storage.wal.segment import ROOM_STEP_BYTES, SUFFIX, TEMPORARY_SUFFIX, SegmentFile, SegmentName
 from raft.messages import Entry, HardState
 
@@ -121,19 +121,10 @@ class WAL:
         )
 
     @classmethod
-    def open(
-        cls, disk: Disk, directory: str, *, after: int = 0, segment_bytes: int = SEGMENT_BYTES
-    ) -> tuple[WAL, ReplayedLog]:
-        """Reads the log, and removes a torn write. Returns only entries after index `after`. Raises CorruptLog,
-        DiskFull, StorageFailed."""
-        replayed, tail = read_log(disk, directory, after)
-        return cls.resume(disk, directory, replayed, tail, segment_bytes=segment_bytes), replayed
-
-    @classmethod
     def resume(
         cls, disk: Disk, directory: str, replayed: ReplayedLog, tail: Tail, *, segment_bytes: int = SEGMENT_BYTES
     ) -> WAL:
-        """Opens the log after `read_log`. Raises DiskFull, StorageFailed, OSError."""
+        """Opens the log after `read_log`, and removes a torn write. Raises DiskFull, StorageFailed, OSError."""
         path = os.path.join(directory, str(tail.segments[-1]))
         if tail.torn is not None:
             copy = cut_torn_tail(disk, path, tail.offset)
@@ -164,17 +155,6 @@ class WAL:
             self._next.close()
 
     # Writing.
-
-    def save(
-        self,
-        hard_state: HardState | None,
-        entries: Sequence[Entry] = (),
-        mark: Mark | None = None,
-        *,
-        sync: bool = True,
-    ) -> None:
-        """Calls `prepare` and `write`."""
-        self.write(self.prepare(hard_state, entries, mark), sync=sync)
 
     def prepare(self, hard_state: HardState | None, entries: Sequence[Entry], mark: Mark | None = None) -> Batch:
         """Encodes a save for `write`. The mark comes before the entries. Raises RecordTooLarge, StorageFailed."""

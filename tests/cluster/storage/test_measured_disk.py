@@ -12,6 +12,7 @@ from cluster.storage.measured_disk import MeasuredDisk
 from cluster.storage.wal.repair import Metadata
 from cluster.storage.wal.wal import WAL
 from raft.messages import Entry, HardState
+from tests.cluster.storage.wal.wal_harness import save
 
 
 def test_segments_after_the_first_are_measured_too(tmp_path: Path) -> None:
@@ -21,7 +22,7 @@ def test_segments_after_the_first_are_measured_too(tmp_path: Path) -> None:
     log = WAL.create(disk, str(tmp_path / "wal"), Metadata(1, 2), next_index=1, segment_bytes=4096)
     for index in range(1, 40):
         written, synced = disk.log_bytes_written, len(fsyncs)
-        log.save(HardState(1, 1, index - 1), [Entry(1, index, 0, b"x" * 600)])
+        save(log, HardState(1, 1, index - 1), [Entry(1, index, 0, b"x" * 600)])
         assert disk.log_bytes_written >= written + 600
         assert len(fsyncs) > synced
     log.close()

@@ -14,6 +14,7 @@ from cluster.storage.wal.record import CorruptLog, Mark
 from cluster.storage.wal.repair import Metadata, ReplayedLog
 from cluster.storage.wal.wal import MAX_SAVE_BYTES, WAL
 from raft.messages import Entry, HardState
+from tests.cluster.storage.wal.wal_harness import open_wal, save
 from tests.support.disk import FakeDisk
 
 DIR = "/wal"
@@ -31,13 +32,13 @@ def _saves(wal: WAL, number: int) -> Iterator[None]:
     """Saves with every kind of content: zeros and small entries, hints without sync, marks, replaced entries."""
     data = [b"v" * 90, bytes(700), b"\1" * 40, bytes(range(256)), b""][number % 5]
     if number % 7 == 3:
-        wal.save(HardState(1, 2, number - 1), sync=False)
+        save(wal, HardState(1, 2, number - 1), sync=False)
         yield
     if number == 6:
-        wal.save(None, [Entry(1, 6, 0, b"replaced"), Entry(1, 7, 0, b"replaced")])
+        save(wal, None, [Entry(1, 6, 0, b"replaced"), Entry(1, 7, 0, b"replaced")])
         yield
     mark = Mark(number - 1, 1, installed=False) if number == 4 else None
-    wal.save(HardState(1, 2, number - 1), [Entry(1, number, 0, data)], mark)
+    save(wal, HardState(1, 2, number - 1), [Entry(1, number, 0, data)], mark)
     yield
 
 
@@ -54,7 +55,7 @@ def built(saves: int) -> tuple[FakeDisk, tuple[ReplayedLog, ...]]:
 
 
 def replay(disk: FakeDisk) -> ReplayedLog:
-    wal, replayed = WAL.open(disk.clone(), DIR, segment_bytes=SEGMENT)
+    wal, replayed = open_wal(disk.clone(), DIR, segment_bytes=SEGMENT)
     wal.close()
     return replayed
 
@@ -78,7 +79,7 @@ def outcome(disk: FakeDisk, path: str, data: bytes, *, with_room: bool = True) -
         data = data.ljust(len(disk.content(path)), b"\0")
     damaged.put(path, data)
     try:
-        wal, replayed = WAL.open(damaged, DIR, segment_bytes=SEGMENT)
+        wal, replayed = open_wal(damaged, DIR, segment_bytes=SEGMENT)
         wal.close()
         return replayed
     except CorruptLog as error:
@@ -156,7 +157,7 @@ def one_segment(saves: int) -> tuple[FakeDisk, list[int]]:
     starts = []
     for index in range(1, saves + 1):
         starts.append(len(disk.content(last_path(disk)).rstrip(b"\0")))
-        wal.save(HardState(1, 2, index - 1), [Entry(1, index, 0, bytes([index]) * 1400)])
+        save(wal, HardState(1, 2, index - 1), [Entry(1, index, 0, bytes([index]) * 1400)])
     wal.close()
     return disk, starts
 
@@ -181,11 +182,11 @@ def test_unsynced_records_before_an_unacknowledged_save_count_as_torn() -> None:
     """There was no sync between the hints and the save, so the disk may have kept any of their sectors."""
     disk = FakeDisk()
     wal = WAL.create(disk, DIR, Metadata(1, 2))
-    wal.save(HardState(1, 2, 0), [Entry(1, 1, 0, b"acknowledged")])
+    save(wal, HardState(1, 2, 0), [Entry(1, 1, 0, b"acknowledged")])
     hints_start = len(disk.content(last_path(disk)).rstrip(b"\0"))
     for _ in range(40):
-        wal.save(HardState(1, 2, 1), sync=False)
-    wal.save(HardState(1, 2, 1), [Entry(1, 2, 0, b"s" * 700)])
+        save(wal, HardState(1, 2, 1), sync=False)
+    save(wal, HardState(1, 2, 1), [Entry(1, 2, 0, b"s" * 700)])
     wal.close()
     path = last_path(disk)
     original = disk.content(path)
@@ -198,7 +199,7 @@ def test_unsynced_records_before_an_unacknowledged_save_count_as_torn() -> None:
 def test_a_large_save_can_be_torn_in_its_first_record() -> None:
     disk = FakeDisk()
     wal = WAL.create(disk, DIR, Metadata(1, 2))
-    wal.save(None, [Entry(1, index, 0, bytes([index]) * (MAX_SAVE_BYTES - 10)) for index in (1, 2)])
+    save(wal, None, [Entry(1, index, 0, bytes([index]) * (MAX_SAVE_BYTES - 10)) for index in (1, 2)])
     wal.close()
     path = last_path(disk)
     original = disk.content(path)
@@ -214,14 +215,14 @@ def test_a_torn_write_is_removed_and_a_copy_is_kept() -> None:
     end = len(original.rstrip(b"\0")) // 512 * 512
     disk = disk.clone()
     disk.put(path, original[:end].ljust(len(original), b"\0"))
-    wal, replayed = WAL.open(disk, DIR, segment_bytes=SEGMENT)
+    wal, replayed = open_wal(disk, DIR, segment_bytes=SEGMENT)
     assert replayed.entries == states[-2].entries
     [copy] = [name for name in disk.paths() if ".torn-" in name]
     offset = int(copy.rpartition("-")[2])
     assert disk.content(copy) == original[offset:end]
-    wal.save(None, [Entry(2, 11, 0, b"again")])
+    save(wal, None, [Entry(2, 11, 0, b"again")])
     wal.close()
-    wal, replayed = WAL.open(disk, DIR, segment_bytes=SEGMENT)
+    wal, replayed = open_wal(disk, DIR, segment_bytes=SEGMENT)
     assert replayed.entries[-1] == Entry(2, 11, 0, b"again")
     assert [name for name in disk.paths() if ".torn-" in name] == [copy], "nothing of the torn tail is left in the log"
 
@@ -231,8 +232,8 @@ def test_the_data_of_a_torn_save_does_not_return() -> None:
     path = last_path(disk)
     original = disk.content(path)
     disk.put(path, original[: starts[-1]] + bytes(512) + original[starts[-1] + 512 :])
-    wal, _ = WAL.open(disk, DIR)
-    wal.save(None, [Entry(2, 4, 0, b"short")])
+    wal, _ = open_wal(disk, DIR)
+    save(wal, None, [Entry(2, 4, 0, b"short")])
     wal.close()
     assert disk.content(path)[starts[-1] + 512 :].strip(b"\0") == b""
     assert replay(disk).entries[-1] == Entry(2, 4, 0, b"short")
@@ -242,9 +243,9 @@ def test_the_copy_of_a_torn_write_is_deleted_with_its_file() -> None:
     disk = built(1)[0].clone()
     data = disk.content(last_path(disk))
     disk.put(last_path(disk), data[: len(data.rstrip(b"\0")) // 512 * 512].ljust(len(data), b"\0"))
-    wal, _ = WAL.open(disk, DIR, segment_bytes=SEGMENT)
+    wal, _ = open_wal(disk, DIR, segment_bytes=SEGMENT)
     for index in range(1, 20):
-        wal.save(None, [Entry(1, index, 0, b"x" * 500)])
+        save(wal, None, [Entry(1, index, 0, b"x" * 500)])
     assert any(".torn-" in name for name in disk.paths())
     wal.release(10, keep=1)
     while wal.free_space():
@@ -256,7 +257,7 @@ def test_an_unreadable_file_is_an_error() -> None:
     disk = built(4)[0].clone()
     disk.fail = lambda call, path: 5 if call == "pread" else None
     with pytest.raises(CorruptLog, match=r"\.wal: offset 0: cannot be read"):
-        WAL.open(disk, DIR)
+        open_wal(disk, DIR)
 
 
 def test_a_copy_of_a_record_inside_a_value_is_ignored() -> None:
@@ -264,7 +265,7 @@ def test_a_copy_of_a_record_inside_a_value_is_ignored() -> None:
     inner = built(4)[0].content(paths(built(4)[0])[0]).rstrip(b"\0")
     disk = FakeDisk()
     wal = WAL.create(disk, DIR, Metadata(1, 2))
-    wal.save(None, [Entry(1, 1, 0, inner * 3)])
+    save(wal, None, [Entry(1, 1, 0, inner * 3)])
     wal.close()
     path = last_path(disk)
     data = bytearray(disk.content(path))
@@ -278,11 +279,11 @@ def test_a_missing_sector_in_a_save_that_was_synced_later_is_an_error(synced_by:
     disk = FakeDisk()
     wal = WAL.create(disk, DIR, Metadata(1, 2), segment_bytes=SEGMENT)
     if synced_by == "the beginning of a file":
-        wal.save(None, [Entry(1, 1, 0, b"f" * 5000)], sync=False)
-    wal.save(None, [Entry(1, 1, 0, b"a" * 1400)], sync=False)
+        save(wal, None, [Entry(1, 1, 0, b"f" * 5000)], sync=False)
+    save(wal, None, [Entry(1, 1, 0, b"a" * 1400)], sync=False)
     if synced_by == "a separate fsync":
         wal.sync()
-    wal.save(None, [Entry(1, 2, 0, b"b")])
+    save(wal, None, [Entry(1, 2, 0, b"b")])
     path = last_path(disk)
     original = disk.content(path)
     assert isinstance(outcome(disk, path, original[:1024] + bytes(512) + original[1536:]), CorruptLog)
@@ -298,5 +299,5 @@ def test_the_copy_of_a_torn_write_survives_a_power_cut() -> None:
     disk, _ = one_segment(1)
     path = last_path(disk)
     disk.put(path, disk.content(path)[:1536].ljust(len(disk.content(path)), b"\0"))
-    WAL.open(disk, DIR)
+    open_wal(disk, DIR)
     assert disk.is_durable(f"{path}.torn-512")

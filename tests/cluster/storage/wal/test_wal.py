@@ -13,6 +13,7 @@ from cluster.storage.wal.repair import Metadata, ReplayedLog
 from cluster.storage.wal.segment import ROOM_STEP_BYTES, SegmentName
 from cluster.storage.wal.wal import MAX_SAVE_BYTES, ROOM_AHEAD_BYTES, WAL
 from raft.messages import Entry, HardState
+from tests.cluster.storage.wal.wal_harness import open_wal, save
 from tests.support.disk import FakeDisk
 
 DIR = "/wal"
@@ -30,7 +31,7 @@ def create(disk: FakeDisk, segment_bytes: int = SEGMENT) -> WAL:
 
 
 def reopen(disk: FakeDisk, after: int = 0) -> ReplayedLog:
-    wal, replayed = WAL.open(disk, DIR, after=after, segment_bytes=SEGMENT)
+    wal, replayed = open_wal(disk, DIR, after=after, segment_bytes=SEGMENT)
     wal.close()
     return replayed
 
@@ -38,7 +39,7 @@ def reopen(disk: FakeDisk, after: int = 0) -> ReplayedLog:
 def filled(disk: FakeDisk, count: int) -> WAL:
     wal = create(disk)
     for index in range(1, count + 1):
-        wal.save(HardState(1, 2, index - 1), [entry(index)])
+        save(wal, HardState(1, 2, index - 1), [entry(index)])
     return wal
 
 
@@ -86,8 +87,8 @@ def test_a_reopened_log_can_be_written() -> None:
     disk = FakeDisk()
     filled(disk, 3).close()
     for index in range(4, 20):
-        wal, _ = WAL.open(disk, DIR, segment_bytes=SEGMENT)
-        wal.save(None, [entry(index)])
+        wal, _ = open_wal(disk, DIR, segment_bytes=SEGMENT)
+        save(wal, None, [entry(index)])
         wal.close()
     assert [e.index for e in reopen(disk).entries] == list(range(1, 20))
 
@@ -95,7 +96,7 @@ def test_a_reopened_log_can_be_written() -> None:
 def test_a_later_entry_replaces_all_from_its_index_on() -> None:
     disk = FakeDisk()
     wal = filled(disk, 10)
-    wal.save(HardState(2, 0, 4), [entry(6, 2), entry(7, 2)])
+    save(wal, HardState(2, 0, 4), [entry(6, 2), entry(7, 2)])
     wal.close()
     assert [(e.index, e.term) for e in reopen(disk).entries] == [*((i, 1) for i in range(1, 6)), (6, 2), (7, 2)]
 
@@ -104,8 +105,8 @@ def test_a_later_entry_replaces_all_from_its_index_on() -> None:
 def test_replaced_entries_do_not_return_after_a_snapshot(after: int) -> None:
     disk = FakeDisk()
     wal = create(disk)
-    wal.save(None, [entry(index) for index in range(1, 11)])
-    wal.save(None, [entry(4, 2), entry(5, 2)])
+    save(wal, None, [entry(index) for index in range(1, 11)])
+    save(wal, None, [entry(4, 2), entry(5, 2)])
     wal.close()
     assert reopen(disk, after).entries == []
 
@@ -120,7 +121,7 @@ def test_only_entries_after_the_snapshot_are_returned() -> None:
 def test_the_log_continues_after_a_mark() -> None:
     disk = FakeDisk()
     wal = filled(disk, 10)
-    wal.save(None, [], Mark(8, 1, installed=False))
+    save(wal, None, [], Mark(8, 1, installed=False))
     wal.close()
     replayed = reopen(disk)
     assert replayed.marks == (Mark(8, 1, False),)
@@ -130,7 +131,7 @@ def test_the_log_continues_after_a_mark() -> None:
 def test_an_installed_snapshot_replaces_the_log() -> None:
     disk = FakeDisk()
     wal = filled(disk, 10)
-    wal.save(HardState(3, 0, 50), [entry(51, 3)], Mark(50, 3, installed=True))
+    save(wal, HardState(3, 0, 50), [entry(51, 3)], Mark(50, 3, installed=True))
     wal.close()
     replayed = reopen(disk, after=50)
     assert (replayed.base, replayed.entries, replayed.hard_state) == (50, [entry(51, 3)], HardState(3, 0, 50))
@@ -139,10 +140,10 @@ def test_an_installed_snapshot_replaces_the_log() -> None:
 def test_an_installed_snapshot_also_replaces_later_entries() -> None:
     disk = FakeDisk()
     wal = filled(disk, 10)
-    wal.save(HardState(3, 0, 12), [], Mark(5, 3, installed=True))
+    save(wal, HardState(3, 0, 12), [], Mark(5, 3, installed=True))
     with pytest.raises(CorruptLog, match="committed"):  # entries 6 to 10 are gone
         reopen(disk, after=5)
-    wal.save(HardState(3, 0, 5), [])
+    save(wal, HardState(3, 0, 5), [])
     wal.close()
     assert reopen(disk, after=5).entries == []
 
@@ -171,7 +172,7 @@ def test_only_files_that_are_not_needed_are_deleted() -> None:
     assert segments(disk) == before[-2:]
     wal.release(10**6, keep=1)
     assert segments(disk) == before[-1:]
-    wal.save(None, [entry(31)])
+    save(wal, None, [entry(31)])
     wal.close()
     assert reopen(disk, after=29).entries[-1].index == 31
 
@@ -212,11 +213,11 @@ def test_the_mark_of_a_snapshot_is_not_deleted() -> None:
     disk = FakeDisk()
     wal = create(disk)
     for index in range(1, 60):
-        wal.save(HardState(1, 2, index), [entry(index)])
+        save(wal, HardState(1, 2, index), [entry(index)])
         wal.release(index - 1, keep=1)
         if index > 1:
             assert Mark(index - 1, 1, False) in reopen(disk.clone(), after=index).marks
-        wal.save(None, [], Mark(index, 1, installed=False))
+        save(wal, None, [], Mark(index, 1, installed=False))
         wal.release(index, keep=1)
         assert reopen(disk.clone(), after=index).marks[-1] == Mark(index, 1, False)
     wal.close()
@@ -236,7 +237,7 @@ def test_log_files_of_two_members_are_an_error() -> None:
     filled(disk, 10).close()
     wal = WAL.create(other, DIR, Metadata(0xC, 0xB), segment_bytes=SEGMENT)
     for index in range(1, 11):
-        wal.save(HardState(1, 2, index - 1), [entry(index)])
+        save(wal, HardState(1, 2, index - 1), [entry(index)])
     name = segments(disk)[-1]
     disk.put(f"{DIR}/{name}", other.content(f"{DIR}/{name}"))
     with pytest.raises(CorruptLog):
@@ -272,8 +273,8 @@ def test_a_large_save_is_split_into_several_records() -> None:
     disk = FakeDisk()
     entries = [entry(index, data=bytes([index]) * (MAX_SAVE_BYTES // 3)) for index in range(1, 9)]
     wal = create(disk)
-    wal.save(HardState(1, 1, 0), entries)
-    wal.save(HardState(1, 1, 8), [entry(9)])
+    save(wal, HardState(1, 1, 0), entries)
+    save(wal, HardState(1, 1, 8), [entry(9)])
     wal.close()
     replayed = reopen(disk)
     assert replayed.entries == [*entries, entry(9)]
@@ -285,7 +286,7 @@ def test_each_record_of_a_large_save_is_consistent(commit: int) -> None:
     disk = FakeDisk()
     entries = [entry(index, data=bytes([index]) * (MAX_SAVE_BYTES // 3)) for index in range(1, 9)]
     wal = create(disk, 1 << 30)
-    wal.save(HardState(5, 1, commit), entries)
+    save(wal, HardState(5, 1, commit), entries)
     wal.close()
     path = f"{DIR}/{segments(disk)[0]}"
     data = disk.content(path)
@@ -299,8 +300,8 @@ def test_a_too_large_entry_is_rejected_before_it_is_written() -> None:
     disk = FakeDisk()
     wal = filled(disk, 2)
     with pytest.raises(RecordTooLarge):
-        wal.save(None, [entry(3, data=bytes(65 << 20))])
-    wal.save(None, [entry(3)])
+        save(wal, None, [entry(3, data=bytes(65 << 20))])
+    save(wal, None, [entry(3)])
     wal.close()
     assert len(reopen(disk).entries) == 3
 
@@ -309,10 +310,10 @@ def test_one_save_is_one_write_and_one_sync() -> None:
     disk = FakeDisk()
     wal = create(disk, 1 << 20)
     disk.log.clear()
-    wal.save(HardState(1, 1, 0), [entry(1), entry(2)])
+    save(wal, HardState(1, 1, 0), [entry(1), entry(2)])
     assert [line.split()[0] for line in disk.log] == ["pwrite", "fdatasync"]
     disk.log.clear()
-    wal.save(HardState(1, 1, 2), sync=False)
+    save(wal, HardState(1, 1, 2), sync=False)
     assert [line.split()[0] for line in disk.log] == ["pwrite"]
 
 
@@ -322,7 +323,7 @@ def test_a_log_file_gets_its_name_only_when_its_content_is_on_disk() -> None:
     disk.log.clear()
     while len(segments(disk)) == 1:
         disk.log.clear()
-        wal.save(None, [entry(5)])
+        save(wal, None, [entry(5)])
     calls = [line.split()[0] for line in disk.log]
     assert calls[-5:] == ["pwrite", "fdatasync", "rename", "fsync_dir", "truncate"]
 
@@ -333,12 +334,12 @@ def test_a_failure_is_final(call: str) -> None:
     wal = filled(disk, 2)
     disk.fail = lambda name, path: errno.EIO if name == call else None
     with pytest.raises(StorageFailed, match=r"0000000000000000-0000000000000001\.wal: offset \d+: .*Input/output"):
-        wal.save(None, [entry(3)])
+        save(wal, None, [entry(3)])
     disk.fail = lambda name, path: None
     calls = disk.calls
     for _ in range(2):
         with pytest.raises(StorageFailed, match="earlier"):
-            wal.save(None, [entry(3)])
+            save(wal, None, [entry(3)])
     assert disk.calls == calls
 
 
@@ -347,7 +348,7 @@ def test_a_full_disk_during_an_fsync_is_final() -> None:
     wal = filled(disk, 2)
     disk.fail = lambda name, path: errno.ENOSPC if name == "fdatasync" else None
     with pytest.raises(StorageFailed):
-        wal.save(None, [entry(3)])
+        save(wal, None, [entry(3)])
 
 
 @pytest.mark.parametrize("call", ["create", "rename", "pwrite"])
@@ -404,7 +405,7 @@ def test_space_and_the_next_file_are_prepared_in_advance() -> None:
         while wal.needs_room:
             wal.make_room()
         disk.log.clear()
-        wal.save(None, [entry(index, data=data)])
+        save(wal, None, [entry(index, data=data)])
         kinds = [line.split()[0] for line in disk.log]
         assert kinds in (
             ["pwrite", "fdatasync"],
@@ -428,14 +429,14 @@ def test_make_room_records_errors() -> None:
     wal.make_room()
     assert wal.failed is not None
     with pytest.raises(StorageFailed):
-        wal.save(None, [entry(1)])
+        save(wal, None, [entry(1)])
 
 
 def test_an_external_sync_counts_only_without_an_earlier_error() -> None:
     """The kernel reports an error only once. If `make_room` got it, the external sync seems to succeed."""
     disk = FakeDisk()
     wal = create(disk, 6 << 20)
-    wal.save(None, [entry(1)], sync=False)
+    save(wal, None, [entry(1)], sync=False)
     disk.fail = lambda name, path: errno.EIO if name == "fdatasync" else None
     wal.make_room()
     with pytest.raises(StorageFailed, match="earlier"):
@@ -444,11 +445,11 @@ def test_an_external_sync_counts_only_without_an_earlier_error() -> None:
 
 def test_a_failed_external_sync_is_final() -> None:
     wal = create(FakeDisk(), 6 << 20)
-    wal.save(None, [entry(1)], sync=False)
+    save(wal, None, [entry(1)], sync=False)
     with pytest.raises(StorageFailed, match="fsync failed"):
         wal.synced(OSError(errno.EIO, "Input/output error"))
     with pytest.raises(StorageFailed, match="earlier"):
-        wal.save(None, [entry(2)])
+        save(wal, None, [entry(2)])
 
 
 def test_a_disk_error_has_priority_over_a_full_disk() -> None:
@@ -468,7 +469,7 @@ def test_the_hard_state_survives_the_deletion_of_the_file_with_its_last_change()
     disk = FakeDisk()
     wal = filled(disk, 1)
     for index in range(2, 12):
-        wal.save(None, [entry(index)])
+        save(wal, None, [entry(index)])
     wal.release(11, keep=1)
     wal.close()
     assert reopen(disk, after=11).hard_state == HardState(1, 2, 0)
@@ -476,7 +477,7 @@ def test_the_hard_state_survives_the_deletion_of_the_file_with_its_last_change()
 
 def test_a_log_that_ends_before_the_mark_of_a_snapshot_is_an_error() -> None:
     disk = FakeDisk()
-    filled(disk, 2).save(None, [], Mark(3, 1, installed=False))
+    save(filled(disk, 2), None, [], Mark(3, 1, installed=False))
     with pytest.raises(CorruptLog, match="up to 3 were committed"):
         reopen(disk)
 
@@ -484,7 +485,7 @@ def test_a_log_that_ends_before_the_mark_of_a_snapshot_is_an_error() -> None:
 def test_a_large_save_with_an_installed_snapshot_keeps_all_its_entries() -> None:
     disk = FakeDisk()
     entries = [entry(51, data=b"l" * MAX_SAVE_BYTES), entry(52)]
-    create(disk, 1 << 30).save(HardState(1, 0, 50), entries, Mark(50, 1, installed=True))
+    save(create(disk, 1 << 30), HardState(1, 0, 50), entries, Mark(50, 1, installed=True))
     assert [each.index for each in reopen(disk, after=50).entries] == [51, 52]
 
 
@@ -493,7 +494,7 @@ def test_an_error_in_a_later_file_has_its_final_name() -> None:
     wal = filled(disk, 4)
     disk.fail = lambda name, path: errno.EIO if name == "pwrite" else None
     with pytest.raises(StorageFailed) as failure:
-        wal.save(None, [entry(5)])
+        save(wal, None, [entry(5)])
     assert failure.value.file == f"{DIR}/{segments(disk)[1]}"
 
 
@@ -505,7 +506,7 @@ def test_an_error_while_making_room_is_raised_by_the_next_save() -> None:
     disk.fail = lambda name, path: None
     assert not wal.full
     with pytest.raises(StorageFailed):
-        wal.save(None, [entry(1)])
+        save(wal, None, [entry(1)])
 
 
 def test_a_large_old_file_is_deleted_in_steps() -> None:
@@ -525,7 +526,7 @@ def test_an_old_file_that_cannot_be_deleted_does_not_stop_the_log(call: str, cap
     disk.fail = lambda name, path: errno.EIO if name == call else None
     wal.release(5, keep=1)
     assert not wal.free_space()
-    wal.save(None, [entry(6)])
+    save(wal, None, [entry(6)])
     assert "old log file" in caplog.text
 
 
@@ -562,7 +563,7 @@ def test_a_start_makes_the_name_of_the_newest_file_durable() -> None:
     wal = filled(disk, 1)
     disk.fail = lambda name, path: errno.EIO if name == "fsync_dir" else None
     with pytest.raises(StorageFailed):
-        wal.save(None, [entry(2, data=bytes(SEGMENT))])
+        save(wal, None, [entry(2, data=bytes(SEGMENT))])
     disk.fail = lambda name, path: None
     reopen(disk)
     assert disk.is_durable(f"{DIR}/{segments(disk)[1]}")
@@ -572,8 +573,8 @@ def test_the_mark_of_an_own_snapshot_does_not_change_the_name_of_the_next_file()
     """With a lower index in its name, the file before it would be deleted too early."""
     disk = FakeDisk()
     wal = filled(disk, 2)
-    wal.save(None, [], Mark(1, 1, installed=False))
-    wal.save(None, [entry(3, data=bytes(SEGMENT))])
+    save(wal, None, [], Mark(1, 1, installed=False))
+    save(wal, None, [entry(3, data=bytes(SEGMENT))])
     assert segments(disk)[-1] == str(SegmentName(1, 3))
 
 
@@ -581,7 +582,7 @@ def test_the_next_file_gets_its_space_only_near_the_end_of_this_one() -> None:
     disk = FakeDisk()
     wal = create(disk, ROOM_AHEAD_BYTES + ROOM_STEP_BYTES)
     for index, size, steps in ((1, 100, 5), (2, ROOM_STEP_BYTES, 5 + 4)):
-        wal.save(None, [entry(index, data=b"r" * size)])
+        save(wal, None, [entry(index, data=b"r" * size)])
         while wal.needs_room:
             wal.make_room()
         assert disk.used == steps * ROOM_STEP_BYTES
@@ -600,10 +601,10 @@ def test_a_log_that_has_failed_makes_no_more_room() -> None:
 def test_the_name_of_a_file_is_right_after_a_start_and_after_an_installed_snapshot() -> None:
     disk = FakeDisk()
     filled(disk, 2).close()
-    wal, _ = WAL.open(disk, DIR, segment_bytes=SEGMENT)
-    wal.save(None, [entry(3, data=bytes(SEGMENT))])
-    wal.save(None, [], Mark(50, 1, installed=True))
-    wal.save(None, [entry(51, data=bytes(SEGMENT))])
+    wal, _ = open_wal(disk, DIR, segment_bytes=SEGMENT)
+    save(wal, None, [entry(3, data=bytes(SEGMENT))])
+    save(wal, None, [], Mark(50, 1, installed=True))
+    save(wal, None, [entry(51, data=bytes(SEGMENT))])
     assert segments(disk)[1:] == [str(SegmentName(*name)) for name in ((1, 3), (2, 4), (3, 51))]
 
 

@@ -11,6 +11,7 @@ from cluster.storage.failures import StorageFailed
 from cluster.storage.wal.repair import Metadata
 from cluster.storage.wal.wal import WAL
 from raft.messages import Entry, HardState
+from tests.cluster.storage.wal.wal_harness import open_wal, save
 from tests.support.disk import FakeDisk, PowerCut
 
 DIR = "/wal"
@@ -25,12 +26,12 @@ def _entry(index: int, round_: int) -> Entry:
 
 
 def _write(disk: FakeDisk, first: int, round_: int, acknowledged: list[Entry]) -> None:
-    wal, _ = WAL.open(disk, DIR, segment_bytes=SEGMENT)
+    wal, _ = open_wal(disk, DIR, segment_bytes=SEGMENT)
     for index in range(first, first + SAVES):
         if index % 3 == 0:
-            wal.save(HardState(1 + round_, 1, index - 1), sync=False)
+            save(wal, HardState(1 + round_, 1, index - 1), sync=False)
         entry = _entry(index, round_)
-        wal.save(HardState(1 + round_, 1, index - 1), [entry])
+        save(wal, HardState(1 + round_, 1, index - 1), [entry])
         acknowledged.append(entry)
         if wal.needs_room and index % 2:
             wal.make_room()
@@ -65,7 +66,7 @@ def test_a_power_cut_at_any_time_loses_no_acknowledged_entry(seed: int) -> None:
         with pytest.raises(PowerCut):
             _write(disk, 1, 0, acknowledged)
         disk = disk.power_cut(seed * 1000 + point)
-        wal, replayed = WAL.open(disk, DIR, segment_bytes=SEGMENT)
+        wal, replayed = open_wal(disk, DIR, segment_bytes=SEGMENT)
         wal.close()
         _check(replayed.entries, acknowledged, 0)
         assert replayed.hard_state.commit <= len(replayed.entries)
@@ -80,7 +81,7 @@ def _cut_again(disk: FakeDisk, entries: list[Entry], seed: int) -> None:
         _write(disk, len(entries) + 1, 1, acknowledged)
     except PowerCut:
         disk = disk.power_cut(seed)
-    _, replayed = WAL.open(disk, DIR, segment_bytes=SEGMENT)
+    _, replayed = open_wal(disk, DIR, segment_bytes=SEGMENT)
     _check(replayed.entries, acknowledged, 1)
 
 
@@ -95,7 +96,7 @@ def test_a_power_cut_during_the_creation_leaves_a_complete_log_or_none(seed: int
             disk = disk.power_cut(seed * 100 + point)
         disk.crash_before = None
         if WAL.exists(disk, DIR):
-            assert WAL.open(disk, DIR)[1].metadata == METADATA
+            assert open_wal(disk, DIR)[1].metadata == METADATA
 
 
 def test_a_power_cut_while_files_are_deleted_leaves_no_gap() -> None:
@@ -103,7 +104,7 @@ def test_a_power_cut_while_files_are_deleted_leaves_no_gap() -> None:
     _write(whole, 1, 0, [])
     for point in range(24):
         disk = whole.clone()
-        wal, _ = WAL.open(disk, DIR, segment_bytes=SEGMENT)
+        wal, _ = open_wal(disk, DIR, segment_bytes=SEGMENT)
         disk.crash_before = disk.calls + point
         try:
             wal.release(SAVES, keep=1)
@@ -112,20 +113,20 @@ def test_a_power_cut_while_files_are_deleted_leaves_no_gap() -> None:
         except PowerCut:
             disk = disk.power_cut(point)
         disk.crash_before = None
-        assert WAL.open(disk, DIR, after=SAVES - 1)[1].entries == [_entry(SAVES, 0)]
+        assert open_wal(disk, DIR, after=SAVES - 1)[1].entries == [_entry(SAVES, 0)]
 
 
 def test_data_from_before_a_failed_fsync_is_written_again() -> None:
     disk = _fresh()
-    wal, _ = WAL.open(disk, DIR, segment_bytes=SEGMENT)
-    wal.save(HardState(1, 1, 0), [_entry(1, 0)])
-    wal.save(HardState(1, 1, 1), sync=False)
+    wal, _ = open_wal(disk, DIR, segment_bytes=SEGMENT)
+    save(wal, HardState(1, 1, 0), [_entry(1, 0)])
+    save(wal, HardState(1, 1, 1), sync=False)
     disk.fail = lambda call, path: errno.EIO if call == "fdatasync" else None
     with pytest.raises(StorageFailed):
-        wal.save(HardState(2, 1, 1), [_entry(2, 1)])
+        save(wal, HardState(2, 1, 1), [_entry(2, 1)])
     disk.fail = lambda call, path: None
-    wal, shown = WAL.open(disk, DIR, segment_bytes=SEGMENT)  # only the process restarts, not the machine
+    wal, shown = open_wal(disk, DIR, segment_bytes=SEGMENT)  # only the process restarts, not the machine
     assert shown.hard_state == HardState(2, 1, 1)
     wal.close()
-    _, kept = WAL.open(disk.power_cut(0), DIR, segment_bytes=SEGMENT)
+    _, kept = open_wal(disk.power_cut(0), DIR, segment_bytes=SEGMENT)
     assert (kept.hard_state, kept.entries) == (shown.hard_state, shown.entries)
