@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 import errno
 import fcntl
+import gc
 import os
+import signal
 import socket
 import time
 from collections.abc import Callable, Coroutine, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +20,7 @@ import pytest
 from cluster import forked
 from cluster.forked import ChildFailed, run_in_child, with_pauses
 from cluster.storage.disk import RealDisk
+from tests.support.waiting import DEADLINE_SECONDS
 
 
 def start_child(work: Callable[[], object]) -> Coroutine[Any, Any, None]:
@@ -187,3 +191,45 @@ def test_the_child_process_pauses_nineteen_times_as_long_as_it_works(monkeypatch
 
     assert list(with_pauses(work())) == list(work())
     assert rested == [19.0, 9.5, 4.75]
+
+
+def test_the_child_process_keeps_only_the_given_descriptor_and_collects_no_garbage(tmp_path: Path) -> None:
+    with open(os.devnull) as before, (tmp_path / "told").open("w") as kept, open(os.devnull) as after:
+
+        def tell() -> None:
+            is_open = [os.path.lexists(f"/proc/self/fd/{file.fileno()}") for file in (before, after)]
+            print(is_open, gc.isenabled(), file=kept, flush=True)
+
+        asyncio.run(run_in_child(tell, keeps_open=kept.fileno()))
+    assert (tmp_path / "told").read_text() == "[False, False] False\n"
+
+
+def test_the_child_process_ends_with_its_parent() -> None:
+    ours, theirs = socket.socketpair()
+    ours.settimeout(DEADLINE_SECONDS)
+
+    def child(parent_id: int) -> None:
+        os.kill(parent_id, signal.SIGKILL)
+        theirs.recv(1)
+
+    def parent() -> None:
+        run_in_child(partial(child, os.getpid()), keeps_open=theirs.fileno()).close()
+        theirs.recv(1)
+
+    with ours:
+        with theirs, pytest.raises(ChildFailed, match="status -9"):
+            asyncio.run(run_in_child(parent, keeps_open=theirs.fileno()))
+        assert ours.recv(1) == b"", "no process has a copy of `theirs`"
+
+
+def test_a_failure_names_the_child_process(tmp_path: Path) -> None:
+    """The names of its temporary files contain its id."""
+    told = tmp_path / "told"
+
+    def fail() -> None:
+        told.write_text(str(os.getpid()))
+        raise RuntimeError
+
+    with pytest.raises(ChildFailed) as caught:
+        asyncio.run(in_child(fail))
+    assert caught.value.pid == int(told.read_text())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from typing import Any, cast
 from unittest.mock import Mock
 
@@ -17,6 +18,8 @@ from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put
 from tests.support.http_fakes import Api, FakeNode, parse_answer, request_bytes, run
 from tests.support.simulated_time import in_simulated_time
+from tests.support.v3 import result
+from tests.support.waiting import DEADLINE_SECONDS
 
 ROOT_CERTIFICATE = {"subject": ((("commonName", "root"),),)}
 
@@ -74,3 +77,18 @@ def test_new_passwords_have_the_configured_work_factor() -> None:
         assert api.node.machine.auth.user("ann").password_hash.startswith("$2b$05$")
 
     run(scenario, bcrypt_cost=5)
+
+
+def test_closed_ports_leave_no_thread_for_passwords() -> None:
+    before, threads = set(threading.enumerate()), set[threading.Thread]()
+
+    async def scenario(api: Api) -> None:
+        await api.ask("PUT", "/v2/auth/users/ann", '{"user":"ann","password":"secret"}')
+        await result(api, "auth/user/add", {"name": "ann", "password": "secret"})
+        threads.update(thread for thread in set(threading.enumerate()) - before if thread.name.startswith("bcrypt"))
+
+    run(scenario)
+    assert threads
+    for thread in threads:
+        thread.join(DEADLINE_SECONDS)
+        assert not thread.is_alive()

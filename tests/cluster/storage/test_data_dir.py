@@ -173,3 +173,18 @@ def test_files_that_are_set_aside_leave_empty_directories_and_never_replace_earl
         assert not Path(directory.wal_dir, "0.wal").exists()
         assert os.listdir(directory.snap_dir) == []
     directory.close()
+
+
+@pytest.mark.parametrize("wal", [None, "wal"])
+def test_files_that_are_set_aside_stay_there_after_a_power_cut(
+    tmp_path: Path, wal: str | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synced: dict[int, set[str]] = {}
+    with contextlib.closing(DataDir.open(str(tmp_path / "data"), wal and str(tmp_path / wal))) as directory:
+        Path(directory.wal_dir, "0.wal").touch()
+        monkeypatch.setattr(
+            os, "fsync", lambda handle: synced.update({os.fstat(handle).st_ino: set(os.listdir(handle))})
+        )
+        places = directory.set_aside()
+    for changed in [directory.path, *([directory.wal_dir, places[1]] if wal else [])]:
+        assert synced[os.stat(changed).st_ino] == set(os.listdir(changed))

@@ -303,3 +303,20 @@ def test_an_operation_that_has_waited_for_a_flush_runs_once_and_the_flusher_is_u
     asyncio.run(main())
     syncer.close()
     assert done.count("held back") == 1
+
+
+def test_closing_the_flusher_waits_for_the_report_of_its_fsync(tmp_path: Path) -> None:
+    is_synced, is_closing = threading.Event(), threading.Event()
+    reports: list[OSError | None] = []
+
+    def observe(seconds: float) -> None:
+        is_synced.set()
+        is_closing.wait(DEADLINE_SECONDS)
+
+    flusher = Flusher(observe)
+    with (tmp_path / "log").open("wb") as file:
+        flusher.begin(file.fileno(), reports.append)
+        assert is_synced.wait(DEADLINE_SECONDS)
+        is_closing.set()
+        flusher.close()
+        assert reports == [None]

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import gzip
+import weakref
 from collections.abc import Callable, Iterator
 from unittest.mock import Mock
 
@@ -317,5 +319,34 @@ def test_a_shutdown_waits_for_a_response_but_not_for_an_idle_connection_or_a_str
         begun = loop.time()
         await server.shutdown(60)
         assert (round(loop.time() - begun), statuses(transport), transport.close.called) == (seconds, [200], True)
+
+    in_simulated_time(scenario())
+
+
+def test_a_connection_that_is_lost_within_a_head_leaves_the_memory_at_once() -> None:
+    async def scenario() -> None:
+        server = Server(read_body, waiting_bytes.WaitingBytes())
+        connection, used_by_it = server(), weakref.ref(server.waiting)
+        connection.connection_made(Mock(spec=asyncio.Transport))
+        connection.data_received(HEAD[:9])
+        connection.connection_lost(None)
+        del server, connection
+        await asyncio.sleep(HEAD_SECONDS / 10)
+        gc.collect()
+        assert used_by_it() is None
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("extra", "stays_open"), [({}, True), ({"sslcontext": Mock()}, False)])
+def test_only_a_connection_without_tls_can_be_half_closed(extra: dict[str, Mock], stays_open: bool) -> None:
+    """With TLS, asyncio would log a warning for each such client."""
+
+    async def scenario() -> None:
+        connection = Server(read_body, waiting_bytes.WaitingBytes())()
+        connection.connection_made(Mock(spec=asyncio.Transport, get_extra_info=extra.get))
+        connection.data_received(HEAD)
+        assert connection.eof_received() is stays_open  # type: ignore[func-returns-value]
+        connection.connection_lost(None)
 
     in_simulated_time(scenario())

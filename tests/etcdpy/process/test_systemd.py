@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import socket
 from collections.abc import Iterator
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
-from etcdpy.process.systemd import notify
+from cluster.errors import Stopped
+from etcdpy.process.systemd import notify, notify_when_ready
 from etcdpy.testing import Cluster
 from etcdpy.testing.cluster import eventually
+from tests.support.simulated_time import in_simulated_time
 
 WAITING = "STATUS=waiting for a majority of the members"
 READY = "READY=1\nSTATUS=takes part in the cluster"
@@ -60,3 +64,18 @@ def test_a_lost_service_manager_is_only_logged(
     monkeypatch.setenv("NOTIFY_SOCKET", f"{tmp_path}/gone")
     notify("READY=1")
     assert caplog.messages == ["cannot notify systemd"]
+
+
+def test_a_member_that_is_not_ready_asks_again_after_a_short_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    times: list[float] = []
+
+    async def take_part() -> None:
+        times.append(asyncio.get_running_loop().time())
+        if len(times) < 3:
+            raise Stopped
+
+    monkeypatch.setenv("NOTIFY_SOCKET", f"@etcdpy-{os.getpid()}")
+    with service_manager(f"\0etcdpy-{os.getpid()}") as receiver:
+        in_simulated_time(notify_when_ready(take_part))
+        assert [receiver.recv(100).decode() for _ in range(2)] == [WAITING, READY]
+    assert [0.01 < later - earlier < 1 for earlier, later in pairwise(times)] == [True, True]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -149,3 +150,15 @@ def test_the_ttls_of_a_restored_backup_stand_still_until_the_first_command() -> 
     node.time_ns += 4 * SECOND
     service.read(Get("/k", False, False, False), results.append)
     assert [result.node.ttl for result in results] == [10, 6]
+
+
+def test_a_shared_listing_leaves_the_memory_when_no_read_waits() -> None:
+    node = Rounds(store := Store())
+    service, results, get = Service(node, store), list[Any](), Get("/", True, False, True)
+    service.read(get, results.append)
+    service.read(get, lambda result: service.read(get, lambda result: None))
+    node.answer()
+    node.answer(RuntimeError())
+    results.append(object())
+    listing_references, no_references = map(sys.getrefcount, results)
+    assert listing_references == no_references

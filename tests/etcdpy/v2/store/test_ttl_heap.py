@@ -66,3 +66,22 @@ def test_a_large_heap_lists_all_its_deadlines_and_loading_replaces_them() -> Non
     assert heap.live() == deadlines
     heap.load([deadlines[9], deadlines[7]])
     assert (heap.first(), len(heap)) == (deadlines[7], 2)
+
+
+def test_live_deadlines_are_not_examined_again_and_again() -> None:
+    examined: list[Deadline] = []
+
+    def is_live(deadline: Deadline) -> bool:
+        examined.append(deadline)
+        return True
+
+    heap, deadlines = TtlHeap(is_live), [(number, number, "/a") for number in range(10_000)]
+    for deadline in deadlines:
+        heap.push(deadline)
+    assert len(examined) < 2 * len(deadlines)
+    examined.clear()
+    loaded = TtlHeap(is_live)
+    loaded.load(deadlines[100:])
+    for deadline in deadlines[:100]:
+        loaded.push(deadline)
+    assert examined == []

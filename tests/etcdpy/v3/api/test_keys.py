@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from etcdpy.v3.api.keys import MAX_DEPTH
 from etcdpy.v3.commands import Put
 from tests.support.http_fakes import Api, run
 from tests.support.v3 import refusal, result
@@ -173,3 +174,14 @@ def test_a_physical_compaction_is_answered_when_the_memory_is_free() -> None:
         assert api.node.state.v3.store.keys.bytes == api.node.state.v3.store.keys.living_bytes
 
     run(scenario)
+
+
+def test_the_levels_of_a_transaction_are_limited_even_if_many_operations_are_allowed() -> None:
+    async def scenario(api: Api) -> None:
+        txn: dict[str, Any] = {}
+        for level in range(MAX_DEPTH):
+            txn = {"success" if level % 2 else "failure": [{"requestTxn": txn}]}
+        await result(api, "kv/txn", txn)
+        assert await refusal(api, "kv/txn", {"success": [{"requestTxn": txn}]}) == TOO_MANY
+
+    run(scenario, max_txn_ops=1000)
