@@ -23,3 +23,10 @@ def test_a_shared_histogram_has_the_durations_of_forked_children() -> None:
     asyncio.run(scenario())
     assert histogram.cumulative() == [("0.1", 0), ("1.0", 1), ("+Inf", 1)]
     assert histogram.sum == 0.5
+
+
+def test_equal_durations_add_up() -> None:
+    for histogram in (Histogram((1.0,)), SharedHistogram((1.0,))):
+        for _ in range(3):
+            histogram.observe(0.5)
+        assert (histogram.cumulative(), histogram.sum) == ([("1.0", 3), ("+Inf", 3)], 1.5)

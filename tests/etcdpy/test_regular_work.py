@@ -52,3 +52,10 @@ def test_a_new_leader_gives_an_expired_lease_its_election_timeout_and_a_third_of
     assert leader.store.keys.leases.get(7)
     leader.tick_after(2)
     assert not leader.store.keys.leases.get(7)
+
+
+def test_the_leader_ends_the_ttls_of_v2() -> None:
+    leader = Leader()
+    leader.machine.store.set("/a", "1", False, SECOND, False, leader.time_ns)
+    leader.tick_after(2)
+    assert leader.machine.store.next_deadline_ns() is None

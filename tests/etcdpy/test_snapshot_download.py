@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from unittest.mock import Mock, call
+from unittest.mock import AsyncMock, Mock, call
 
 import pytest
 
 from cluster.errors import RequestTimeout
 from etcdpy.http.wire import Framing, last_chunk
-from etcdpy.snapshot_download import READ_BYTES, SLOWEST_BYTES_PER_SECOND, SnapshotStream, _pass_on
+from etcdpy.snapshot_download import READ_BYTES, SLOWEST_BYTES_PER_SECOND, STALL_SECONDS, SnapshotStream, _pass_on
 from tests.support.http_fakes import Api, run
 from tests.support.simulated_time import in_simulated_time
 
@@ -65,3 +65,15 @@ def test_a_second_download_begins_when_the_first_has_ended() -> None:
 
     asyncio.run(scenario())
     assert client.write.call_args_list == [call(b"5\r\nstate\r\n"), call(last_chunk(Framing()))] * 2
+
+
+def test_a_client_cannot_save_up_time_by_reading_fast() -> None:
+    async def download() -> None:
+        count = 4 * int(STALL_SECONDS * SLOWEST_BYTES_PER_SECOND) // READ_BYTES
+        pieces = Mock(read=AsyncMock(side_effect=[bytes(READ_BYTES)] * count + [b""]))
+        pauses = iter([0] * (count - 1) + [1.5 * STALL_SECONDS])
+        client = Mock(write=len, drained=lambda: asyncio.sleep(next(pauses)))
+        await _pass_on(pieces, client, Framing())
+
+    with pytest.raises(ConnectionAbortedError):
+        in_simulated_time(download())

@@ -109,3 +109,26 @@ def test_a_restored_backup_has_higher_revisions_and_the_time_that_leases_had_lef
     assert lease.remaining_seconds(later) == 40
     assert machine.v3.store.revision == 3 + RESTORED_INDEX_STEP
     assert apply(machine, Put(b"c"), now=later)[0].revision == 4 + RESTORED_INDEX_STEP
+
+
+def test_a_change_of_the_members_uses_an_index_of_v2() -> None:
+    machine = machine_with(V2)
+    machine.membership_changed(Position(2, 1, NOW))
+    assert machine.v2.store.index == 2
+
+
+def test_a_restored_backup_raises_the_index_of_v2_and_leaves_an_unused_v3_out() -> None:
+    machine = machine_with(V2)
+    machine.begin_again(NOW)
+    assert machine.v2.store.index > RESTORED_INDEX_STEP
+    assert not saved(machine).startswith(SEVERAL)
+
+
+def test_a_summary_reads_a_snapshot_of_v2_to_its_end() -> None:
+    """The file's checksum comes after the last piece."""
+    whole = saved(machine_with(V2))
+    pieces = iter([whole, b""])
+    summarize(pieces)
+    assert list(pieces) == []
+    with pytest.raises(SnapshotFormatError):
+        summarize([whole[: whole.rindex(b"events")]])

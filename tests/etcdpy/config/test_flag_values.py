@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpy.config.flag_values import boolean, initial_cluster, integer, level, maximum, switch
+from etcdpy.config.flag_values import boolean, initial_cluster, integer, level, maximum, quota, switch
 
 
 @pytest.mark.parametrize(
@@ -99,3 +99,9 @@ def test_bad_initial_clusters(value: str, reason: str) -> None:
     with pytest.raises(ValueError) as caught:  # noqa: PT011 the whole text is compared
         initial_cluster(value)
     assert str(caught.value) == reason
+
+
+@pytest.mark.parametrize("value", ["-", "-x", "--1", "-1GB"])
+def test_a_mistyped_quota_is_an_error_and_does_not_mean_unlimited(value: str) -> None:
+    with pytest.raises(ValueError, match="not an integer"):
+        quota(value)

@@ -573,3 +573,11 @@ def test_a_redirect_has_the_status_of_the_api_that_it_leads_to() -> None:
         assert [(await api.ask("POST", path)).status for path in ("//v2/keys", "//v3/kv/put")] == [301, 307]
 
     run(scenario)
+
+
+def test_no_web_page_may_read_the_answers_of_a_secret_route() -> None:
+    async def scenario(api: Api) -> None:
+        assert (await api.ask("OPTIONS", "/version")).header("Access-Control-Allow-Origin") == "*"
+        assert (await api.ask("OPTIONS", "/snapshot")).header("Access-Control-Allow-Origin") is None
+
+    run(scenario, cors=frozenset("*"))

@@ -123,3 +123,10 @@ def test_a_body_with_little_in_it_is_refused(overhead: bytes) -> None:
 def test_a_body_of_small_chunks_is_a_body() -> None:
     chunks = (b"10\r\n" + b"a" * 16 + b"\r\n") * 10_000
     assert Body(CHUNKED).take(bytearray(chunks)) == len(chunks)
+
+
+@pytest.mark.parametrize(("head", "sent"), [request for request in REQUESTS if request[1]])
+def test_a_body_that_arrives_byte_by_byte_ends_with_its_last_byte(head: bytes, sent: bytes) -> None:
+    body = Body(head)
+    steps = [(body.take(bytearray([byte])), body.is_complete) for byte in sent]
+    assert steps == [(1, False)] * (len(sent) - 1) + [(1, True)]

@@ -25,7 +25,7 @@ from etcdpy.http.connection import (
     Sent,
     Server,
 )
-from etcdpy.http.request import Request
+from etcdpy.http.request import BodyTooLarge, Request
 from etcdpy.http.responses import Response
 from etcdpy.http.stream import Client
 from etcdpy.http.wire import Framing
@@ -350,3 +350,28 @@ def test_only_a_connection_without_tls_can_be_half_closed(extra: dict[str, Mock]
         connection.connection_lost(None)
 
     in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("size", "is_read"), [(9, True), (10, False)])
+@pytest.mark.parametrize(
+    "form",
+    ["Content-Length: {size}\r\n\r\n{body}", "Transfer-Encoding: chunked\r\n\r\n{size:x}\r\n{body}\r\n0\r\n\r\n"],
+    ids=["length", "chunks"],
+)
+def test_a_body_may_be_as_large_as_its_limit(form: str, size: int, is_read: bool) -> None:
+    bodies: list[bytes] = []
+
+    async def read(request: web.BaseRequest) -> web.StreamResponse:
+        with contextlib.suppress(BodyTooLarge):
+            bodies.append(await Exchange(request).read(limit=9))
+        return Sent(keep_alive=False)
+
+    async def scenario() -> None:
+        connection = Server(read, waiting_bytes.WaitingBytes())()
+        connection.connection_made(Mock(spec=asyncio.Transport))
+        connection.data_received(b"PUT / HTTP/1.1\r\nHost: x\r\n" + form.format(size=size, body="a" * size).encode())
+        await asyncio.sleep(1)
+        connection.connection_lost(None)
+
+    in_simulated_time(scenario())
+    assert bodies == [b"a" * size] * is_read

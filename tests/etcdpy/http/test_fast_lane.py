@@ -15,6 +15,7 @@ from etcdpy.http.fast_lane import (
     MAX_REMEMBERED,
     MAX_REMEMBERED_BYTES,
     MAX_REMEMBERED_OWN,
+    MAX_TURN_BYTES,
     Answer,
     FastLane,
     Lane,
@@ -733,3 +734,77 @@ def test_the_waiting_responses_are_sent_before_the_connection_ends(end: Callable
         assert (len(bench.transport.written), bench.transport.aborted) == (3, True)
 
     in_loop(test)
+
+
+def test_the_address_of_the_client_is_known_without_credentials_too() -> None:
+    def test(bench: Bench) -> None:
+        bench.receive(get() + get(headers="Host: h\r\nAuthorization: Basic YTpi\r\n"))
+        assert [credentials.address for credentials in bench.keys.credentials] == ["127.0.0.1"] * 2
+
+    in_loop(test)
+
+
+def test_a_repeated_request_is_prepared_once_and_its_credentials_are_reused() -> None:
+    def test(bench: Bench) -> None:
+        bench.lane.prepare = prepare = Mock(wraps=bench.keys.prepare)
+        bench.receive((get("/v2/keys/a") + get("/v2/keys/b")) * 3)
+        assert prepare.call_count == 2
+        bench.receive(get(headers="Host: h\r\nAuthorization: Basic YTpi\r\n") * 2)
+        assert bench.keys.credentials[-1] is bench.keys.credentials[-2]
+
+    in_loop(test)
+
+
+def test_later_responses_of_a_turn_are_sent_together_at_its_end() -> None:
+    async def scenario() -> None:
+        bench = Bench()
+        for turn in range(2):
+            bench.receive(get() * 3)
+            assert len(bench.transport.written) == 3 * turn + 1
+            await asyncio.sleep(0)
+            assert len(bench.transport.written) == 3 * turn + 3
+
+    in_simulated_time(scenario())
+
+
+def test_a_small_limit_for_bodies_applies_here_too() -> None:
+    def test(bench: Bench) -> None:
+        lane = Lane(bench.keys.prepare, SlowLane, WaitingBytes(), lambda: "now", "", max_body_bytes=9)
+        assert [lane.parse(HEAD.format(size).encode(), {}) is not None for size in (9, 10)] == [True, False]
+
+    in_loop(test)
+
+
+def test_a_client_must_wait_until_most_of_its_requests_are_answered() -> None:
+    def test(bench: Bench) -> None:
+        bench.keys.answer = None
+        bench.receive(get())
+        bench.receive(get() * (2 * MAX_BUFFERED_BYTES // len(get())))
+        bench.keys.replies.pop()(Response(200, "", b"ok\n"))
+        assert (len(bench.keys.asked), bench.transport.reading) == (2, False)
+
+    in_loop(test)
+
+
+def test_a_lost_connection_executes_no_more_requests() -> None:
+    async def scenario() -> None:
+        bench = Bench()
+        bench.keys.answer = Response(200, "", bytes(2 * MAX_TURN_BYTES))
+        bench.receive(get() + put())
+        bench.transport.abort()
+        bench.connection.connection_lost(None)
+        await asyncio.sleep(2 * BODY_SECONDS)
+        assert (len(bench.keys.asked), bench.slow) == (1, [])
+
+    in_simulated_time(scenario())
+
+
+def test_a_slow_body_is_passed_on_after_an_earlier_one_was_in_time() -> None:
+    async def scenario() -> None:
+        bench = Bench()
+        for piece in (put()[:-1], put()[-1:], put()[:-1]):
+            bench.receive(piece)
+        await asyncio.sleep(2 * BODY_SECONDS)
+        assert [slow.received for slow in bench.slow] == [put()[:-1]]
+
+    in_simulated_time(scenario())

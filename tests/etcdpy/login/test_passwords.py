@@ -138,3 +138,13 @@ def test_unknown_and_known_users_take_the_same_time() -> None:
     assert passwords._dummy_hash.startswith(b"$2b$05$")
     bcrypt.checkpw(b"x", passwords._dummy_hash)  # raises if it is not a valid hash
     passwords.close()
+
+
+@pytest.mark.parametrize("password", [b"right\0", b"x" * 73])
+def test_a_password_that_bcrypt_would_shorten_is_never_right(password: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bcrypt, "checkpw", lambda password, hashed: True)
+
+    async def scenario(passwords: Passwords) -> None:
+        assert not await passwords.is_right(password, HASH)
+
+    run(scenario)

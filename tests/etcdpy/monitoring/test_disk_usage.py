@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpy.monitoring.disk_usage import DiskUsage
+from etcdpy.monitoring.disk_usage import CHECK_SECONDS, DiskUsage
+from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
 
@@ -23,3 +25,10 @@ def test_the_sizes_follow_the_files(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         watching.cancel()
 
     asyncio.run(scenario())
+
+
+def test_the_files_are_measured_with_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(asyncio, "to_thread", measure := AsyncMock(side_effect=[None] * 10))
+    with pytest.raises(TimeoutError):
+        in_simulated_time(asyncio.wait_for(DiskUsage("", "").watch(), 2.5 * CHECK_SECONDS))
+    assert measure.call_count == 3

@@ -93,3 +93,13 @@ def test_a_full_collection_is_not_repeated_at_the_next_check(monkeypatch: pytest
     collection.check()
     collection.check()
     assert collect.call_args.args in ((0,), (1,))
+
+
+def test_the_loaded_data_is_left_out_of_all_collections_and_the_garbage_of_the_start_is_freed() -> None:
+    gc.disable()
+    data, cycle = [[1]], Mock()
+    cycle.itself = cycle
+    garbage = weakref.ref(cycle)
+    del cycle
+    GarbageCollection(lambda: 0.0)
+    assert (garbage(), gc.get_referrers(data[0])) == (None, [])

@@ -329,3 +329,14 @@ def test_the_last_line_is_written_when_closing_returns(tmp_path: Path, monkeypat
             handler.handle(make_record(f"line {number}"))
         handler.close()
         assert (tmp_path / "log").read_text().endswith("line 199\n")
+
+
+def test_only_the_reset_of_an_abandoned_handshake_is_left_out_of_the_log() -> None:
+    code = PRELUDE + (
+        "configure('info', 'json'); error = logging.getLogger('asyncio').error;"
+        "error('Future exception was never retrieved: 1', exc_info=ConnectionResetError());"
+        "error('Future exception was never retrieved: 2', exc_info=KeyError());"
+        "error('Fatal error: 3', exc_info=ConnectionResetError())"
+    )
+    done = run_python(code, capture_output=True)
+    assert [json.loads(line)["msg"][-1] for line in done.stderr.splitlines()] == ["2", "3"]

@@ -24,3 +24,9 @@ def test_clients_leave_descriptors_for_peers() -> None:
 def test_clients_get_most_descriptors_of_a_low_limit() -> None:
     set_limit(RESERVED)
     assert limit_for_clients() > RESERVED // 2
+
+
+def test_a_higher_limit_reserves_no_more_descriptors() -> None:
+    for limit in (600, 1000):
+        set_limit(limit)
+        assert limit_for_clients() == limit - RESERVED

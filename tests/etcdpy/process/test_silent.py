@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from unittest.mock import Mock
+from unittest.mock import Mock, call
 
 from etcdpy.process.silent import SILENT_SECONDS, FirstByte, SilentConnections
 from tests.support.simulated_time import in_simulated_time
@@ -34,5 +34,17 @@ def test_clients_that_have_left_take_no_room() -> None:
             connection.connection_made(Mock(get_extra_info={"socket": Mock(fileno=lambda: 5)}.get))
             connection.connection_lost(None)
         close.assert_not_called()
+
+    in_simulated_time(scenario())
+
+
+def test_the_next_protocol_gets_the_connection_with_its_first_bytes() -> None:
+    async def scenario() -> None:
+        protocol, transport = Mock(), Mock(get_extra_info={"socket": Mock(fileno=lambda: 5)}.get)
+        connection = FirstByte(lambda: protocol, SilentConnections(2), descriptors=100)
+        connection.connection_made(transport)
+        connection.data_received(b"GET")
+        transport.set_protocol.assert_called_once_with(protocol)
+        assert protocol.mock_calls == [call.connection_made(transport), call.data_received(b"GET")]
 
     in_simulated_time(scenario())

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpy.v3.checks import MAX_LEASE_TTL, Request, check
+from etcdpy.v3.checks import MAX_LEASE_TTL, MAX_NESTED_OPERATIONS, Request, check
 from etcdpy.v3.commands import Compare, DeleteRange, LeaseGrant, Put, Range, SortTarget, Txn
 from etcdpy.v3.errors import RequestError
 
@@ -101,3 +101,8 @@ def test_exactly_the_keys_in_deleted_ranges_cannot_be_put(ranges: list[tuple[byt
     for key in LETTERS:
         is_deleted = any(begin <= key < end for begin, end in ranges)
         assert reason(then(*deletions, Put(key))) == (DUPLICATE if is_deleted else "")
+
+
+def test_nested_transactions_may_have_as_many_operations_as_their_limit() -> None:
+    full = [then(*[READ] * 64)] * (MAX_NESTED_OPERATIONS // 64)
+    assert [reason(then(*full)), reason(then(*full, then(READ)))] == [reason(READ), TOO_MANY]

@@ -9,8 +9,8 @@ import pytest
 
 from cluster.errors import RequestTimeout
 from etcdpy.v2.store.store import Store
-from etcdpy.v3.commands import Put
-from etcdpy.v3.upkeep import EXPIRED_AT_ONCE, Upkeep
+from etcdpy.v3.commands import Compact, Put
+from etcdpy.v3.upkeep import COMPACTION_TICKS, EXPIRED_AT_ONCE, TRIMMED_AT_ONCE, Upkeep
 from raft.messages import Role
 from tests.support.http_fakes import FakeNode
 
@@ -111,3 +111,39 @@ def test_many_leases_end_in_portions_without_a_pause() -> None:
     for left in (1, 0):
         member.upkeep.check()
         assert len(member.store.keys.leases) == left
+
+
+def test_an_idle_leader_proposes_one_compaction_and_nothing_else() -> None:
+    member = Member("revision", 1)
+    member.node.propose = propose = Mock(wraps=member.node.propose)  # type: ignore[method-assign]
+    for count in (1, 5):
+        for _ in range(count):
+            member.store.put(Put(b"a"))
+        for _ in range(3 * COMPACTION_TICKS):
+            member.upkeep.check()
+    assert [call.args[0] for call in propose.call_args_list] == [Compact(6)]
+
+
+def test_a_busy_leader_does_not_compact_at_each_write() -> None:
+    member = Member("revision", 1)
+    member.node.propose = propose = Mock(wraps=member.node.propose)  # type: ignore[method-assign]
+    member.run(3 * COMPACTION_TICKS // TICKS_PER_SECOND)
+    assert propose.call_count == 3
+
+
+def test_a_follower_ends_no_lease() -> None:
+    member = Member()
+    member.become(Role.FOLLOWER)
+    member.store.grant_lease(7, 0, member.node.time_ns)
+    member.run(5)
+    assert member.store.keys.leases.get(7)
+
+
+def test_only_one_portion_of_freeing_memory_waits_at_a_time() -> None:
+    member = Member()
+    for _ in range(5 * TRIMMED_AT_ONCE):
+        member.store.put(Put(b"a"))
+    member.store.compact(member.store.revision)
+    for _ in range(3):
+        member.upkeep.check()
+    assert len(member.later) == 1

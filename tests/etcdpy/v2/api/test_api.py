@@ -47,3 +47,14 @@ def test_users_and_members_have_the_limit_for_bodies() -> None:
             assert (answer.status, b"larger than 100 bytes" in answer.body) == (413, True)
 
     run(scenario, max_request_bytes=100)
+
+
+def test_writes_and_quorum_reads_are_counted() -> None:
+    async def scenario(api: Api) -> None:
+        for method, target in (("PUT", "a"), ("PUT", "a"), ("GET", "a?quorum=true"), ("DELETE", "a")):
+            await api.ask(method, f"/v2/keys/{target}")
+        lines = set((await api.ask("GET", "/metrics")).body.decode().splitlines())
+        counts = {"PUT": 2, "QGET": 1, "DELETE": 1}
+        assert lines >= {f'etcd_http_received_total{{method="{name}"}} {count}.0' for name, count in counts.items()}
+
+    run(scenario)

@@ -79,3 +79,19 @@ def test_the_name_in_the_body_must_be_the_one_in_the_url(kind: str) -> None:
         assert answer.status == 400
 
     run(scenario)
+
+
+@pytest.mark.parametrize("path", ["users", "users/ann", "roles"])
+def test_an_invalid_query_is_an_error_as_in_etcd(path: str) -> None:
+    async def scenario(api: Api) -> None:
+        api.node.machine.auth.put_user("ann", "hash", None, None, None, True)
+        assert [(await api.ask("GET", f"/v2/auth/{path}?a={value}")).status for value in ("1", "%zz")] == [200, 500]
+
+    run(scenario)
+
+
+def test_only_delete_disables_authentication() -> None:
+    async def scenario(api: Api) -> None:
+        assert (await api.ask("POST", "/v2/auth/enable")).status == 405
+
+    run(scenario)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from etcdpy.golang.json_values import JsonError
-from etcdpy.v2.api.auth_json import UserRequest, read_user, roles_json, users_json
-from etcdpy.v2.auth.model import AuthState, Role
+from etcdpy.v2.api.auth_json import UserRequest, one_user_json, read_role, read_user, role_json, roles_json, users_json
+from etcdpy.v2.auth.model import AuthState, Permissions, Role
 from tests.support.http_fakes import Api, run
 
 
@@ -46,3 +46,23 @@ def test_names_with_an_underscore_are_listed_only_on_request(show_hidden: bool) 
     state.put_role(Role("_role"))
     assert users_json(state, show_hidden) == {"users": [{"user": "_user"}] if show_hidden else None}
     assert ("_role" in str(roles_json(state, show_hidden))) == show_hidden
+
+
+def test_a_user_is_shown_with_its_roles_and_their_permissions() -> None:
+    state = AuthState(lambda: None)
+    state.put_role(Role("app", Permissions(("/r",), ("/w",))))
+    state.put_user("ann", "hash", ("app",), None, None, True)
+    shown = {"role": "app", "permissions": {"kv": {"read": ("/r",), "write": ("/w",)}}}
+    assert one_user_json(state, "ann") == {"user": "ann", "roles": [shown]}
+
+
+def test_a_new_role_is_shown_with_the_empty_changes_that_it_was_sent_with() -> None:
+    shown = role_json(Role("app", Permissions(), Permissions((), None), Permissions(None, ())))
+    assert (shown["grant"], shown["revoke"]) == (
+        {"kv": {"read": (), "write": None}},
+        {"kv": {"read": None, "write": ()}},
+    )
+
+
+def test_null_in_the_place_of_the_patterns_means_none() -> None:
+    assert read_role(b'{"role":"app","permissions":{"kv":null},"grant":null}') == Role("app")

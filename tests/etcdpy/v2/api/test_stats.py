@@ -10,7 +10,7 @@ import pytest
 
 from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
-from etcdpy.v2.api.stats import Stats
+from etcdpy.v2.api.stats import Stats, go_duration
 from etcdpy.v2.store.store import Store
 from tests.support.headers import JSON, own_headers
 from tests.support.http_fakes import Api, FakeNode, run
@@ -72,3 +72,17 @@ def test_the_traffic_is_shown_for_each_direction_and_each_follower() -> None:
     assert shown["counts"] == {"fail": 4, "success": 3}
     latency = {"current": 8, "average": 8, "standardDeviation": 14**0.5, "minimum": 2, "maximum": 12}
     assert shown["latency"] == pytest.approx(latency)
+
+
+@pytest.mark.parametrize(("leader_changes", "clock_step", "uptime"), [(0, 5, "5s"), (0, -5, "0s"), (1, 5, "2s")])
+def test_the_uptime_begins_at_the_election_or_else_at_the_start(
+    leader_changes: int, clock_step: int, uptime: str
+) -> None:
+    node, wall_ns = FakeNode(Store()), Mock(side_effect=[100 * 10**9, (100 + clock_step) * 10**9])
+    node.leader_changes, node.lead_elected_at = leader_changes, 48.0
+    stats = Stats(ClusterService(node, lambda: 1.0), Store(), "name", TransportStats(), lambda: 50.0, wall_ns)
+    assert json.loads(asyncio.run(stats.of_self(Mock())).body)["leaderInfo"]["uptime"] == uptime
+
+
+def test_a_whole_minute_or_hour_is_shown_with_its_unit() -> None:
+    assert [go_duration(seconds * 10**9) for seconds in (59, 60, 3600)] == ["59s", "1m0s", "1h0m0s"]

@@ -244,3 +244,39 @@ def test_reading_and_writing_are_revoked_separately() -> None:
     auth.put_role(Role("app", Permissions(("/a", "/b"), ("/a", "/b"))))
     changed = auth.put_role(Role("app", revoke=Permissions(read=("/a",), write=("/b",))))
     assert changed.permissions == Permissions(read=("/b",), write=("/a",))
+
+
+@pytest.mark.parametrize("command", [RoleDelete("x"), user("ann", ["missing"])])
+def test_a_refused_first_change_of_a_role_or_a_new_user_uses_four_indexes(command: Any) -> None:
+    target = machine()
+    assert [type(result) for result in apply(target, command)] == [AuthError]
+    assert (target.store.index, target.auth.users) == (4, {})
+
+
+@pytest.mark.parametrize("deletion", [UserDelete("ann"), RoleDelete("app")])
+def test_a_deletion_uses_an_index_and_ends_the_remembered_decisions(deletion: Any) -> None:
+    target, heard = machine(), []
+    apply(target, role("app", ["/*"], ["/*"]), user("root"), user("ann", ["app"]), AuthEnable(False))
+    write = by("ann", Set("/a", "1", False, None, False))
+    (allowed,) = apply(target, write)
+    target.auth.on_change.append(lambda: heard.append(target.store.index))
+    assert apply(target, by("root", deletion), write) == [None, DENIED]
+    assert heard == [allowed.index + 1]
+
+
+@pytest.mark.parametrize("must_exist", [True, False])
+def test_an_unknown_role_is_granted_only_if_the_command_allows_it(must_exist: bool) -> None:
+    target = machine()
+    apply(target, user("ann"), UserPut("ann", "", None, ["missing"], None, must_exist))
+    assert bool(target.auth.user("ann").roles) != must_exist
+
+
+def test_granted_permissions_are_added_to_the_old_ones() -> None:
+    target = machine()
+    apply(target, role("app", ["/b"], []), RolePut("app", NOTHING, [["/a"], ["/c"]], None))
+    assert target.auth.role("app").permissions == Permissions(("/a", "/b"), ("/c",))
+
+
+def test_enabling_twice_is_refused() -> None:
+    results = apply(machine(), user("root"), AuthEnable(True), by("root", AuthEnable(True)))
+    assert results[-1] == AuthError(409, "already enabled")

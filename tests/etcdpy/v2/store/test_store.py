@@ -288,3 +288,22 @@ def test_a_path_with_ten_thousand_components() -> None:
     assert got == ["/d"] * 3
     assert store.next_deadline_ns() is None
     assert store.get("/", True, False, NOW).node.nodes is None
+
+
+def test_the_size_follows_updates_and_deleted_directories(store: Store) -> None:
+    before = store.bytes
+    put(store, "/tree/branch/a")
+    put(store, "/tree/b")
+    with_tree = store.bytes
+    store.update("/tree/b", "v123", None, False, NOW)
+    assert store.bytes == with_tree + 3
+    store.delete("/tree", True, True, NOW)
+    assert store.bytes == before
+
+
+def test_the_expired_nodes_of_all_times_are_counted(store: Store) -> None:
+    for ttl in (1, 1, 2):
+        store.create("/queue", "v", False, True, ttl * SECOND, NOW)
+    for seconds in (1, 2, 3):
+        store.expire(NOW + seconds * SECOND)
+    assert store.statistics()["expireCount"] == 3

@@ -85,3 +85,17 @@ def test_live_deadlines_are_not_examined_again_and_again() -> None:
     for deadline in deadlines[:100]:
         loaded.push(deadline)
     assert examined == []
+
+
+def test_no_single_push_examines_many_deadlines() -> None:
+    examined: list[Deadline] = []
+
+    def is_live(deadline: Deadline) -> bool:
+        examined.append(deadline)
+        return True
+
+    heap = TtlHeap(is_live)
+    for number in range(3000):
+        examined.clear()
+        heap.push((number, number, "/a"))
+        assert len(examined) < 10

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 import tracemalloc
+import weakref
 from contextlib import suppress
 
 import pytest
@@ -317,3 +318,22 @@ def test_the_end_of_a_watch_does_not_affect_watches_below_it() -> None:
     store.unwatch(above.watcher)
     put(store, "/d/k")
     assert below.heard == ["set /d/k"]
+
+
+def test_a_snapshot_does_not_repeat_the_events_that_a_watch_has_got() -> None:
+    store, ahead = Store(), Store()
+    client = Client(store, "/a")
+    for target in (store, store, ahead, ahead, ahead):
+        put(target, "/a")
+    snapshot.load(store, snapshot.dump(ahead))
+    assert client.indexes == [1, 2, 3]
+
+
+def test_an_ended_watch_refers_to_its_client_no_more() -> None:
+    """Such a cycle would stay in memory until the next full garbage collection."""
+    store = Store()
+    client = Client(store, "/a")
+    store.unwatch(client.watcher)
+    left = weakref.ref(client)
+    del client
+    assert left() is None

@@ -10,6 +10,7 @@ from etcdpy.http.responses import Response
 from etcdpy.v3.api.answers import MAX_LARGE_ANSWERS, Responder
 from etcdpy.v3.api.messages import RANGE_ANSWER
 from etcdpy.v3.store.record import Record
+from tests.support.simulated_time import in_simulated_time
 
 
 @pytest.mark.parametrize(("count", "keys_only"), [(5000, False), (5001, True)])
@@ -43,3 +44,19 @@ def test_only_a_limited_number_of_large_answers_wait() -> None:
         return [response.status for response in responses]
 
     assert asyncio.run(immediate_statuses()) == [429]
+
+
+def test_each_large_answer_goes_once_to_its_own_client(caplog: pytest.LogCaptureFixture) -> None:
+    answers = [{"kvs": [Record(key, b"x", 2, 2, 1, 0)] * 1500, "keys_only": False} for key in (b"a", b"b")]
+    responses: list[list[Response]] = [[], []]
+
+    async def scenario() -> None:
+        responder = Responder()
+        for answer, own in zip(answers, responses, strict=True):
+            responder.respond(RANGE_ANSWER, answer, own.append)
+        for _ in range(20):
+            await asyncio.sleep(0)
+
+    in_simulated_time(scenario())
+    assert [[one.body.decode() for one in own] for own in responses] == [[RANGE_ANSWER.encode(one)] for one in answers]
+    assert not caplog.records

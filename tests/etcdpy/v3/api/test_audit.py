@@ -14,7 +14,7 @@ from cluster.errors import RequestTimeout
 from tests.support.cluster import Cluster
 from tests.support.http_fakes import Api, request_bytes, run
 from tests.support.passwords import basic
-from tests.support.v3 import Refused, ask, call, enable_users, result
+from tests.support.v3 import Refused, ask, call, enable_users, refusal, result
 
 
 def changes(path: Path) -> list[tuple[str, str, str, int]]:
@@ -106,5 +106,15 @@ def test_the_root_of_v2_is_named(tmp_path: Path) -> None:
         await api.ask("PUT", "/v2/auth/enable")
         await result(api, "kv/put", {"key": "a"}, basic("root", "secret"))
         assert changes(tmp_path / "audit")[-1] == ("root", "v3/kv/put", "a", 2)
+
+    run(scenario, audit_log=str(tmp_path / "audit"))
+
+
+def test_a_transaction_has_a_line_for_each_executed_write_and_a_failed_write_has_none(tmp_path: Path) -> None:
+    async def scenario(api: Api) -> None:
+        operations = [{"request_range": {"key": "a"}}, {"request_put": {"key": "b"}}]
+        await result(api, "kv/txn", {"success": operations})
+        assert (await refusal(api, "kv/put", {"key": "c", "lease": 9}))[0] == 404
+        assert changes(tmp_path / "audit")[-1] == ("", "v3/kv/put", "b", 2)
 
     run(scenario, audit_log=str(tmp_path / "audit"))

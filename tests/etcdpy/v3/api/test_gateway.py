@@ -167,3 +167,11 @@ def test_streams_need_the_version_too(monkeypatch: pytest.MonkeyPatch) -> None:
         assert b"not capable" in (await ask(api, "lease/keepalive", {"ID": 7})).body
 
     run(scenario)
+
+
+def test_the_keys_and_values_of_a_request_may_be_as_large_as_the_limit() -> None:
+    async def scenario(api: Api) -> None:
+        answers = [await ask(api, "kv/put", {"key": "a", "value": "x" * size}) for size in (99, 100)]
+        assert [answer.status for answer in answers] == [200, 400]
+
+    run(scenario, max_request_bytes=100)

@@ -153,3 +153,11 @@ def test_a_renewal_is_checked_against_the_keys_that_the_member_does_not_know_yet
         assert (await renewal).status == 403
 
     run(scenario)
+
+
+def test_a_client_without_a_token_cannot_list_leases_even_if_there_are_none() -> None:
+    async def scenario(api: Api) -> None:
+        await enable_users(api)
+        assert await refusal(api, "lease/leases", {}) == (400, "user name is empty")
+
+    run(scenario)

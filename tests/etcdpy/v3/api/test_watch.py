@@ -420,3 +420,32 @@ def test_a_watch_from_the_present_revision_reports_progress_and_a_negative_one_i
             assert progress == {"revision": 2}
 
     run(scenario, experimental_watch_progress_notify_interval=0.01)
+
+
+def test_a_watch_keeps_the_id_that_its_client_chose() -> None:
+    async def scenario(api: Api) -> None:
+        async with watching(api, create(watch_id=70), create()) as stream:
+            assert [(await stream.next()).get("watch_id", 0) for _ in range(2)] == ["70", 0]
+
+    run(scenario)
+
+
+def test_progress_reports_do_not_pile_up_for_a_client_that_does_not_read() -> None:
+    async def scenario() -> None:
+        client = Client(watches=1, progress_seconds=1)
+        client.drained = asyncio.Event().wait  # type: ignore[method-assign, assignment]
+        await asyncio.sleep(100)
+        assert len(client.received) <= 2
+
+    in_simulated_time(scenario())
+
+
+def test_a_busy_watch_causes_no_early_progress_report_of_a_quiet_one() -> None:
+    async def scenario(api: Api) -> None:
+        async with watching(api, create("quiet", progress_notify=True), create("a")) as stream:
+            for _ in range(2):
+                await stream.next()
+            await put(api, "a")
+            assert await stream.changes() == [("PUT", "a", "1")]
+
+    run(scenario)

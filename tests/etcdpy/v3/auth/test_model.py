@@ -114,3 +114,7 @@ def test_a_command_from_before_a_change_is_refused(commands: list[Any]) -> None:
 def test_each_user_has_only_its_own_permissions() -> None:
     state = state_with(UserAdd("bob", "hash"))
     assert [rights(state, user) for user in ("ann", "bob", "root")] == [[READ], [], [READ, WRITE]]
+
+
+def test_disabling_twice_is_one_change() -> None:
+    assert state_with(AuthDisable(), AuthDisable()).revision == state_with(AuthDisable()).revision

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from etcdpy.v3.commands import DeleteRange, Put
+import sys
+
+from etcdpy.v3.commands import DeleteRange, Put, Range
 from etcdpy.v3.store.store import Store
 
 
@@ -48,3 +50,34 @@ def test_a_restored_backup_has_only_the_living_versions() -> None:
     store.delete_range(DeleteRange(b"b"))
     store.begin_again(100)
     assert (store.bytes, store.keys.compacted, len(store.keys.deleted)) == (size_of(last), store.revision, 0)
+
+
+def test_compaction_lets_go_of_old_versions_and_deleted_keys() -> None:
+    store, old, unused = Store(), bytes(range(9)), bytes(range(9))
+    for put in (Put(b"a", old), Put(b"b", old), Put(b"a", b"new")):
+        store.put(put)
+    del put
+    store.delete_range(DeleteRange(b"b"))
+    store.put(Put(b"c"))
+    compact(store)
+    assert (sys.getrefcount(old), len(store.keys.deleted)) == (sys.getrefcount(unused), 0)
+
+
+def test_a_restored_backup_lets_go_of_old_versions_and_continues_with_the_next_revision() -> None:
+    store = Store()
+    store.put(Put(b"a", b"old"))
+    store.put(Put(b"a", b"new"))
+    store.begin_again(100)
+    assert store.keys.living[b"a"].previous is None
+    assert store.put(Put(b"b")).revision == store.revision == 104
+    assert [record.value for record in store.range(Range(b"a", b"c", revision=103)).records] == [b"new"]
+
+
+def test_a_key_that_was_deleted_and_created_again_is_read_once_at_old_revisions() -> None:
+    store = Store()
+    store.put(Put(b"a", b"first"))
+    store.delete_range(DeleteRange(b"a"))
+    store.put(Put(b"a", b"second"))
+    store.put(Put(b"b"))
+    reads = [store.range(Range(b"a", b"b", revision=revision)) for revision in (2, 3, 4)]
+    assert [[record.value for record in read.records] for read in reads] == [[b"first"], [], [b"second"]]

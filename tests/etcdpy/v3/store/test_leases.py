@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
+from etcdpy.v3.commands import DeleteRange, Put
+from etcdpy.v3.errors import RequestError
 from etcdpy.v3.store.leases import Leases
+from etcdpy.v3.store.store import Store
 
 SECOND = 10**9
 
@@ -33,3 +38,36 @@ def test_a_lease_with_a_moved_deadline_is_due_then_and_can_be_removed() -> None:
     assert [leases.due(now * SECOND, 0, 0, 10) for now in (59, 60, 61)] == [[], [7], [7]]
     leases.remove(lease)
     assert leases.due(200 * SECOND, 0, 0, 10) == []
+
+
+def test_a_renewed_lease_is_due_at_its_new_deadline() -> None:
+    leases = Leases()
+    leases.grant(7, 10, 100 * SECOND)
+    leases.renew([7], 105 * SECOND)
+    assert [leases.due(now * SECOND, 0, 0, 10) for now in (110, 114, 115)] == [[], [], [7]]
+
+
+def test_a_lease_ends_only_the_keys_that_it_still_has_in_one_revision() -> None:
+    store = Store()
+    for id in (7, 8):
+        store.grant_lease(id, 10, 0)
+    for key in (b"kept", b"moved", b"freed", b"deleted"):
+        store.put(Put(key, b"", 7))
+    store.delete_range(DeleteRange(b"deleted"))
+    for put in (Put(b"moved", b"", 8), Put(b"freed"), Put(b"deleted")):
+        store.put(put)
+    revision = store.revision
+    store.revoke_lease(7)
+    assert {record.key for record in store.keys.living.values()} == {b"moved", b"freed", b"deleted"}
+    assert store.revision == revision + 1
+
+
+def test_a_put_with_an_unknown_lease_changes_nothing() -> None:
+    store = Store()
+    store.grant_lease(7, 10, 0)
+    store.put(Put(b"a", b"", 7))
+    size = store.bytes
+    for key in (b"a", b"new"):
+        with pytest.raises(RequestError, match="lease not found"):
+            store.put(Put(key, b"", 9))
+    assert (store.bytes, store.keys.leases.existing(7).keys) == (size, {b"a"})

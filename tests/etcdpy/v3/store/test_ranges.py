@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import pytest
 
-from etcdpy.v3.commands import DeleteRange, Put, Range
+from etcdpy.v3.commands import DeleteRange, Put, Range, Txn
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.store.store import Store
+from tests.etcdpy.v3.store.model import within
 
 
 def store_with(*puts: Put) -> Store:
@@ -58,3 +61,20 @@ def test_a_hash_needs_a_revision_that_can_be_read_until_its_end() -> None:
     ):
         with pytest.raises(RequestError, match=reason):
             ask()
+
+
+def test_each_revision_from_the_compacted_to_the_newest_one_can_be_read_and_counted() -> None:
+    store, states = Store(), {1: set[bytes]()}
+    for key in (b"a", b"b", b"c", b"b", b"d", b"a", b"b", b"e"):  # creates the key, or deletes it
+        store.txn(Txn([], [DeleteRange(key) if key in states[store.revision] else Put(key)], []))
+        states[store.revision] = states[store.revision - 1] ^ {key}
+    store.compact(3)
+    for revision, (key, end) in product(range(3, 10), [(b"b", b""), (b"b", b"d"), (b"a", b"\0")]):
+        read = Range(key, end, limit=1, revision=revision)
+        keys = sorted(one for one in states[revision] if within(one, key, end))
+        assert store.range(read._replace(count_only=True)).count == store.range(read).count == len(keys)
+        assert [record.key for record in store.range(read).records] == keys[:1]
+        assert store.txn(Txn([], [read], [])).succeeded
+        assert store.hash(revision).revision == revision
+    with pytest.raises(RequestError, match="has been compacted"):
+        store.compact(3)

@@ -9,7 +9,7 @@ import msgpack
 import pytest
 
 from etcdpy.snapshot_rows import PIECE_BYTES, SnapshotFormatError
-from etcdpy.v3.commands import DeleteRange, Put
+from etcdpy.v3.commands import DeleteRange, Put, Range, Txn
 from etcdpy.v3.store.snapshot import dump, load
 from etcdpy.v3.store.store import Store
 
@@ -62,3 +62,20 @@ def test_a_large_value_is_saved_in_small_pieces() -> None:
     pieces = list(dump(store.keys))
     assert max(map(len, pieces)) <= PIECE_BYTES
     assert load(pieces).living[b"a"].value == value
+
+
+def test_a_loaded_store_has_the_same_size_order_and_leases() -> None:
+    store = Store()
+    store.grant_lease(7, 60, 0)
+    for put in (Put(b"c", b"1"), Put(b"a", b"22", 7), Put(b"gone"), Put(b"b")):
+        store.put(put)
+    store.txn(Txn([], [DeleteRange(b"gone"), Put(b"b", b"333")], []))
+    store.compact(store.revision)
+    store.revoke_lease(7)
+    store.trim(100)
+    loaded = Store()
+    loaded.restore(load(dump(store.keys)))
+    assert (loaded.bytes, loaded.keys.living_bytes) == (store.bytes, store.keys.living_bytes)
+    assert len(loaded.keys.leases) == 0
+    for revision, keys in ((0, [b"b", b"c"]), (store.keys.compacted, [b"a", b"b", b"c"])):
+        assert [record.key for record in loaded.range(Range(b"a", b"z", revision=revision)).records] == keys

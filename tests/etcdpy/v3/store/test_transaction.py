@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
-from etcdpy.v3.commands import Compare, CompareResult, CompareTarget, Put, Range, Txn
+from etcdpy.v3.commands import Compare, CompareResult, CompareTarget, DeleteRange, Put, Range, Txn
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.store.store import Store
 
@@ -43,3 +45,26 @@ def test_the_largest_limit_works_for_old_revisions(store: Store) -> None:
 )
 def test_unknown_numbers_in_a_comparison_stop_no_member(store: Store, target: int, result: int, holds: bool) -> None:
     assert store.txn(Txn([Compare(b"1", b"", target, result, 5)], [], [])).succeeded == holds
+
+
+def test_the_visits_of_nested_transactions_add_up(store: Store) -> None:
+    with pytest.raises(RequestError, match="too many operations"):
+        store.txn(Txn([], [], [Txn([], [ALL] * 2, [])] * 64))
+
+
+@pytest.mark.parametrize(
+    ("operations", "reason"),
+    [
+        ([Put(b"b", b"", 9)], "lease not found"),
+        ([Put(b"b", ignore_value=True)], "key not found"),
+        ([DeleteRange(b"a"), Txn([], [Put(b"a", ignore_lease=True)], [])], "key not found"),
+        ([Range(b"a", revision=99)], "future revision"),
+    ],
+)
+def test_a_transaction_that_would_fail_in_the_middle_changes_nothing(operations: list[Any], reason: str) -> None:
+    store = Store()
+    store.put(Put(b"a"))
+    with pytest.raises(RequestError, match=reason):
+        store.txn(Txn([], [Put(b"first"), *operations], []))
+    assert [record.key for record in store.range(ALL).records] == [b"a"]
+    assert store.txn(Txn([], [Put(b"next")], [])).revision == 3

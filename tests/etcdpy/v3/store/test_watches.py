@@ -7,7 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcdpy.v3.commands import DeleteRange, Put
+from etcdpy.v3.commands import DeleteRange, Put, Txn
+from etcdpy.v3.errors import RequestError
 from etcdpy.v3.store.store import Store
 from etcdpy.v3.store.watcher import Watcher
 
@@ -57,3 +58,55 @@ def test_ended_watches_leave_nothing_in_memory() -> None:
     finally:
         tracemalloc.stop()
     assert used < 40_000
+
+
+def test_a_watch_may_be_ended_twice() -> None:
+    store = Store()
+    store.watch(watcher := Watcher(b"a", b"", 0, int))
+    store.unwatch(watcher)
+    store.unwatch(watcher)
+    assert store.watches.count == 0
+
+
+def test_a_range_that_ends_where_it_begins_cannot_be_watched() -> None:
+    with pytest.raises(RequestError, match="range is empty"):
+        Store().watch(Watcher(b"a", b"a", 0, int))
+
+
+def test_a_watch_of_a_future_revision_begins_there_within_a_snapshot() -> None:
+    store, leader = Store(), Store()
+    store.watch(watcher := Watcher(b"a", b"", 4, int))
+    assert not watcher.unread
+    for _ in range(4):
+        leader.put(Put(b"a"))
+    store.restore(leader.keys)
+    assert [event.record.mod_revision for event in store.read_events(watcher).events] == [4, 5]
+
+
+def test_the_previous_pair_of_an_event_is_from_before_its_transaction() -> None:
+    store = Store()
+    store.put(Put(b"a", b"before"))
+    store.watch(watcher := Watcher(b"a", b"", 0, int, prev_kv=True))
+    store.txn(Txn([], [Txn([], [Put(b"a", b"within")], []), Txn([], [DeleteRange(b"a")], [])], []))
+    assert [event.previous and event.previous.value for event in store.read_events(watcher).events] == [b"before"] * 2
+
+
+def test_the_last_portion_of_a_watch_may_be_a_single_revision() -> None:
+    store = Store()
+    store.watch(watcher := Watcher(b"a", b"c", 0, int))
+    for _ in range(5):
+        store.put(Put(b"a"))
+    store.put(Put(b"c"))
+    store.put(Put(b"b"))
+    portions = [store.watches.read(watcher, store.keys, revisions=6).events for _ in range(2)]
+    assert [[event.record.key for event in events] for events in portions] == [[b"a"] * 5, [b"b"]]
+
+
+def test_an_event_of_the_compacted_revision_has_no_previous_pair_even_before_the_memory_is_freed() -> None:
+    """Members free their memory at different times, but must give the same answers."""
+    store = Store()
+    for _ in range(3):
+        store.put(Put(b"a"))
+    store.compact(3)
+    store.watch(watcher := Watcher(b"a", b"", 3, int, prev_kv=True))
+    assert [event.previous is None for event in store.read_events(watcher).events] == [True, False]
