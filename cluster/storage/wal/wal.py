@@ -27,7 +27,7 @@ from cluster.storage.wal.record import (
     encode_save,
     record_bytes,
 )
-from cluster.storage.wal.repair import Metadata, ReplayedLog, Tail, cut_torn_tail, list_segments, read_log, write_again
+from cluster.storage.wal.repair import Metadata, ReplayedLog, Tail, cut_torn_tail, list_segments, write_again
 from cluster.storage.wal.segment import ROOM_STEP_BYTES, SUFFIX, TEMPORARY_SUFFIX, SegmentFile, SegmentName
 from raft.messages import Entry, HardState
 
@@ -121,19 +121,10 @@ class WAL:
         )
 
     @classmethod
-    def open(
-        cls, disk: Disk, directory: str, *, after: int = 0, segment_bytes: int = SEGMENT_BYTES
-    ) -> tuple[WAL, ReplayedLog]:
-        """Reads the log, and removes a torn write. Returns only entries after index `after`. Raises CorruptLog,
-        DiskFull, StorageFailed."""
-        replayed, tail = read_log(disk, directory, after)
-        return cls.resume(disk, directory, replayed, tail, segment_bytes=segment_bytes), replayed
-
-    @classmethod
     def resume(
         cls, disk: Disk, directory: str, replayed: ReplayedLog, tail: Tail, *, segment_bytes: int = SEGMENT_BYTES
     ) -> WAL:
-        """Opens the log after `read_log`. Raises DiskFull, StorageFailed, OSError."""
+        """Opens the log after `read_log`, and removes a torn write. Raises DiskFull, StorageFailed, OSError."""
         path = os.path.join(directory, str(tail.segments[-1]))
         if tail.torn is not None:
             copy = cut_torn_tail(disk, path, tail.offset)
@@ -164,17 +155,6 @@ class WAL:
             self._next.close()
 
     # Writing.
-
-    def save(
-        self,
-        hard_state: HardState | None,
-        entries: Sequence[Entry] = (),
-        mark: Mark | None = None,
-        *,
-        sync: bool = True,
-    ) -> None:
-        """Calls `prepare` and `write`."""
-        self.write(self.prepare(hard_state, entries, mark), sync=sync)
 
     def prepare(self, hard_state: HardState | None, entries: Sequence[Entry], mark: Mark | None = None) -> Batch:
         """Encodes a save for `write`. The mark comes before the entries. Raises RecordTooLarge, StorageFailed."""
@@ -293,11 +273,15 @@ class WAL:
     @property
     def needs_room(self) -> bool:
         """Whether `make_room` should be called."""
-        current, end = self._current, self._segment_bytes
-        if current.allocated < min(self._offset + ROOM_AHEAD_BYTES, end):
+        if self._current_is_short:
             return True
+        end = self._segment_bytes
         near_end = self._offset + ROOM_AHEAD_BYTES >= end
         return near_end and (self._next is None or self._next.allocated < min(ROOM_AHEAD_BYTES, end))
+
+    @property
+    def _current_is_short(self) -> bool:
+        return self._current.allocated < min(self._offset + ROOM_AHEAD_BYTES, self._segment_bytes)
 
     def make_room(self) -> None:
         """Prepares one step of space in this segment or the next one. Blocks. Errors are only recorded in `full` and
@@ -306,10 +290,10 @@ class WAL:
         if self.failed is not None:
             return
         try:
-            if self.needs_room:
-                is_short = self._current.allocated < min(self._offset + ROOM_AHEAD_BYTES, self._segment_bytes)
-                file = self._current if is_short else (self._next or self._create_next())
-                file.extend()
+            if self._current_is_short:
+                self._current.extend()
+            elif self.needs_room:
+                (self._next or self._create_next()).extend()
             self.full = False
         except DiskFull:
             self.full = True

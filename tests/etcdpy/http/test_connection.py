@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import gzip
+import weakref
 from collections.abc import Callable, Iterator
 from unittest.mock import Mock
 
@@ -23,7 +25,7 @@ from etcdpy.http.connection import (
     Sent,
     Server,
 )
-from etcdpy.http.request import Request
+from etcdpy.http.request import BodyTooLarge, Request
 from etcdpy.http.responses import Response
 from etcdpy.http.stream import Client
 from etcdpy.http.wire import Framing
@@ -299,3 +301,89 @@ def test_the_number_of_headers_is_limited(count: int, status: int) -> None:
             assert statuses(transport) == [status]
 
     in_simulated_time(scenario())
+
+
+class EndlessStream:
+    headers = ""
+
+    async def send(self, client: Client, framing: Framing) -> bool:
+        return await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize(("path", "seconds"), [("/", 0), ("/watch", 0), ("/slow", 2)])
+def test_a_shutdown_waits_for_a_response_but_not_for_an_idle_connection_or_a_stream(path: str, seconds: int) -> None:
+    async def answer(request: Request) -> Response | EndlessStream:
+        return EndlessStream() if path == "/watch" else await asyncio.sleep(seconds + 1, Response(200, ""))
+
+    async def scenario() -> None:
+        loop, server = (
+            asyncio.get_running_loop(),
+            Server(App({"/": Route((), answer)}).serve, waiting_bytes.WaitingBytes()),
+        )
+        connection = server()
+        transport = Mock(
+            spec=asyncio.Transport, is_closing=lambda: False, get_write_buffer_size=lambda: 0, get_extra_info={}.get
+        )
+        transport.close.side_effect = lambda: loop.call_soon(connection.connection_lost, None)
+        connection.connection_made(transport)
+        connection.data_received(request_bytes("GET", path, closes=False))
+        await asyncio.sleep(1.1)
+        begun = loop.time()
+        await server.shutdown(60)
+        assert (round(loop.time() - begun), statuses(transport), transport.close.called) == (seconds, [200], True)
+
+    in_simulated_time(scenario())
+
+
+def test_a_connection_that_is_lost_within_a_head_leaves_the_memory_at_once() -> None:
+    async def scenario() -> None:
+        server = Server(read_body, waiting_bytes.WaitingBytes())
+        connection, used_by_it = server(), weakref.ref(server.waiting)
+        connection.connection_made(Mock(spec=asyncio.Transport))
+        connection.data_received(HEAD[:9])
+        connection.connection_lost(None)
+        del server, connection
+        await asyncio.sleep(HEAD_SECONDS / 10)
+        gc.collect()
+        assert used_by_it() is None
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("extra", "stays_open"), [({}, True), ({"sslcontext": Mock()}, False)])
+def test_only_a_connection_without_tls_can_be_half_closed(extra: dict[str, Mock], stays_open: bool) -> None:
+    """With TLS, asyncio would log a warning for each such client."""
+
+    async def scenario() -> None:
+        connection = Server(read_body, waiting_bytes.WaitingBytes())()
+        connection.connection_made(Mock(spec=asyncio.Transport, get_extra_info=extra.get))
+        connection.data_received(HEAD)
+        assert connection.eof_received() is stays_open  # type: ignore[func-returns-value]
+        connection.connection_lost(None)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("size", "is_read"), [(9, True), (10, False)])
+@pytest.mark.parametrize(
+    "form",
+    ["Content-Length: {size}\r\n\r\n{body}", "Transfer-Encoding: chunked\r\n\r\n{size:x}\r\n{body}\r\n0\r\n\r\n"],
+    ids=["length", "chunks"],
+)
+def test_a_body_may_be_as_large_as_its_limit(form: str, size: int, is_read: bool) -> None:
+    bodies: list[bytes] = []
+
+    async def read(request: web.BaseRequest) -> web.StreamResponse:
+        with contextlib.suppress(BodyTooLarge):
+            bodies.append(await Exchange(request).read(limit=9))
+        return Sent(keep_alive=False)
+
+    async def scenario() -> None:
+        connection = Server(read, waiting_bytes.WaitingBytes())()
+        connection.connection_made(Mock(spec=asyncio.Transport))
+        connection.data_received(b"PUT / HTTP/1.1\r\nHost: x\r\n" + form.format(size=size, body="a" * size).encode())
+        await asyncio.sleep(1)
+        connection.connection_lost(None)
+
+    in_simulated_time(scenario())
+    assert bodies == [b"a" * size] * is_read

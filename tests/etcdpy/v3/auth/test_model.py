@@ -24,24 +24,9 @@ from etcdpy.v3.commands import (
     UserRevokeRole,
 )
 from etcdpy.v3.errors import ErrorKind, RequestError
+from tests.etcdpy.v3.auth.states import state_with
 
 READ, WRITE, READWRITE = PermissionKind
-SET_UP = (
-    UserAdd("root", "hash"),
-    UserGrantRole("root", "root"),
-    RoleAdd("app"),
-    RoleGrantPermission("app", READ, b"a", b""),
-    UserAdd("ann", "hash"),
-    UserGrantRole("ann", "app"),
-    AuthEnable(b"secret"),
-)
-
-
-def state_with(*commands: Any) -> AuthState:
-    state = AuthState()
-    for command in (*SET_UP, *commands):
-        state.change(command)
-    return state
 
 
 def rights(state: AuthState, user: str = "ann", key: bytes = b"a") -> list[PermissionKind]:
@@ -129,3 +114,7 @@ def test_a_command_from_before_a_change_is_refused(commands: list[Any]) -> None:
 def test_each_user_has_only_its_own_permissions() -> None:
     state = state_with(UserAdd("bob", "hash"))
     assert [rights(state, user) for user in ("ann", "bob", "root")] == [[READ], [], [READ, WRITE]]
+
+
+def test_disabling_twice_is_one_change() -> None:
+    assert state_with(AuthDisable(), AuthDisable()).revision == state_with(AuthDisable()).revision
