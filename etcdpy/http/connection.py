@@ -341,11 +341,6 @@ class Server(web.Server):
         super().__init__(handler, handler_cancellation=True)
         self.waiting = waiting
 
-    async def shutdown(self, timeout: float | None = None) -> None:  # noqa: ASYNC109  # aiohttp's signature
-        """Closes idle connections at once. Only connections with a request get the time of `timeout`."""
-        self.pre_shutdown()
-        await super().shutdown(timeout)
-
     def __call__(self) -> web.RequestHandler:
         return Connection(
             self,

@@ -74,18 +74,6 @@ def test_the_unfinished_heads_of_all_ports_have_one_limit(monkeypatch: pytest.Mo
     run(scenario)
 
 
-def test_a_stopping_server_does_not_wait_for_idle_connections() -> None:
-    async def scenario() -> None:
-        server, transport = Server(read_body, waiting_bytes.WaitingBytes()), Mock(spec=asyncio.Transport)
-        server().connection_made(transport)
-        await asyncio.sleep(1)
-        await server.shutdown(timeout=4)
-        assert transport.close.called
-        assert asyncio.get_running_loop().time() == 1
-
-    in_simulated_time(scenario())
-
-
 def test_a_refused_web_page_loses_its_connection() -> None:
     async def scenario(api: Api) -> None:
         request = request_bytes("POST", "/v2/keys/a", "value=1", headers="Origin: http://evil.test\r\n", closes=False)
