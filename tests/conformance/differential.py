@@ -20,13 +20,12 @@ from typing import Any, NamedTuple
 from .generator import Generator
 from .normalise import same
 from .scenario import Step
-from .servers import Server, etcd, etcdpy, get
+from .servers import Server, etcd, etcdpy, get, write_often
 from .session import Session
 from .wire import Closed
 
 HISTORY = 1000
 CATCH_UP_SECONDS = 2.0
-SETTLE_SECONDS = 0.15
 SHRINK_SECONDS = 60.0
 SHOWN_CHARACTERS = 1000
 
@@ -62,9 +61,7 @@ class Pair:
         """Write to the server with the lower index until both are equal, and then `extra` times to each."""
         indexes = [int(get(server.address, "/v2/keys/").header("X-Etcd-Index") or 0) for server in self._servers]
         for server, index in zip(self._servers, indexes, strict=True):
-            with Session(server) as session:
-                for _ in range(max(indexes) - index + extra):
-                    session.ask("PUT /v2/keys/padding value=x")
+            write_often(server, "/padding", max(indexes) - index + extra)
 
     def compare(self, steps: Sequence[Step]) -> Difference | None:
         """Run the steps on both servers and return the first difference."""

@@ -17,6 +17,7 @@ from .wire import Answer, Closed, Wire
 ETCD = shutil.which("etcd")
 NO_ETCD = "no `etcd` on PATH (apt-get install etcd-server): the live comparison with the real server can't run"
 FLAGS = ("--heartbeat-interval=20", "--election-timeout=200")
+REQUESTS_AT_ONCE = 100
 
 
 class Server(NamedTuple):
@@ -48,7 +49,7 @@ def etcd(*flags: str) -> Iterator[Server]:
     """Run the real etcd with the v2 API on."""
     if ETCD is None:
         raise FileNotFoundError(NO_ETCD)
-    with _running([ETCD, "--enable-v2=true"], flags) as server:
+    with _running([ETCD, "--enable-v2=true", "--unsafe-no-fsync"], flags) as server:
         yield server
 
 
@@ -84,6 +85,17 @@ def _describe(address: tuple[str, int], peer_address: tuple[str, int]) -> Server
     answer = get(address, "/v2/members")
     member_id = json.loads(answer.body)["members"][0]["id"]
     return Server(address, peer_address, member_id, answer.header("X-Etcd-Cluster-Id") or "")
+
+
+def write_often(server: Server, key: str, times: int) -> None:
+    """Set the key so many times. This is quick, because many requests are sent before the first answer is read."""
+    request = f"PUT /v2/keys{key}?value=x HTTP/1.1\r\nHost: {HOST}\r\n\r\n".encode()
+    with contextlib.closing(Wire(server.address)) as wire:
+        for done in range(0, times, REQUESTS_AT_ONCE):
+            count = min(REQUESTS_AT_ONCE, times - done)
+            wire.send(request * count)
+            for _ in range(count):
+                assert wire.read_answer().status in ("200 OK", "201 Created")
 
 
 def get(address: tuple[str, int], target: str) -> Answer:

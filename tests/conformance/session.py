@@ -202,8 +202,10 @@ class Session:
 
     def _do_repeat(self, rest: str) -> Iterator[str]:
         times, question = rest.split(" ", 1)
+        request = self._request(question, [])
         for _ in range(int(times)):
-            self.ask(question)
+            self._plain.send(request)
+            self._remember(self._plain.read_answer())
         return iter(())
 
     def _do_sleep(self, seconds: str) -> Iterator[str]:

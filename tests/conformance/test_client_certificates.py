@@ -164,7 +164,9 @@ def test_certificates_and_passwords_give_the_right_permissions(kind: str, tmp_pa
             if not guests:
                 server.shut_guests_out()
             cells = list(itertools.product(IDENTITIES, REQUESTS))
-            for identity, (method, target) in cells[::4] if kind == "etcd" else cells:  # etcd is slow with passwords
+            if kind == "etcd":  # it is slow with passwords; the sample has every identity and every request
+                cells = cells[:: len(IDENTITIES)]
+            for identity, (method, target) in cells:
                 allowed = may(IDENTITIES[identity][2], method, target, guests)
                 status = server.status(identity, method, target)
                 assert (status != 401) is allowed, (guests, identity, method, target, status)

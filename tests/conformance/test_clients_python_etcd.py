@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import etcd
 import pytest
 
-from .servers import Server
+from .servers import Server, write_often
 
 
 @pytest.fixture
@@ -121,10 +121,9 @@ def test_watches(client: etcd.Client) -> None:
         client.watch("/quiet", timeout=0.2)
 
 
-def test_a_watch_of_a_deleted_index(client: etcd.Client) -> None:
+def test_a_watch_of_a_deleted_index(client: etcd.Client, live: Server) -> None:
     first = client.write("/w/a", "1")
-    for _ in range(1001):
-        client.write("/w/b", "x")
+    write_often(live, "/w/b", 1001)
     with pytest.raises(etcd.EtcdEventIndexCleared) as failure:
         client.watch("/w/a", index=first.modifiedIndex)
     assert failure.value.payload["index"] == first.modifiedIndex + 1001

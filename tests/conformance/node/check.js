@@ -2,6 +2,7 @@
 'use strict';
 
 const assert = require('assert');
+const net = require('net');
 const util = require('util');
 const Etcd = require('node-etcd');
 
@@ -64,9 +65,18 @@ async function watches() {
   expiring.stop();
 }
 
+// Without node-etcd, which needs several seconds for it.
+function writeOften(key, times) {
+  const { hostname, port } = new URL(process.argv[2]);
+  const head = `PUT /v2/keys/${key}?value=x HTTP/1.1\r\nHost: ${hostname}\r\n`;
+  const socket = net.connect(port, hostname).resume();
+  socket.write(`${head}\r\n`.repeat(times - 1) + `${head}Connection: close\r\n\r\n`);
+  return event(socket, 'close');
+}
+
 async function clearedIndex() {
   const { node } = (await call('set', 'old', 'x')).body;
-  for (let count = 0; count < 1001; count += 1) await call('set', 'busy', 'x');
+  await writeOften('busy', 1001);
   await fails(401, call('watchIndex', 'old', node.modifiedIndex));
   const watcher = etcd.watcher('old', node.modifiedIndex);
   await event(watcher, 'resync');

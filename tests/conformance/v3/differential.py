@@ -149,7 +149,7 @@ def both() -> Iterator[tuple[Server, Server]]:
     """New members with empty stores."""
     assert ETCD_V3.exists(), NO_ETCD_V3
     with (
-        Cluster(1, program=[str(ETCD_V3)], flags=FLAGS) as etcd,
+        Cluster(1, program=[str(ETCD_V3)], flags=[*FLAGS, "--unsafe-no-fsync"]) as etcd,
         Cluster(1, flags=FLAGS) as etcdpy,
         Server(etcd.endpoints[0]) as one,
         Server(etcdpy.endpoints[0]) as other,

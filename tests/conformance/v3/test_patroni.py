@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -27,6 +28,8 @@ AS_ANOTHER_USER: Final = ("unshare", "--user", "--map-user=1000", "--map-group=1
 """PostgreSQL refuses to run as root."""
 
 SECONDS: Final = 60
+PAUSE_SECONDS: Final = 0.1
+"""Each question for a role costs Patroni and PostgreSQL some work, so the test doesn't ask more often."""
 PASSWORDS: Final = {
     "superuser": {"username": "postgres", "password": "p"},
     "replication": {"username": "replicator", "password": "r"},
@@ -66,12 +69,14 @@ class Server:
                 "bin_dir": str(PROGRAMS),
                 "authentication": PASSWORDS,
                 "parameters": {"unix_socket_directories": str(self.directory), "fsync": "off"},
+                "basebackup": ["no-sync", {"checkpoint": "fast"}],
             },
         }
 
     @property
     def role(self) -> str:
         """`primary` or `replica`, if the server works."""
+        time.sleep(PAUSE_SECONDS)
         try:
             with urlopen(self.url, timeout=2) as answer:
                 found = json.load(answer)
@@ -91,8 +96,10 @@ class Server:
             cursor = connection.execute(text)
             return cursor.fetchone() if cursor.description else None
 
-    def stop(self) -> None:
+    def ask_to_stop(self) -> None:
         self._process.terminate()
+
+    def wait(self) -> None:
         try:
             self._process.wait(20)
         finally:
@@ -104,8 +111,10 @@ def servers() -> Iterator[list[Server]]:
     with Cluster(3) as etcd, reserved_ports(4) as ports, ExitStack() as stack:
         started = [Server(name, etcd, ports[2 * i], ports[2 * i + 1]) for i, name in enumerate(("one", "two"))]
         for server in started:
-            stack.callback(server.stop)
+            stack.callback(server.wait)
         yield started
+        for server in started:
+            server.ask_to_stop()
 
 
 @pytest.mark.timeout(200)
