@@ -14,7 +14,7 @@ from tests.support import forking
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
 
-REAL_STARTS = ("docker", "e2e/test_kill.py", "e2e/test_process.py", "faults", "jepsen", "security")
+REAL_STARTS = ("docker", "faults", "jepsen", "security")
 """In these folders and files, each member is a newly started program."""
 
 

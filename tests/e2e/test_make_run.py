@@ -127,12 +127,15 @@ def test_make_run_stops_at_ctrl_c_and_keeps_the_data(checkout: tuple[Path, list[
 
 @pytest.mark.parametrize("rest", ["; exit", " | cat"], ids=["directly", "through a pipe"])
 def test_closing_the_terminal_ends_the_members_and_the_compiler(checkout: tuple[Path, list[str]], rest: str) -> None:
-    directory, urls = checkout
+    """Real members are not needed for this. The test above shows that they end when honcho tells them to."""
+    directory, _ = checkout
+    (directory / "Procfile").write_text(
+        "".join(f"infra{number}: echo ready; exec sleep 1000\n" for number in (1, 2, 3))
+    )
+    command = f"make --old-file=.venv/ready --old-file=pki/issued run{rest}"
     try:
-        with Terminal(
-            ["env", f"--chdir={directory}", "sh", "-c", f"make --old-file=.venv/ready run{rest}"]
-        ) as terminal:
-            wait_until_healthy(directory, urls, terminal)
+        with Terminal(["env", f"--chdir={directory}", "sh", "-c", command]) as terminal:
+            wait_until(lambda: terminal.shown.count("| ready") == 3, terminal)
             wait_until_compiling(directory, terminal)
         wait_until(lambda: processes(directory) == {}, terminal)
     finally:

@@ -20,9 +20,8 @@ pytestmark = pytest.mark.skipif(ETCD is None, reason=NO_ETCD)
 
 
 @pytest.fixture(params=["from etcd", "to etcd"])
-def clusters(request: pytest.FixtureRequest) -> Iterator[tuple[Cluster, Cluster]]:
-    with etcd_cluster() as etcd, Cluster(1, flags=["--bcrypt-cost=4"]) as etcdpy:
-        yield (etcd, etcdpy) if request.param == "from etcd" else (etcdpy, etcd)
+def clusters(request: pytest.FixtureRequest, etcd: Cluster, etcdpy: Cluster) -> tuple[Cluster, Cluster]:
+    return (etcd, etcdpy) if request.param == "from etcd" else (etcdpy, etcd)
 
 
 @pytest.fixture
@@ -33,7 +32,7 @@ def etcd() -> Iterator[Cluster]:
 
 @pytest.fixture
 def etcdpy() -> Iterator[Cluster]:
-    with Cluster(1) as cluster:
+    with Cluster(1, flags=["--bcrypt-cost=4"]) as cluster:
         yield cluster
 
 
@@ -79,6 +78,14 @@ def writing(cluster: Cluster) -> Iterator[None]:
         thread.join()
 
 
+def wait_for_writes(cluster: Cluster, count: int) -> None:
+    def index() -> int:
+        return int(cluster.members[0].get("/missing").json["index"])
+
+    first = index()
+    eventually(lambda: index() >= first + count, f"{count} writes")
+
+
 def test_a_live_cluster_moves(clusters: tuple[Cluster, Cluster]) -> None:
     """Everything that can be in a store arrives, although the mirror is killed several times."""
     source, destination = clusters
@@ -93,10 +100,10 @@ def test_a_live_cluster_moves(clusters: tuple[Cluster, Cluster]) -> None:
         for number in range(300):
             here.set(f"/many/{number}", str(number))
         with writing(source):
-            for seconds in (0.6, 1.0, 1.4):
+            for writes in (1, 100, 299):  # it is killed before, during and after its first copy
                 with Mirror(source, destination, "--hidden", "/_hidden"):
-                    time.sleep(seconds)  # and kill it
-                here.delete(f"/many/{seconds * 10:.0f}")
+                    wait_for_writes(destination, writes)
+                here.delete(f"/many/{writes}")
         with Mirror(source, destination, "--hidden", "/_hidden") as mirror:
             with writing(source):
                 mirror.wait_until_it_follows()

@@ -8,7 +8,6 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,6 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from etcdpy.testing.cluster import PROGRAM
+from tests.support import forking
 from tests.support.cluster import Cluster, Member, clean_environment, eventually
 
 STRACE = shutil.which("strace")
@@ -23,14 +24,7 @@ STOP_SECONDS = 5.0
 
 
 def etcdpy(*arguments: str, **variables: str) -> tuple[int, str, str]:
-    done = subprocess.run(
-        [sys.executable, "-m", "etcdpy", *arguments],
-        env={**clean_environment(), **variables},
-        capture_output=True,
-        text=True,
-        timeout=20,
-        check=False,
-    )
+    done = forking.run(*PROGRAM, *arguments, env=clean_environment() | variables)
     return done.returncode, done.stdout, done.stderr
 
 
@@ -86,6 +80,7 @@ def cluster(started: Cluster) -> Cluster:
 
 
 def test_a_data_directory_in_use_gives_one_line_and_exit_code_2(cluster: Cluster) -> None:
+    """The second member is no fork, so that this test also sees all output of the imports."""
     first = cluster.members[0]
     second = subprocess.run(
         first.command, env=first.environment, capture_output=True, text=True, timeout=20, check=False

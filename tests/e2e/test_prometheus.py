@@ -194,7 +194,9 @@ def test_each_alert_fires_for_its_reason(tmp_path: Path) -> None:
         }
         for case in CASES
     ]
-    (tmp_path / "tests.yml").write_text(yaml.safe_dump({"rule_files": [str(ALERTS)], "tests": tests}))
+    (tmp_path / "tests.yml").write_text(
+        yaml.safe_dump({"rule_files": [str(ALERTS)], "evaluation_interval": "5m", "tests": tests})
+    )
     ended = subprocess.run(["promtool", "test", "rules", str(tmp_path / "tests.yml")], capture_output=True, text=True)
     assert ended.returncode == 0, ended.stdout + ended.stderr
 

@@ -153,6 +153,7 @@ class Tour:
         user = self._user
         if command == "make run":
             self.terminals.append(user.begin(command))
+            eventually(lambda: user.output.read_text().count("member started") == 3, "start of the members", 60)
         elif command == "make install":
             pass  # all is installed
         elif "honcho start" in command:

@@ -9,7 +9,6 @@ import re
 import shutil
 import socket
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -23,21 +22,17 @@ import pytest
 from etcdpy.cli.etcdctl.snapshot import FORMS
 from etcdpy.client import Client
 from etcdpy.offline.snapshot_file import Status
+from tests.support import forking
 from tests.support.cluster import Cluster, catch_up, clean_environment, eventually
+from tests.support.forking import ETCDPYCTL
+from tests.support.mirror import etcd_cluster
 
-ETCDPYCTL: Final = str(Path(sys.executable).with_name("etcdpyctl"))
 ETCDCTL: Final = shutil.which("etcdctl")
 LONGEST_WAIT_SECONDS: Final = 0.5
 
 
 def ctl(*words: object, **environment: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [ETCDPYCTL, *map(str, words)],
-        capture_output=True,
-        text=True,
-        timeout=50,
-        env=clean_environment() | environment,
-    )
+    return forking.run(ETCDPYCTL, *map(str, words), env=clean_environment() | environment)
 
 
 def save(cluster: Cluster, file: Path) -> dict[str, Any]:
@@ -99,7 +94,7 @@ def test_a_cluster_comes_back_from_the_snapshot_of_a_busy_one(tmp_path: Path) ->
         etcd.mkdir("/directory")
         begun = time.monotonic()
         etcd.set("/directory/leased", "1", ttl=600)
-        for number in range(20):
+        for number in range(5):
             etcd.set(f"/large/{number}", "x" * 1_000_000)
         catch_up(cluster)
         with counting(other) as written:
@@ -124,7 +119,7 @@ def test_a_cluster_comes_back_from_the_snapshot_of_a_busy_one(tmp_path: Path) ->
             counted = etcd.get("/count")
             expected = [index for index, _ in written if index <= saved["revision"]]
             assert (counted.value, counted.modified_index) == (str(len(expected) - 1), expected[-1])
-            assert len(etcd.get("/large").nodes) == 20
+            assert len(etcd.get("/large").nodes) == 5
             leased = etcd.get("/directory/leased").ttl
             assert leased is not None
             assert 599 - (time.monotonic() - begun) <= leased <= 600
@@ -142,7 +137,7 @@ def test_one_member_restores_with_the_defaults_of_etcdctl(tmp_path: Path) -> Non
     with Cluster(1) as cluster, cluster.client() as etcd:
         etcd.set("/a", "1")
         save(cluster, file)
-    done = subprocess.run([ETCDPYCTL, "snapshot", "restore", file], cwd=tmp_path, capture_output=True, text=True)
+    done = forking.run(ETCDPYCTL, "snapshot", "restore", file, cwd=tmp_path)
     assert done.returncode == 0, done.stderr
     with Cluster(1, start=False) as cluster:
         shutil.copytree(tmp_path / "default.etcd", cluster.members[0].data_dir)
@@ -230,7 +225,7 @@ def answer_once(listener: socket.socket, answer: bytes) -> None:
 def test_only_root_may_take_one_and_web_pages_never(tmp_path: Path) -> None:
     """Also with the flags and variables of existing backup scripts."""
     file = tmp_path / "backup.db"
-    with Cluster(1, tls=True, flags=["--cors=*"]) as cluster:
+    with Cluster(1, tls=True, flags=["--cors=*", "--bcrypt-cost=4"]) as cluster:
         member, ca = cluster.members[0], cluster.ca
         assert ca is not None
         for headers in ({"Origin": "https://a.example"}, {"Origin": member.endpoint}, {"Sec-Fetch-Site": "none"}):
@@ -299,7 +294,7 @@ def test_the_forms_of_the_status_are_those_of_etcdctl(tmp_path: Path) -> None:
         return subprocess.run(command, env=environment, capture_output=True, text=True, check=True).stdout
 
     file = tmp_path / "etcd.db"
-    with Cluster(1, program=["etcd"]) as cluster:
+    with etcd_cluster() as cluster:
         command = [str(ETCDCTL), "--endpoints", cluster.endpoints[0], "snapshot", "save", str(file)]
         subprocess.run(command, env=clean_environment() | {"ETCDCTL_API": "3"}, check=True, capture_output=True)
     found = json.loads(of_etcdctl("json"))

@@ -6,8 +6,6 @@ import itertools
 import json
 import os
 import signal
-import subprocess
-import sys
 import threading
 import time
 from collections.abc import Sequence
@@ -18,11 +16,11 @@ from typing import Any
 
 import pytest
 
+from tests.support import forking
 from tests.support.cluster import Cluster, Member, eventually
 from tests.support.v3 import Refused, call
 from tests.support.v3_json import decoded, encoded
 
-ETCDPYCTL = str(Path(sys.executable).with_name("etcdpyctl"))
 LAST = "last"
 TTL = 5
 EVERYTHING = {"key": "\0", "range_end": "\0"}
@@ -132,18 +130,19 @@ def test_21671_leases_are_renewed_through_any_member_while_the_leader_changes() 
         members = cluster.followers
         lease = call(members[0], "lease/grant", {"TTL": TTL})["ID"]
         call(members[0], "kv/put", {"key": "a", "value": "1", "lease": lease})
-        ends, leader = time.monotonic() + 2 * TTL, cluster.leader
-        renewed, errors = 0, set[str]()
-        for member in itertools.cycle(members):
-            if time.monotonic() > ends:
-                break
-            if renewed == 20:
-                leader.kill()
-            try:
-                assert call(member, "lease/keepalive", {"ID": lease})["result"].get("TTL") == str(TTL)
-                renewed += 1
-            except Refused as refused:
-                errors.add(str(refused))
+        errors = set[str]()
+
+        def renew_for(seconds: float) -> None:
+            ends = time.monotonic() + seconds
+            for member in itertools.takewhile(lambda _: time.monotonic() < ends, itertools.cycle(members)):
+                try:
+                    assert call(member, "lease/keepalive", {"ID": lease})["result"].get("TTL") == str(TTL)
+                except Refused as refused:
+                    errors.add(str(refused))
+
+        renew_for(0.2)
+        cluster.leader.kill()
+        renew_for(TTL + 1)
         assert not any("primary lessor" in error for error in errors)
         assert value_of(members[0], "a") == "1"
 
@@ -218,7 +217,7 @@ def test_a_backup_contains_v3(tmp_path: Path) -> None:
 
 
 def ctl(*words: object) -> str:
-    done = subprocess.run([ETCDPYCTL, *map(str, words)], capture_output=True, text=True, timeout=50)
+    done = forking.run(forking.ETCDPYCTL, *map(str, words))
     assert done.returncode == 0, done.stderr
     return done.stdout
 

@@ -5,20 +5,19 @@ from __future__ import annotations
 import shutil
 import signal
 import subprocess
-import sys
-from pathlib import Path
 from typing import Final, Self
 
 from tests.support.cluster import Cluster, clean_environment, eventually
+from tests.support.forking import ETCDPYCTL, Forked
 
 ETCD: Final = shutil.which("etcd")
 NO_ETCD: Final = "no `etcd` on PATH: apt-get install etcd-server"
-ETCDPYCTL: Final = str(Path(sys.executable).with_name("etcdpyctl"))
 
 
 def etcd_cluster(members: int = 1) -> Cluster:
     """A cluster of the real etcd."""
-    return Cluster(members, program=[str(ETCD), "--enable-v2"])
+    flags = ["--heartbeat-interval=10", "--election-timeout=100"] if members == 1 else []  # it elects itself sooner
+    return Cluster(members, program=[str(ETCD), "--enable-v2", "--unsafe-no-fsync"], flags=flags)
 
 
 class Mirror:
@@ -30,9 +29,7 @@ class Mirror:
 
     def __enter__(self) -> Self:
         with self._log.open("w") as log:
-            self._process = subprocess.Popen(
-                self._words, stdout=subprocess.PIPE, stderr=log, text=True, env=clean_environment()
-            )
+            self._process = Forked(self._words, stdout=subprocess.PIPE, stderr=log, text=True, env=clean_environment())
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -26,6 +26,7 @@ MODULES = {
         "etcdpy.cli.main",
         "etcdpy.cli.more",
         "etcdpy.cli.dns",
+        "etcdpy.cli.mirror",
         "etcdpy.cli.service.run",
         "etcdpy.offline.restore",
     ),
