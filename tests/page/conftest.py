@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import shutil
 from collections.abc import Callable, Iterator
 
 import pytest
-from playwright.sync_api import Browser, Page, sync_playwright
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from playwright.sync_api import ConsoleMessage, Error, Page, ViewportSize, sync_playwright
 
 from etcdpy.client import Client
-from tests.support.cluster import Cluster
+from tests.support.cluster import Cluster, Member
 
 CHROMIUM = shutil.which("chromium") or ""
 EXPECTED = ("net::ERR_", "status of 401", "status of 404", "status of 412")
 """The browser reports each failed request as an error. Tests cause them on purpose."""
+
+DESKTOP = ViewportSize(width=1280, height=720)
 
 Visit = Callable[..., Page]
 
@@ -22,7 +28,7 @@ Visit = Callable[..., Page]
 def cluster() -> Iterator[Cluster]:
     if not CHROMIUM:
         pytest.skip("chromium is not installed")
-    with Cluster(3, tls=True) as running:
+    with Cluster(3, tls=True, flags=["--bcrypt-cost=4"]) as running:
         yield running
 
 
@@ -33,32 +39,47 @@ def client(cluster: Cluster) -> Iterator[Client]:
 
 
 @pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    if not CHROMIUM:
-        pytest.skip("chromium is not installed")
+def tab(cluster: Cluster) -> Iterator[Page]:
+    """All tests use one tab, because a new window costs more than most tests. The page stores nothing in a browser."""
+    flags = ["--no-sandbox", "--disable-gpu", "--disable-software-rasterizer", "--disable-site-isolation-trials"]
+
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
-        yield browser
+        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=[*flags, trust_in(cluster)])
+        tab = browser.new_page(viewport=DESKTOP, reduced_motion="reduce")
+        tab.set_default_timeout(10_000)
+        yield tab
         browser.close()
 
 
+def trust_in(cluster: Cluster) -> str:
+    """The flag that lets the browser trust the members' certificate. Without trust, it keeps no files in its cache."""
+    key = x509.load_pem_x509_certificate((cluster.directory / "server.pem").read_bytes()).public_key()
+    digest = hashlib.sha256(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)).digest()
+    return f"--ignore-certificate-errors-spki-list={base64.b64encode(digest).decode()}"
+
+
 @pytest.fixture
-def visit(browser: Browser, cluster: Cluster) -> Iterator[Visit]:
+def visit(tab: Page, cluster: Cluster) -> Iterator[Visit]:
     """Opens a view, such as `#/members`. No page may have an error, or break its Content Security Policy."""
     errors: list[str] = []
-    contexts = []
 
-    def visit(view: str = "", member: int = 0, **options: object) -> Page:
-        context = browser.new_context(ignore_https_errors=True, **options)  # type: ignore[arg-type]
-        context.set_default_timeout(10_000)
-        contexts.append(context)
-        page = context.new_page()
-        page.on("pageerror", lambda error: errors.append(str(error)))
-        page.on("console", lambda message: errors.append(message.text) if message.type == "error" else None)
-        page.goto(f"{cluster.members[member].endpoint}/ui{view}")
-        return page
+    def on_error(error: Error) -> None:
+        errors.append(str(error))
 
+    def on_message(message: ConsoleMessage) -> None:
+        if message.type == "error":
+            errors.append(message.text)
+
+    def visit(view: str = "", member: Member = cluster.members[0], viewport: ViewportSize = DESKTOP) -> Page:
+        tab.set_viewport_size(viewport)
+        tab.goto(f"{member.endpoint}/ui{view}")
+        return tab
+
+    tab.on("pageerror", on_error)
+    tab.on("console", on_message)
     yield visit
-    for context in contexts:
-        context.close()
+    tab.remove_listener("pageerror", on_error)
+    tab.remove_listener("console", on_message)
+    tab.goto("about:blank")
+    tab.unroute_all()
     assert [error for error in errors if not any(text in error for text in EXPECTED)] == []

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from playwright.sync_api import Browser, Page, Route, expect
+from playwright.sync_api import Page, Route, expect
 
 from etcdpy.client import Client
 from tests.page.conftest import Visit
@@ -79,12 +79,15 @@ def test_search_finds_one_of_many_keys_in_all_directories(visit: Visit, client: 
     expect(page.get_by_role("treeitem")).to_contain_text("needle-17")
 
 
-@pytest.mark.parametrize("view", ["#/members", "#/keys/", "#/services", "#/users"])
-def test_a_phone_scrolls_only_down(visit: Visit, client: Client, view: str) -> None:
+def test_a_phone_scrolls_only_down(visit: Visit, client: Client) -> None:
     client.set("/services/a-service-with-a-very-long-name/and-an-id-that-is-long-too", "10.0.0.1:80")
-    page = visit(view, viewport=PHONE)
-    expect(page.get_by_role("main")).not_to_contain_text("Loading")
-    assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
+    page = visit(viewport=PHONE)
+    for view in ("Members", "Keys", "Services", "Users"):
+        link = page.get_by_role("navigation", name="Views").get_by_role("link", name=view)
+        link.click()
+        expect(link).to_have_attribute("aria-current", "page")
+        expect(page.get_by_role("main")).not_to_contain_text("Loading")
+        assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"], view
 
 
 def test_without_authentication_nothing_can_be_changed(visit: Visit, client: Client) -> None:
@@ -97,7 +100,7 @@ def test_without_authentication_nothing_can_be_changed(visit: Visit, client: Cli
 
 
 def test_a_killed_leader_is_down_and_another_one_leads(visit: Visit, cluster: Cluster) -> None:
-    old, member = cluster.leader, cluster.members.index(cluster.followers[0])
+    old, member = cluster.leader, cluster.followers[0]
     page = visit("#/members", member=member)
     expect(page.get_by_role("status")).to_have_text("3 of 3 members healthy")
     old.kill()
@@ -222,12 +225,11 @@ def test_services_with_their_health(visit: Visit, client: Client) -> None:
     expect(row).to_contain_text("passing", timeout=SOON_MS)
 
 
-def test_a_hundred_thousand_keys(browser: Browser) -> None:
+def test_a_hundred_thousand_keys(visit: Visit) -> None:
     """They can be scrolled and searched, and changes still show soon."""
     with cluster_with_keys(100_000) as cluster, cluster.client() as client:
         cluster.start()
-        page = browser.new_page()
-        page.goto(f"{cluster.endpoints[0]}/ui#/keys/many")
+        page = visit("#/keys/many", member=cluster.members[0])
         rows = page.get_by_role("treeitem")
         expect(rows.first).to_be_visible(timeout=START_MS)
         expect(page.get_by_role("main")).to_contain_text("100,000 keys")
@@ -241,4 +243,3 @@ def test_a_hundred_thousand_keys(browser: Browser) -> None:
         expect(rows).to_have_count(19)
         page.get_by_role("searchbox").fill("9")
         expect(page.get_by_role("main")).to_contain_text("There are more")
-        page.close()
