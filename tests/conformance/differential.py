@@ -159,7 +159,7 @@ def pairs(lanes: Sequence[str], quirks: str) -> Iterator[list[Pair]]:
         yield [
             Pair(
                 stack.enter_context(etcd()),
-                stack.enter_context(etcdpy(f"--fast-lane={lane}", f"--v2-quirks={quirks}")),
+                stack.enter_context(etcdpy(f"--fast-lane={lane}", f"--v2-quirks={quirks}", "--unsafe-no-fsync")),
             )
             for lane in lanes
         ]

@@ -100,13 +100,18 @@ def test_a_live_cluster_moves(clusters: tuple[Cluster, Cluster]) -> None:
         for number in range(300):
             here.set(f"/many/{number}", str(number))
         with writing(source):
-            for writes in (1, 100, 299):  # it is killed before, during and after its first copy
+            for writes in (1, 100):  # it is killed during its first copy
                 with Mirror(source, destination, "--hidden", "/_hidden"):
                     wait_for_writes(destination, writes)
                 here.delete(f"/many/{writes}")
+            with Mirror(source, destination, "--hidden", "/_hidden") as mirror:
+                mirror.wait_until_it_follows()
+                wait_for_writes(destination, 20)
+            here.delete("/many/0")
         with Mirror(source, destination, "--hidden", "/_hidden") as mirror:
             with writing(source):
                 mirror.wait_until_it_follows()
+                assert contents(here, "/many") == contents(there, "/many"), "it does not leave this to the cut-over"
                 here.set("/_hidden/a", "2")
                 mirror.signal(signal.SIGINT)
                 eventually(lambda: "Cut-over" in mirror.log, "cut-over")
