@@ -219,3 +219,11 @@ def test_an_empty_variable_beside_a_file_gives_no_warning() -> None:
 
 def test_printing_a_configuration_asks_no_dns_server() -> None:
     assert "\ndiscovery-srv: example.org # --discovery-srv\n" in printed("--discovery-srv=example.org")
+
+
+def test_a_list_within_a_list_is_an_error() -> None:
+    assert "must not be a list" in reason_against("cors: [a, [b]]")
+
+
+def test_a_text_that_is_no_boolean_does_not_mean_false() -> None:
+    assert "client-cert-auth" in reason_against("client-transport-security:\n  client-cert-auth: ture")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpy.config.flag_values import boolean, initial_cluster, integer, level, maximum, quota, switch
+from etcdpy.config.flag_values import boolean, initial_cluster, integer, level, maximum, quota, switch, unsupported
 
 
 @pytest.mark.parametrize(
@@ -105,3 +105,10 @@ def test_bad_initial_clusters(value: str, reason: str) -> None:
 def test_a_mistyped_quota_is_an_error_and_does_not_mean_unlimited(value: str) -> None:
     with pytest.raises(ValueError, match="not an integer"):
         quota(value)
+
+
+def test_an_unsupported_flag_accepts_only_its_harmless_values() -> None:
+    parse = unsupported("there is no proxy", "off")
+    assert parse("off") == "off"
+    with pytest.raises(ValueError, match="there is no proxy"):
+        parse("on")

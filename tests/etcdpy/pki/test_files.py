@@ -8,6 +8,8 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from etcdpy.pki.certificates import (
     Period,
@@ -55,3 +57,11 @@ def test_each_file_is_complete_on_disk_before_it_gets_its_name(tmp_path: Path, m
     monkeypatch.setattr(os, "fsync", lambda file: synced.append((os.fstat(file).st_size, sum(map(Path.exists, files)))))
     write_pair(files, make_authority("x", YEAR))
     assert synced == [(files.key.stat().st_size, 0), (files.certificate.stat().st_size, 1)]
+
+
+def test_a_key_of_another_kind_is_an_error_that_says_so(tmp_path: Path) -> None:
+    write_pair(files := PairFiles.of(tmp_path / "ca.pem"), make_authority("x", YEAR))
+    form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    files.key.write_bytes(ed25519.Ed25519PrivateKey.generate().private_bytes(*form))
+    with pytest.raises(PkiError, match="is not an ECDSA key"):
+        read_pair(files)

@@ -162,3 +162,9 @@ def test_a_shared_listing_leaves_the_memory_when_no_read_waits() -> None:
     results.append(object())
     listing_references, no_references = map(sys.getrefcount, results)
     assert listing_references == no_references
+
+
+def test_a_listing_without_quorum_does_not_wait_for_the_cluster() -> None:
+    results = list[Any]()
+    Service(Rounds(store := Store()), store).read(Get("/", True, False, False), results.append)
+    assert len(results) == 1

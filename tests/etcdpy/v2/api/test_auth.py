@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from typing import Any
 from unittest.mock import AsyncMock
@@ -10,9 +11,11 @@ import pytest
 
 from cluster.errors import RequestTimeout
 from etcdpy.login.passwords import Busy, Passwords
+from etcdpy.v2.auth.model import Role
 from etcdpy.v2.errors import UNAUTHORIZED, EtcdError
 from tests.support.http_fakes import Api, run
 from tests.support.passwords import basic
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize(("password", "status"), [("secret", 201), ("wrong", 401)])
@@ -93,5 +96,39 @@ def test_an_invalid_query_is_an_error_as_in_etcd(path: str) -> None:
 def test_only_delete_disables_authentication() -> None:
     async def scenario(api: Api) -> None:
         assert (await api.ask("POST", "/v2/auth/enable")).status == 405
+
+    run(scenario)
+
+
+def test_a_watch_has_the_permissions_of_its_user_and_not_those_of_guests() -> None:
+    async def scenario(api: Api) -> None:
+        await api.ask("PUT", "/v2/auth/users/root", '{"user":"root","password":"secret"}')
+        api.node.machine.auth.enable(guest_is_open=False)
+        login = f"Authorization: {basic('root', 'secret')}\r\n"
+        watch = asyncio.create_task(api.ask("GET", "/v2/keys/a?wait=true", headers=login))
+        await until(lambda: api.store.hub.count, "a watch")
+        api.node.machine.auth.put_role(Role("other"))
+        api.store.set("/a", "1", False, None, False, 0)
+        assert b'"value":"1"' in (await watch).body
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(("guest", "status"), [("etcd", 200), ("none", 401)])
+def test_metrics_need_a_login_only_if_guests_have_no_access(guest: str, status: int) -> None:
+    async def scenario(api: Api) -> None:
+        api.node.machine.auth.put_user("root", "hash", None, None, None, True)
+        api.node.machine.auth.enable(guest_is_open=False)
+        assert (await api.ask("GET", "/metrics")).status == status
+
+    run(scenario, auth_guest=guest)
+
+
+@pytest.mark.parametrize("change", ["grant", "revoke"])
+def test_a_list_of_roles_cannot_be_combined_with_a_change_of_them(change: str) -> None:
+    async def scenario(api: Api) -> None:
+        api.node.machine.auth.put_user("ann", "hash", None, None, None, True)
+        answer = await api.ask("PUT", "/v2/auth/users/ann", f'{{"user":"ann","roles":["root"],"{change}":["root"]}}')
+        assert answer.status == 400
 
     run(scenario)

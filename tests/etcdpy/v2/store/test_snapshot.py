@@ -215,3 +215,8 @@ def test_loading_leaves_the_garbage_collector_as_it_was(is_enabled: bool) -> Non
         assert gc.isenabled() is is_enabled
     finally:
         gc.enable()
+
+
+def test_data_after_the_end_is_refused() -> None:
+    with pytest.raises(SnapshotFormatError, match="after the end"):
+        snapshot.load(Store(), [*snapshot.dump(Store()), msgpack.packb("more")])

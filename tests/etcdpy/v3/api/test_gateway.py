@@ -175,3 +175,11 @@ def test_the_keys_and_values_of_a_request_may_be_as_large_as_the_limit() -> None
         assert [answer.status for answer in answers] == [200, 400]
 
     run(scenario, max_request_bytes=100)
+
+
+def test_only_post_executes_a_request() -> None:
+    async def scenario(api: Api) -> None:
+        assert (await api.ask("PUT", "/v3/kv/put", '{"key":"YQ=="}')).status == 405
+        assert api.node.state.v3.store.revision == 1
+
+    run(scenario)

@@ -60,3 +60,12 @@ def test_a_learner_is_promoted_once_and_only_after_it_has_caught_up() -> None:
         assert await refusal(api, PROMOTE, {"ID": 7}) == (400, "can only promote a learner member")
 
     run(scenario)
+
+
+def test_a_known_url_is_the_reason_even_if_there_is_a_learner_already() -> None:
+    async def scenario(api: Api) -> None:
+        learner = {"peerURLs": ["http://a:1"], "isLearner": True}
+        await result(api, ADD, learner)
+        assert await refusal(api, ADD, learner) == (400, "Peer URLs already exists")
+
+    run(scenario)

@@ -118,3 +118,10 @@ def test_each_user_has_only_its_own_permissions() -> None:
 
 def test_disabling_twice_is_one_change() -> None:
     assert state_with(AuthDisable(), AuthDisable()).revision == state_with(AuthDisable()).revision
+
+
+def test_a_deleted_user_is_told_apart_from_one_without_the_role_root() -> None:
+    state = state_with()
+    for user, kind in (("bob", errors.USER_NOT_FOUND), ("ann", errors.DENIED)):
+        with pytest.raises(RequestError, match=kind.message):
+            state.check_administrator(Caller(user, state.revision))
