@@ -10,7 +10,9 @@ import pytest
 from etcdpy.login.credentials import Credentials
 from etcdpy.snapshot_access import SnapshotAccess
 from etcdpy.v3.auth.model import AuthState, User
+from tests.support.http_fakes import Api, run
 from tests.support.passwords import basic
+from tests.support.v3 import enable_users
 
 
 def allows(credentials: Credentials, *, enabled: bool = True) -> bool:
@@ -47,3 +49,11 @@ def test_the_check_of_v2_can_still_use_the_credentials() -> None:
     credentials = Credentials(basic("admin", "secret").encode())
     assert allows(credentials)
     assert credentials.digest == b""
+
+
+def test_the_route_refuses_a_client_without_a_login() -> None:
+    async def scenario(api: Api) -> None:
+        await enable_users(api)
+        assert (await api.ask("POST", "/snapshot")).status == 401
+
+    run(scenario)
