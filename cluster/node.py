@@ -265,12 +265,11 @@ class ClusterNode:
         self._do_soon(self._raw.campaign)
 
     def transfer_leadership(self, to: int = 0) -> bool:
-        """If this member leads, asks another voter to take over: `to`, or the one with the newest log. Returns whether
-        there is one."""
+        """If this member leads, asks another voter to take over: `to`, or the connected one with the newest log.
+        Returns whether there is one."""
         progress = self._raw.status().progress
         voters = set(self._raw.conf_state.voters) - {self._config.member_id}
-        if to:
-            voters &= {to}
+        voters &= {to} if to else self.reachable()
         candidates = [(peer.match, member_id) for member_id, peer in progress.items() if member_id in voters]
         if candidates:
             self._do_soon(partial(self._raw.transfer_leader, max(candidates)[1]))

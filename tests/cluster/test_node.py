@@ -451,6 +451,22 @@ def test_the_leadership_is_transferred_to_the_member_with_the_newest_log(reverse
     in_simulated_time(scenario())
 
 
+def test_the_leadership_is_transferred_only_to_a_connected_member() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            leader = await cluster.elect()
+            await asyncio.sleep(TICK_SECONDS)
+            connected, lost = sorted(cluster.nodes.keys() - {leader.status.member_id})
+            cluster.network.cut.update((connected, lost))
+            assert not leader.transfer_leadership()
+            cluster.network.cut.remove(connected)
+            assert leader.transfer_leadership()
+            await asyncio.sleep(2 * TICK_SECONDS)
+            assert cluster.nodes[connected].is_leader
+
+    in_simulated_time(scenario())
+
+
 def test_messages_are_dropped_while_too_many_wait() -> None:
     ignored = Message(MessageType.PROP, 1, 2)
 

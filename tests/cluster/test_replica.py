@@ -199,13 +199,17 @@ class Alone:
     def add_peer(self, member_id: int, urls: Sequence[str]) -> None:
         self.peers[member_id] = urls
 
+    def active_since(self, member_id: int) -> float | None:
+        """The other member is connected as soon as the replica has sent something to it."""
+        return 0.0 if self.sent else None
+
     async def stop(self) -> None:
         self.is_stopped = True
 
     def ignore(self, *arguments: object) -> None:
         pass
 
-    start = remove_peer = ask_members = active_since = version_of = ignore
+    start = remove_peer = ask_members = version_of = ignore
 
 
 def test_a_single_member_leads_after_its_first_tick_and_then_raises_the_version() -> None:
