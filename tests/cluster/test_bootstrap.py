@@ -29,3 +29,10 @@ def test_the_order_of_the_urls_does_not_matter() -> None:
 def test_a_member_with_other_urls_cannot_join(peer_urls: list[str]) -> None:
     with pytest.raises(CannotJoin):
         join(*peer_urls)
+
+
+def test_the_order_of_the_urls_in_the_cluster_does_not_matter_either() -> None:
+    disk, initial = FakeDisk(), InitialCluster("new", {"new": ("http://a:1", "http://b:1")}, "")
+    cluster = Membership(7, [Member(2, "", ("http://b:1", "http://a:1"))])
+    create_joining_member(disk, DataDir("/", WAL_DIR, SNAP_DIR, []), initial, cluster, [])
+    assert read_metadata(disk, WAL_DIR) == Metadata(7, 2)

@@ -10,7 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster.codec import Kind, pack_value, with_prefix
+from cluster.codec import Kind, pack_value, prefix_of, with_prefix
 from cluster.errors import NoSpace, RequestTimeout, RequestTimeoutLeaderFailure, RequestTooLarge, Stopped
 from cluster.members.cluster_version import Version
 from cluster.members.membership import Member
@@ -221,6 +221,8 @@ MALFORMED = {
     "a number as commands": normal(pack_value([Kind.COMMANDS, 1, 2])),
     "attributes without URLs": normal(pack_value([Kind.ATTRIBUTES, 1, [1, "name"]])),
     "an invalid version": normal(pack_value([Kind.VERSION, 1, "new"])),
+    "a number as version": normal(pack_value([Kind.VERSION, 1, 2])),
+    "a change that is cut off": lambda _: Entry(0, 0, EntryType.CONF_CHANGE, b"\x01"),
     "a change without context": change(b""),
     "a change without a member": change(pack_value([1, []])),
     "a list as peer URL": change(pack_value([1, [9, "", [[]], []]])),
@@ -674,5 +676,17 @@ def test_after_the_stop_every_kind_of_request_is_refused_immediately() -> None:
         node.raise_version(Version(0, 2), answers.append)
         node.change_membership(ConfChangeType.ADD_LEARNER, Member(2, "", ("http://m2:1",)), answers.append)
         assert [type(answer) for answer in answers] == [Stopped] * 4
+
+    in_simulated_time(scenario())
+
+
+def test_a_forwarded_write_gets_the_time_of_the_leader() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            cluster.wall_ns = 10**15
+            leader = await cluster.elect()
+            await until(partial(len, propose(cluster.follower(), "x")))
+            stored, index = cluster.disks[leader.status.member_id].stored, leader.raft_index
+            assert 10**15 <= prefix_of(stored.entries(index, index + 1, 1 << 20)[0].data) <= leader.now_ns()
 
     in_simulated_time(scenario())

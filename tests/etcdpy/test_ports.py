@@ -92,3 +92,27 @@ def test_closed_ports_leave_no_thread_for_passwords() -> None:
     for thread in threads:
         thread.join(DEADLINE_SECONDS)
         assert not thread.is_alive()
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        request_bytes("GET", "/v2/keys", closes=False),
+        request_bytes("PUT", "/v2/keys/a", "value=1", closes=False),
+        request_bytes("POST", "/v3/kv/put", '{"key":"YQ=="}', closes=False),
+    ],
+    ids=["v2 root", "v2 key", "v3"],
+)
+def test_the_fast_lane_answers_the_usual_requests_of_both_apis_itself(request_: bytes) -> None:
+    async def scenario() -> None:
+        node, peers = FakeNode(Store()), Peers(TransportStats(), lambda handler: handler, Mock())
+        port = open_ports(Config(), ClusterService(node, lambda: 1.0), node.state, peers, Sources()).clients
+        transport = Mock(asyncio.Transport, get_extra_info={}.get, is_closing=lambda: False)
+        protocol = cast(asyncio.Protocol, port.protocol())
+        protocol.connection_made(transport)
+        protocol.data_received(request_)
+        assert transport.write.call_args.args[0].startswith(b"HTTP/1.1 20")
+        transport.set_protocol.assert_not_called()
+        await port.close()
+
+    in_simulated_time(scenario())

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import errno
+import os
 from collections.abc import Iterator
 from unittest.mock import AsyncMock, Mock, call
 
@@ -77,3 +79,11 @@ def test_a_client_cannot_save_up_time_by_reading_fast() -> None:
 
     with pytest.raises(ConnectionAbortedError):
         in_simulated_time(download())
+
+
+def test_a_failed_fork_ends_the_download_with_its_reason(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(os, "fork", Mock(side_effect=OSError(errno.ENOMEM, "no memory")))
+    assert not asyncio.run(SnapshotStream(lambda: [b"state"], asyncio.Lock(), "").send(Mock(), Framing()))
+    assert os.strerror(errno.ENOMEM) in vars(caplog.records[-1])["fields"]["reason"]

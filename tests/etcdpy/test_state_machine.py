@@ -132,3 +132,9 @@ def test_a_summary_reads_a_snapshot_of_v2_to_its_end() -> None:
     assert list(pieces) == []
     with pytest.raises(SnapshotFormatError):
         summarize([whole[: whole.rindex(b"events")]])
+
+
+@pytest.mark.parametrize("command", [[], 7, {"a": 1}, ["/a", "text"]])
+def test_a_command_of_an_unknown_form_is_an_unknown_command(command: Any) -> None:
+    with pytest.raises(UnknownCommand):
+        apply(machine_with(), command)

@@ -125,3 +125,13 @@ def test_a_promoted_learner_is_like_any_other_voter() -> None:
 def test_a_learner_cannot_be_added_twice() -> None:
     with pytest.raises(MemberExists):
         apply(Membership(9, [A, B._replace(is_learner=True)]), ConfChangeType.ADD_LEARNER, B)
+
+
+def test_the_order_of_removals_does_not_change_a_snapshot() -> None:
+    packed = []
+    for order in ((8, 16), (16, 8)):
+        membership = Membership(7, [A, B._replace(id=8), Member(16, "c", ("http://c:1",))])
+        for member_id in order:
+            membership.apply(ConfChange(ConfChangeType.REMOVE, member_id), Member(member_id, "", ()))
+        packed.append(membership.pack())
+    assert packed[0] == packed[1]

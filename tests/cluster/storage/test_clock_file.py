@@ -42,3 +42,9 @@ def test_an_update_that_has_failed_is_repeated() -> None:
     disk.capacity = 100
     file.update(5)
     assert file.load() == 5
+
+
+def test_a_clock_file_with_other_types_is_ignored(tmp_path: Path) -> None:
+    for content in (b"\x05", b"\x92\x01\xc0"):
+        (tmp_path / "clock").write_bytes(content)
+        assert ClockFile(RealDisk(), str(tmp_path / "clock"), InlineSyncer()).load() == 0

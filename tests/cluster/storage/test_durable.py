@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable
+from unittest.mock import Mock
 
 import pytest
 
@@ -523,3 +524,16 @@ def test_without_entries_for_slow_followers_the_log_begins_after_the_snapshot() 
     driver = grown(5, DurableDriver(config=CONFIG._replace(catch_up_entries=0)))
     driver.create_snapshot(5)
     assert driver.storage.first_index == 6
+
+
+@pytest.mark.parametrize("error", [errno.ENOSPC, errno.EIO])
+def test_the_files_are_closed_even_if_the_mark_of_the_last_snapshot_cannot_be_written(
+    error: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    driver = DurableDriver()
+    driver.save(HardState(1, 1, 1), [entry(1)])
+    driver.snapshotter.write(snapshot := Snapshot(1, 1, VOTERS), b"header", [b"state"])
+    driver.storage.create_snapshot(snapshot)
+    monkeypatch.setattr(driver.disk, "pwrite", write := Mock(side_effect=OSError(error, "failed")))
+    driver.storage.close()
+    assert (write.called, driver.disk.open_handles) == (True, 0)

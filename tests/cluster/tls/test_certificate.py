@@ -74,3 +74,7 @@ def test_the_last_common_name_counts_as_in_go(certificate: dict[str, Any], name:
 
 def test_a_name_of_another_kind_is_no_host_name() -> None:
     assert not names_host({"subjectAltName": [("email", "one.example"), ("URI", "one.example")]}, "one.example")
+
+
+def test_a_name_in_a_certificate_may_end_with_a_dot() -> None:
+    assert names_host({"subjectAltName": (("DNS", "infra1.example."),)}, "infra1.example")

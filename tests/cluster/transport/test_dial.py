@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import socket
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -14,7 +14,7 @@ from cluster.members.membership import Member as ClusterMember
 from cluster.members.membership import Membership
 from cluster.tls.contexts import TlsConfig
 from cluster.transport import dial, peer
-from cluster.transport.dial import CONNECT_SECONDS, MAX_ANSWER_BYTES, DialError, Dialler
+from cluster.transport.dial import CONNECT_SECONDS, MAX_ANSWER_BYTES, Connection, DialError, Dialler
 from tests.cluster.transport.transport_harness import (
     CLUSTER,
     LOOPS,
@@ -300,3 +300,10 @@ def test_a_reset_connection_is_a_failed_call() -> None:
             await dialler.request(URL, "GET", "/", {}, expect=101)
 
     in_simulated_time(test())
+
+
+@pytest.mark.parametrize("error", [ConnectionResetError, TimeoutError])
+def test_closing_a_broken_connection_is_no_error(error: type[OSError]) -> None:
+    writer = Mock(asyncio.StreamWriter, wait_closed=AsyncMock(side_effect=error))
+    asyncio.run(Connection(Mock(), writer).close(1))
+    writer.close.assert_called_once()

@@ -398,3 +398,25 @@ def test_a_snapshot_that_is_not_received_has_a_reason(loop: str, data: bytes, re
             await snapshots.receive_snapshot(reader, len(GOOD), 1, 2, MemoryFiles())
 
     run_on(loop, test)
+
+
+def test_a_full_disk_of_the_receiver_is_the_reason_of_a_failed_transfer(loop: str) -> None:
+    async def test() -> None:
+        reader, files = asyncio.StreamReader(), Mock()
+        reader.feed_data(GOOD)
+        files.begin().commit.side_effect = OSError("disk full")
+        with pytest.raises(snapshots.SnapshotError, match="disk full"):
+            await snapshots.receive_snapshot(reader, len(GOOD), 1, 2, files)
+
+    run_on(loop, test)
+
+
+def test_all_urls_are_tried_before_a_snapshot_fails(loop: str) -> None:
+    async def test() -> None:
+        files, urls = MemoryFiles(), ["http://silent:1", "http://down:1"]
+        files.files[snapshot_at()] = b"state"
+        dialler = Mock(request=AsyncMock(side_effect=[TimeoutError(), dial.DialError("connection refused")]))
+        with pytest.raises(snapshots.SnapshotError, match="connection refused"):
+            await snapshots.send_snapshot(snap(1, 2), urls, Identity(CLUSTER, 1), files, dialler)
+
+    run_on(loop, test)

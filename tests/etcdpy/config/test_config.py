@@ -400,3 +400,7 @@ def test_host_names_and_their_addresses_may_have_different_orders() -> None:
 def test_the_authority_of_one_port_does_not_count_for_the_other(own: str, other: str) -> None:
     reason = reason_against(f"{own}client-cert-auth", f"{other}trusted-ca-file=t")
     assert reason == f"{own}client-cert-auth needs {own}trusted-ca-file"
+
+
+def test_a_retention_of_zero_is_valid_in_the_mode_revision() -> None:
+    assert parsed("--auto-compaction-mode=revision").auto_compaction_retention == (0, 0)

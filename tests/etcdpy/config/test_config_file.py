@@ -227,3 +227,13 @@ def test_a_list_within_a_list_is_an_error() -> None:
 
 def test_a_text_that_is_no_boolean_does_not_mean_false() -> None:
     assert "client-cert-auth" in reason_against("client-transport-security:\n  client-cert-auth: ture")
+
+
+def test_a_file_that_is_not_text_is_an_error() -> None:
+    machine = Machine(read_file=lambda path: b"\xff".decode())
+    with pytest.raises(ConfigError, match="not UTF-8"):
+        parse(["--config-file=etcd.yml"], {}, machine)
+
+
+def test_a_setting_may_be_repeated_with_the_same_value() -> None:
+    assert from_file("name: a\nname: a").name == "a"

@@ -4,7 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpy.config.flag_values import boolean, initial_cluster, integer, level, maximum, quota, switch, unsupported
+from etcdpy.config.flag_values import (
+    DEFAULT_QUOTA_BYTES,
+    boolean,
+    initial_cluster,
+    integer,
+    level,
+    maximum,
+    quota,
+    switch,
+    unsupported,
+)
 
 
 @pytest.mark.parametrize(
@@ -112,3 +122,7 @@ def test_an_unsupported_flag_accepts_only_its_harmless_values() -> None:
     assert parse("off") == "off"
     with pytest.raises(ValueError, match="there is no proxy"):
         parse("on")
+
+
+def test_a_quota_of_zero_means_the_default() -> None:
+    assert quota("0") == DEFAULT_QUOTA_BYTES

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpy.golang.duration import parse_duration
-from etcdpy.golang.flags import FlagError, flags_first, parse_flags
+from etcdpy.golang.flags import FlagError, HelpRequested, flags_first, parse_flags
 from etcdpy.golang.json_string import quote
 from etcdpy.golang.quote import quote as go_quote
 
@@ -69,3 +69,17 @@ def test_a_duration_is_the_sum_of_its_parts_and_only_zero_needs_no_unit() -> Non
     for text in ("", "5", "1s2", "1d"):
         with pytest.raises(ValueError, match="invalid duration"):
             parse_duration(text)
+
+
+@pytest.mark.parametrize(("text", "escaped"), [("<", r"\u003c"), (">", r"\u003e"), ("&", r"\u0026")])
+def test_each_character_of_html_is_escaped_on_its_own(text: str, escaped: str) -> None:
+    assert quote(text) == f'"{escaped}"'
+
+
+def test_flags_end_at_the_first_other_argument_or_at_the_end() -> None:
+    assert parse_flags({"v": True}, ["-v", "key", "-v"]) == ([("v", "true")], ["key", "-v"])
+    assert parse_flags({"v": True}, ["-v"]) == ([("v", "true")], [])
+    with pytest.raises(HelpRequested):
+        parse_flags({}, ["-h"])
+    with pytest.raises(FlagError, match="bad flag syntax"):
+        parse_flags({}, ["-=1"])

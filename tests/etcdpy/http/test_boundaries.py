@@ -130,3 +130,7 @@ def test_a_body_that_arrives_byte_by_byte_ends_with_its_last_byte(head: bytes, s
     body = Body(head)
     steps = [(body.take(bytearray([byte])), body.is_complete) for byte in sent]
     assert steps == [(1, False)] * (len(sent) - 1) + [(1, True)]
+
+
+def test_the_case_of_the_word_chunked_does_not_matter() -> None:
+    assert Body(CHUNKED.replace(b"chunked", b"Chunked")).take(bytearray(b"0\r\n\r\nGET")) == 5

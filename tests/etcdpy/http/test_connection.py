@@ -375,3 +375,43 @@ def test_a_body_may_be_as_large_as_its_limit(form: str, size: int, is_read: bool
 
     in_simulated_time(scenario())
     assert bodies == [b"a" * size] * is_read
+
+
+def test_the_case_of_an_expectation_does_not_matter() -> None:
+    async def scenario() -> None:
+        with connected() as (send, transport):
+            send(request_bytes("PUT", "/", headers="Expect: 100-Continue\r\nContent-Length: 1\r\n"))
+            await asyncio.sleep(1)
+            assert statuses(transport) == [100]
+
+    in_simulated_time(scenario())
+
+
+def test_a_body_that_is_announced_as_too_large_is_not_asked_for_and_ends_the_connection() -> None:
+    async def refuse(request: Request) -> Response:
+        with pytest.raises(BodyTooLarge):
+            await request.read(100)
+        return Response(413, "")
+
+    async def scenario() -> None:
+        transport = Mock(
+            spec=asyncio.Transport, is_closing=lambda: False, get_write_buffer_size=lambda: 0, get_extra_info={}.get
+        )
+        connection = Server(App({"/": Route((), refuse)}).serve, waiting_bytes.WaitingBytes())()
+        connection.connection_made(transport)
+        headers = "Content-Length: 101\r\nExpect: 100-continue\r\n"
+        connection.data_received(request_bytes("PUT", "/", headers=headers, closes=False))
+        await asyncio.sleep(1)
+        assert (statuses(transport), transport.close.called) == ([413], True)
+        connection.connection_lost(None)
+
+    in_simulated_time(scenario())
+
+
+def test_a_long_request_line_is_read_to_its_end() -> None:
+    async def scenario() -> None:
+        with connected() as (send, transport):
+            send(b"GET /?" + b"a" * 2 * MAX_READ_AHEAD_BYTES)
+            transport.pause_reading.assert_not_called()
+
+    in_simulated_time(scenario())

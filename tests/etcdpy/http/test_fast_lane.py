@@ -808,3 +808,21 @@ def test_a_slow_body_is_passed_on_after_an_earlier_one_was_in_time() -> None:
         assert [slow.received for slow in bench.slow] == [put()[:-1]]
 
     in_simulated_time(scenario())
+
+
+def test_a_connection_without_a_waiting_request_stays_here() -> None:
+    async def scenario() -> None:
+        bench = Bench()
+        bench.receive(get())
+        await asyncio.sleep(2 * BODY_SECONDS)
+        assert bench.slow == []
+
+    in_simulated_time(scenario())
+
+
+def test_a_request_for_an_upgrade_is_passed_on() -> None:
+    def test(bench: Bench) -> None:
+        bench.receive(request := get(headers="Host: h\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n"))
+        assert [slow.received for slow in bench.slow] == [request]
+
+    in_loop(test)

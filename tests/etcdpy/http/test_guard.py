@@ -70,3 +70,20 @@ def test_the_methods_that_a_web_page_may_use(cors: str, origin: str, site: str, 
 
 def test_a_host_with_colons_must_be_an_address() -> None:
     assert [Guard().is_safe_host(host, on_loopback=True) for host in ("[::1]:1", "[no:address]:1")] == [True, False]
+
+
+@pytest.mark.parametrize(("origin", "host"), [("http://Etcd:2379", "etcd:2379"), ("http://etcd:2379", "ETCD:2379")])
+def test_a_page_of_this_server_may_write_whatever_the_case_of_its_name(origin: str, host: str) -> None:
+    assert Guard().is_safe_origin("POST", origin, "", host)
+
+
+def test_a_page_without_an_origin_is_not_taken_for_one_of_this_server() -> None:
+    assert not Guard().is_safe_origin("POST", "null", "", "")
+
+
+@pytest.mark.parametrize("header", ["Origin: http://localhost", "Sec-Fetch-Site: same-origin"])
+def test_a_browser_cannot_download_a_snapshot_even_from_a_page_of_this_server(header: str) -> None:
+    async def scenario(api: Api) -> None:
+        assert (await api.ask("POST", "/snapshot", headers=f"{header}\r\n")).status == 403
+
+    run(scenario)

@@ -23,3 +23,10 @@ def test_a_full_table_keeps_the_limit_of_a_recent_attacker() -> None:
     use_up(limit)
     limit.take("u", "one more")
     assert not limit.take("alice", "1.1.1.1")
+
+
+def test_a_full_table_still_limits_a_new_address() -> None:
+    limit = RateLimit(lambda: 1000.0)
+    for number in range(MAX_BUCKETS // 2):
+        limit.take("ann", str(number))
+    assert not all(limit.take("ann", "attacker") for _ in range(100))

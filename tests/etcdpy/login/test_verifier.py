@@ -283,3 +283,18 @@ def test_finished_checks_and_waiting_lines_leave_no_tasks_in_memory() -> None:
         await until(lambda: not tasks, "freed tasks")
 
     run(scenario)
+
+
+def test_the_digest_of_a_password_is_useless_in_another_process() -> None:
+    async def scenario(bench: Bench) -> None:
+        digests = set()
+        for verifier in (bench.verifier, Verifier(bench.hashes.get, bench.passwords, bench.rate_limit)):
+            verifier.known(credentials := basic("alice", "right"))
+            digests.add(credentials.digest)
+        assert len(digests) == 2
+
+    run(scenario)
+
+
+def test_credentials_with_characters_outside_of_base64_are_invalid() -> None:
+    assert (parse_basic(b"Basic YTpi") is None, parse_basic(b"Basic YT!pi") is None) == (False, True)

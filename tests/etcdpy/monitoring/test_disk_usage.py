@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import os
 from pathlib import Path
 from unittest.mock import AsyncMock
 
@@ -32,3 +34,17 @@ def test_the_files_are_measured_with_pauses(monkeypatch: pytest.MonkeyPatch) -> 
     with pytest.raises(TimeoutError):
         in_simulated_time(asyncio.wait_for(DiskUsage("", "").watch(), 2.5 * CHECK_SECONDS))
     assert measure.call_count == 3
+
+
+def test_a_file_that_is_deleted_during_a_measurement_does_not_hide_the_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("1.wal", "2.wal"):
+        (tmp_path / name).write_bytes(bytes(7))
+    entries = list(os.scandir(tmp_path))
+    (tmp_path / "1.wal").unlink()
+    usage = DiskUsage(str(tmp_path), str(tmp_path))
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "scandir", lambda directory: contextlib.nullcontext(entries))
+        usage.measure()
+    assert usage.log_bytes == 7

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.members.membership import Membership
 from etcdpy.cluster_service import ClusterService
 from etcdpy.monitoring.metrics import MemberMetrics
 from etcdpy.monitoring.sources import Sources
@@ -74,3 +75,10 @@ def test_fsyncs_of_snapshots_and_written_bytes_have_their_own_metrics() -> None:
     sources.log_bytes = lambda: 512
     shown = values(FakeNode(Store()), sources)
     assert (shown["etcd_snap_fsync_duration_seconds_sum"], shown["etcd_disk_wal_write_bytes_total"]) == (0.25, 512)
+
+
+@pytest.mark.parametrize("is_learner", [False, True])
+def test_a_member_shows_whether_it_is_a_learner(is_learner: bool) -> None:
+    node = FakeNode(Store())
+    node.membership = Membership(1, [node.membership.members[0]._replace(is_learner=is_learner)])
+    assert values(node, Sources())["etcd_server_is_learner"] == is_learner

@@ -82,3 +82,21 @@ def test_each_wrong_clock_gets_its_own_warning(caplog: pytest.LogCaptureFixture)
     for member_id in (1, 2):
         probes.add(member_id, answer(NOW + 60, seconds=0.0), NOW)
     assert [vars(line)["fields"]["peer"] for line in caplog.records] == ["1", "2"]
+
+
+@pytest.mark.parametrize("body", [b"<html>", b"{}"])
+def test_probing_goes_on_after_a_strange_answer(body: bytes) -> None:
+    strange = Answer()
+    strange.body += body
+
+    async def ask(url: str, path: str) -> Answer:
+        return strange if url == "http://other:1" else answer(NOW, seconds=0.5)
+
+    async def scenario() -> None:
+        cluster, probes = ClusterService(FakeNode(Store()), lambda: NOW), PeerProbes()
+        other = await cluster.add_member(["http://other:1", "http://up:1"])
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(probes.watch(cluster, ask), 3 * PROBE_SECONDS)
+        assert list(probes.clock_differences) == [other.id]
+
+    in_simulated_time(scenario())

@@ -16,7 +16,7 @@ from etcdpy.pki.certificates import (
     PkiError,
     make_authority,
 )
-from etcdpy.pki.files import PairFiles, read_pair, write_pair
+from etcdpy.pki.files import PairFiles, read_certificate, read_pair, write_pair
 
 NOW = datetime.datetime.now(datetime.UTC)
 YEAR = Period.from_now(NOW, 365)
@@ -64,4 +64,20 @@ def test_a_key_of_another_kind_is_an_error_that_says_so(tmp_path: Path) -> None:
     form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     files.key.write_bytes(ed25519.Ed25519PrivateKey.generate().private_bytes(*form))
     with pytest.raises(PkiError, match="is not an ECDSA key"):
+        read_pair(files)
+
+
+def test_a_file_that_is_no_certificate_is_an_error_with_its_name(tmp_path: Path) -> None:
+    (tmp_path / "ca.pem").write_text("text")
+    with pytest.raises(PkiError, match=r"ca\.pem is not a certificate"):
+        read_certificate(tmp_path / "ca.pem")
+
+
+def test_a_key_with_a_password_is_an_error_with_its_name(tmp_path: Path) -> None:
+    write_pair(files := PairFiles.of(tmp_path / "ca.pem"), pair := make_authority("x", YEAR))
+    encryption = serialization.BestAvailableEncryption(b"secret")
+    files.key.write_bytes(
+        pair.key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption)
+    )
+    with pytest.raises(PkiError, match=r"ca-key\.pem is not a private key"):
         read_pair(files)

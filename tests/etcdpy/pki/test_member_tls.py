@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.config.config import Config, parse
+from etcdpy.golang.url import Url
 from etcdpy.pki.certificates import Period, hosts_of, self_signed
 from etcdpy.pki.files import PairFiles, read_certificate, write_pair
 from etcdpy.pki.member_tls import AUTO_TLS_DAYS_LEFT, make_tls
@@ -106,3 +107,26 @@ def test_a_generated_certificate_is_replaced_before_it_expires(tmp_path: Path, d
 
 def test_a_port_without_https_gets_no_generated_certificate(tmp_path: Path) -> None:
     assert make_tls(Config(auto_tls=True, peer_auto_tls=True), str(tmp_path)) == (None, None, None)
+
+
+def test_given_certificates_are_used_instead_of_generated_ones(tmp_path: Path) -> None:
+    authority, urls = Authority(tmp_path), (Url("https", "127.0.0.1", 2380),)
+    certificate, key = authority.issue("member").files
+    config = Config(
+        cert_file=certificate,
+        key_file=key,
+        auto_tls=True,
+        listen_client_urls=urls,
+        peer_cert_file=certificate,
+        peer_key_file=key,
+        peer_trusted_ca_file=str(authority.path),
+        peer_auto_tls=True,
+        listen_peer_urls=urls,
+    )
+    make_tls(config, str(tmp_path))
+    assert not (tmp_path / "fixtures").exists()
+
+
+def test_only_the_owner_can_read_the_directories_of_generated_keys(tmp_path: Path) -> None:
+    make_tls(Config(auto_tls=True, listen_client_urls=(Url("https", "127.0.0.1", 2379),)), str(tmp_path))
+    assert [(tmp_path / path).stat().st_mode & 0o777 for path in ("fixtures", "fixtures/client")] == [0o700] * 2

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 from pathlib import Path
 
 from etcdpy.process.audit_log import AuditLog
@@ -15,3 +16,9 @@ def test_a_restart_keeps_the_earlier_lines(tmp_path: Path) -> None:
         with contextlib.closing(AuditLog(str(path))) as audit:
             audit.add("root", "1.1.1.1", "set", "/a", index)
     assert [json.loads(line)["index"] for line in path.read_text().splitlines()] == [1, 2]
+
+
+def test_the_time_of_a_line_has_the_form_of_rfc_3339(tmp_path: Path) -> None:
+    with contextlib.closing(AuditLog(str(tmp_path / "audit"))) as audit:
+        audit.add("ann", "127.0.0.1", "set", "/a", 1)
+    assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", json.loads((tmp_path / "audit").read_text())["time"])

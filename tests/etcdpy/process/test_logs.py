@@ -340,3 +340,7 @@ def test_only_the_reset_of_an_abandoned_handshake_is_left_out_of_the_log() -> No
     )
     done = run_python(code, capture_output=True)
     assert [json.loads(line)["msg"][-1] for line in done.stderr.splitlines()] == ["2", "3"]
+
+
+def test_a_field_of_any_type_can_be_in_a_line_of_json() -> None:
+    assert json.loads(JsonFormatter().format(make_record("opened", file=Path("/a"))))["file"] == "/a"

@@ -141,3 +141,28 @@ def test_the_time_of_leases_goes_on_once_after_a_backup_of_a_restored_backup() -
 
 def test_an_error_keeps_no_objects_in_memory() -> None:
     assert machine_with().apply_one(LeaseRevoke(9), NOW).__traceback__ is None
+
+
+def test_alarms_are_saved_and_ended_in_the_same_order_on_all_members() -> None:
+    saved, members = [], range(1, 20)
+    for order in (members, reversed(members)):
+        machine = VersionedStateMachine()
+        for member in order:
+            machine.apply_one(Alarm(True, member, AlarmKind.NOSPACE), NOW)
+        saved.append(list(machine.dump()))
+        assert machine.apply_one(Alarm(False, 0, AlarmKind.NOSPACE), NOW) == [
+            (one, AlarmKind.NOSPACE) for one in members
+        ]
+    assert saved[0] == saved[1]
+
+
+def test_without_space_a_nested_transaction_may_delete() -> None:
+    machine = VersionedStateMachine()
+    machine.apply_one(Alarm(True, 1, AlarmKind.NOSPACE), NOW)
+    assert not isinstance(machine.apply_one(Txn([], [Txn([], [DeleteRange(b"a")], [])], []), NOW), RequestError)
+
+
+def test_a_name_that_is_not_utf_8_survives_a_snapshot() -> None:
+    loaded = VersionedStateMachine()
+    loaded.load(machine_with(UserAdd("\udcff", "hash")).dump())
+    assert list(loaded.auth.users) == ["\udcff"]

@@ -132,3 +132,21 @@ def test_a_list_of_roles_cannot_be_combined_with_a_change_of_them(change: str) -
         assert answer.status == 400
 
     run(scenario)
+
+
+def test_a_user_can_read_the_metrics_if_guests_have_no_access() -> None:
+    async def scenario(api: Api) -> None:
+        await api.ask("PUT", "/v2/auth/users/root", '{"user":"root","password":"secret"}')
+        api.node.machine.auth.enable(guest_is_open=False)
+        assert (await api.ask("GET", "/metrics", headers=f"Authorization: {basic('root', 'secret')}\r\n")).status == 200
+
+    run(scenario, auth_guest="none")
+
+
+def test_a_role_with_empty_changes_is_created_and_one_with_real_changes_must_have_no_permissions() -> None:
+    async def scenario(api: Api) -> None:
+        for patterns, status in (("[]", 201), ('["/b"]', 400)):
+            body = f'{{"role":"app","permissions":{{"kv":{{"read":["/a"]}}}},"grant":{{"kv":{{"read":{patterns}}}}}}}'
+            assert (await api.ask("PUT", "/v2/auth/roles/app", body)).status == status
+
+    run(scenario)

@@ -5,8 +5,17 @@ from __future__ import annotations
 import pytest
 
 from etcdpy.golang.json_values import JsonError
-from etcdpy.v2.api.auth_json import UserRequest, one_user_json, read_role, read_user, role_json, roles_json, users_json
-from etcdpy.v2.auth.model import AuthState, Permissions, Role
+from etcdpy.v2.api.auth_json import (
+    UserRequest,
+    check_patterns,
+    one_user_json,
+    read_role,
+    read_user,
+    role_json,
+    roles_json,
+    users_json,
+)
+from etcdpy.v2.auth.model import AuthError, AuthState, Permissions, Role
 from tests.support.http_fakes import Api, run
 
 
@@ -66,3 +75,8 @@ def test_a_new_role_is_shown_with_the_empty_changes_that_it_was_sent_with() -> N
 
 def test_null_in_the_place_of_the_patterns_means_none() -> None:
     assert read_role(b'{"role":"app","permissions":{"kv":null},"grant":null}') == Role("app")
+
+
+def test_an_empty_pattern_for_writing_is_refused_too() -> None:
+    with pytest.raises(AuthError, match="empty permission pattern"):
+        check_patterns(Role("app", Permissions(None, ("",))))

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Callable
+from unittest.mock import Mock
 
 import pytest
 
 from etcdpy.v2.auth.model import Permissions, Role
 from tests.support.http_fakes import Api, run
+from tests.support.waiting import until
 
 ALL = ("/*",)
 
@@ -77,3 +79,31 @@ def test_a_body_that_is_too_large_ends_its_connection() -> None:
         assert (answer.status, answer.header("Connection")) == (413, "close")
 
     run(scenario, max_request_bytes=100)
+
+
+@pytest.mark.plain
+@pytest.mark.parametrize("broken", ["etcdpy.v2.store.store.Store.get", "etcdpy.v2.api.keys.Keys._as_allowed"])
+def test_a_bug_in_a_quorum_read_gets_status_500_and_does_not_reach_the_node(
+    broken: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An exception in its callback would stop the member."""
+    monkeypatch.setattr(broken, Mock(side_effect=RuntimeError))
+
+    async def scenario(api: Api) -> None:
+        restrict_guests(api, read=ALL, write=())
+        api.node.held = held = []
+        answer = asyncio.create_task(api.ask("GET", "/v2/keys/?quorum=true"))
+        await until(lambda: held, "the read")
+        held.pop()()
+        assert (await answer).status == 500
+
+    run(scenario)
+
+
+def test_a_failed_comparison_has_the_index_also_without_read_permission() -> None:
+    async def scenario(api: Api) -> None:
+        api.store.set("/a", "secret", False, None, False, 0)
+        restrict_guests(api, read=(), write=ALL)
+        assert json.loads((await api.ask("DELETE", "/v2/keys/a?prevValue=guess")).body)["index"] == api.store.index
+
+    run(scenario)

@@ -189,3 +189,12 @@ def test_peer_urls(name: str) -> None:
 def test_a_peer_url_needs_a_port_that_others_can_use() -> None:
     with pytest.raises(UrlError, match="port from 1"):
         parse_peer_urls(b'{"peerURLs":["http://a:0"]}')
+
+
+def test_an_id_has_at_most_64_bits_but_any_number_of_zeros() -> None:
+    async def scenario(api: Api) -> None:
+        for text, shown in (("1" + "0" * 16, "1" + "0" * 16), ("0" * 20 + "7", "7"), ("0", "0")):
+            answer = await api.ask("DELETE", f"/v2/members/{text}")
+            assert (answer.status, json.loads(answer.body)["message"]) == (404, f"No such member: {shown}")
+
+    run(scenario)

@@ -184,3 +184,8 @@ def test_cluster_errors_are_code_300() -> None:
     assert render.as_etcd_error(RequestTimeout()).http_status == 500
     refusal = EtcdError(101, "[a != b]", 5)
     assert render.as_etcd_error(refusal) is refusal
+
+
+def test_the_nodes_of_a_directory_keep_their_order() -> None:
+    directory = NodeView("/d", None, True, 1, 1, nodes=tuple(map(file, "abcd")))
+    assert [node["key"] for node in json.loads(render.render_node(directory))["nodes"]] == list("abcd")

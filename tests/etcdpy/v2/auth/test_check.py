@@ -11,7 +11,7 @@ import bcrypt
 import pytest
 
 from etcdpy.login.rate_limit import PER_USER_AND_ADDRESS
-from etcdpy.v2.auth.check import MAX_REMEMBERED, may_access
+from etcdpy.v2.auth.check import MAX_REMEMBERED, may_access, permissions_of
 from etcdpy.v2.auth.model import AuthState, Permissions, Role
 from etcdpy.v2.commands import Access
 from tests.support.http_fakes import Api, parse_answer, request_bytes, run
@@ -160,3 +160,11 @@ def test_requests_for_many_keys_do_not_fill_the_memory() -> None:
     state.enable(guest_is_open=False)
     assert not any(may_access(state, Access("", f"/{number}", False, False)) for number in range(MAX_REMEMBERED + 1))
     assert len(state.decisions) <= MAX_REMEMBERED
+
+
+def test_the_permissions_of_a_user_are_those_of_all_its_roles_in_order() -> None:
+    state = AuthState(lambda: None)
+    state.put_role(Role("reader", Permissions(tuple("hgfedcba"), None)))
+    state.put_role(Role("writer", Permissions(None, tuple("zyxwvuts"))))
+    state.put_user("ann", "hash", ("reader", "writer"), None, None, True)
+    assert permissions_of(state, "ann") == Permissions(tuple("abcdefgh"), tuple("stuvwxyz"))

@@ -280,3 +280,42 @@ def test_granted_permissions_are_added_to_the_old_ones() -> None:
 def test_enabling_twice_is_refused() -> None:
     results = apply(machine(), user("root"), AuthEnable(True), by("root", AuthEnable(True)))
     assert results[-1] == AuthError(409, "already enabled")
+
+
+def test_names_and_patterns_are_in_order_so_that_all_members_have_the_same_state() -> None:
+    target, names = machine(), list("hgfedcba")
+    apply(target, *[role(name, [], []) for name in names], *map(user, names), UserPut("a", "", None, names, None, True))
+    ordered = tuple(sorted(names))
+    for change in (
+        RolePut("a", NOTHING, [[*names, "x"], [*names, "x"]], None),
+        RolePut("b", NOTHING, [names, names], None),
+        RolePut("a", NOTHING, None, [["x"], ["x"]]),
+    ):
+        apply(target, change)
+    assert target.auth.role("a").permissions == target.auth.role("b").permissions == Permissions(ordered, ordered)
+    assert target.auth.user("a").roles == tuple(target.auth.user_names()) == ordered
+    assert target.auth.role_names() == [*ordered, "root"]
+    assert tuple(saved.name for saved in target.auth.as_value()[3]) == ordered
+
+
+@pytest.mark.parametrize("grant", [[["/a"], None], [None, ["/a"]]])
+def test_a_grant_for_only_reading_or_only_writing_changes_the_role(grant: list[Any]) -> None:
+    target = machine()
+    apply(target, role("app", [], []), RolePut("app", NOTHING, grant, None))
+    assert target.auth.role("app").permissions == Permissions(*(tuple(patterns or ()) for patterns in grant))
+
+
+def test_a_new_password_keeps_the_roles() -> None:
+    target = machine()
+    apply(target, role("app", [], []), user("ann", ["app"]), user("ann", password_hash="new"))
+    assert target.auth.user("ann") == User("ann", "new", ("app",))
+
+
+def test_the_other_roles_of_a_new_root_user_stay() -> None:
+    for roles in (["app"], ["app", "root"]):
+        apply(target := machine(), role("app", [], []), user("root", roles))
+        assert target.auth.user("root").roles == ("app", "root")
+
+
+def test_the_user_root_can_be_deleted_while_authentication_is_off() -> None:
+    assert apply(machine(), user("root"), UserDelete("root"))[-1] is None

@@ -337,3 +337,14 @@ def test_an_ended_watch_refers_to_its_client_no_more() -> None:
     left = weakref.ref(client)
     del client
     assert left() is None
+
+
+@pytest.mark.parametrize("quirks", [False, True])
+def test_a_watch_from_the_past_gets_only_the_events_of_its_key(quirks: bool) -> None:
+    store = Store(quirks)
+    for path in ("/d/k", "/other/k", "/file"):
+        put(store, path)
+    store.delete("/other", True, True, NOW)
+    store.delete("/file", False, False, NOW)
+    assert Client(store, "/d", since=1).heard == []
+    assert Client(store, "/file/below", recursive=True, since=1).heard == []

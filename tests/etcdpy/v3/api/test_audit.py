@@ -118,3 +118,22 @@ def test_a_transaction_has_a_line_for_each_executed_write_and_a_failed_write_has
         assert changes(tmp_path / "audit")[-1] == ("", "v3/kv/put", "b", 2)
 
     run(scenario, audit_log=str(tmp_path / "audit"))
+
+
+def test_reads_have_no_line_and_a_changed_alarm_has_one(tmp_path: Path) -> None:
+    async def scenario(api: Api) -> None:
+        before = len(changes(tmp_path / "audit"))
+        await result(api, "kv/range", {"key": "a"})
+        for action in ("GET", "ACTIVATE"):
+            await result(api, "maintenance/alarm", {"action": action, "alarm": "NOSPACE"})
+        assert [line[1] for line in changes(tmp_path / "audit")[before:]] == ["v3/maintenance/alarm"]
+
+    run(scenario, audit_log=str(tmp_path / "audit"))
+
+
+def test_a_lease_without_a_chosen_id_is_named_by_the_one_that_it_got(tmp_path: Path) -> None:
+    async def scenario(api: Api) -> None:
+        lease = await result(api, "lease/grant", {"TTL": 60})
+        assert changes(tmp_path / "audit")[-1][1:3] == ("v3/lease/grant", lease["ID"])
+
+    run(scenario, audit_log=str(tmp_path / "audit"))

@@ -183,3 +183,11 @@ def test_only_post_executes_a_request() -> None:
         assert api.node.state.v3.store.revision == 1
 
     run(scenario)
+
+
+def test_a_path_that_is_not_clean_is_redirected_with_its_method() -> None:
+    async def scenario(api: Api) -> None:
+        answer = await api.ask("POST", "/v3//kv/put", "{}")
+        assert (answer.status, answer.header("Location")) == (307, "/v3/kv/put")
+
+    run(scenario)

@@ -92,3 +92,13 @@ def test_a_request_that_is_too_deep_does_not_affect_the_next_one() -> None:
         assert message.decode(loads(b'{"a":{"a":{}}}')) == {"a": {"a": {}}}
         with pytest.raises(JsonError, match="exceeded max depth"):
             message.decode(loads(b'{"a":{"a":{"a":{}}}}'))
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [(BYTES, "true"), (TEXT, "[]"), (INT64, "9" * 5000), (ORDER, "true")],
+    ids=["bytes", "text", "number", "name"],
+)
+def test_a_value_of_another_type_or_size_is_a_json_error(kind: Kind, text: str) -> None:
+    with pytest.raises(JsonError, match="cannot unmarshal"):
+        kind.decode(loads(text.encode()))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from base64 import b64decode
 from collections.abc import Callable
 from typing import Any
 
@@ -159,5 +160,21 @@ def test_a_client_without_a_token_cannot_list_leases_even_if_there_are_none() ->
     async def scenario(api: Api) -> None:
         await enable_users(api)
         assert await refusal(api, "lease/leases", {}) == (400, "user name is empty")
+
+    run(scenario)
+
+
+def test_the_keys_of_a_lease_are_listed_and_deleted_in_order() -> None:
+    """The events of the deletion must be the same on all members."""
+
+    async def scenario(api: Api) -> None:
+        await result(api, "lease/grant", {"ID": 7, "TTL": 60})
+        store, keys = api.node.state.v3.store, [b"%d" % number for number in range(8)]
+        for key in reversed(keys):
+            store.put(Put(key, b"", 7))
+        listed = (await result(api, "lease/timetolive", {"ID": 7, "keys": True}))["keys"]
+        assert list(map(b64decode, listed)) == keys
+        await result(api, "lease/revoke", {"ID": 7})
+        assert [record.key for record in store.keys.history.at(store.revision)] == keys
 
     run(scenario)

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import json
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
+import pytest
+
+from cluster.errors import RequestTimeout
 from cluster.members.membership import Member, Membership
+from etcdpy.cluster_service import ClusterService
 from etcdpy.v3.api.maintenance import HASHED_AT_ONCE
 from etcdpy.v3.commands import Put
 from raft.messages import Role
@@ -106,5 +110,16 @@ def test_the_leader_can_be_asked_to_stay_the_leader() -> None:
         api.node.transfer_leadership = Mock(return_value=False)  # type: ignore[method-assign]
         own = {"targetID": api.node.status.member_id}
         assert (await ask(api, "maintenance/transfer-leadership", own)).status == 200
+
+    run(scenario)
+
+
+@pytest.mark.plain
+def test_a_transfer_that_takes_too_long_is_a_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ClusterService, "transfer_leadership", AsyncMock(side_effect=RequestTimeout))
+
+    async def scenario(api: Api) -> None:
+        api.node.membership = Membership(1, [*api.node.membership.members, Member(7, "voter", ("http://a:1",))])
+        assert await refusal(api, "maintenance/transfer-leadership", {"targetID": 7}) == (503, "request timed out")
 
     run(scenario)

@@ -69,3 +69,12 @@ def test_a_known_url_is_the_reason_even_if_there_is_a_learner_already() -> None:
         assert await refusal(api, ADD, learner) == (400, "Peer URLs already exists")
 
     run(scenario)
+
+
+def test_the_members_and_the_status_can_be_read_while_the_cluster_has_an_old_version() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.cluster_version = "0.1.0"
+        assert len((await result(api, "cluster/member/list", {}))["members"]) == 1
+        assert "version" in await result(api, "maintenance/status", {})
+
+    run(scenario)

@@ -449,3 +449,24 @@ def test_a_busy_watch_causes_no_early_progress_report_of_a_quiet_one() -> None:
             assert await stream.changes() == [("PUT", "a", "1")]
 
     run(scenario)
+
+
+def test_a_watch_without_a_key_begins_at_the_first_key() -> None:
+    async def scenario(api: Api) -> None:
+        async with watching(api, {"progress_request": {}}, {"create_request": {"range_end": "b"}}, {}) as stream:
+            assert (await stream.next())["created"]
+            await put(api, "a")
+            assert await stream.changes() == [("PUT", "a", "1")]
+
+    run(scenario)
+
+
+def test_a_compacted_watch_ends_alone() -> None:
+    async def scenario(api: Api) -> None:
+        await put(api, "a", "a", "a")
+        await result(api, "kv/compaction", {"revision": 4})
+        async with watching(api, create(start_revision=2), create(start_revision=4)) as stream:
+            *_, ended = [await stream.next() for _ in range(3)]
+            assert (ended["compact_revision"], await stream.changes()) == ("4", [("PUT", "a", "1")])
+
+    run(scenario)

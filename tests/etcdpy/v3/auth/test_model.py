@@ -125,3 +125,20 @@ def test_a_deleted_user_is_told_apart_from_one_without_the_role_root() -> None:
     for user, kind in (("bob", errors.USER_NOT_FOUND), ("ann", errors.DENIED)):
         with pytest.raises(RequestError, match=kind.message):
             state.check_administrator(Caller(user, state.revision))
+
+
+def test_the_order_of_changes_does_not_change_the_state() -> None:
+    """Lists of names and permissions are in order, as in etcd."""
+
+    def saved(names: str) -> Any:
+        commands: list[Any] = []
+        for name in names:
+            commands += [UserAdd(name, "hash"), RoleAdd(name), UserGrantRole("ann", name)]
+            commands.append(RoleGrantPermission("app", READ, name.encode(), b""))
+        return state_with(*commands).as_value()
+
+    assert saved("xy") == saved("yx")
+
+
+def test_the_role_root_can_be_deleted_while_authentication_is_off() -> None:
+    assert "root" not in state_with(AuthDisable(), RoleAdd("root"), RoleDelete("root")).roles

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -39,3 +40,17 @@ def test_an_empty_range_counts_as_its_first_key() -> None:
 def test_a_range_that_ends_where_it_begins_is_allowed_only_with_its_key() -> None:
     allowed = Ranges([(b"b", b"c")])
     assert [allowed.contain(key, key) for key in (b"a", b"b", b"c")] == [False, True, False]
+
+
+@pytest.mark.parametrize(
+    ("granted", "asked", "is_allowed"),
+    [
+        ([(b"d", b"e"), (b"a", b"b")], (b"a", b"b"), True),
+        ([(b"a", b"b"), (b"d", b"e")], (b"c", b""), False),
+        ([(b"a", b"c"), (b"b", b"\0")], (b"a", b"\0"), True),
+        ([(b"a", b"\0"), (b"b", b"c")], (b"z", b""), True),
+        ([(b"a", b"c")], (b"a", b"\0"), False),
+    ],
+)
+def test_gaps_and_open_ends(granted: list[tuple[bytes, bytes]], asked: tuple[bytes, bytes], is_allowed: bool) -> None:
+    assert Ranges(granted).contain(*asked) == is_allowed

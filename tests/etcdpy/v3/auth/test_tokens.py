@@ -44,3 +44,13 @@ def test_a_token_cannot_be_changed_to_another_user() -> None:
     for token in (f"{name}.{signature}", f"{name}.", "", ".", "x", "é.é", f"{name}.{signature}=="):
         with pytest.raises(RequestError, match="invalid auth token"):
             caller_of(state, token)
+
+
+def test_a_token_is_ignored_while_authentication_is_off() -> None:
+    assert caller_of(state_with(AuthDisable()), "invalid") is None
+
+
+def test_a_signature_that_is_not_ascii_is_invalid() -> None:
+    name = make_token(state_with(), "ann").rpartition(".")[0]
+    with pytest.raises(RequestError, match="invalid auth token"):
+        caller_of(state_with(), f"{name}.é")

@@ -71,3 +71,18 @@ def test_a_put_with_an_unknown_lease_changes_nothing() -> None:
         with pytest.raises(RequestError, match="lease not found"):
             store.put(Put(key, b"", 9))
     assert (store.bytes, store.keys.leases.existing(7).keys) == (size, {b"a"})
+
+
+def test_the_order_of_the_leases_in_a_snapshot_does_not_depend_on_their_grants() -> None:
+    leases = Leases()
+    for id in (9, -7, 8):
+        leases.grant(id, 10, 0)
+    assert [lease.id for lease in leases] == [-7, 8, 9]
+
+
+def test_a_lease_that_was_renewed_after_the_proposal_of_its_end_stays() -> None:
+    store = Store()
+    store.grant_lease(7, 10, 0)
+    store.renew_leases([7], 11 * SECOND)
+    store.expire_leases([7], 12 * SECOND)
+    assert store.keys.leases.get(7)

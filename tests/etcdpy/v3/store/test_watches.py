@@ -110,3 +110,21 @@ def test_an_event_of_the_compacted_revision_has_no_previous_pair_even_before_the
     store.compact(3)
     store.watch(watcher := Watcher(b"a", b"", 3, int, prev_kv=True))
     assert [event.previous is None for event in store.read_events(watcher).events] == [True, False]
+
+
+def test_a_snapshot_does_not_skip_unread_events_and_wakes_nobody_without_news() -> None:
+    store, leader, woken = Store(), Store(), Mock()
+    store.watch(behind := Watcher(b"a", b"", 0, int))
+    store.watch(Watcher(b"a", b"", 9, woken))
+    for target in (store, leader, leader):
+        target.put(Put(b"a"))
+    store.restore(leader.keys)
+    assert [event.record.mod_revision for event in store.read_events(behind).events] == [2, 3]
+    woken.assert_not_called()
+
+
+def test_a_range_that_begins_with_the_last_byte_can_be_watched() -> None:
+    store, woken = Store(), Mock()
+    store.watch(Watcher(b"a\xff", b"b", 0, woken))
+    store.put(Put(b"a\xff\x01"))
+    woken.assert_called_once()
