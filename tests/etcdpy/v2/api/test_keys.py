@@ -91,7 +91,7 @@ def test_a_bug_in_a_quorum_read_gets_status_500_and_does_not_reach_the_node(
 
     async def scenario(api: Api) -> None:
         restrict_guests(api, read=ALL, write=())
-        api.node.held = held = []
+        api.node.held = held = list[Callable[[], None]]()
         answer = asyncio.create_task(api.ask("GET", "/v2/keys/?quorum=true"))
         await until(lambda: held, "the read")
         held.pop()()
