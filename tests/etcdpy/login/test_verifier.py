@@ -297,4 +297,4 @@ def test_the_digest_of_a_password_is_useless_in_another_process() -> None:
 
 
 def test_credentials_with_characters_outside_of_base64_are_invalid() -> None:
-    assert (parse_basic(b"Basic YTpi") is None, parse_basic(b"Basic YT!pi") is None) == (False, True)
+    assert (parse_basic(b"Basic YTpi") is None, parse_basic(b"Basic YT!!!!pi") is None) == (False, True)

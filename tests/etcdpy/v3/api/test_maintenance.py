@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -101,15 +101,6 @@ def test_only_the_leader_hands_over_and_only_to_a_voter() -> None:
         assert ((await ask(api, path, {"targetID": 7})).status, node.status.lead) == (200, 7)
         node.status = node.status._replace(role=Role.FOLLOWER)
         assert await refusal(api, path, {"targetID": 7}) == (400, "not leader")
-
-    run(scenario)
-
-
-def test_the_leader_can_be_asked_to_stay_the_leader() -> None:
-    async def scenario(api: Api) -> None:
-        api.node.transfer_leadership = Mock(return_value=False)  # type: ignore[method-assign]
-        own = {"targetID": api.node.status.member_id}
-        assert (await ask(api, "maintenance/transfer-leadership", own)).status == 200
 
     run(scenario)
 

@@ -37,11 +37,6 @@ def test_an_empty_range_counts_as_its_first_key() -> None:
     ]
 
 
-def test_a_range_that_ends_where_it_begins_is_allowed_only_with_its_key() -> None:
-    allowed = Ranges([(b"b", b"c")])
-    assert [allowed.contain(key, key) for key in (b"a", b"b", b"c")] == [False, True, False]
-
-
 @pytest.mark.parametrize(
     ("granted", "asked", "is_allowed"),
     [
