@@ -56,7 +56,8 @@ class PeerProbes:
 
     async def _probe(self, member: Member, ask: Ask) -> None:
         for url in member.peer_urls:
-            with contextlib.suppress(DialError, TimeoutError, ValueError, KeyError):  # the transport reports lost peers
+            # The transport reports lost peers. The other errors come from strange answers.
+            with contextlib.suppress(DialError, TimeoutError, ValueError, KeyError, TypeError):
                 async with asyncio.timeout(ANSWER_SECONDS):
                     answer = await ask(url, PATH)
                 self.add(member.id, answer, time.time())

@@ -84,7 +84,7 @@ def test_each_wrong_clock_gets_its_own_warning(caplog: pytest.LogCaptureFixture)
     assert [vars(line)["fields"]["peer"] for line in caplog.records] == ["1", "2"]
 
 
-@pytest.mark.parametrize("body", [b"<html>", b"{}"])
+@pytest.mark.parametrize("body", [b"<html>", b"{}", b"[]", b'{"Now": 1}'])
 def test_probing_goes_on_after_a_strange_answer(body: bytes) -> None:
     strange = Answer()
     strange.body += body
