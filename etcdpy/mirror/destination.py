@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
+from itertools import chain, repeat
 from typing import Final, TypeVar
 
 from etcdpy.client import (
@@ -25,7 +26,7 @@ from etcdpy.mirror.lifetimes import Lifetimes
 from etcdpy.mirror.record import KEY, Record
 from etcdpy.mirror.refused import Refused
 from etcdpy.mirror.tree import Tree, read
-from etcdpy.mirror.writing import for_each, make, stages
+from etcdpy.mirror.writing import for_each, make, make_again, stages
 
 T = TypeVar("T")
 
@@ -106,8 +107,9 @@ class Destination:
     async def _make(self, change: Change) -> None:
         lifetimes, key = self.lifetimes, change.key
         known = None if isinstance(change, Write) else lifetimes.known_index(key)
+        attempts = chain([make], repeat(make_again))
         try:
-            index = await self._persistently(lambda: make(self._client.session, change, known))
+            index = await self._persistently(lambda: next(attempts)(self._client.session, change, known))
         except (PermissionDenied, Unavailable, UnknownOutcome):
             raise
         except EtcdError as error:

@@ -11,8 +11,8 @@ from typing import Final, TypeVar
 from etcdpy.client import CompareFailed, KeyNotFound, NotADirectory, NotAFile, UnknownOutcome, keys
 from etcdpy.client.flow import Flow, now
 from etcdpy.client.session import Session
-from etcdpy.mirror.changes import Change, Remove, Renew, Write
-from etcdpy.mirror.tree import Entry
+from etcdpy.mirror.changes import Change, Remove, Renew, Write, lasts_as_long
+from etcdpy.mirror.tree import Entry, read
 
 AT_ONCE: Final = 64
 """The number of changes that are made at the same time."""
@@ -34,6 +34,16 @@ def make(session: Session, change: Change, known_index: int | None = None) -> Fl
             return (yield from keys.put(session, key, entry.value or "", _ttl(entry))).index
         case Renew(key, entry):
             return (yield from _renew(session, key, entry, known_index))
+
+
+def make_again(session: Session, change: Change, known_index: int | None) -> Flow[int]:
+    """Like `make`, after an attempt whose answer may be lost. That attempt may have renewed the key. Then the key has
+    changed since `known_index`, but it has the wanted value and time, and the result is the index of that renewal."""
+    index = yield from make(session, change, known_index)
+    if index or not isinstance(change, Renew):
+        return index
+    found = (yield from read(session, change.key)).tree.get(change.key)
+    return found.modified if found and found.value == change.entry.value and lasts_as_long(found, change.entry) else 0
 
 
 async def for_each(items: Iterable[T], work: Callable[[T], Awaitable[None]]) -> None:

@@ -108,6 +108,30 @@ def test_a_key_with_a_ttl_is_renewed_until_its_client_has_moved(
     assert "/a" not in destination.lifetimes
 
 
+def test_a_key_is_still_renewed_after_the_answer_to_a_renewal_was_lost(
+    sides: Sides, destination: Destination, there: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("etcdpy.mirror.changes.NEGLIGIBLE_SECONDS", 100.0)  # the machine may be slow
+    write(sides, destination, Write("/a", Entry("1", now() + 100)))
+    fail_next(sides.target, None, LOST)
+    for seconds in (1000, 2000):
+        write(sides, destination, Renew("/a", Entry("1", now() + seconds)))
+    assert (there.get("/a").ttl or 0) > 1900
+    assert not foreign(sides, destination)
+
+
+@pytest.mark.parametrize(("value", "ttl", "error"), [("moved", 1000, LOST), ("1", 500, LOST), ("1", 1000, None)])
+def test_the_write_of_a_moved_client_is_not_taken_for_a_renewal(
+    sides: Sides, destination: Destination, there: Client, value: str, ttl: int, error: EtcdError | None
+) -> None:
+    write(sides, destination, Write("/a", Entry("1", now() + 100)))
+    there.set("/a", value, ttl=ttl)
+    fail_next(sides.target, None, error)
+    write(sides, destination, Renew("/a", Entry("1", now() + 1000)))
+    write(sides, destination, Remove("/a"))
+    assert files(there) == {"/a": value}
+
+
 def test_the_record_stays_small_beside_a_busy_client(
     sides: Sides, there: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
