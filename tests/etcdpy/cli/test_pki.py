@@ -38,3 +38,21 @@ def test_a_certificate_that_is_not_valid_now_is_marked(monkeypatch: pytest.Monke
     pki("init --days 10")
     monkeypatch.setattr("etcdpy.cli.pki._now", lambda: datetime.datetime.now(datetime.UTC) + datetime.timedelta(days))
     assert text in pki("show")
+
+
+@pytest.mark.parametrize(
+    ("line", "text"),
+    [
+        ("issue peer m1", "a peer certificate needs --host"),
+        ("issue peer m1 --host a", "pki/peer-m1.pem: peer 'm1' for a"),
+        ("issue client .a", "can't be used in a file name"),
+        ("issue client a/b", "can't be used in a file name"),
+        ("issue client a-key", "can't be used in a file name"),
+        ("show --dir other", "no certificates in other"),
+        ("show missing.pem", "Error: cannot read missing.pem"),
+        ("renew pki/ca.pem --days 7", "(7 days left)"),
+    ],
+)
+def test_a_command_says_what_it_did_or_why_it_cannot(line: str, text: str) -> None:
+    pki("init")
+    assert text in pki(line)

@@ -155,3 +155,15 @@ def test_a_plain_write_after_a_lost_answer_says_so(etcd: Client, unreliable: Cli
     with pytest.raises(UnknownOutcome):
         unreliable.create("/a", "1")
     assert etcd.get("/a").value == "1"
+
+
+def test_a_cluster_without_a_leader_is_not_asked_without_a_pause() -> None:
+    script = Script(lambda url: answer({"errorCode": 300, "message": "no leader"}, 500))
+    with pytest.raises(Unavailable):
+        script.play(session(A, timeout=1.0).ask(GET))
+    assert 1 < len(script.urls) < 100
+
+
+def test_a_timeout_must_be_above_zero() -> None:
+    with pytest.raises(ValueError, match="timeout 0: expected"):
+        session(A, timeout=0)

@@ -55,3 +55,9 @@ def test_an_invalid_line_is_named(tmp_path: Path) -> None:
     file.write_text("ann:1\nbob\n")
     with pytest.raises(ValueError, match="passwords, line 2: expected NAME:PASSWORD"):
         read_passwords(file)
+
+
+def test_an_empty_password_in_the_file_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "passwords").write_text("ann:1\nbob:\n")
+    with pytest.raises(ValueError, match="line 2: expected NAME:PASSWORD"):
+        read_passwords(tmp_path / "passwords")

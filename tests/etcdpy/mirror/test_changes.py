@@ -101,3 +101,8 @@ def without_leftovers(tree: Tree, known: set[str]) -> Tree:
 def test_a_key_that_is_removed_and_written_again_never_vanishes() -> None:
     events = [Event("delete", Node("/a"), Node("/a", "1")), Event("create", Node("/a", "2"))]
     assert of_events(events, 0.0) == [Write("/a", Entry("2"))]
+
+
+def test_a_file_that_is_replaced_by_a_directory_is_removed_first() -> None:
+    event = Event("set", Node("/a", dir=True), previous=Node("/a", "1"))
+    assert of_events([event], 0.0) == [Remove("/a"), Write("/a", FOLDER)]

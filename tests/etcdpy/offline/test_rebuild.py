@@ -150,3 +150,19 @@ def test_the_new_files_belong_to_the_user_of_the_member(data_dir: Path) -> None:
     give_to_owner(directory)
     directory.close()
     assert {place.stat().st_uid for place in (data_dir / "member").rglob("*")} == {nobody}
+
+
+def test_a_member_that_the_cluster_does_not_know_is_not_rebuilt(data_dir: Path) -> None:
+    api = FakeApi()
+    del api.known[id_of("m3")]
+    with pytest.raises(CannotRebuild, match=f"the cluster has no member {id_of('m3'):x}"):
+        run(data_dir, api)
+
+
+def test_without_its_log_a_member_needs_a_name_that_no_other_has(tmp_path: Path) -> None:
+    api = FakeApi()
+    api.known[7] = Member(7, "m1", ("http://127.0.0.1:7",))
+    with pytest.raises(CannotRebuild, match="more than one member named m1"):
+        run(tmp_path, api, "m1")
+    run(tmp_path, api, "m2")
+    assert api.removed == [id_of("m2")]

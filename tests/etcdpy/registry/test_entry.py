@@ -11,12 +11,13 @@ from typing import Any
 import pytest
 
 from etcdpy.client import Client
+from etcdpy.client.errors import ClientClosed
 from etcdpy.client.flow import Effect, Flow
 from etcdpy.client.session import Session
 from etcdpy.registry.entry import Entry
 from etcdpy.testing import Cluster
 from tests.etcdpy.client.relay import Relay
-from tests.etcdpy.client.script import REFUSED, Script, answer
+from tests.etcdpy.client.script import REFUSED, Script, answer, node
 from tests.support.cluster import eventually
 
 KEY = "/services/web/1"
@@ -153,3 +154,32 @@ def test_an_entry_without_a_ttl_leaves_its_successor_alone(etcd: Client) -> None
     etcd.run(entry.update())
     etcd.run(entry.remove())
     assert etcd.get(entry.key).value == "10.0.0.2:80"
+
+
+def test_a_deleted_entry_without_a_ttl_returns(etcd: Client) -> None:
+    entry = Entry(etcd.session, KEY, ttl=None, refresh=1e-9)
+    entry.value = "10.0.0.1:80"
+    etcd.run(entry.update())
+    etcd.delete(KEY)
+    etcd.run(entry.update())
+    assert etcd.get(KEY).value == "10.0.0.1:80"
+
+
+def test_a_closed_client_ends_the_updates() -> None:
+    entry = Entry(Session(OTHER_URL, None, None, 5.0), KEY, ttl=15)
+    entry.value = "10.0.0.1:80"
+    update = entry.update()
+    next(update)
+    with pytest.raises(ClientClosed):
+        update.throw(ClientClosed("closed"))
+
+
+@pytest.mark.parametrize(("ttl", "end"), [(None, "until somebody removes it"), (15, "for up to 15 s")])
+def test_a_failed_removal_says_how_long_the_entry_stays(
+    caplog: pytest.LogCaptureFixture, ttl: int | None, end: str
+) -> None:
+    entry = Entry(Session(OTHER_URL, None, None, 5.0), KEY, ttl=ttl)
+    entry.value = "10.0.0.1:80"
+    Script(lambda url: answer({"action": "set", "node": node(KEY, "")})).play(entry.update())
+    Script(lambda url: REFUSED).play(entry.remove())
+    assert f"{KEY} stays in the registry {end}" in caplog.text

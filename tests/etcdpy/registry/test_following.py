@@ -8,13 +8,15 @@ from typing import Any, NamedTuple, TypeVar
 import pytest
 
 from etcdpy.client.endpoints import Endpoint
+from etcdpy.client.errors import ClientClosed, EtcdError, PermissionDenied, Unavailable
 from etcdpy.client.flow import Effect, Exchange, Flow, Open, Receive, Sleep
 from etcdpy.client.http import Answer, ConnectionFailed
 from etcdpy.client.session import Session
 from etcdpy.client.values import Resync
+from etcdpy.client.watching import RETRY_SECONDS
 from etcdpy.registry import following, freshness
 from etcdpy.registry.catalogue import Catalogue
-from etcdpy.registry.following import LONGEST_PAUSE_SECONDS, Following
+from etcdpy.registry.following import LONGEST_PAUSE_SECONDS, REFUSED_SECONDS, Following
 from etcdpy.registry.freshness import QUIET_SECONDS
 from tests.etcdpy.client.script import BROKEN, SILENT, Reply, answer
 
@@ -97,3 +99,22 @@ def test_an_overloaded_cluster_gets_fewer_and_fewer_reads(member: Member) -> Non
     member.read_again()
     member.read_again()
     assert member.pauses[-1] == 0
+
+
+@pytest.mark.parametrize(
+    ("error", "pause"), [(Unavailable("away", reasons={}), RETRY_SECONDS), (PermissionDenied("no"), REFUSED_SECONDS)]
+)
+def test_a_refusal_is_followed_by_a_longer_pause_than_an_outage(error: EtcdError, pause: float) -> None:
+    one = Following(Session("http://a:2379", None, None, 5.0), "/services", Catalogue("/services"))
+    flow = one.next()
+    next(flow)
+    with pytest.raises(StopIteration):
+        flow.throw(error)
+    assert next(one.next()) == Sleep(pause)
+
+
+def test_a_closed_client_ends_the_following() -> None:
+    flow = Following(Session("http://a:2379", None, None, 5.0), "/services", Catalogue("/services")).next()
+    next(flow)
+    with pytest.raises(ClientClosed):
+        flow.throw(ClientClosed("closed"))

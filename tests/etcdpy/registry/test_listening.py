@@ -83,3 +83,22 @@ def test_a_port_that_opens_for_more_addresses_keeps_its_name() -> None:
     names = Names("web")
     assert names.choose([Listener(80, "tcp", "10.0.0.1")], 0) == {Listener(80, "tcp", "10.0.0.1"): "web"}
     assert names.choose([Listener(80)], 1) == {Listener(80): "web"}
+
+
+def test_a_process_may_have_no_port_for_a_long_time() -> None:
+    assert Names("web").choose([], 10) == {}
+
+
+def test_a_tcp_port_is_preferred_to_a_smaller_udp_port() -> None:
+    assert Names("web").choose([DNS, WEB], 0) == {WEB: "web", DNS: "web-53"}
+
+
+def test_a_high_udp_port_counts_if_it_is_also_a_tcp_port() -> None:
+    assert Names("web").choose([DATAGRAMS, Listener(40000)], 0).keys() == {DATAGRAMS, Listener(40000)}
+    assert Names("web").choose([WEB, DATAGRAMS, Listener(40000)], 0)[DATAGRAMS] == "web-40000"
+
+
+def test_a_connected_udp_socket_is_no_listener() -> None:
+    with socket.socket(type=socket.SOCK_DGRAM) as client:
+        client.connect(("127.0.0.1", 9))
+        assert Listener(client.getsockname()[1], "udp", "127.0.0.1") not in listeners(os.getpid())

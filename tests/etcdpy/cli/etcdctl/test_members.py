@@ -36,6 +36,7 @@ def test_adding_a_member_prints_the_settings_for_its_start() -> None:
         done = etcdctl(f"--no-sync --endpoints {member.url} member add new http://m2:1")
     assert json.loads(member.received[0].body) == {"peerURLs": ["http://m2:1"]}
     assert 'ETCD_INITIAL_CLUSTER="m1=http://m1:1,new=http://m2:1"' in done.output
+    assert {'ETCD_NAME="new"', 'ETCD_INITIAL_CLUSTER_STATE="existing"'} <= {*done.output.splitlines()}
 
 
 def test_a_member_is_removed_only_by_its_id() -> None:
@@ -75,3 +76,9 @@ def test_a_cluster_is_healthy_only_if_all_members_are(kinds: list[str], code: in
         with canned(listing(*(urls[kind] for kind in kinds))) as member:
             done = etcdctl(f"--no-sync --endpoints {member.url} cluster-health")
     assert (done.code, done.output.splitlines()[-1]) == (code, f"cluster is {state}")
+
+
+def test_a_refused_removal_is_an_error() -> None:
+    with canned(listing([NOWHERE]), Reply({"message": "not now"}, 409)) as member:
+        done = etcdctl(f"--no-sync --endpoints {member.url} member remove a1")
+    assert done == Outcome(1, "", "Received an error trying to remove member a1: not now\n")

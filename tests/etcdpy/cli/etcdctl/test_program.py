@@ -11,6 +11,7 @@ import pytest
 from etcdpy.cli.etcdctl.command import read_options
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.etcdctl.program import CHECKOUT_ENDPOINTS, DEFAULT_ENDPOINTS, GLOBAL_FLAGS, main, target_of
+from tests.support.etcdctl import etcdctl
 
 
 @pytest.fixture(autouse=True)
@@ -88,3 +89,30 @@ def test_snapshots_are_taken_over_tls_if_there_are_certificates() -> None:
     for command, scheme in (("snapshot", "https"), ("get", "http")):
         assert target("--ca-file", "other.pem", "--endpoints", "a:1", command).endpoints == (f"{scheme}://a:1",)
     assert target("--endpoints", "a:1", "snapshot").endpoints == ("http://a:1",)
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "text"),
+    [
+        ("", 0, "GLOBAL OPTIONS:"),
+        ("help", 0, "GLOBAL OPTIONS:"),
+        ("--help", 0, "GLOBAL OPTIONS:"),
+        ("--nonsense", 1, "Incorrect Usage."),
+        ("get --nonsense", 1, "Incorrect Usage:"),
+        ("member", 0, "etcdctl member command"),
+        ("member -h", 0, "etcdctl member command"),
+        ("member list a", 1, "No arguments accepted"),
+        ("member remove", 1, "Provide a single member ID"),
+        ("member update a", 1, "Provide an ID and a list"),
+        ("user list a", 1, "No arguments accepted"),
+        ("exec-watch /a", 1, "key and command to exec required"),
+    ],
+)
+def test_an_incomplete_or_wrong_command_line_gets_help(line: str, code: int, text: str) -> None:
+    done = etcdctl(line, environment={"ETCDCTL_ENDPOINTS": "http://127.0.0.1:1"})
+    assert (done.code, text in done.output + done.errors) == (code, True)
+
+
+def test_the_commands_of_api_3_are_refused() -> None:
+    done = etcdctl("get /a", environment={"ETCDCTL_API": "3", "ETCDCTL_ENDPOINTS": "http://127.0.0.1:1"})
+    assert (done.code, "speaks API 2 only" in done.errors) == (1, True)

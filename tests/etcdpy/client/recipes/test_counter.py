@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import nullcontext
 
 import pytest
 
@@ -47,3 +48,21 @@ def test_an_invalid_counter_is_named_in_the_error(etcd: Client) -> None:
     with pytest.raises(ValueError, match="hello"):
         etcd.counter("/text").add()
     assert etcd.get("/text").value == "hello"
+
+
+@pytest.mark.parametrize("n", [True, 1.5])
+def test_only_whole_numbers_are_added(n: int) -> None:
+    with pytest.raises(TypeError, match="expected a whole number"):
+        next(counter.Counter(Session(["http://a:2379"], None, None, 5.0), "/sum").add(n))
+
+
+@pytest.mark.parametrize(("others", "is_known"), [(counter.MARKS - 1, True), (counter.MARKS, False)])
+def test_an_addition_in_doubt_is_repeated_only_if_it_surely_had_no_effect(others: int, is_known: bool) -> None:
+    marks = ["old=1", *(f"other{n}=1" for n in range(others))][-counter.MARKS :]
+    before, after = (
+        answer({"action": "get", "node": node("/sum", text)}) for text in ("1 old=1", "7 " + " ".join(marks))
+    )
+    replies: Iterator[Reply] = iter([before, BROKEN, after, after])
+    flow = counter.Counter(Session(["http://a:2379"], None, None, 5.0), "/sum").add(1)
+    with nullcontext() if is_known else pytest.raises(UnknownOutcome, match="too many others"):
+        assert Script(lambda url: next(replies)).play(flow) == 8

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpy.client import Client, UnknownOutcome
+from etcdpy.client import Client, Unavailable, UnknownOutcome
 from etcdpy.client.recipes import queue
 from etcdpy.client.session import Session
 from tests.etcdpy.client.relay import Relay
@@ -57,3 +57,13 @@ def test_a_put_value_in_doubt_is_never_said_to_have_no_effect() -> None:
     flow = queue.Queue(Session(["http://a:2379"], None, None, 5.0), "/jobs").put("job")
     with pytest.raises(UnknownOutcome):
         Script(lambda url: next(replies, REFUSED)).play(flow)
+
+
+def test_a_value_that_surely_was_not_taken_is_still_the_next_one() -> None:
+    nodes = [node("/jobs/1", "mark a"), node("/jobs/2", "mark b")]
+    entries = answer({"action": "get", "node": {"key": "/jobs", "dir": True, "nodes": nodes}})
+    replies: Iterator[Reply] = iter([entries])
+    jobs = queue.Queue(Session(["http://a:2379"], None, None, 5.0), "/jobs")
+    with pytest.raises(Unavailable):
+        Script(lambda url: next(replies, REFUSED)).play(jobs.get(None))
+    assert Script(lambda url: entries).play(jobs.get(None)) == "a"

@@ -56,3 +56,7 @@ def test_the_signal_that_stops_a_container(text: str, number: int) -> None:
 @pytest.mark.parametrize(("code", "has_failed"), [(0, False), (1, True), (127, True), (137, False), (143, False)])
 def test_the_exit_code_of_a_failure(code: int, has_failed: bool) -> None:
     assert Container("1", "web", "web:1.0", status="exited", exit_code=code).has_failed == has_failed
+
+
+def test_a_container_may_use_the_network_of_its_host() -> None:
+    assert read_container({**INSPECTED, "HostConfig": {"NetworkMode": "host"}}).network_mode == "host"

@@ -7,12 +7,14 @@ import contextlib
 from collections.abc import AsyncIterator, Mapping
 from functools import partial
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from etcdpy.registry.containers.container import Container
-from etcdpy.registry.containers.daemon import connect
+from etcdpy.registry.containers.daemon import Daemon, connect
 from tests.support.fake_docker import FakeDocker
+from tests.support.simulated_time import in_simulated_time
 
 DEADLINE_SECONDS = 5.0
 
@@ -170,3 +172,45 @@ def test_a_container_that_is_gone_without_an_event_of_its_end(tmp_path: Path) ->
             await shown.becomes()
 
     asyncio.run(work())
+
+
+INFO = {"Name": "host", "ID": "1", "DockerRootDir": "/var/docker/", "SystemTime": "2026-01-01T00:00:00Z"}
+
+
+def test_daemons_on_one_host_and_copies_of_a_machine_have_different_ids() -> None:
+    assert Daemon(Mock(), INFO).id == "host:1:var:docker"
+
+
+def test_a_url_that_is_not_dockers_is_named() -> None:
+    with pytest.raises(ValueError, match="Docker host 'nonsense': expected unix://"):
+        asyncio.run(connect("nonsense").__aenter__())
+
+
+@pytest.mark.parametrize(
+    ("action", "signal", "expected"),
+    [("kill", "15", ["running", "stopping", "running"]), ("kill", "1", ["running"]), ("rename", "15", ["running"])],
+)
+def test_a_container_is_stopping_from_its_stop_signal_until_it_has_survived_it(
+    action: str, signal: str, expected: list[str]
+) -> None:
+    docker = Mock()
+    docker.events.run = AsyncMock()
+    docker.containers.list = AsyncMock(return_value=[Mock(id="a")])
+    inspected = {"Id": "a", "Name": "/a", "Config": {"Image": "web"}, "State": {"Status": "running"}}
+    docker.containers.container().show = AsyncMock(return_value=inspected)
+    shown: list[str] = []
+
+    async def scenario() -> None:
+        events = docker.events.subscribe().queue = asyncio.Queue()
+        following = asyncio.create_task(Daemon(docker, INFO).follow(lambda all: shown.append(all["a"].status), 100))
+        await asyncio.sleep(1)
+        events.put_nowait({"Action": action, "Actor": {"ID": "a", "Attributes": {"signal": signal}}})
+        await asyncio.sleep(11)
+        assert shown == expected[:2]
+        await asyncio.sleep(2)
+        assert shown == expected
+        inspected["State"] = {"Status": "paused"}
+        await asyncio.sleep(100)
+        assert (shown[-1], following.done()) == ("paused", False), "a change without an event is found, too"
+
+    in_simulated_time(scenario())

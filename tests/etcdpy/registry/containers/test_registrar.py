@@ -7,16 +7,25 @@ import os
 import random
 import subprocess
 import sys
+from collections.abc import Iterable
+from contextlib import nullcontext
 from itertools import cycle, islice
 from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
 
 from etcdpy.client import Client, EtcdError
-from etcdpy.registry.containers.entries import Layout
+from etcdpy.registry.containers.container import Container, Port
+from etcdpy.registry.containers.daemon import Show
+from etcdpy.registry.containers.entries import Entries, Layout
 from etcdpy.registry.containers.registrar import Registrar
 from etcdpy.registry.containers.services import Rules
+from etcdpy.registry.instance import Instance
 from etcdpy.testing import Cluster
 from tests.support.cluster import eventually
 from tests.support.fake_docker import FakeDocker
+from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
 CONTAINERS = 60
@@ -111,3 +120,101 @@ async def stop_during_failures(cluster: Cluster, folder: Path) -> None:
 def test_a_failure_does_not_hide_the_order_to_stop(member: Cluster, tmp_path: Path) -> None:
     """When a host shuts down, the registrar loses its connections and gets SIGTERM at the same time."""
     asyncio.run(stop_during_failures(member, tmp_path))
+
+
+class Host:
+    """A daemon and a store without I/O, for simulated time. `registered` has the containers with entries."""
+
+    id = "daemon"
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, **options: bool) -> None:
+        self.is_up = True
+        self.attempts = 0
+        self.registered: set[str] = set()
+        self.entries = Mock(Entries, may_refresh=asyncio.Event())
+        self.entries.update.side_effect = lambda wanted: setattr(self, "registered", names(wanted))
+        self.changes: asyncio.Queue[list[Container]] = asyncio.Queue()
+        monkeypatch.setattr("etcdpy.registry.containers.registrar.connect", self._connect)
+        monkeypatch.setattr("etcdpy.registry.containers.registrar.Entries", lambda *_: self.entries)
+        self.registrar = Registrar(Mock(), Rules("host", "192.0.2.1", is_forced=True), Layout("/services"), **options)
+
+    async def has(self, *containers: Container) -> None:
+        self.changes.put_nowait([*containers])
+        await asyncio.sleep(5)
+
+    async def follow(self, show: Show, every: float) -> None:
+        while True:
+            containers = await self.changes.get()
+            if not self.is_up:
+                raise ConnectionError("closed")
+            show({one.id: one for one in containers})
+
+    def _connect(self, url: str) -> nullcontext[Host]:
+        self.attempts += 1
+        if not self.is_up:
+            raise ConnectionError("no daemon")
+        return nullcontext(self)
+
+
+def container(name: str, status: str = "running", exit_code: int = 0) -> Container:
+    return Container(name, name, "web", status, exit_code=exit_code, ports=(Port(80, "tcp", (("", 8080),)),))
+
+
+def names(instances: Iterable[Instance]) -> set[str]:
+    return {one.id.split(":")[1] for one in instances}
+
+
+def test_a_registrar_that_cannot_begin_gives_up_after_its_attempts(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        host = Host(monkeypatch)
+        host.is_up = False
+        with pytest.raises(ConnectionError, match="no daemon"):
+            await asyncio.wait_for(host.registrar.run("", attempts=2, pause=7), 100)
+        assert (host.attempts, asyncio.get_running_loop().time()) == (3, 14)
+
+    in_simulated_time(scenario())
+
+
+def test_without_its_daemon_it_refreshes_nothing_and_waits(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def scenario() -> None:
+        host = Host(monkeypatch)
+        running = asyncio.create_task(host.registrar.run("", pause=100))
+        await host.has(container("a"))
+        host.is_up = False
+        await host.has()
+        assert (host.registered, host.entries.may_refresh.is_set(), running.done()) == ({"a"}, False, False)
+        host.is_up = True
+        await host.has(container("b"))
+        assert (host.registered, host.entries.may_refresh.is_set()) == ({"b"}, True)
+        assert caplog.messages == ["closed; trying again", "no daemon; trying again"]
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("leaves_failed", [False, True])
+def test_the_entries_of_failed_containers_are_left_to_their_ttl_only_on_request(
+    monkeypatch: pytest.MonkeyPatch, leaves_failed: bool
+) -> None:
+    async def scenario() -> None:
+        host = Host(monkeypatch, leaves_failed=leaves_failed)
+        running = asyncio.create_task(host.registrar.run(""))
+        await host.has(container("well"), container("done", "exited"), container("failed", "exited", 3))
+        left = names(one for call in host.entries.leave.call_args_list for one in call.args[0])
+        assert (host.registered, left, running.done()) == ({"well"}, {"failed"} if leaves_failed else set(), False)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("resync", "times"), [(0, 1), (2, 3)])
+def test_leftovers_of_registrator_are_removed_at_the_start_and_at_each_resync(
+    monkeypatch: pytest.MonkeyPatch, resync: float, times: int
+) -> None:
+    async def scenario() -> None:
+        host = Host(monkeypatch)
+        running = asyncio.create_task(host.registrar.run("", resync=resync))
+        await host.has()
+        assert (host.entries.remove_registrators.await_count, running.done()) == (times, False)
+
+    in_simulated_time(scenario())

@@ -48,3 +48,11 @@ def test_invalid_queries_get_an_error() -> None:
         packet(1, 1, QUESTION + b"\1x" + OPT),
     ):
         assert code_of(invalid) == dns.rcode.FORMERR, invalid
+
+
+def test_the_name_of_an_additional_record_may_be_a_pointer() -> None:
+    assert code_of(packet(1, 1, QUESTION + b"\xc0\x0c" + struct.pack(">HHIH", 16, 1, 0, 0))) == dns.rcode.NOERROR
+
+
+def test_a_wrong_number_of_questions_is_an_error() -> None:
+    assert code_of(packet(2, 0, QUESTION)) == dns.rcode.FORMERR

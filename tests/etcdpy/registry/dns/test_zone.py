@@ -294,3 +294,30 @@ def test_changes_leave_no_trace(changes: list[tuple[str, Any]]) -> None:
     new = zone_with(entries)
     assert zone.names.keys() == new.names.keys()
     assert all_answers(zone) == all_answers(new)
+
+
+def test_a_long_chain_of_aliases_is_cut_and_may_be_remembered() -> None:
+    zone = zone_with({f"s{n}/1": {"address": f"s{n + 1}.{DOMAIN}", "port": 1} for n in range(10)})
+    response = ask(zone, f"s0.{DOMAIN}", limit=TCP_BYTES)
+    assert (len(response.answer), [one.rdtype.name for one in response.authority]) == (8, ["SOA"])
+
+
+def test_a_chain_ends_before_a_circle_that_begins_later() -> None:
+    zone = zone_with({f"{name}/1": {"address": f"{to}.{DOMAIN}", "port": 1} for name, to in ("ab", "bc", "cb")})
+    assert answers(zone, f"a.{DOMAIN}") == {f"b.{DOMAIN}.", f"c.{DOMAIN}."}
+    assert len(ask(zone, f"a.{DOMAIN}").answer) == 2
+
+
+def test_records_of_one_name_get_the_shortest_ttl_and_are_not_repeated() -> None:
+    zone, address = zone_with({}), IPv4Address("10.0.0.1")
+    name = encode_name(f"web.{DOMAIN}")
+    for ttl in (9, 3):
+        zone.put(str(ttl), {name: {A: [address_record(address, ttl)]}})
+    assert zone.names[name].records(A) == [address_record(address, 3)]
+
+
+def test_a_removed_instance_is_in_no_further_answer() -> None:
+    zone = zone_with({"web/1": "10.0.0.1:80", "web/2": "10.0.0.2:80"})
+    assert len(answers(zone, f"web.{DOMAIN}")) == 2
+    zone.put("web/2", {})
+    assert answers(zone, f"web.{DOMAIN}") == {"10.0.0.1"}
