@@ -8,11 +8,15 @@ import signal
 import socket
 import subprocess
 from collections.abc import Iterator, Sequence
+from unittest.mock import AsyncMock, Mock
 
 import dns.message
 import dns.query
 import dns.rcode
+import pytest
+from click.testing import CliRunner
 
+from etcdpy.cli.more import commands
 from etcdpy.testing import Cluster
 from etcdpy.testing.ports import reserved_ports
 from tests.support.cluster import eventually
@@ -113,3 +117,22 @@ def test_a_port_that_is_in_use() -> None:
         ended = run(ETCDPYCTL, "dns", "--listen", f"127.0.0.1:{port}")
         assert (ended.returncode, ended.stdout) == (1, "")
         assert ended.stderr == f"Error: can't listen on 127.0.0.1:{port}: Address already in use\n"
+
+
+@pytest.mark.parametrize(
+    ("listen", "forward", "is_refused"),
+    [
+        ("127.0.0.1:53", "127.0.0.1", True),
+        ("0.0.0.0:53", "127.0.0.2", True),
+        ("127.0.0.1:53", "127.0.0.2", False),
+        ("127.0.0.1:8600", "127.0.0.1", False),
+    ],
+)
+def test_it_does_not_forward_to_itself(
+    monkeypatch: pytest.MonkeyPatch, listen: str, forward: str, is_refused: bool
+) -> None:
+    monkeypatch.setattr("etcdpy.cli.dns._run", AsyncMock())
+    for name in ("descriptors", "logging"):  # they would change the test's process
+        monkeypatch.setattr(f"etcdpy.cli.dns.{name}", Mock())
+    done = CliRunner().invoke(commands, f"dns --listen {listen} --forward {forward}", catch_exceptions=False)
+    assert (done.exit_code, "address of this server itself" in done.stderr) == (int(is_refused), is_refused)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
 from etcdpy.client import (
@@ -11,6 +13,7 @@ from etcdpy.client import (
 )
 from etcdpy.client.session import Session
 from tests.etcdpy.client.script import REFUSED, Reply, Script, answer
+from tests.support import canned
 
 
 def test_the_cluster(etcd: Client, url: str) -> None:
@@ -68,3 +71,15 @@ def test_a_name_is_one_part_of_the_path() -> None:
 def test_a_permission_is_for_reading_or_writing() -> None:
     with pytest.raises(ValueError, match="read=True"):
         cluster.permissions("/a", read=False, write=False)
+
+
+def test_authentication_is_enabled_and_disabled(make_client: Callable[..., Client]) -> None:
+    with canned.canned(canned.Reply({"members": []})) as member:
+        client = make_client(member.url)
+        client.auth.enable()
+        client.auth.disable()
+        client.close()
+    assert [one.line for one in member.received if "auth" in one.line] == [
+        "PUT /v2/auth/enable",
+        "DELETE /v2/auth/enable",
+    ]

@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import uvloop
@@ -18,6 +19,7 @@ from etcdpy.client.blocking import connections as blocking_connections
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.http import Answer, ConnectionFailed
 from tests.etcdpy.client.relay import Relay
+from tests.support.simulated_time import in_simulated_time
 
 
 @pytest.mark.filterwarnings("ignore:This process.*fork:DeprecationWarning")  # since Python 3.12
@@ -142,3 +144,57 @@ def test_a_member_that_closes_during_the_tls_handshake_is_reported_with_a_reason
 
     with pytest.raises(Unavailable, match="Connection reset"):
         asyncio.run(work())
+
+
+def connected(transport: Mock) -> Connection:
+    """It has sent a request."""
+    transport.is_closing.return_value = False
+    transport.get_extra_info().fileno.return_value = 0
+    connection = Connection()
+    connection.connection_made(transport)
+    connection.send(b"", Answer())
+    return connection
+
+
+@pytest.mark.parametrize("is_waiting", [False, True])
+def test_a_connection_that_has_ended_says_why_at_once(is_waiting: bool) -> None:
+    async def scenario() -> None:
+        lost, closed = connected(Mock()), connected(Mock())
+        receiving = asyncio.gather(lost.receive(10), closed.receive(10), return_exceptions=True)
+        if is_waiting:
+            await asyncio.sleep(1)
+        lost.connection_lost(OSError("reset"))
+        closed.close()
+        closed.connection_lost(None)
+        assert [*map(str, await receiving)] == ["reset", "closed by the caller"]
+        with pytest.raises(ConnectionFailed) as refused:
+            lost.send(b"", Answer())
+        assert not refused.value.sent
+
+    in_simulated_time(scenario())
+
+
+def test_an_answer_that_arrives_in_parts_wakes_its_reader_for_each() -> None:
+    async def scenario() -> None:
+        connection = connected(Mock())
+        receiving = asyncio.create_task(connection.receive(10))
+        await asyncio.sleep(1)
+        connection.data_received(b"HTTP/1.1")
+        connection.data_received(b" 200 OK")
+        await receiving
+        await connection.receive(10)
+        with pytest.raises(ConnectionFailed, match="no answer in time"):
+            await connection.receive(10)
+
+    in_simulated_time(scenario())
+
+
+def test_events_that_nobody_reads_stay_on_the_server() -> None:
+    async def scenario() -> None:
+        transport = Mock()
+        connection = connected(transport)
+        connection.is_stream = True
+        connection.data_received(b"HTTP/1.1")
+        transport.pause_reading.assert_called_once()
+
+    in_simulated_time(scenario())

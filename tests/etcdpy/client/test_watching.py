@@ -10,11 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from itertools import islice
 from typing import Any, NamedTuple, TypeVar
+from unittest.mock import Mock
 from urllib.parse import urlsplit
 
 import pytest
 
-from etcdpy.client import Client, Event, Node, Resync, watching
+from etcdpy.client import Client, Event, Node, PermissionDenied, Resync, watching
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.flow import Effect, Exchange, Flow, Open, Receive
 from etcdpy.client.http import Answer
@@ -23,7 +24,7 @@ from etcdpy.client.watching import Watching
 from etcdpy.testing import Cluster
 from tests.conformance.wire import Wire
 from tests.etcdpy.client.relay import Relay
-from tests.etcdpy.client.script import answer
+from tests.etcdpy.client.script import answer, node
 from tests.support.cluster import HOST, eventually
 
 T = TypeVar("T")
@@ -279,3 +280,48 @@ def test_refreshes_are_no_events(etcd: Client) -> None:
 def test_an_invalid_index_is_refused(etcd: Client, after: Any) -> None:
     with pytest.raises(ValueError, match="after"):
         etcd.watch("/a", after=after)
+
+
+def after_refusal(code: int, *states: Answer) -> Event | Resync | None:
+    """A member refuses to begin a stream in the past. `states` are its answers to reads. None means no result."""
+    reads = iter(states)
+    flow = Watching(Session("http://a:2379", None, None, 5.0, learns=False), "/a", recursive=False, after=None).next()
+    refusal = Mock(answer=answer({}, 400))
+    lines = iter([json.dumps({"errorCode": code}).encode(), b""])
+    effect = next(flow)
+    try:
+        while not isinstance(effect, Receive) or effect.stream is refusal:
+            if isinstance(effect, Open):
+                effect = flow.send(refusal if "waitIndex" in effect.request.target else Mock(answer=answer({})))
+            else:
+                effect = flow.send(next(lines if isinstance(effect, Receive) else reads))
+    except StopIteration as end:
+        result: Event | Resync = end.value
+        return result
+    return None
+
+
+def state(value: str = "1", **fields: int) -> Answer:
+    return answer({"action": "get", "node": node("/a", value) | fields})
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "has_changed"),
+    [
+        (state(), state(), False),
+        (state(ttl=9), state(ttl=9, modifiedIndex=6), False),
+        (state(), state(modifiedIndex=6), True),
+        (state(ttl=9), state("2", ttl=9), True),
+        (state(ttl=9), state(ttl=9, createdIndex=6), True),
+        (state(), answer({"errorCode": 100}, 404), True),
+    ],
+)
+def test_a_forgotten_history_is_a_resync_only_if_the_key_has_changed(
+    before: Answer, after: Answer, has_changed: bool
+) -> None:
+    assert isinstance(after_refusal(401, before, after), Resync) == has_changed
+
+
+def test_another_refusal_ends_the_watch() -> None:
+    with pytest.raises(PermissionDenied):
+        after_refusal(110, state(), state())

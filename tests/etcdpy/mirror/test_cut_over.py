@@ -96,3 +96,10 @@ def test_the_warnings_name_foreign_roles_and_in_order_keys(sides: Sides, here: C
     role, order = finish(sides, sides.copying(here)).warnings
     assert role == "role theirs exists only at the destination"
     assert order.startswith(f"in-order keys, such as {job}, lose their order")
+
+
+def test_the_outcome_has_the_index_of_the_last_reading(sides: Sides, here: Client) -> None:
+    copying = sides.copying(here)
+    here.set("/a", "1")
+    index = here.delete("/a").index
+    assert finish(sides, copying).source_index == index
