@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import ANY, Mock, create_autospec
 
 import pytest
 from click.testing import CliRunner
 
 from etcdpy.cli.registrar import Registry, read_uri, registrar
+from etcdpy.registry.containers.entries import Layout
+from etcdpy.registry.containers.registrar import Registrar
 from etcdpy.registry.formats import Format
 
 URI = "etcd://127.0.0.1:2379/services"
@@ -82,3 +85,16 @@ def test_defaults() -> None:
         0,
         2000,
     )
+
+
+def test_the_flags_reach_the_registrar_and_its_entries_go_at_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    made = create_autospec(Registrar)
+    made.return_value.run.side_effect = ConnectionError("no daemon")
+    monkeypatch.setattr("etcdpy.cli.registrar.Registrar", made)
+    monkeypatch.setattr("etcdpy.cli.registrar.logging", Mock())  # it would change the test's process
+    flags = "-ttl 8 -ttl-refresh 1 -deregister on-success -resync 3 -retry-attempts 4 -retry-interval 500"
+    ended = CliRunner().invoke(registrar, f"{flags} {URI}")
+    assert (ended.exit_code, ended.stderr) == (1, "Error: no daemon\n")
+    made.assert_called_once_with(ANY, ANY, Layout("/services", Format.REGISTRATOR, 8, 1), leaves_failed=True)
+    made.return_value.run.assert_awaited_once_with(ANY, resync=3, attempts=4, pause=0.5)
+    made.return_value.close.assert_awaited_once()

@@ -198,3 +198,15 @@ def test_events_that_nobody_reads_stay_on_the_server() -> None:
         transport.pause_reading.assert_called_once()
 
     in_simulated_time(scenario())
+
+
+def test_requests_can_wait_for_their_turn_in_one_event_loop_after_another(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(aio_connections, "REQUESTS_AT_ONCE", 1)
+    etcd = AsyncClient("http://127.0.0.1:1")
+
+    async def scenario() -> None:
+        failures = await asyncio.gather(etcd.get("/a"), etcd.get("/b"), return_exceptions=True)
+        assert [*map(type, failures)] == [Unavailable] * 2
+
+    for _ in range(2):
+        asyncio.run(scenario())

@@ -167,3 +167,12 @@ def test_a_cluster_without_a_leader_is_not_asked_without_a_pause() -> None:
 def test_a_timeout_must_be_above_zero() -> None:
     with pytest.raises(ValueError, match="timeout 0: expected"):
         session(A, timeout=0)
+
+
+def test_a_learned_url_that_has_not_shown_its_cluster_is_not_asked_for_the_members() -> None:
+    known = session(A)
+    known.endpoints.learn([B])
+    known.endpoints.known[0].failed(1000.0)
+    script = Script(lambda url: FINE, {B: members(C)})
+    script.play(known.learn_members(1.0))
+    assert script.asked == []

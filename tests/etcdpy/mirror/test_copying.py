@@ -149,3 +149,12 @@ def test_a_removal_that_one_watch_shows_late_loses_no_newer_key(
     sides.run(copying.accept([arrived(removal, late)]))
     sides.run(copying.accept([]))
     assert there.get(key).value == "1"
+
+
+def test_a_removal_in_its_order_needs_no_new_copy(sides: Sides, here: Client, there: Client) -> None:
+    here.mkdir("/dir")
+    copying = sides.copying(here)
+    removal = here.delete("/dir", recursive=True)
+    here.set("/later", "1")
+    sides.run(copying.accept([arrived(removal)]))
+    assert there.ls() == []

@@ -150,3 +150,11 @@ def test_a_command_leaves_no_process_behind() -> None:
     for _ in range(3):
         check("exec:true", 80)
     assert len(os.listdir("/proc/self/fd")) == len(before)
+
+
+def test_another_udp_port_does_not_count() -> None:
+    with socket.socket(type=socket.SOCK_DGRAM) as other, socket.socket(type=socket.SOCK_DGRAM) as client:
+        other.bind((ADDRESS, 0))
+        client.connect((ADDRESS, 53))  # no other process can bind its port meanwhile
+        with pytest.raises(CheckFailed):
+            check("udp", client.getsockname()[1])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import json
 import os
@@ -13,11 +14,12 @@ import pytest
 
 from etcdpy.client import Client, PermissionDenied, Unavailable
 from etcdpy.client.flow import now
-from etcdpy.registry import Discovery, Instance, freshness
+from etcdpy.registry import AsyncDiscovery, Discovery, Instance, freshness
 from etcdpy.testing import Cluster
 from tests.etcdpy.client.relay import Relay
 from tests.etcdpy.registry.library import Library, libraries, listening
 from tests.support.cluster import eventually
+from tests.support.waiting import until
 
 A = Instance("web", "a", "10.0.0.1", 80)
 B = Instance("web", "b", "10.0.0.2", 80)
@@ -259,3 +261,15 @@ def test_a_forked_process_has_its_own_copy(etcd: Client) -> None:
         if child == 0:
             os._exit(0 if web.instances() == [A] else 1)
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
+
+
+def test_an_abandoned_copy_ends_its_tasks(member: Cluster) -> None:
+    async def scenario() -> None:
+        async with member.async_client() as etcd:
+            web = AsyncDiscovery(etcd, "web")
+            await web.instances()
+            assert len(asyncio.all_tasks()) > 1
+            del web
+            await until(lambda: len(asyncio.all_tasks()) == 1, "end of the tasks")
+
+    asyncio.run(scenario())
