@@ -1,4 +1,4 @@
-"""The DESIGN.md files describe what is there: each module is named in one of them, and each name is a module."""
+"""A reader finds each module in a DESIGN.md file, and its tests by its name. Each name in these files is a module."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ import pytest
 ROOT = Path(__file__).parents[1]
 PACKAGES = ("raft", "cluster", "etcdpy")
 DOCUMENTS = sorted(document for package in PACKAGES for document in (ROOT / package).rglob("DESIGN.md"))
+MODULES = {file for package in PACKAGES for file in (ROOT / package).rglob("*.py") if file.stem[0] != "_"}
+SMALL_LINES = 100
 NAME = re.compile(r"`([\w./]+(?:\.py|/))`")
 
 
@@ -32,5 +34,17 @@ def test_the_files_that_a_document_names_exist(document: Path) -> None:
 
 def test_every_module_is_described() -> None:
     described = set().union(*map(named_in, DOCUMENTS))
-    modules = {file for package in PACKAGES for file in (ROOT / package).rglob("*.py") if file.stem[0] != "_"}
-    assert sorted(str(module.relative_to(ROOT)) for module in modules - described) == []
+    assert sorted(str(module.relative_to(ROOT)) for module in MODULES - described) == []
+
+
+def has_tests(module: Path) -> bool:
+    """A small module may share the file of its folder. The blocking client and the one for asyncio share all tests."""
+    folder = ROOT / "tests" / module.parent.relative_to(ROOT)
+    if folder.name in ("aio", "blocking"):
+        folder = folder.parent
+    is_small = len(module.read_text().splitlines()) < SMALL_LINES
+    return (folder / f"test_{module.name}").exists() or (is_small and (folder / f"test_{folder.name}.py").exists())
+
+
+def test_the_tests_of_every_module_are_found_by_its_name() -> None:
+    assert sorted(str(module.relative_to(ROOT)) for module in MODULES if not has_tests(module)) == []

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from contextlib import nullcontext
 from itertools import cycle, islice
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -19,7 +19,7 @@ from etcdpy.client import Client, EtcdError
 from etcdpy.registry.containers.container import Container, Port
 from etcdpy.registry.containers.daemon import Show
 from etcdpy.registry.containers.entries import Entries, Layout
-from etcdpy.registry.containers.registrar import Registrar
+from etcdpy.registry.containers.registrar import COMPARE_SECONDS, Registrar
 from etcdpy.registry.containers.services import Rules
 from etcdpy.registry.instance import Instance
 from etcdpy.testing import Cluster
@@ -127,7 +127,7 @@ class Host:
 
     id = "daemon"
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, **options: bool) -> None:
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, is_forced: bool = True, **options: bool) -> None:
         self.is_up = True
         self.attempts = 0
         self.registered: set[str] = set()
@@ -136,7 +136,8 @@ class Host:
         self.changes: asyncio.Queue[list[Container]] = asyncio.Queue()
         monkeypatch.setattr("etcdpy.registry.containers.registrar.connect", self._connect)
         monkeypatch.setattr("etcdpy.registry.containers.registrar.Entries", lambda *_: self.entries)
-        self.registrar = Registrar(Mock(), Rules("host", "192.0.2.1", is_forced=True), Layout("/services"), **options)
+        rules = Rules("host", "192.0.2.1", is_forced=is_forced)
+        self.registrar = Registrar(Mock(), rules, Layout("/services"), **options)
 
     async def has(self, *containers: Container) -> None:
         self.changes.put_nowait([*containers])
@@ -216,5 +217,23 @@ def test_leftovers_of_registrator_are_removed_at_the_start_and_at_each_resync(
         running = asyncio.create_task(host.registrar.run("", resync=resync))
         await host.has()
         assert (host.entries.remove_registrators.await_count, running.done()) == (times, False)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("is_forced", "addresses"), [(False, ["10.0.0.1", "10.0.0.2"]), (True, ["192.0.2.1"] * 2)])
+def test_the_entries_follow_the_address_of_the_host_unless_it_is_forced(
+    monkeypatch: pytest.MonkeyPatch, is_forced: bool, addresses: list[str]
+) -> None:
+    monkeypatch.setattr(asyncio, "to_thread", AsyncMock(side_effect=["10.0.0.1", "10.0.0.2"]))
+
+    async def scenario() -> None:
+        host = Host(monkeypatch, is_forced)
+        running = asyncio.create_task(host.registrar.run(""))
+        await host.has(container("a"))
+        await asyncio.sleep(COMPARE_SECONDS)
+        first, *_, last = (one.address for call in host.entries.update.mock_calls for one in call.args[0])
+        assert [first, last] == addresses
+        running.cancel()
 
     in_simulated_time(scenario())

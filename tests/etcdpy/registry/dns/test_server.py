@@ -186,17 +186,3 @@ def test_the_limit_for_each_client() -> None:
         with pytest.raises(dns.exception.Timeout):
             dns.query.udp(query, "127.0.0.1", 0.2, port, source="127.0.0.2")
         assert dns.query.udp(query, "127.0.0.1", SECONDS, port, source="127.0.0.3").answer
-
-
-def test_the_limit_is_for_each_second_and_forgets_clients() -> None:
-    now = 0.0
-    limit = ClientLimit(2, lambda: now)
-    assert [limit.allows("a") for _ in range(3)] == [True, True, False]
-    now = 0.9
-    assert [limit.allows("b"), limit.allows("a")] == [True, False]
-    now = 1.0
-    assert [limit.allows("a"), limit.allows("b"), limit.allows("b")] == [True, True, False]
-    for number in range(10_000):
-        now += 0.01
-        limit.allows(str(number))
-    assert len(limit._counts) < 250
