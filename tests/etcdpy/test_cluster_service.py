@@ -96,3 +96,21 @@ def test_members_are_listed_in_the_order_of_their_peer_urls() -> None:
     node = FakeNode(Store())
     node.membership = Membership(1, [Member(1, "", ("http://b:1",)), Member(2, "", ("http://a:1",))])
     assert [member.id for member in ClusterService(node, lambda: 1.0).members] == [2, 1]
+
+
+def test_a_transfer_of_the_leadership_waits_for_the_election(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = FakeNode(Store())
+
+    async def scenario() -> None:
+        later, win = asyncio.get_running_loop().call_later, node.transfer_leadership
+        monkeypatch.setattr(node, "transfer_leadership", lambda to: later(TRANSFER_SECONDS / 2, win, to))
+        await ClusterService(node, lambda: 1.0).transfer_leadership(7)
+        assert node.status.lead == 7
+
+    in_simulated_time(scenario())
+
+
+def test_a_follower_takes_a_started_and_connected_learner_for_caught_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = FakeNode(Store())
+    monkeypatch.setattr(node, "follower_lags", dict)
+    assert ClusterService(node, lambda: 1.0).has_caught_up(Member(7, "new", ()))

@@ -400,3 +400,18 @@ def test_host_names_and_their_addresses_may_have_different_orders() -> None:
 def test_the_authority_of_one_port_does_not_count_for_the_other(own: str, other: str) -> None:
     reason = reason_against(f"{own}client-cert-auth", f"{other}trusted-ca-file=t")
     assert reason == f"{own}client-cert-auth needs {own}trusted-ca-file"
+
+
+@pytest.mark.parametrize("retention", ["0", "0s"])
+def test_a_retention_of_zero_is_allowed_for_revisions(retention: str) -> None:
+    config = parsed(f"--auto-compaction-mode=revision --auto-compaction-retention={retention}")
+    assert config.auto_compaction_retention == (0, 0)
+
+
+def test_help_has_each_heading_once() -> None:
+    text = help_text(FLAGS)
+    assert {text.count(f"\n{flag.section}:\n") for flag in FLAGS} == {1}
+
+
+def test_a_hint_never_names_a_removed_flag() -> None:
+    assert "peer-bind-addr?" not in reason_against("--peer-bind-addrs=a")

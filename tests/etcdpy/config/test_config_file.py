@@ -227,3 +227,17 @@ def test_a_list_within_a_list_is_an_error() -> None:
 
 def test_a_text_that_is_no_boolean_does_not_mean_false() -> None:
     assert "client-cert-auth" in reason_against("client-transport-security:\n  client-cert-auth: ture")
+
+
+def test_a_hint_never_names_a_removed_flag() -> None:
+    assert "peer-bind-addr?" not in reason_against("peer-bind-addrs: a")
+
+
+def test_a_file_must_be_in_utf_8() -> None:
+    with pytest.raises(ConfigError, match="the text is not UTF-8"):
+        parse(["--config-file=etcd.yml"], {}, Machine(read_file=lambda path: b"name: \xfc".decode()))
+
+
+@pytest.mark.parametrize("name", ["a\nb", "long " * 30 + "name"], ids=["two lines", "long"])
+def test_a_printed_text_is_complete(name: str) -> None:
+    assert yaml.safe_load(printed(f"--name={name}"))["name"] == name

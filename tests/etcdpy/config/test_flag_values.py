@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
 from etcdpy.config.flag_values import boolean, initial_cluster, integer, level, maximum, quota, switch, unsupported
@@ -112,3 +114,9 @@ def test_an_unsupported_flag_accepts_only_its_harmless_values() -> None:
     assert parse("off") == "off"
     with pytest.raises(ValueError, match="there is no proxy"):
         parse("on")
+
+
+@pytest.mark.parametrize("parse", [maximum, quota])
+def test_a_size_fits_into_a_signed_number(parse: Callable[[str], int]) -> None:
+    with pytest.raises(ValueError, match="must be at most"):
+        parse(str(2**63))

@@ -8,6 +8,7 @@ import time
 import pytest
 
 from cluster.errors import NotCapable, RequestTimeout, RequestTooLarge
+from cluster.members.membership import Membership
 from etcdpy.cluster_service import ClusterService
 from etcdpy.quota import Quota
 from etcdpy.v2.store.store import Store
@@ -92,3 +93,10 @@ def test_other_clients_are_served_between_portions() -> None:
         assert done == ["first", "other", "second"]
 
     in_simulated_time(scenario())
+
+
+def test_a_member_that_is_not_in_its_own_list_is_no_learner() -> None:
+    """A removed member still answers for a moment."""
+    node = FakeNode(Store())
+    node.membership = Membership(1, [])
+    assert not service_of(node).is_learner

@@ -65,6 +65,7 @@ def machine_with(*commands: Any) -> VersionedStateMachine:
         (Txn([], [], [Txn([], [Put(b"a")], [])]), NO_SPACE, CORRUPT),
         (LeaseGrant(9, 60), NO_SPACE, CORRUPT),
         (Txn([], [DeleteRange(b"r")], []), None, CORRUPT),
+        (Txn([], [Txn([], [DeleteRange(b"r")], [])], []), None, CORRUPT),
         (DeleteRange(b"r"), None, CORRUPT),
         (Compact(2), None, CORRUPT),
         (LeaseRevoke(7), None, CORRUPT),
@@ -141,3 +142,13 @@ def test_the_time_of_leases_goes_on_once_after_a_backup_of_a_restored_backup() -
 
 def test_an_error_keeps_no_objects_in_memory() -> None:
     assert machine_with().apply_one(LeaseRevoke(9), NOW).__traceback__ is None
+
+
+def test_an_alarm_of_an_unknown_kind_stops_nothing() -> None:
+    assert refusal(machine_with(Alarm(True, 1, 7)), Put(b"a")) is None
+
+
+def test_a_snapshot_keeps_a_name_that_is_not_utf_8() -> None:
+    machine = VersionedStateMachine()
+    machine.load(machine_with(RoleAdd("\udcff")).dump())
+    assert list(machine.auth.roles) == ["\udcff"]

@@ -2,10 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
-from cluster.members.membership import Member
-from etcdpy.web.overview import Heard, describe
+import pytest
+
+from cluster.members.membership import Member, Membership
+from cluster.transport.dial import Answer, DialError
+from etcdpy.cluster_service import ClusterService
+from etcdpy.v2.store.store import Store
+from etcdpy.web.overview import ANSWER_SECONDS, FRESH_SECONDS, Heard, Overview, describe
+from tests.support.http_fakes import FakeNode
+from tests.support.simulated_time import in_simulated_time
 
 
 def heard(number: int, *, term: int = 1, leads: bool = False, lags: dict[str, int] | None = None) -> Heard:
@@ -42,3 +52,69 @@ def test_a_member_with_an_older_version_has_no_figures_but_is_healthy() -> None:
     shown = describe([Heard(heard(1).member, {}), heard(2)], lead=1)
     assert roles(shown) == {"m1": "leader", "m2": "follower"}
     assert shown[0]["healthy"]
+
+
+def test_a_member_is_shown_with_its_own_figures_and_the_lag_that_the_leader_knows() -> None:
+    former = heard(1, term=4, leads=True, lags={"3": 9})
+    shown = describe([former, heard(2, term=5, leads=True, lags={"3": 7}), heard(3, term=3)], lead=2)
+    assert (shown[2]["term"], shown[2]["lag"]) == (3, 7)
+
+
+class Peers:
+    """The other members. The first word of a URL says how its member answers."""
+
+    def __init__(self) -> None:
+        self.questions = 0
+
+    async def ask(self, url: str, path: str) -> Answer:
+        self.questions += 1
+        if url.startswith("slow"):
+            await asyncio.sleep(2 * ANSWER_SECONDS)
+        if url.startswith(("old", "closed")):
+            raise DialError(url, 404 if url.startswith("old") else 0)
+        answer = Answer()
+        answer.on_body(json.dumps(heard(2, term=2).figures).encode())
+        return answer
+
+    def overview(self, *members: Member) -> Overview:
+        node = FakeNode(Store())
+        node.membership = Membership(1, [*node.membership.members, *members])
+        own = Mock(now=AsyncMock(return_value=heard(1, term=3, leads=True).figures))
+        return Overview(ClusterService(node, lambda: 1.0), own, self.ask)
+
+
+def test_each_member_is_asked_at_its_urls_until_one_answers_in_time() -> None:
+    urls = {"slow": ("slow",), "old": ("old",), "moved": ("closed 1", "open"), "gone": ("closed 2",)}
+    overview = Peers().overview(*(Member(id, name, urls[name]) for id, name in enumerate(urls, start=1)))
+
+    async def scenario() -> None:
+        assert [(one["name"], one["role"], one.get("term")) for one in await overview.members()] == [
+            ("default", "leader", 3),
+            ("gone", "down", None),
+            ("moved", "follower", 2),
+            ("old", "follower", None),
+            ("slow", "down", None),
+        ]
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(
+    ("url", "pause", "questions"),
+    [("open", FRESH_SECONDS / 2, 1), ("open", 2 * FRESH_SECONDS, 2), ("slow", 2 * FRESH_SECONDS, 1)],
+)
+def test_pages_share_the_answers_while_they_are_fresh_or_on_their_way(
+    url: str, pause: float, questions: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    peers = Peers()
+    overview = peers.overview(Member(2, "m2", (url,)))
+
+    async def scenario() -> None:
+        monkeypatch.setattr("etcdpy.web.overview.time", Mock(monotonic=asyncio.get_running_loop().time))
+        await asyncio.sleep(60)
+        first = asyncio.create_task(overview.members())
+        await asyncio.sleep(pause)
+        assert await overview.members() == await first
+
+    in_simulated_time(scenario())
+    assert peers.questions == questions

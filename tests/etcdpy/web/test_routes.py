@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from tests.support.cluster import Cluster, Member
+from tests.support.http_fakes import Api, run
 
 ANN, ROOT = "ann:secret", "root:secret"
 
@@ -72,3 +73,11 @@ def test_the_page_learns_what_its_user_may_do(member: Member) -> None:
     login = {"is_enabled": True, "user": "ann", "is_administrator": False, "read": ["/services/web/*"], "write": []}
     assert ask(member, "/ui/members", ANN)["login"] == login
     assert ask(member, "/ui/members", ROOT)["login"]["is_administrator"]
+
+
+def test_without_users_a_search_without_options_finds_all_keys() -> None:
+    async def scenario(api: Api) -> None:
+        await api.ask("PUT", "/v2/keys/a", "value=1")
+        assert [node["key"] for node in json.loads((await api.ask("GET", "/ui/search")).body)["nodes"]] == ["/a"]
+
+    run(scenario)

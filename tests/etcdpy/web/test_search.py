@@ -54,3 +54,8 @@ def test_too_many_results_are_cut_and_it_says_so() -> None:
     assert len(found["nodes"]) == MAX_FOUND
     assert found["is_cut"]
     assert not find(store, "12")["is_cut"]
+
+
+def test_a_permission_for_all_keys_in_a_directory_shows_the_directory(store: Store) -> None:
+    found = find(store, "", may_read=lambda key: key in ("/web/", "/app/size"))
+    assert [node["key"] for node in found["nodes"]] == ["/app/size", "/web"]

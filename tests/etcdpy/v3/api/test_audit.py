@@ -118,3 +118,25 @@ def test_a_transaction_has_a_line_for_each_executed_write_and_a_failed_write_has
         assert changes(tmp_path / "audit")[-1] == ("", "v3/kv/put", "b", 2)
 
     run(scenario, audit_log=str(tmp_path / "audit"))
+
+
+def test_a_new_member_or_lease_is_named_by_its_id_and_reads_have_no_line(tmp_path: Path) -> None:
+    expected: list[tuple[str, str, str, int]] = []
+
+    async def scenario(api: Api) -> None:
+        await result(api, "kv/range", {"key": "a"})
+        await result(api, "maintenance/alarm", {})
+        member = (await result(api, "cluster/member/add", {"peerURLs": ["http://a:1"]}))["member"]
+        lease = await result(api, "lease/grant", {"TTL": 60})
+        await result(api, "maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE"})
+        await result(api, "maintenance/transfer-leadership", {"targetID": api.node.status.member_id})
+        lines = [
+            ("", "v3/cluster/member/add", member["ID"], 0),
+            ("", "v3/lease/grant", lease["ID"], 1),
+            ("", "v3/maintenance/alarm", "", 1),
+            ("", "v3/maintenance/transfer-leadership", str(api.node.status.member_id), 0),
+        ]
+        expected.extend(lines)
+
+    run(scenario, audit_log=str(tmp_path / "audit"))
+    assert changes(tmp_path / "audit") == expected

@@ -10,6 +10,7 @@ import pytest
 
 from etcdpy.login.passwords import Busy, Passwords
 from etcdpy.login.rate_limit import RateLimit
+from etcdpy.v3.commands import PermissionKind
 from tests.support.http_fakes import Api, run
 from tests.support.v3 import ADMINISTRATOR, enable_users, log_in, refusal, result
 
@@ -150,3 +151,23 @@ def test_a_login_counts_for_the_address_of_its_connection(monkeypatch: pytest.Mo
     monkeypatch.setattr(RateLimit, "take", take := Mock(return_value=True))
     run(enable_users)
     assert {call.args[1] for call in take.call_args_list} == {"127.0.0.1"}
+
+
+def test_a_login_without_a_password_has_an_empty_one() -> None:
+    async def scenario(api: Api) -> None:
+        await result(api, "auth/user/add", {"name": "bob"})
+        for path, message in ADMINISTRATOR:
+            await result(api, path, message)
+        assert "token" in await result(api, "auth/authenticate", {"name": "bob"})
+        assert await refusal(api, "auth/authenticate", {}) == FAILED
+
+    run(scenario)
+
+
+def test_a_permission_without_a_type_is_for_reading() -> None:
+    async def scenario(api: Api) -> None:
+        await result(api, "auth/role/add", {"name": "app"})
+        await result(api, "auth/role/grant", {"name": "app", "perm": {"key": "a"}})
+        assert api.node.state.v3.auth.roles["app"] == ((b"a", b"", PermissionKind.READ),)
+
+    run(scenario)

@@ -183,3 +183,11 @@ def test_only_post_executes_a_request() -> None:
         assert api.node.state.v3.store.revision == 1
 
     run(scenario)
+
+
+def test_a_redirect_to_the_clean_path_keeps_the_method_and_the_body() -> None:
+    async def scenario(api: Api) -> None:
+        answer = await api.ask("POST", "/v3//kv/put", "{}")
+        assert (answer.status, answer.header("Location")) == (307, "/v3/kv/put")
+
+    run(scenario)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
 from typing import Any
 
 from etcdpy.v3.api.keys import MAX_DEPTH
 from etcdpy.v3.commands import Put
 from tests.support.http_fakes import Api, run
-from tests.support.v3 import refusal, result
+from tests.support.v3 import ask, refusal, result
+from tests.support.waiting import until
 
 READ = {"requestRange": {"key": "a"}}
 LARGE = {"key": "a", "value": "x" * 1_000_000}
@@ -194,3 +197,27 @@ def test_a_transaction_that_is_refused_for_space_is_not_proposed() -> None:
         assert (await result(api, "kv/range", {"key": "a"}))["count"] == "1"
 
     run(scenario, quota_backend_bytes=1000)
+
+
+def test_a_comparison_without_an_operand_compares_with_zero() -> None:
+    """Clients create a key only once in this way."""
+
+    async def scenario(api: Api) -> None:
+        once = {"compare": [{"key": "a", "target": "CREATE"}], "success": [{"requestPut": {"key": "a"}}]}
+        assert ["succeeded" in await result(api, "kv/txn", once) for _ in range(2)] == [True, False]
+        for target in ("VALUE", "LEASE", 7):
+            assert await result(api, "kv/txn", {"compare": [{"key": "a", "target": target}]}) == {"succeeded": True}
+
+    run(scenario)
+
+
+def test_an_answer_has_the_revision_of_its_own_write() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.held = []
+        writing = asyncio.create_task(ask(api, "kv/put", {"key": "a"}))
+        (answer,) = await until(lambda: api.node.held)
+        api.node.state.v3.store.put(Put(b"later"))
+        answer()
+        assert json.loads((await writing).body)["header"]["revision"] == "2"
+
+    run(scenario)

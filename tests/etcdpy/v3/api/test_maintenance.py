@@ -5,6 +5,9 @@ from __future__ import annotations
 import json
 from unittest.mock import Mock
 
+import pytest
+
+from cluster.errors import RequestTimeout
 from cluster.members.membership import Member, Membership
 from etcdpy.v3.api.maintenance import HASHED_AT_ONCE
 from etcdpy.v3.commands import Put
@@ -106,5 +109,25 @@ def test_the_leader_can_be_asked_to_stay_the_leader() -> None:
         api.node.transfer_leadership = Mock(return_value=False)  # type: ignore[method-assign]
         own = {"targetID": api.node.status.member_id}
         assert (await ask(api, "maintenance/transfer-leadership", own)).status == 200
+
+    run(scenario)
+
+
+def test_a_handover_that_fails_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(api: Api) -> None:
+        node = api.node
+        monkeypatch.setattr(node, "transfer_leadership", Mock(side_effect=RequestTimeout))
+        node.membership = Membership(1, [*node.membership.members, Member(7, "voter", ("http://a:1",))])
+        assert await refusal(api, "maintenance/transfer-leadership", {"targetID": 7}) == (503, "request timed out")
+
+    run(scenario)
+
+
+def test_an_alarm_without_a_member_ends_for_all_members() -> None:
+    async def scenario(api: Api) -> None:
+        alarm = {"memberID": "7", "alarm": "NOSPACE"}
+        await result(api, "maintenance/alarm", {"action": "ACTIVATE", **alarm})
+        ended = await result(api, "maintenance/alarm", {"action": "DEACTIVATE", "alarm": "NOSPACE"})
+        assert ended == {"alarms": [alarm]}
 
     run(scenario)

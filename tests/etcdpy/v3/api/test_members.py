@@ -69,3 +69,12 @@ def test_a_known_url_is_the_reason_even_if_there_is_a_learner_already() -> None:
         assert await refusal(api, ADD, learner) == (400, "Peer URLs already exists")
 
     run(scenario)
+
+
+def test_a_learner_that_is_added_twice_is_refused_for_its_url() -> None:
+    async def scenario(api: Api) -> None:
+        learner = {"peerURLs": ["http://a:1"], "isLearner": True}
+        await result(api, ADD, learner)
+        assert await refusal(api, ADD, learner) == (400, "Peer URLs already exists")
+
+    run(scenario)

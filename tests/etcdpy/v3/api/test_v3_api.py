@@ -133,3 +133,35 @@ def test_a_member_without_a_majority_answers_only_local_reads(status: int, reque
             assert (await ask(api, path, message)).status == status, (path, message)
 
     run(scenario)
+
+
+def test_a_missing_field_is_empty_or_zero() -> None:
+    """Clients leave out such fields."""
+    urls = {"peerURLs": ["http://a:1"]}
+    no_user, no_role = (400, "user name not found"), (400, "role name not found")
+    requests: tuple[tuple[str, dict[str, Any], tuple[int, str]], ...] = (
+        ("kv/deleterange", {}, (400, "key is not provided")),
+        ("kv/txn", {"success": [{}]}, (400, "key not found")),
+        ("lease/revoke", {}, (404, "requested lease not found")),
+        ("cluster/member/add", {}, (400, "given member URLs are invalid")),
+        *((f"cluster/member/{change}", urls, (404, "member not found")) for change in ("remove", "update", "promote")),
+        ("auth/user/add", {"options": {"no_password": True}}, (400, "user name is empty")),
+        *((f"auth/user/{method}", {}, no_user) for method in ("get", "delete", "changepw", "grant", "revoke")),
+        *((f"auth/role/{method}", {}, no_role) for method in ("get", "delete", "revoke")),
+    )
+
+    async def scenario(api: Api) -> None:
+        for path, message, expected in requests:
+            assert await refusal(api, path, message) == expected, path
+        assert await result(api, "kv/compaction", {}) == {}
+        assert await result(api, "lease/grant", {"ID": 7}) == {"ID": "7", "TTL": "2"}
+
+    run(scenario)
+
+
+def test_the_methods_that_need_the_database_of_etcd_are_not_implemented() -> None:
+    async def scenario(api: Api) -> None:
+        for path in ("maintenance/snapshot", "maintenance/downgrade"):
+            assert (await refusal(api, path, {}))[0] == 501
+
+    run(scenario)

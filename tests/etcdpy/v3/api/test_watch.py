@@ -449,3 +449,21 @@ def test_a_busy_watch_causes_no_early_progress_report_of_a_quiet_one() -> None:
             assert await stream.changes() == [("PUT", "a", "1")]
 
     run(scenario)
+
+
+def test_progress_is_reported_only_on_request_and_only_to_a_stream_with_watches() -> None:
+    async def scenario(api: Api) -> None:
+        async with watching(api, {"progress_request": {}}, create(), {}, create()) as stream:
+            assert [(await stream.next()).get("created") for _ in range(2)] == [True, True]
+
+    run(scenario)
+
+
+def test_a_watch_without_a_key_begins_at_the_first_key() -> None:
+    async def scenario(api: Api) -> None:
+        async with watching(api, {"create_request": {"range_end": "b"}}) as stream:
+            await stream.next()
+            await put(api, "b", "a")
+            assert await stream.changes() == [("PUT", "a", "1")]
+
+    run(scenario)

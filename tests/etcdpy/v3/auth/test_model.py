@@ -125,3 +125,17 @@ def test_a_deleted_user_is_told_apart_from_one_without_the_role_root() -> None:
     for user, kind in (("bob", errors.USER_NOT_FOUND), ("ann", errors.DENIED)):
         with pytest.raises(RequestError, match=kind.message):
             state.check_administrator(Caller(user, state.revision))
+
+
+def test_a_deleted_user_cannot_manage_anything() -> None:
+    with pytest.raises(RequestError, match="user name not found"):
+        state_with(UserDelete("ann")).check_administrator(Caller("ann", 1))
+
+
+def test_the_role_root_can_be_deleted_while_authentication_is_off() -> None:
+    assert "root" not in state_with(RoleAdd("root"), AuthDisable(), RoleDelete("root")).roles
+
+
+def test_a_permission_is_replaced_also_if_it_is_not_the_first_one() -> None:
+    state = state_with(*(RoleGrantPermission("app", kind, b"b", b"") for kind in (WRITE, READ)))
+    assert rights(state, key=b"b") == [READ]

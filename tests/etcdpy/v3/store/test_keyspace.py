@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import sys
+from itertools import pairwise
 
-from etcdpy.v3.commands import DeleteRange, Put, Range
+from etcdpy.v3.commands import DeleteRange, Put, Range, Txn
+from etcdpy.v3.store.keyspace import VERSION_BYTES
 from etcdpy.v3.store.store import Store
 
 
@@ -81,3 +83,15 @@ def test_a_key_that_was_deleted_and_created_again_is_read_once_at_old_revisions(
     store.put(Put(b"b"))
     reads = [store.range(Range(b"a", b"b", revision=revision)) for revision in (2, 3, 4)]
     assert [[record.value for record in read.records] for read in reads] == [[b"first"], [], [b"second"]]
+
+
+def test_a_large_revision_is_freed_in_portions() -> None:
+    store = Store()
+    for _ in range(2):
+        store.txn(Txn([], [Put(b"%d" % number) for number in range(10)], []))
+    store.put(Put(b"a"))
+    store.compact(store.revision)
+    sizes = [store.bytes]
+    while store.trim(2):
+        sizes.append(store.bytes)
+    assert max(before - after for before, after in pairwise(sizes)) == 2 * VERSION_BYTES

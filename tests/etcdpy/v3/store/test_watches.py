@@ -110,3 +110,12 @@ def test_an_event_of_the_compacted_revision_has_no_previous_pair_even_before_the
     store.compact(3)
     store.watch(watcher := Watcher(b"a", b"", 3, int, prev_kv=True))
     assert [event.previous is None for event in store.read_events(watcher).events] == [True, False]
+
+
+def test_a_snapshot_does_not_make_a_watcher_skip_its_unread_events() -> None:
+    store, leader = Store(), Store()
+    store.watch(watcher := Watcher(b"a", b"", 0, Mock()))
+    for one in (store, leader, leader):
+        one.put(Put(b"a"))
+    store.restore(leader.keys)
+    assert [event.record.mod_revision for event in store.read_events(watcher).events] == [2, 3]

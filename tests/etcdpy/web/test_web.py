@@ -1,0 +1,62 @@
+"""The small parts behind the page: the figures of a member, the visit of all keys, and the list of services."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from itertools import count
+from unittest.mock import Mock
+
+import pytest
+
+from etcdpy.v2.store.store import Store
+from etcdpy.web import figures
+from etcdpy.web.keys import SLICE_SECONDS, keys_below
+from etcdpy.web.services import instances
+from tests.support.http_fakes import Api, run
+from tests.support.simulated_time import in_simulated_time
+
+
+def store_with(values: dict[str, str]) -> Store:
+    store = Store()
+    for key, value in values.items():
+        store.set(key, value, False, None, False, 0)
+    return store
+
+
+def test_a_member_tells_the_others_its_figures() -> None:
+    async def scenario(api: Api) -> None:
+        for method, body in (("PUT", "value=1"), ("PUT", "value=2"), ("GET", None), ("DELETE", None)):
+            await api.ask(method, "/v2/keys/a", body)
+        told = json.loads((await api.ask_peer("GET", figures.PATH)).body)
+        assert (told["reads"][-1], told["writes"][-1]) == (["+Inf", 1], ["+Inf", 3])
+        assert (told["healthy"], told["leads"], told["term"], told["lags"]) == (True, True, 2, {"7": 3})
+        assert (told["index"], told["quota"]) == (api.store.index, 12_345)
+
+    run(scenario, quota_backend_bytes=12_345)
+
+
+def test_other_clients_have_a_turn_after_each_slice_of_a_visit(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Here, a slice has time for about ten keys."""
+    monkeypatch.setattr("etcdpy.web.keys.time", Mock(monotonic=count(step=SLICE_SECONDS / 10).__next__))
+    store = store_with({f"/{number}": "" for number in range(100)})
+
+    async def visit() -> int:
+        return len([key async for key, _ in keys_below(store, "/")])
+
+    async def scenario() -> None:
+        visiting, turns = asyncio.create_task(visit()), 0
+        while not visiting.done():
+            turns += 1
+            await asyncio.sleep(0)
+        assert visiting.result() == 100
+        assert 8 <= turns <= 12
+
+    in_simulated_time(scenario())
+
+
+def test_only_valid_entries_of_a_service_are_instances() -> None:
+    valid = {f"/services/{key}": "10.0.0.1:80" for key in ("web/b", "web/a", "db/eu/c", "no-service")}
+    store = store_with({**valid, "/services/web/c": "no address"})
+    found = asyncio.run(instances(store, lambda key: True))
+    assert [(one["name"], one["id"]) for one in found] == [("db/eu", "c"), ("web", "a"), ("web", "b")]
