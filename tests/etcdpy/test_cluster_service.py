@@ -103,7 +103,7 @@ def test_a_transfer_of_the_leadership_waits_for_the_election(monkeypatch: pytest
 
     async def scenario() -> None:
         later, win = asyncio.get_running_loop().call_later, node.transfer_leadership
-        monkeypatch.setattr(node, "transfer_leadership", lambda to: later(TRANSFER_SECONDS / 2, win, to))
+        monkeypatch.setattr(node, "transfer_leadership", lambda to: bool(later(TRANSFER_SECONDS / 2, win, to)))
         await ClusterService(node, lambda: 1.0).transfer_leadership(7)
         assert node.status.lead == 7
 

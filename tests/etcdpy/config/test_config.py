@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -415,3 +416,25 @@ def test_help_has_each_heading_once() -> None:
 
 def test_a_hint_never_names_a_removed_flag() -> None:
     assert "peer-bind-addr?" not in reason_against("--peer-bind-addrs=a")
+
+
+def test_an_empty_initial_cluster_means_this_member_alone() -> None:
+    assert parsed("--name=a --initial-cluster=").initial_cluster == {"a": ("http://localhost:2380",)}
+
+
+def test_required_certificates_give_a_warning_if_the_url_is_http() -> None:
+    (warning,) = parsed("--client-cert-auth --trusted-ca-file=ca.pem").warnings
+    assert warning.startswith("The scheme of client url http://localhost:2379 is HTTP")
+
+
+def test_an_empty_list_of_origins_or_hosts_allows_all() -> None:
+    config = parsed("--cors= --host-whitelist=")
+    assert config.cors == config.host_whitelist == {"*"}
+
+
+def test_a_periodic_retention_may_be_a_time() -> None:
+    assert parsed("--auto-compaction-retention=30m").auto_compaction_retention == (0, 1800)
+
+
+def test_equal_peer_urls_need_no_dns() -> None:
+    assert parse([], {}, Machine(resolve=Mock(side_effect=OSError))) == parse([], {})

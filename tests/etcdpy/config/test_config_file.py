@@ -241,3 +241,8 @@ def test_a_file_must_be_in_utf_8() -> None:
 @pytest.mark.parametrize("name", ["a\nb", "long " * 30 + "name"], ids=["two lines", "long"])
 def test_a_printed_text_is_complete(name: str) -> None:
     assert yaml.safe_load(printed(f"--name={name}"))["name"] == name
+
+
+def test_a_setting_may_be_repeated_with_the_same_value() -> None:
+    both = "".join(f"{kind}-transport-security:\n  cipher-suites: [a]\n" for kind in ("client", "peer"))
+    assert from_file(both).cipher_suites == ("a",)

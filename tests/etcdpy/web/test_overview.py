@@ -118,3 +118,7 @@ def test_pages_share_the_answers_while_they_are_fresh_or_on_their_way(
 
     in_simulated_time(scenario())
     assert peers.questions == questions
+
+
+def test_a_member_that_has_not_started_is_shown_with_its_id() -> None:
+    assert roles(describe([Heard(Member(0xAB, "", ()), None)], lead=0)) == {"ab": "down"}

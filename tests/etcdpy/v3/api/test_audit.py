@@ -126,6 +126,7 @@ def test_a_new_member_or_lease_is_named_by_its_id_and_reads_have_no_line(tmp_pat
     async def scenario(api: Api) -> None:
         await result(api, "kv/range", {"key": "a"})
         await result(api, "maintenance/alarm", {})
+        await result(api, "kv/txn", {"failure": [{"request_put": {"key": "a"}}]})
         member = (await result(api, "cluster/member/add", {"peerURLs": ["http://a:1"]}))["member"]
         lease = await result(api, "lease/grant", {"TTL": 60})
         await result(api, "maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE"})

@@ -10,6 +10,8 @@ import pytest
 
 from etcdpy.login.passwords import Busy, Passwords
 from etcdpy.login.rate_limit import RateLimit
+from etcdpy.login.verifier import Verifier
+from etcdpy.v3.api.auth import login_name
 from etcdpy.v3.commands import PermissionKind
 from tests.support.http_fakes import Api, run
 from tests.support.v3 import ADMINISTRATOR, enable_users, log_in, refusal, result
@@ -169,5 +171,16 @@ def test_a_permission_without_a_type_is_for_reading() -> None:
         await result(api, "auth/role/add", {"name": "app"})
         await result(api, "auth/role/grant", {"name": "app", "perm": {"key": "a"}})
         assert api.node.state.v3.auth.roles["app"] == ((b"a", b"", PermissionKind.READ),)
+
+    run(scenario)
+
+
+@pytest.mark.plain
+def test_a_user_that_is_deleted_while_its_password_is_checked_gets_no_token(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Verifier, "user_of", AsyncMock(return_value=login_name("deleted")))
+
+    async def scenario(api: Api) -> None:
+        api.node.state.v3.auth.enabled = True
+        assert await refusal(api, "auth/authenticate", {"name": "deleted", "password": "x"}) == FAILED
 
     run(scenario)

@@ -66,6 +66,8 @@ def test_values_are_read(kind: Kind, text: str, value: Any) -> None:
         (INT64, "9223372036854775808", "into Go value of type int64"),
         (UINT64, "-1", "into Go value of type uint64"),
         (ORDER, '"DOWN"', "for enum Order"),
+        (ORDER, "true", "cannot unmarshal bool"),
+        pytest.param(INT64, "1" * 5000, "into Go value of type int64", id="too many digits for int()"),
         (Repeated(TEXT), '"ab"', "cannot unmarshal string"),
         (MESSAGE, "[]", "cannot unmarshal array"),
     ],

@@ -142,6 +142,8 @@ def test_a_missing_field_is_empty_or_zero() -> None:
     requests: tuple[tuple[str, dict[str, Any], tuple[int, str]], ...] = (
         ("kv/deleterange", {}, (400, "key is not provided")),
         ("kv/txn", {"success": [{}]}, (400, "key not found")),
+        ("auth/role/add", {}, (400, "role name is empty")),
+        ("auth/role/grant", {"perm": {"key": "a"}}, no_role),
         ("lease/revoke", {}, (404, "requested lease not found")),
         ("cluster/member/add", {}, (400, "given member URLs are invalid")),
         *((f"cluster/member/{change}", urls, (404, "member not found")) for change in ("remove", "update", "promote")),

@@ -467,3 +467,21 @@ def test_a_watch_without_a_key_begins_at_the_first_key() -> None:
             assert await stream.changes() == [("PUT", "a", "1")]
 
     run(scenario)
+
+
+def test_a_watch_gets_no_regular_reports_unless_it_asks_for_them() -> None:
+    async def scenario(api: Api) -> None:
+        async with watching(api, create(), create(progress_notify=True)) as stream:
+            messages = [await stream.next() for _ in range(5)]
+            assert [message.get("watch_id") for message in messages[2:]] == ["1"] * 3
+
+    run(scenario, experimental_watch_progress_notify_interval=0.001)
+
+
+def test_an_empty_authorization_header_is_no_token() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.state.v3.auth.enabled = True
+        async with watching(api, token=" ") as stream:
+            assert (await stream.next())["cancel_reason"].endswith("user name is empty")
+
+    run(scenario)

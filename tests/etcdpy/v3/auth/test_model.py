@@ -139,3 +139,8 @@ def test_the_role_root_can_be_deleted_while_authentication_is_off() -> None:
 def test_a_permission_is_replaced_also_if_it_is_not_the_first_one() -> None:
     state = state_with(*(RoleGrantPermission("app", kind, b"b", b"") for kind in (WRITE, READ)))
     assert rights(state, key=b"b") == [READ]
+
+
+def test_permissions_with_the_same_key_stay_in_the_order_of_their_grants() -> None:
+    state = state_with(*(RoleGrantPermission("app", READ, b"a", end) for end in (b"z", b"b")))
+    assert [one.end for one in state.roles["app"]] == [b"", b"z", b"b"]

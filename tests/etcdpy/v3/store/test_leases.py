@@ -71,3 +71,10 @@ def test_a_put_with_an_unknown_lease_changes_nothing() -> None:
         with pytest.raises(RequestError, match="lease not found"):
             store.put(Put(key, b"", 9))
     assert (store.bytes, store.keys.leases.existing(7).keys) == (size, {b"a"})
+
+
+def test_a_lease_that_was_revoked_before_its_expiry_is_applied_does_not_stop_the_others() -> None:
+    store = Store()
+    store.grant_lease(8, 10, 0)
+    store.expire_leases([7, 8], 10 * SECOND)
+    assert len(store.keys.leases) == 0

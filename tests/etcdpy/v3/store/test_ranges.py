@@ -6,8 +6,9 @@ from itertools import product
 
 import pytest
 
-from etcdpy.v3.commands import DeleteRange, Put, Range, Txn
+from etcdpy.v3.commands import DeleteRange, Put, Range, SortOrder, SortTarget, Txn
 from etcdpy.v3.errors import RequestError
+from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.store import Store
 from tests.etcdpy.v3.store.model import within
 
@@ -78,3 +79,23 @@ def test_each_revision_from_the_compacted_to_the_newest_one_can_be_read_and_coun
         assert store.hash(revision).revision == revision
     with pytest.raises(RequestError, match="has been compacted"):
         store.compact(3)
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        Range(b"a", b"z", 1, 0, SortOrder.DESCEND),
+        Range(b"a", b"z", 1, 0, SortOrder.DESCEND, SortTarget.MOD),
+        Range(b"a", b"z", 1, min_mod_revision=5),
+    ],
+)
+def test_the_limit_counts_after_the_order_and_the_bounds(read: Range) -> None:
+    store = store_with(Put(b"a"), Put(b"b"), Put(b"c"), Put(b"d"))
+    assert [record.key for record in store.range(read).records] == [b"d"]
+
+
+def test_a_transaction_does_not_count_its_own_keys_at_an_old_revision() -> None:
+    read = Range(b"a", b"z", revision=2, count_only=True)
+    _, found = store_with(Put(b"a")).txn(Txn([], [Put(b"b"), read], [])).responses
+    assert isinstance(found, RangeResult)
+    assert found.count == 1

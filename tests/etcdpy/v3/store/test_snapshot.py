@@ -79,3 +79,16 @@ def test_a_loaded_store_has_the_same_size_order_and_leases() -> None:
     assert len(loaded.keys.leases) == 0
     for revision, keys in ((0, [b"b", b"c"]), (store.keys.compacted, [b"a", b"b", b"c"])):
         assert [record.key for record in loaded.range(Range(b"a", b"z", revision=revision)).records] == keys
+
+
+def test_the_compacted_revision_keeps_the_deletion_of_a_key_that_it_created_again() -> None:
+    store = Store()
+    store.put(Put(b"a"))
+    store.txn(Txn([], [DeleteRange(b"a", b"\0"), Put(b"a")], []))
+    store.compact(3)
+    assert [record.version for record in load(dump(store.keys)).history.at(3)] == [0, 1]
+
+
+def test_a_stream_without_a_header_is_refused() -> None:
+    with pytest.raises(SnapshotFormatError, match="not a snapshot"):
+        load(packed(*ROWS))

@@ -68,3 +68,13 @@ def test_a_transaction_that_would_fail_in_the_middle_changes_nothing(operations:
         store.txn(Txn([], [Put(b"first"), *operations], []))
     assert [record.key for record in store.range(ALL).records] == [b"a"]
     assert store.txn(Txn([], [Put(b"next")], [])).revision == 3
+
+
+def test_a_read_of_a_compacted_revision_stops_a_transaction_before_its_writes() -> None:
+    store = Store()
+    for _ in range(2):
+        store.put(Put(b"a"))
+    store.compact(3)
+    with pytest.raises(RequestError, match="compacted"):
+        store.txn(Txn([], [Put(b"b"), Range(b"a", revision=2)], []))
+    assert store.range(Range(b"b")).count == 0

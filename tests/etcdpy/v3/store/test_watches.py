@@ -11,6 +11,7 @@ from etcdpy.v3.commands import DeleteRange, Put, Txn
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.store.store import Store
 from etcdpy.v3.store.watcher import Watcher
+from etcdpy.v3.store.watches import BYTES_AT_ONCE
 
 RANGES = [(b"a", b""), (b"a", b"b"), (b"a", b"c"), (b"\0", b"\0")]
 
@@ -119,3 +120,19 @@ def test_a_snapshot_does_not_make_a_watcher_skip_its_unread_events() -> None:
         one.put(Put(b"a"))
     store.restore(leader.keys)
     assert [event.record.mod_revision for event in store.read_events(watcher).events] == [2, 3]
+
+
+def test_a_portion_of_events_ends_with_the_revision_that_exceeds_its_size() -> None:
+    store = Store()
+    store.watch(watcher := Watcher(b"a", b"", 0, Mock()))
+    for _ in range(3):
+        store.put(Put(b"a", bytes(BYTES_AT_ONCE // 2)))
+    assert [len(store.read_events(watcher).events) for _ in range(2)] == [2, 1]
+
+
+def test_a_snapshot_does_not_wake_a_watcher_of_a_later_revision() -> None:
+    store, leader, woken = Store(), Store(), Mock()
+    store.watch(Watcher(b"a", b"", 3, woken))
+    leader.put(Put(b"a"))
+    store.restore(leader.keys)
+    woken.assert_not_called()
