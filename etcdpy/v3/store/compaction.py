@@ -31,7 +31,7 @@ def trim(keys: Keyspace, limit: int) -> bool:
     """Visits at most `limit` changes, and returns whether there are more."""
     history = keys.history
     while history.first < keys.compacted:
-        keys.dropped = keys.cut = history.first
+        keys.cut = history.first
         changes = history.at(history.first)
         while changes and limit > 0:
             change = changes.pop()
@@ -61,7 +61,6 @@ def leave_only_living(keys: Keyspace, revision: int) -> None:
     keys.history, keys.uncut = History(revision), iter(())
     keys.revision, keys.next_revision = revision, revision + 1
     keys.compacted = keys.cut = revision
-    keys.dropped = revision - 1
 
 
 def _cut(keys: Keyspace, record: Record) -> None:

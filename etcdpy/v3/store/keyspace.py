@@ -24,16 +24,14 @@ VERSION_BYTES: Final = 170
 
 class Keyspace:
     """`revision` is the newest one, and `compacted` the oldest one that can be read (-1: all). `bytes` is the
-    approximate memory for all versions, and `living_bytes` for those in `living`. Compaction has dropped the changes up
-    to the revision `dropped`, and the versions before the changes up to the revision `cut`. For the last of these,
-    `uncut` has the rest.
+    approximate memory for all versions, and `living_bytes` for those in `living`. Compaction has freed the versions
+    before the changes up to the revision `cut`. For the last of these, `uncut` has the rest.
     """
 
     def __init__(self) -> None:
         self.revision = 1
         self.next_revision = 2
         self.compacted = -1
-        self.dropped = 0
         self.cut = 0
         self.uncut: Iterator[Record] = iter(())
         self.living = SortedRecords()

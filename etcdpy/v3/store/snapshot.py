@@ -120,7 +120,7 @@ class _Loading:
         if revision > 1:
             keys.history = History(revision, changes)
             keys.revision, keys.next_revision = revision, revision + 1
-            keys.dropped, keys.cut = revision - 1, revision
+            keys.cut = revision
         return len(changes)
 
     def _take_changes(self, rows: Iterable[Any]) -> int:
