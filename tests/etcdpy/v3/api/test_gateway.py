@@ -191,3 +191,11 @@ def test_a_redirect_to_the_clean_path_keeps_the_method_and_the_body() -> None:
         assert (answer.status, answer.header("Location")) == (307, "/v3/kv/put")
 
     run(scenario)
+
+
+def test_an_empty_authorization_header_is_no_token() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.state.v3.auth.enabled = True
+        assert await refusal(api, "kv/put", {"key": "a", "value": "1"}, " ") == (400, "user name is empty")
+
+    run(scenario)

@@ -144,3 +144,9 @@ def test_a_permission_is_replaced_also_if_it_is_not_the_first_one() -> None:
 def test_permissions_with_the_same_key_stay_in_the_order_of_their_grants() -> None:
     state = state_with(*(RoleGrantPermission("app", READ, b"a", end) for end in (b"z", b"b")))
     assert [one.end for one in state.roles["app"]] == [b"", b"z", b"b"]
+
+
+def test_a_permission_with_an_end_does_not_cover_a_range_without_one() -> None:
+    state = state_with()
+    with pytest.raises(RequestError, match="permission denied"):
+        state.check(Caller("ann", state.revision), b"a", b"\0", READ)

@@ -99,3 +99,7 @@ def test_a_transaction_does_not_count_its_own_keys_at_an_old_revision() -> None:
     _, found = store_with(Put(b"a")).txn(Txn([], [Put(b"b"), read], [])).responses
     assert isinstance(found, RangeResult)
     assert found.count == 1
+
+
+def test_a_negative_revision_means_the_newest_one() -> None:
+    assert store_with(Put(b"a")).range(Range(b"a", revision=-1)).count == 1

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -78,3 +79,13 @@ def test_a_read_of_a_compacted_revision_stops_a_transaction_before_its_writes() 
     with pytest.raises(RequestError, match="compacted"):
         store.txn(Txn([], [Put(b"b"), Range(b"a", revision=2)], []))
     assert store.range(Range(b"b")).count == 0
+
+
+@pytest.mark.parametrize(("key", "is_deleted"), [(b"a", False), (b"b", True), (b"c", True), (b"d", False)])
+def test_a_put_that_keeps_a_deleted_value_stops_a_transaction_before_its_writes(key: bytes, is_deleted: bool) -> None:
+    store = Store()
+    for name in (b"a", b"b", b"c", b"d"):
+        store.put(Put(name))
+    with pytest.raises(RequestError, match="key not found") if is_deleted else nullcontext():
+        store.txn(Txn([], [DeleteRange(b"b", b"d"), Put(key, ignore_value=True)], []))
+    assert store.range(ALL).count == (4 if is_deleted else 2)
