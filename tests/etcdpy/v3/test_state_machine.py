@@ -65,7 +65,6 @@ def machine_with(*commands: Any) -> VersionedStateMachine:
         (Txn([], [], [Txn([], [Put(b"a")], [])]), NO_SPACE, CORRUPT),
         (LeaseGrant(9, 60), NO_SPACE, CORRUPT),
         (Txn([], [DeleteRange(b"r")], []), None, CORRUPT),
-        (Txn([], [Txn([], [DeleteRange(b"r")], [])], []), None, CORRUPT),
         (DeleteRange(b"r"), None, CORRUPT),
         (Compact(2), None, CORRUPT),
         (LeaseRevoke(7), None, CORRUPT),
@@ -144,11 +143,30 @@ def test_an_error_keeps_no_objects_in_memory() -> None:
     assert machine_with().apply_one(LeaseRevoke(9), NOW).__traceback__ is None
 
 
+def test_alarms_are_saved_and_ended_in_the_same_order_on_all_members() -> None:
+    saved, members = [], range(1, 20)
+    for order in (members, reversed(members)):
+        machine = VersionedStateMachine()
+        for member in order:
+            machine.apply_one(Alarm(True, member, AlarmKind.NOSPACE), NOW)
+        saved.append(list(machine.dump()))
+        assert machine.apply_one(Alarm(False, 0, AlarmKind.NOSPACE), NOW) == [
+            (one, AlarmKind.NOSPACE) for one in members
+        ]
+    assert saved[0] == saved[1]
+
+
+def test_without_space_a_nested_transaction_may_delete() -> None:
+    machine = VersionedStateMachine()
+    machine.apply_one(Alarm(True, 1, AlarmKind.NOSPACE), NOW)
+    assert not isinstance(machine.apply_one(Txn([], [Txn([], [DeleteRange(b"a")], [])], []), NOW), RequestError)
+
+
+def test_a_name_that_is_not_utf_8_survives_a_snapshot() -> None:
+    loaded = VersionedStateMachine()
+    loaded.load(machine_with(UserAdd("\udcff", "hash")).dump())
+    assert list(loaded.auth.users) == ["\udcff"]
+
+
 def test_an_alarm_of_an_unknown_kind_stops_nothing() -> None:
     assert refusal(machine_with(Alarm(True, 1, 7)), Put(b"a")) is None
-
-
-def test_a_snapshot_keeps_a_name_that_is_not_utf_8() -> None:
-    machine = VersionedStateMachine()
-    machine.load(machine_with(RoleAdd("\udcff")).dump())
-    assert list(machine.auth.roles) == ["\udcff"]

@@ -120,21 +120,34 @@ def test_a_transaction_has_a_line_for_each_executed_write_and_a_failed_write_has
     run(scenario, audit_log=str(tmp_path / "audit"))
 
 
-def test_a_new_member_or_lease_is_named_by_its_id_and_reads_have_no_line(tmp_path: Path) -> None:
+def test_reads_have_no_line_and_a_changed_alarm_has_one(tmp_path: Path) -> None:
+    async def scenario(api: Api) -> None:
+        before = len(changes(tmp_path / "audit"))
+        await result(api, "kv/range", {"key": "a"})
+        for action in ("GET", "ACTIVATE"):
+            await result(api, "maintenance/alarm", {"action": action, "alarm": "NOSPACE"})
+        assert [line[1] for line in changes(tmp_path / "audit")[before:]] == ["v3/maintenance/alarm"]
+
+    run(scenario, audit_log=str(tmp_path / "audit"))
+
+
+def test_a_lease_without_a_chosen_id_is_named_by_the_one_that_it_got(tmp_path: Path) -> None:
+    async def scenario(api: Api) -> None:
+        lease = await result(api, "lease/grant", {"TTL": 60})
+        assert changes(tmp_path / "audit")[-1][1:3] == ("v3/lease/grant", lease["ID"])
+
+    run(scenario, audit_log=str(tmp_path / "audit"))
+
+
+def test_a_member_is_named_by_its_id_and_a_transaction_without_writes_has_no_line(tmp_path: Path) -> None:
     expected: list[tuple[str, str, str, int]] = []
 
     async def scenario(api: Api) -> None:
-        await result(api, "kv/range", {"key": "a"})
-        await result(api, "maintenance/alarm", {})
         await result(api, "kv/txn", {"failure": [{"request_put": {"key": "a"}}]})
         member = (await result(api, "cluster/member/add", {"peerURLs": ["http://a:1"]}))["member"]
-        lease = await result(api, "lease/grant", {"TTL": 60})
-        await result(api, "maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE"})
         await result(api, "maintenance/transfer-leadership", {"targetID": api.node.status.member_id})
         lines = [
             ("", "v3/cluster/member/add", member["ID"], 0),
-            ("", "v3/lease/grant", lease["ID"], 1),
-            ("", "v3/maintenance/alarm", "", 1),
             ("", "v3/maintenance/transfer-leadership", str(api.node.status.member_id), 0),
         ]
         expected.extend(lines)

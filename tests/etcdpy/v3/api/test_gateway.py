@@ -185,7 +185,7 @@ def test_only_post_executes_a_request() -> None:
     run(scenario)
 
 
-def test_a_redirect_to_the_clean_path_keeps_the_method_and_the_body() -> None:
+def test_a_path_that_is_not_clean_is_redirected_with_its_method() -> None:
     async def scenario(api: Api) -> None:
         answer = await api.ask("POST", "/v3//kv/put", "{}")
         assert (answer.status, answer.header("Location")) == (307, "/v3/kv/put")

@@ -71,10 +71,10 @@ def test_a_known_url_is_the_reason_even_if_there_is_a_learner_already() -> None:
     run(scenario)
 
 
-def test_a_learner_that_is_added_twice_is_refused_for_its_url() -> None:
+def test_the_members_and_the_status_can_be_read_while_the_cluster_has_an_old_version() -> None:
     async def scenario(api: Api) -> None:
-        learner = {"peerURLs": ["http://a:1"], "isLearner": True}
-        await result(api, ADD, learner)
-        assert await refusal(api, ADD, learner) == (400, "Peer URLs already exists")
+        api.node.cluster_version = "0.1.0"
+        assert len((await result(api, "cluster/member/list", {}))["members"]) == 1
+        assert "version" in await result(api, "maintenance/status", {})
 
     run(scenario)

@@ -451,20 +451,31 @@ def test_a_busy_watch_causes_no_early_progress_report_of_a_quiet_one() -> None:
     run(scenario)
 
 
-def test_progress_is_reported_only_on_request_and_only_to_a_stream_with_watches() -> None:
+def test_a_watch_without_a_key_begins_at_the_first_key() -> None:
     async def scenario(api: Api) -> None:
-        async with watching(api, {"progress_request": {}}, create(), {}, create()) as stream:
-            assert [(await stream.next()).get("created") for _ in range(2)] == [True, True]
+        async with watching(api, {"progress_request": {}}, {"create_request": {"range_end": "b"}}, {}) as stream:
+            assert (await stream.next())["created"]
+            await put(api, "a")
+            assert await stream.changes() == [("PUT", "a", "1")]
 
     run(scenario)
 
 
-def test_a_watch_without_a_key_begins_at_the_first_key() -> None:
+def test_a_compacted_watch_ends_alone() -> None:
     async def scenario(api: Api) -> None:
-        async with watching(api, {"create_request": {"range_end": "b"}}) as stream:
-            await stream.next()
-            await put(api, "b", "a")
-            assert await stream.changes() == [("PUT", "a", "1")]
+        await put(api, "a", "a", "a")
+        await result(api, "kv/compaction", {"revision": 4})
+        async with watching(api, create(start_revision=2), create(start_revision=4)) as stream:
+            *_, ended = [await stream.next() for _ in range(3)]
+            assert (ended["compact_revision"], await stream.changes()) == ("4", [("PUT", "a", "1")])
+
+    run(scenario)
+
+
+def test_progress_is_reported_only_on_request_and_only_to_a_stream_with_watches() -> None:
+    async def scenario(api: Api) -> None:
+        async with watching(api, {"progress_request": {}}, create(), {}, create()) as stream:
+            assert [(await stream.next()).get("created") for _ in range(2)] == [True, True]
 
     run(scenario)
 

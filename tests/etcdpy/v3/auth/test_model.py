@@ -127,13 +127,21 @@ def test_a_deleted_user_is_told_apart_from_one_without_the_role_root() -> None:
             state.check_administrator(Caller(user, state.revision))
 
 
-def test_a_deleted_user_cannot_manage_anything() -> None:
-    with pytest.raises(RequestError, match="user name not found"):
-        state_with(UserDelete("ann")).check_administrator(Caller("ann", 1))
+def test_the_order_of_changes_does_not_change_the_state() -> None:
+    """Lists of names and permissions are in order, as in etcd."""
+
+    def saved(names: str) -> Any:
+        commands: list[Any] = []
+        for name in names:
+            commands += [UserAdd(name, "hash"), RoleAdd(name), UserGrantRole("ann", name)]
+            commands.append(RoleGrantPermission("app", READ, name.encode(), b""))
+        return state_with(*commands).as_value()
+
+    assert saved("xy") == saved("yx")
 
 
 def test_the_role_root_can_be_deleted_while_authentication_is_off() -> None:
-    assert "root" not in state_with(RoleAdd("root"), AuthDisable(), RoleDelete("root")).roles
+    assert "root" not in state_with(AuthDisable(), RoleAdd("root"), RoleDelete("root")).roles
 
 
 def test_a_permission_is_replaced_also_if_it_is_not_the_first_one() -> None:

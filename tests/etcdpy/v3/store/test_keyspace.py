@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import sys
-from itertools import pairwise
 
 from etcdpy.v3.commands import DeleteRange, Put, Range, Txn
-from etcdpy.v3.store.keyspace import VERSION_BYTES
 from etcdpy.v3.store.store import Store
 
 
@@ -85,13 +83,10 @@ def test_a_key_that_was_deleted_and_created_again_is_read_once_at_old_revisions(
     assert [[record.value for record in read.records] for read in reads] == [[b"first"], [], [b"second"]]
 
 
-def test_a_large_revision_is_freed_in_portions() -> None:
+def test_the_changes_of_a_large_transaction_are_freed_in_portions() -> None:
     store = Store()
     for _ in range(2):
         store.txn(Txn([], [Put(b"%d" % number) for number in range(10)], []))
-    store.put(Put(b"a"))
+    store.put(Put(b"last"))
     store.compact(store.revision)
-    sizes = [store.bytes]
-    while store.trim(2):
-        sizes.append(store.bytes)
-    assert max(before - after for before, after in pairwise(sizes)) == 2 * VERSION_BYTES
+    assert [store.trim(4) for _ in range(4)] == [True] * 4

@@ -113,13 +113,22 @@ def test_an_event_of_the_compacted_revision_has_no_previous_pair_even_before_the
     assert [event.previous is None for event in store.read_events(watcher).events] == [True, False]
 
 
-def test_a_snapshot_does_not_make_a_watcher_skip_its_unread_events() -> None:
-    store, leader = Store(), Store()
-    store.watch(watcher := Watcher(b"a", b"", 0, Mock()))
-    for one in (store, leader, leader):
-        one.put(Put(b"a"))
+def test_a_snapshot_does_not_skip_unread_events_and_wakes_nobody_without_news() -> None:
+    store, leader, woken = Store(), Store(), Mock()
+    store.watch(behind := Watcher(b"a", b"", 0, int))
+    store.watch(Watcher(b"a", b"", 9, woken))
+    for target in (store, leader, leader):
+        target.put(Put(b"a"))
     store.restore(leader.keys)
-    assert [event.record.mod_revision for event in store.read_events(watcher).events] == [2, 3]
+    assert [event.record.mod_revision for event in store.read_events(behind).events] == [2, 3]
+    woken.assert_not_called()
+
+
+def test_a_range_that_begins_with_the_last_byte_can_be_watched() -> None:
+    store, woken = Store(), Mock()
+    store.watch(Watcher(b"a\xff", b"b", 0, woken))
+    store.put(Put(b"a\xff\x01"))
+    woken.assert_called_once()
 
 
 def test_a_portion_of_events_ends_with_the_revision_that_exceeds_its_size() -> None:
@@ -128,11 +137,3 @@ def test_a_portion_of_events_ends_with_the_revision_that_exceeds_its_size() -> N
     for _ in range(3):
         store.put(Put(b"a", bytes(BYTES_AT_ONCE // 2)))
     assert [len(store.read_events(watcher).events) for _ in range(2)] == [2, 1]
-
-
-def test_a_snapshot_does_not_wake_a_watcher_of_a_later_revision() -> None:
-    store, leader, woken = Store(), Store(), Mock()
-    store.watch(Watcher(b"a", b"", 3, woken))
-    leader.put(Put(b"a"))
-    store.restore(leader.keys)
-    woken.assert_not_called()
