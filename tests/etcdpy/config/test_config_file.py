@@ -237,3 +237,12 @@ def test_a_file_that_is_not_text_is_an_error() -> None:
 
 def test_a_setting_may_be_repeated_with_the_same_value() -> None:
     assert from_file("name: a\nname: a").name == "a"
+
+
+def test_a_hint_never_names_a_removed_flag() -> None:
+    assert "peer-bind-addr?" not in reason_against("peer-bind-addrs: a")
+
+
+@pytest.mark.parametrize("name", ["a\nb", "long " * 30 + "name"], ids=["two lines", "long"])
+def test_a_printed_text_is_complete(name: str) -> None:
+    assert yaml.safe_load(printed(f"--name={name}"))["name"] == name

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
 from etcdpy.config.flag_values import (
@@ -126,3 +128,9 @@ def test_an_unsupported_flag_accepts_only_its_harmless_values() -> None:
 
 def test_a_quota_of_zero_means_the_default() -> None:
     assert quota("0") == DEFAULT_QUOTA_BYTES
+
+
+@pytest.mark.parametrize("parse", [maximum, quota])
+def test_a_size_fits_into_a_signed_number(parse: Callable[[str], int]) -> None:
+    with pytest.raises(ValueError, match="must be at most"):
+        parse(str(2**63))

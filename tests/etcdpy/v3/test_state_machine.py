@@ -166,3 +166,7 @@ def test_a_name_that_is_not_utf_8_survives_a_snapshot() -> None:
     loaded = VersionedStateMachine()
     loaded.load(machine_with(UserAdd("\udcff", "hash")).dump())
     assert list(loaded.auth.users) == ["\udcff"]
+
+
+def test_an_alarm_of_an_unknown_kind_stops_nothing() -> None:
+    assert refusal(machine_with(Alarm(True, 1, 7)), Put(b"a")) is None

@@ -137,3 +137,20 @@ def test_a_lease_without_a_chosen_id_is_named_by_the_one_that_it_got(tmp_path: P
         assert changes(tmp_path / "audit")[-1][1:3] == ("v3/lease/grant", lease["ID"])
 
     run(scenario, audit_log=str(tmp_path / "audit"))
+
+
+def test_a_member_is_named_by_its_id_and_a_transaction_without_writes_has_no_line(tmp_path: Path) -> None:
+    expected: list[tuple[str, str, str, int]] = []
+
+    async def scenario(api: Api) -> None:
+        await result(api, "kv/txn", {"failure": [{"request_put": {"key": "a"}}]})
+        member = (await result(api, "cluster/member/add", {"peerURLs": ["http://a:1"]}))["member"]
+        await result(api, "maintenance/transfer-leadership", {"targetID": api.node.status.member_id})
+        lines = [
+            ("", "v3/cluster/member/add", member["ID"], 0),
+            ("", "v3/maintenance/transfer-leadership", str(api.node.status.member_id), 0),
+        ]
+        expected.extend(lines)
+
+    run(scenario, audit_log=str(tmp_path / "audit"))
+    assert changes(tmp_path / "audit") == expected

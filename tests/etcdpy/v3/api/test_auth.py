@@ -10,6 +10,9 @@ import pytest
 
 from etcdpy.login.passwords import Busy, Passwords
 from etcdpy.login.rate_limit import RateLimit
+from etcdpy.login.verifier import Verifier
+from etcdpy.v3.api.auth import login_name
+from etcdpy.v3.commands import PermissionKind
 from tests.support.http_fakes import Api, run
 from tests.support.v3 import ADMINISTRATOR, enable_users, log_in, refusal, result
 
@@ -150,3 +153,34 @@ def test_a_login_counts_for_the_address_of_its_connection(monkeypatch: pytest.Mo
     monkeypatch.setattr(RateLimit, "take", take := Mock(return_value=True))
     run(enable_users)
     assert {call.args[1] for call in take.call_args_list} == {"127.0.0.1"}
+
+
+def test_a_login_without_a_password_has_an_empty_one() -> None:
+    async def scenario(api: Api) -> None:
+        await result(api, "auth/user/add", {"name": "bob"})
+        for path, message in ADMINISTRATOR:
+            await result(api, path, message)
+        assert "token" in await result(api, "auth/authenticate", {"name": "bob"})
+        assert await refusal(api, "auth/authenticate", {}) == FAILED
+
+    run(scenario)
+
+
+def test_a_permission_without_a_type_is_for_reading() -> None:
+    async def scenario(api: Api) -> None:
+        await result(api, "auth/role/add", {"name": "app"})
+        await result(api, "auth/role/grant", {"name": "app", "perm": {"key": "a"}})
+        assert api.node.state.v3.auth.roles["app"] == ((b"a", b"", PermissionKind.READ),)
+
+    run(scenario)
+
+
+@pytest.mark.plain
+def test_a_user_that_is_deleted_while_its_password_is_checked_gets_no_token(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Verifier, "user_of", AsyncMock(return_value=login_name("deleted")))
+
+    async def scenario(api: Api) -> None:
+        api.node.state.v3.auth.enabled = True
+        assert await refusal(api, "auth/authenticate", {"name": "deleted", "password": "x"}) == FAILED
+
+    run(scenario)

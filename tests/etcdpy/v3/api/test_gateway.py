@@ -191,3 +191,11 @@ def test_a_path_that_is_not_clean_is_redirected_with_its_method() -> None:
         assert (answer.status, answer.header("Location")) == (307, "/v3/kv/put")
 
     run(scenario)
+
+
+def test_an_empty_authorization_header_is_no_token() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.state.v3.auth.enabled = True
+        assert await refusal(api, "kv/put", {"key": "a", "value": "1"}, " ") == (400, "user name is empty")
+
+    run(scenario)

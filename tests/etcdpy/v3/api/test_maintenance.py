@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -112,5 +112,25 @@ def test_a_transfer_that_takes_too_long_is_a_timeout(monkeypatch: pytest.MonkeyP
     async def scenario(api: Api) -> None:
         api.node.membership = Membership(1, [*api.node.membership.members, Member(7, "voter", ("http://a:1",))])
         assert await refusal(api, "maintenance/transfer-leadership", {"targetID": 7}) == (503, "request timed out")
+
+    run(scenario)
+
+
+def test_a_handover_that_fails_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(api: Api) -> None:
+        node = api.node
+        monkeypatch.setattr(node, "transfer_leadership", Mock(side_effect=RequestTimeout))
+        node.membership = Membership(1, [*node.membership.members, Member(7, "voter", ("http://a:1",))])
+        assert await refusal(api, "maintenance/transfer-leadership", {"targetID": 7}) == (503, "request timed out")
+
+    run(scenario)
+
+
+def test_an_alarm_without_a_member_ends_for_all_members() -> None:
+    async def scenario(api: Api) -> None:
+        alarm = {"memberID": "7", "alarm": "NOSPACE"}
+        await result(api, "maintenance/alarm", {"action": "ACTIVATE", **alarm})
+        ended = await result(api, "maintenance/alarm", {"action": "DEACTIVATE", "alarm": "NOSPACE"})
+        assert ended == {"alarms": [alarm]}
 
     run(scenario)

@@ -470,3 +470,29 @@ def test_a_compacted_watch_ends_alone() -> None:
             assert (ended["compact_revision"], await stream.changes()) == ("4", [("PUT", "a", "1")])
 
     run(scenario)
+
+
+def test_progress_is_reported_only_on_request_and_only_to_a_stream_with_watches() -> None:
+    async def scenario(api: Api) -> None:
+        async with watching(api, {"progress_request": {}}, create(), {}, create()) as stream:
+            assert [(await stream.next()).get("created") for _ in range(2)] == [True, True]
+
+    run(scenario)
+
+
+def test_a_watch_gets_no_regular_reports_unless_it_asks_for_them() -> None:
+    async def scenario(api: Api) -> None:
+        async with watching(api, create(), create(progress_notify=True)) as stream:
+            messages = [await stream.next() for _ in range(5)]
+            assert [message.get("watch_id") for message in messages[2:]] == ["1"] * 3
+
+    run(scenario, experimental_watch_progress_notify_interval=0.001)
+
+
+def test_an_empty_authorization_header_is_no_token() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.state.v3.auth.enabled = True
+        async with watching(api, token=" ") as stream:
+            assert (await stream.next())["cancel_reason"].endswith("user name is empty")
+
+    run(scenario)

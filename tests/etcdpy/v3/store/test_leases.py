@@ -86,3 +86,10 @@ def test_a_lease_that_was_renewed_after_the_proposal_of_its_end_stays() -> None:
     store.renew_leases([7], 11 * SECOND)
     store.expire_leases([7], 12 * SECOND)
     assert store.keys.leases.get(7)
+
+
+def test_a_lease_that_was_revoked_before_its_expiry_is_applied_does_not_stop_the_others() -> None:
+    store = Store()
+    store.grant_lease(8, 10, 0)
+    store.expire_leases([7, 8], 10 * SECOND)
+    assert len(store.keys.leases) == 0

@@ -11,6 +11,7 @@ from etcdpy.v3.commands import DeleteRange, Put, Txn
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.store.store import Store
 from etcdpy.v3.store.watcher import Watcher
+from etcdpy.v3.store.watches import BYTES_AT_ONCE
 
 RANGES = [(b"a", b""), (b"a", b"b"), (b"a", b"c"), (b"\0", b"\0")]
 
@@ -128,3 +129,11 @@ def test_a_range_that_begins_with_the_last_byte_can_be_watched() -> None:
     store.watch(Watcher(b"a\xff", b"b", 0, woken))
     store.put(Put(b"a\xff\x01"))
     woken.assert_called_once()
+
+
+def test_a_portion_of_events_ends_with_the_revision_that_exceeds_its_size() -> None:
+    store = Store()
+    store.watch(watcher := Watcher(b"a", b"", 0, Mock()))
+    for _ in range(3):
+        store.put(Put(b"a", bytes(BYTES_AT_ONCE // 2)))
+    assert [len(store.read_events(watcher).events) for _ in range(2)] == [2, 1]
