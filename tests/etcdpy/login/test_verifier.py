@@ -14,7 +14,7 @@ import pytest
 from etcdpy.login.credentials import Credentials, parse_basic
 from etcdpy.login.passwords import Passwords
 from etcdpy.login.rate_limit import MAX_BUCKETS, PER_ADDRESS, PER_USER_AND_ADDRESS, RateLimit
-from etcdpy.login.verifier import MAX_REMEMBERED, UNKNOWN, Verifier, _Result
+from etcdpy.login.verifier import UNKNOWN, Verifier
 from etcdpy.login.waiting_line import MAX_WAITING_SECONDS
 from tests.support.waiting import until
 
@@ -205,17 +205,23 @@ def test_the_rate_limit_of_an_address_counts_for_all_its_users() -> None:
     run(scenario)
 
 
-def test_remembered_results_and_rate_limits_are_bounded() -> None:
+@pytest.mark.plain
+def test_above_the_limit_the_oldest_result_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.login.verifier.MAX_REMEMBERED", 2)
+
     async def scenario(bench: Bench) -> None:
-        for number in range(MAX_REMEMBERED + 10):
-            bench.verifier._remember(b"%d" % number, _Result("u", None, False))
-        assert len(bench.verifier._results) == MAX_REMEMBERED
-        rate_limit = RateLimit(lambda: 0.0)
-        for number in range(MAX_BUCKETS):
-            assert rate_limit.take("u", str(number))
-        assert len(rate_limit._tokens) == MAX_BUCKETS
+        for password in "abcbca":
+            await bench.ask("alice", password)
+        assert b"".join(password for password, _ in bench.passwords.checks) == b"abca"
 
     run(scenario)
+
+
+def test_the_rate_limits_are_bounded() -> None:
+    rate_limit = RateLimit(lambda: 0.0)
+    for number in range(MAX_BUCKETS):
+        assert rate_limit.take("u", str(number))
+    assert len(rate_limit._tokens) == MAX_BUCKETS
 
 
 def test_no_password_stays_in_memory() -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from etcdpy.registry.dns.answer import Answer
 from etcdpy.registry.dns.client_limit import ClientLimit
-from etcdpy.registry.dns.wire import IN, TXT, encode_name, labels_of, record, service_record, target_of, text_record
+from etcdpy.registry.dns.wire import TXT, encode_name, labels_of, record, service_record, target_of, text_record
 
 LONGEST = ".".join(["a" * 63] * 3 + ["b" * 61])
 
@@ -31,7 +31,7 @@ def test_a_name_that_dns_cannot_express_is_refused(name: str) -> None:
 @pytest.mark.parametrize(("length", "strings"), [(0, [0]), (255, [255]), (256, [255, 1])])
 def test_a_long_text_is_divided_into_strings(length: int, strings: list[int]) -> None:
     data = text_record("x" * length, ttl=1)[10:]
-    assert dns.rdata.from_wire(IN, TXT, data, 0, len(data)).to_text().split() == [f'"{"x" * n}"' for n in strings]
+    assert dns.rdata.from_wire("IN", "TXT", data, 0, len(data)).to_text().split() == [f'"{"x" * n}"' for n in strings]
 
 
 def test_a_record_has_at_most_65535_bytes_of_data() -> None:
