@@ -14,13 +14,13 @@ from tests.etcdpy.client.asyncio_facade import Facade, Loop
 from tests.etcdpy.client.relay import Relay
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def etcdpy_url() -> Iterator[str]:
     with servers.etcdpy("--unsafe-no-fsync") as server:
         yield server.url
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def etcd_url() -> Iterator[str]:
     if servers.ETCD is None:
         pytest.skip(servers.NO_ETCD)

@@ -18,7 +18,7 @@ from tests.etcdpy.mirror.sides import HIDDEN, Sides
 FLAGS = ("--unsafe-no-fsync", "--bcrypt-cost=4")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def clusters() -> Iterator[tuple[Cluster, Cluster]]:
     with Cluster(flags=FLAGS) as source, Cluster(flags=FLAGS) as destination:
         yield source, destination

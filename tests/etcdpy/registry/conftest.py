@@ -11,9 +11,9 @@ from etcdpy.testing import Cluster
 from tests.etcdpy.registry.library import Library, libraries
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def member() -> Iterator[Cluster]:
-    """A cluster of one member that always runs."""
+    """A cluster of one member. It ends with the file's tests, because an idle member uses processor time, too."""
     with Cluster(flags=["--unsafe-no-fsync"]) as cluster:
         yield cluster
 

@@ -209,7 +209,8 @@ def test_removed_files_do_not_return_after_a_power_cut() -> None:
         assert segments(disk.power_cut(seed)) == segments(disk)
 
 
-def test_the_mark_of_a_snapshot_is_not_deleted() -> None:
+def test_the_mark_of_a_snapshot_is_not_deleted(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.storage.wal.segment.ROOM_STEP_BYTES", 8192)  # the disk is copied often
     disk = FakeDisk()
     wal = create(disk)
     for index in range(1, 60):
