@@ -294,9 +294,8 @@ class Connection(web.RequestHandler):
             self.force_close()
 
     async def shutdown(self, timeout: float | None = None) -> None:  # noqa: ASYNC109  # aiohttp's signature
-        """Waits only for a response that will end. aiohttp would also wait for an idle connection, and for a stream."""
+        """Waits only if a response is being sent. aiohttp would also wait for an idle connection."""
         self.close()
-        self._close_stream()
         await super().shutdown(timeout)
 
     def request_ends(self) -> None:

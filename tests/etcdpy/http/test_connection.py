@@ -291,17 +291,17 @@ def test_the_number_of_headers_is_limited(count: int, status: int) -> None:
     in_simulated_time(scenario())
 
 
-class EndlessStream:
+class Download:
     headers = ""
 
     async def send(self, client: Client, framing: Framing) -> bool:
-        return await asyncio.Event().wait()
+        return await asyncio.sleep(3, True)
 
 
-@pytest.mark.parametrize(("path", "seconds"), [("/", 0), ("/watch", 0), ("/slow", 2)])
-def test_a_shutdown_waits_for_a_response_but_not_for_an_idle_connection_or_a_stream(path: str, seconds: int) -> None:
-    async def answer(request: Request) -> Response | EndlessStream:
-        return EndlessStream() if path == "/watch" else await asyncio.sleep(seconds + 1, Response(200, ""))
+@pytest.mark.parametrize(("path", "seconds"), [("/", 0), ("/download", 2), ("/slow", 2)])
+def test_a_shutdown_waits_for_a_response_but_not_for_an_idle_connection(path: str, seconds: int) -> None:
+    async def answer(request: Request) -> Response | Download:
+        return Download() if path == "/download" else await asyncio.sleep(seconds + 1, Response(200, ""))
 
     async def scenario() -> None:
         loop, server = (
