@@ -11,7 +11,7 @@ import secrets
 from collections import deque
 from typing import Final
 
-from etcdpy.client.errors import CompareFailed, KeyNotFound, Unavailable, UnknownOutcome
+from etcdpy.client.errors import CompareFailed, EtcdError, KeyNotFound, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, Sleep, now
 from etcdpy.client.keys import checked_value, get, post, put
 from etcdpy.client.session import Session
@@ -38,7 +38,7 @@ class Queue:
         try:
             yield from post(self._session, self._path, f"{mark} {checked_value(value)}", None)
         except UnknownOutcome:
-            with contextlib.suppress(Unavailable):  # this error would say that nothing was changed
+            with contextlib.suppress(EtcdError):  # such an error would say that nothing was changed
                 if any((node.value or "").startswith(mark) for node in (yield from self._read())):
                     return
             raise

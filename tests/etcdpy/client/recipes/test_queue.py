@@ -52,11 +52,12 @@ def test_a_taken_value_in_doubt_is_never_said_to_be_there() -> None:
         Script(lambda url: next(replies, REFUSED)).play(flow)
 
 
-def test_a_put_value_in_doubt_is_never_said_to_have_no_effect() -> None:
+@pytest.mark.parametrize("to_the_read", [REFUSED, answer({"errorCode": 110, "message": "denied"}, status=401)])
+def test_a_put_value_in_doubt_is_never_said_to_have_no_effect(to_the_read: Reply) -> None:
     replies: Iterator[Reply] = iter([BROKEN])
     flow = queue.Queue(Session(["http://a:2379"], None, None, 5.0), "/jobs").put("job")
     with pytest.raises(UnknownOutcome):
-        Script(lambda url: next(replies, REFUSED)).play(flow)
+        Script(lambda url: next(replies, to_the_read)).play(flow)
 
 
 def test_a_value_that_surely_was_not_taken_is_still_the_next_one() -> None:
