@@ -56,7 +56,7 @@ class PeerProbes:
 
     async def _probe(self, member: Member, ask: Ask) -> None:
         for url in member.peer_urls:
-            # The transport reports lost peers. The other errors come from strange answers.
+            # The transport reports lost peers. The other errors come from malformed answers.
             with contextlib.suppress(DialError, TimeoutError, ValueError, KeyError, TypeError):
                 async with asyncio.timeout(ANSWER_SECONDS):
                     answer = await ask(url, PATH)

@@ -116,7 +116,8 @@ class Toxiproxy:
             raise ToxiproxyError(f"{self.url} gave no answer within {self._timeout:g} s") from None
         except (OSError, ConnectionFailed) as failure:
             raise ToxiproxyError(f"{self.url} gave no answer: {failure}") from None
-        if answer.status >= 400:  # JSON as text/plain, plain text for unknown paths, and nothing for wrong methods
+        if answer.status >= 400:
+            # The server sends JSON as text/plain, plain text for unknown paths, and nothing for wrong methods.
             error = answer.json()
             text = error["error"] if isinstance(error, dict) and "error" in error else answer.text().strip()
             raise ToxiproxyError(str(text) or f"status {answer.status}", answer.status)
