@@ -11,7 +11,7 @@ from etcdpy.client.watching import REMOVALS
 from etcdpy.mirror.changes import Change, Renew, Write, between, of_events
 from etcdpy.mirror.destination import Destination
 from etcdpy.mirror.following import Arrival
-from etcdpy.mirror.record import spared
+from etcdpy.mirror.record import KEY, spared
 from etcdpy.mirror.refused import Refused
 from etcdpy.mirror.source import look, read_tree
 from etcdpy.mirror.tree import Tree, is_listed, is_within, tree_of
@@ -42,8 +42,8 @@ class Copying:
         """When the oldest of them arrived."""
         self._source = source
         self._looked_at = 0.0
-        self._damaged: set[str] = set()
-        """The roots that must be copied again, because a late removal has taken newer keys."""
+        self.damaged: set[str] = set()
+        """The roots that must be copied again, because a late removal has deleted newer keys."""
 
     async def accept(self, arrivals: Collection[Arrival]) -> None:
         """Raises Refused if the source has lost data: the destination must not lose it, too."""
@@ -57,7 +57,7 @@ class Copying:
             else:
                 events.append(arrival)
         changed = sorted((one.change for one in events if isinstance(one.change, Event)), key=lambda event: event.index)
-        self._damaged.update(root for event in changed for root in self.applied if self._removes_newer(event, root))
+        self.damaged.update(root for event in changed for root in self.applied if self._removes_newer(event, root))
         for event in events:
             self.advance(event.root, event.change.index)
         await self.write(of_events(changed, events[-1].time if events else 0.0))
@@ -94,17 +94,19 @@ class Copying:
     def _removes_newer(self, event: Event, root: str) -> bool:
         """Each root has its own watch. So the removal of a directory may arrive after later changes of another root."""
         key = event.node.key
-        overlaps = is_within(root, key) or is_listed(key, root)
-        return event.node.dir and event.action in REMOVALS and overlaps and event.index < self.applied[root]
+        overlaps = is_within(root, key) or (event.node.dir and is_listed(key, root))
+        return event.action in REMOVALS and overlaps and event.index < self.applied[root]
 
     async def _repair(self) -> None:
-        for root in [*self._damaged]:
+        for root in [*self.damaged]:
             try:
+                await look(self._source, [KEY])  # a short question first, because the renewals must not wait long
                 reading = await read_tree(self._source, root)
             except Unavailable:
                 return
+            self._check_index(root, reading.store_index)
             await self._synchronise(root, reading.tree)
-            self._damaged.remove(root)
+            self.damaged.remove(root)
 
     async def _synchronise(self, root: str, source: Tree) -> None:
         destination = await self.destination.read(root)
@@ -117,13 +119,16 @@ class Copying:
 
     def advance(self, root: str, index: int) -> None:
         """Remembers that the destination has, or will have next, everything up to this index."""
+        self._check_index(root, index)
+        self.applied[root] = index
+        self.seen = max(self.seen, index)
+
+    def _check_index(self, root: str, index: int) -> None:
         if index < self.applied[root] or (not self.applied[root] and index < self.seen):
             raise Refused(
                 f"the source has lost data: its index went back from {self.seen} to {index}. "
                 "The destination keeps the data. To copy the source as it is now, use an empty destination."
             )
-        self.applied[root] = index
-        self.seen = max(self.seen, index)
 
     async def _renewals(self, keys: list[str]) -> list[Change]:
         try:

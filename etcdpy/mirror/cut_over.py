@@ -69,7 +69,7 @@ async def _bring_up_to_date(client: AsyncClient, copying: Copying, deadline: flo
         present = await copying.destination.read(root)
         foreign = copying.destination.foreign(present)
         missing = between(spared(reading.tree, foreign), spared(present, foreign))
-        left += [change for change in missing if _is_new(change, since)]
+        left += [change for change in missing if root in copying.damaged or _is_new(change, since)]
         copying.advance(root, reading.store_index)
         source |= reading.tree
         destination |= present

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from itertools import chain, repeat
+from functools import partial
 from typing import Final, TypeVar
 
 from etcdpy.client import (
@@ -107,9 +107,9 @@ class Destination:
     async def _make(self, change: Change) -> None:
         lifetimes, key = self.lifetimes, change.key
         known = None if isinstance(change, Write) else lifetimes.known_index(key)
-        attempts = chain([make], repeat(make_again))
+        arguments = self._client.session, change, known
         try:
-            index = await self._persistently(lambda: next(attempts)(self._client.session, change, known))
+            index = await self._persistently(partial(make, *arguments), partial(make_again, *arguments))
         except (PermissionDenied, Unavailable, UnknownOutcome):
             raise
         except EtcdError as error:
@@ -123,8 +123,8 @@ class Destination:
         else:
             lifetimes.written(key, change.entry, index or known or 0, now())
 
-    async def _persistently(self, flow: Callable[[], Flow[T]]) -> T:
-        """Repeats the flow while the destination can't accept changes."""
+    async def _persistently(self, flow: Callable[[], Flow[T]], again: Callable[[], Flow[T]] | None = None) -> T:
+        """Repeats the flow while the destination can't accept changes. After a lost answer, `again` replaces it."""
         while True:
             try:
                 result = await self._client.run(flow())
@@ -133,6 +133,8 @@ class Destination:
                 is_transient = is_unanswered or any(text in str(error) for text in TRANSIENT)
                 if not is_transient or self._is_late():
                     raise
+                if again and isinstance(error, UnknownOutcome):
+                    flow = again
                 self.trouble = str(error)
                 await asyncio.sleep(RETRY_SECONDS)
             else:

@@ -37,7 +37,7 @@ def make(session: Session, change: Change, known_index: int | None = None) -> Fl
 
 
 def make_again(session: Session, change: Change, known_index: int | None) -> Flow[int]:
-    """Like `make`, after an attempt whose answer may be lost. That attempt may have renewed the key. Then the key has
+    """Like `make`, after an attempt whose answer was lost. That attempt may have renewed the key. Then the key has
     changed since `known_index`, but it has the wanted value and time, and the result is the index of that renewal."""
     index = yield from make(session, change, known_index)
     if index or not isinstance(change, Renew):

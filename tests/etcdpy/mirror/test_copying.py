@@ -151,6 +151,41 @@ def test_a_removal_that_one_watch_shows_late_loses_no_newer_key(
     assert there.get(key).value == "1"
 
 
+def test_the_late_removal_of_a_file_makes_room_for_newer_keys(sides: Sides, here: Client, there: Client) -> None:
+    here.set("/dir", "a file")
+    copying = Copying(sides.source, sides.destination(roots=("/", "/dir/_hidden")), ("/", "/dir/_hidden"), seen=0)
+    sides.run(copying.accept([present(here)]))
+    removal, newer = here.delete("/dir"), here.set("/dir/_hidden/a", "1")
+    sides.run(copying.accept([arrived(newer, "/dir/_hidden")]))
+    sides.run(copying.accept([arrived(removal)]))
+    assert there.get("/dir/_hidden/a").value == "1"
+
+
+def test_a_source_that_has_lost_data_is_not_copied_again(sides: Sides, here: Client, there: Client) -> None:
+    here.set("/a", "1")
+    copying = sides.copying(here)
+    copying.advance("/", here.delete("/a").index + 1)
+    copying.damaged.add("/")
+    with pytest.raises(Refused, match="went back"):
+        sides.run(copying.accept([]))
+    assert files(there) == {"/a": "1"}
+
+
+def test_a_silent_source_delays_the_renewals_only_for_a_short_look(
+    sides: Sides, here: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    copying, timeouts = sides.copying(here), []
+
+    def get(*_: object, timeout: float, **options: bool) -> None:
+        timeouts.append(timeout)
+        raise AWAY
+
+    monkeypatch.setattr("etcdpy.mirror.tree.get", get)
+    copying.damaged.add("/")
+    sides.run(copying.accept([]))
+    assert 0 < sum(timeouts) < HOLD_SECONDS / 2
+
+
 def test_a_removal_in_its_order_needs_no_new_copy(sides: Sides, here: Client, there: Client) -> None:
     here.mkdir("/dir")
     copying = sides.copying(here)

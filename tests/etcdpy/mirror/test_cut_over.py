@@ -46,6 +46,14 @@ def test_changes_of_other_clients_stay_and_are_reported(sides: Sides, here: Clie
     assert files(there) == {"/a": "theirs", "/c": "theirs"}
 
 
+def test_keys_that_a_late_removal_has_deleted_are_copied_again(sides: Sides, here: Client, there: Client) -> None:
+    here.set("/a", "1")
+    copying = sides.copying(here)
+    there.delete("/a")
+    copying.damaged.add("/")
+    assert (finish(sides, copying).differences, files(there)) == ((), {"/a": "1"})
+
+
 def test_a_directory_that_no_event_has_brought_is_made(sides: Sides, here: Client, there: Client) -> None:
     here.mkdir("/empty")
     copying = sides.copying(here)

@@ -120,7 +120,9 @@ def test_a_key_is_still_renewed_after_the_answer_to_a_renewal_was_lost(
     assert not foreign(sides, destination)
 
 
-@pytest.mark.parametrize(("value", "ttl", "error"), [("moved", 1000, LOST), ("1", 500, LOST), ("1", 1000, None)])
+@pytest.mark.parametrize(
+    ("value", "ttl", "error"), [("moved", 1000, LOST), ("1", 500, LOST), ("1", 1000, None), ("1", 1000, AWAY)]
+)
 def test_the_write_of_a_moved_client_is_not_taken_for_a_renewal(
     sides: Sides, destination: Destination, there: Client, value: str, ttl: int, error: EtcdError | None
 ) -> None:
