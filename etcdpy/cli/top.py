@@ -18,6 +18,8 @@ from etcdpy.client.http import Request
 COLUMNS: Final = ("Member", "Role", "Reads/s", "Writes/s", "Mean ms", "Watchers", "Keys expire", "URL")
 _SAMPLE: Final = re.compile(r'^etcd_http_successful_duration_seconds_(count|sum)\{method="(\w+)"\} (\S+)$', re.M)
 READS: Final = ("GET", "QGET", "HEAD")
+ANSWER_SECONDS: Final = 1.0
+"""Without an answer in this time, a member is shown as down."""
 
 
 class Sample(NamedTuple):
@@ -99,7 +101,7 @@ def _tables(target: Target, interval: float) -> Iterator[list[Row]]:
 
 def _look(target: Target, url: str) -> Sample | None:
     """Asks the member itself. Returns None without an answer."""
-    member = Connection(target._replace(endpoints=(url,), learns=False, timeout=1.0), "simple")
+    member = Connection(target._replace(endpoints=(url,), learns=False, timeout=ANSWER_SECONDS), "simple")
     try:
         state = member.ask(Request("GET", "/v2/stats/self")).json()["state"]
         store = member.ask(Request("GET", "/v2/stats/store")).json()

@@ -94,7 +94,7 @@ def test_a_cluster_comes_back_from_the_snapshot_of_a_busy_one(tmp_path: Path) ->
         etcd.mkdir("/directory")
         begun = time.monotonic()
         etcd.set("/directory/leased", "1", ttl=600)
-        for number in range(5):
+        for number in range(20):
             etcd.set(f"/large/{number}", "x" * 1_000_000)
         catch_up(cluster)
         with counting(other) as written:
@@ -119,7 +119,7 @@ def test_a_cluster_comes_back_from_the_snapshot_of_a_busy_one(tmp_path: Path) ->
             counted = etcd.get("/count")
             expected = [index for index, _ in written if index <= saved["revision"]]
             assert (counted.value, counted.modified_index) == (str(len(expected) - 1), expected[-1])
-            assert len(etcd.get("/large").nodes) == 5
+            assert len(etcd.get("/large").nodes) == 20
             leased = etcd.get("/directory/leased").ttl
             assert leased is not None
             assert 599 - (time.monotonic() - begun) <= leased <= 600

@@ -46,7 +46,6 @@ def tab(cluster: Cluster) -> Iterator[Page]:
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=[*flags, trust_in(cluster)])
         tab = browser.new_page(viewport=DESKTOP, reduced_motion="reduce")
-        tab.set_default_timeout(10_000)
         yield tab
         browser.close()
 

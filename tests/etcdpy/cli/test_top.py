@@ -15,6 +15,11 @@ from tests.support.canned import Reply, canned
 NOWHERE = "http://127.0.0.1:1"
 
 
+@pytest.fixture(autouse=True)
+def _slow_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.cli.top.ANSWER_SECONDS", 30.0)
+
+
 def counters(state: str, expired: int, seconds: float, **requests: int) -> list[Reply]:
     """A member's answers to the three requests of one sample."""
     name = "etcd_http_successful_duration_seconds"

@@ -50,5 +50,5 @@ def test_each_test_has_an_empty_store(report: str) -> None:
 
 
 def test_a_failed_test_shows_the_members_logs(report: str) -> None:
-    assert "2 failed, 1 passed in" in report
+    assert "2 failed, 1 passed" in report
     assert report.count("member started") == 2

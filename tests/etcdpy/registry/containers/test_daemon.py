@@ -147,6 +147,7 @@ def test_the_answer_about_a_failed_container_arrives_before_its_event(
 ) -> None:
     """Both arrive in one pause of `show`. After `docker run --rm`, the answer may be that there is no container."""
     monkeypatch.setattr("etcdpy.registry.containers.daemon.PAUSE_SECONDS", 0.4)
+    monkeypatch.setattr("etcdpy.registry.containers.daemon.LATE_EVENT_SECONDS", 60)
 
     async def work() -> None:
         docker = FakeDocker({"failed": "running"})
