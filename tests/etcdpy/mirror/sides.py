@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from etcdpy.client import AsyncClient, Client, EtcdError, Resync, UnknownOutcome
+from etcdpy.client import AsyncClient, Client, EtcdError, Resync, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, now
 from etcdpy.mirror import record
 from etcdpy.mirror.copying import Copying
@@ -14,6 +14,7 @@ from etcdpy.mirror.following import Arrival
 from etcdpy.mirror.record import Record
 
 HIDDEN = "/_hidden"
+AWAY = Unavailable("no member answered", reasons={})
 
 
 class Sides:

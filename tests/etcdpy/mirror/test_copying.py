@@ -6,15 +6,14 @@ from collections.abc import Callable
 
 import pytest
 
-from etcdpy.client import Client, Event, Resync, Unavailable
+from etcdpy.client import Client, Event, Resync
 from etcdpy.client.flow import now
 from etcdpy.mirror.copying import HOLD_SECONDS, Copying
 from etcdpy.mirror.following import Arrival
 from etcdpy.mirror.refused import Refused
-from tests.etcdpy.mirror.sides import Sides, fail_next, files, present
+from tests.etcdpy.mirror.sides import AWAY, Sides, fail_next, files, present
 
 Skip = Callable[[float], None]
-AWAY = Unavailable("no member answered", reasons={})
 
 
 def arrived(event: Event, root: str = "/") -> Arrival:
@@ -184,6 +183,25 @@ def test_a_silent_source_delays_the_renewals_only_for_a_short_look(
     copying.damaged.add("/")
     sides.run(copying.accept([]))
     assert 0 < sum(timeouts) < HOLD_SECONDS / 2
+
+
+def test_a_removal_that_both_watches_show_in_time_needs_no_new_copy(sides: Sides, here: Client, there: Client) -> None:
+    here.mkdir("/dir/_hidden")
+    copying = sides.copying(here, "/dir/_hidden")
+    removal = here.delete("/dir", recursive=True)
+    here.set("/later", "1")
+    for root in ("/", "/dir/_hidden"):
+        sides.run(copying.accept([arrived(removal, root)]))
+    assert there.ls() == []
+
+
+def test_a_damaged_root_is_copied_only_once(sides: Sides, here: Client, there: Client) -> None:
+    copying = sides.copying(here)
+    copying.damaged.add("/")
+    for key in ("/before", "/after"):
+        here.set(key, "1")
+        sides.run(copying.accept([]))
+    assert files(there) == {"/before": "1"}
 
 
 def test_a_removal_in_its_order_needs_no_new_copy(sides: Sides, here: Client, there: Client) -> None:

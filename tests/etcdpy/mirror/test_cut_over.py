@@ -9,9 +9,7 @@ from etcdpy.client.flow import now
 from etcdpy.mirror.copying import Copying
 from etcdpy.mirror.cut_over import Outcome, cut_over
 from etcdpy.mirror.logins import Logins
-from tests.etcdpy.mirror.sides import HIDDEN, Sides, fail_next, files
-
-AWAY = Unavailable("no member answered", reasons={})
+from tests.etcdpy.mirror.sides import AWAY, HIDDEN, Sides, fail_next, files
 
 
 def finish(sides: Sides, copying: Copying, seconds: float = 60.0) -> Outcome:

@@ -10,10 +10,9 @@ from etcdpy.mirror.changes import Change, Remove, Renew, Write
 from etcdpy.mirror.destination import Destination
 from etcdpy.mirror.refused import Refused
 from etcdpy.mirror.tree import Entry
-from tests.etcdpy.mirror.sides import Sides, fail_next, files
+from tests.etcdpy.mirror.sides import AWAY, Sides, fail_next, files
 
 A, B = Write("/a", Entry("1")), Write("/b", Entry("1"))
-AWAY = Unavailable("no member answered", reasons={})
 LOST = UnknownOutcome("the write may have happened")
 
 
