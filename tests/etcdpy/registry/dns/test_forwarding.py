@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import time
 from typing import Any
@@ -14,10 +15,14 @@ import pytest
 
 from etcdpy.registry.dns import forwarding
 from etcdpy.registry.dns.address import Address
+from etcdpy.registry.dns.query import PLAIN_UDP_BYTES
+from etcdpy.registry.dns.responder import Outside, Responder
+from etcdpy.registry.dns.wire import TCP_BYTES
 from etcdpy.testing.ports import reserved_ports
 from tests.etcdpy.registry.dns.judge import zone_with
 from tests.etcdpy.registry.dns.running import SECONDS, running
-from tests.etcdpy.registry.dns.upstream import failure, found, truncated, upstream
+from tests.etcdpy.registry.dns.upstream import Reply, failure, found, truncated, upstream
+from tests.support.waiting import until
 
 ZONE = zone_with({"web/1": "10.0.0.1:80", "db/1": {"address": "db.example.org", "port": 5432}})
 
@@ -94,7 +99,41 @@ def test_too_large_answers_are_truncated() -> None:
         assert response.flags & dns.flags.TC
 
 
+def test_a_client_with_tcp_does_not_share_the_truncated_answer_of_one_with_udp() -> None:
+    async def ask_twice(server: Address) -> None:
+        forwarder, responses = forwarding.Forwarder([server]), list[bytes]()
+        outside = Responder(ZONE, forwards=True).respond(dns.message.make_query("a.org", "A").to_wire(), TCP_BYTES)
+        assert isinstance(outside, Outside)
+        for limit in (PLAIN_UDP_BYTES, TCP_BYTES):
+            forwarder.forward(outside, limit, responses.append)
+        await until(lambda: len(responses) == 2)
+
+    with upstream(lambda query: [truncated(query)]) as other:
+        asyncio.run(ask_twice(other.address))
+        assert other.used_tcp
+
+
 # Servers that don't answer
+
+
+@pytest.mark.parametrize(
+    ("reply", "missing_bytes"),
+    [
+        (lambda query: [], 0),
+        (lambda query: [found(query, "A 192.0.2.66")], 1),
+        (lambda query: [found(dns.message.make_query("evil.org", "A", id=query.id), "A 192.0.2.66")], 0),
+    ],
+    ids=["no answer", "a part of an answer", "another question"],
+)
+def test_the_next_server_answers_if_one_fails_with_tcp(reply: Reply, missing_bytes: int) -> None:
+    with (
+        upstream(reply) as broken,
+        upstream(lambda query: [found(query, "A 192.0.2.1")]) as living,
+        running(ZONE, forward=[broken.address, living.address]) as port,
+    ):
+        broken.missing_bytes = missing_bytes
+        response = dns.query.tcp(dns.message.make_query("example.org", "A"), "127.0.0.1", SECONDS, port)
+        assert (records(response), broken.used_tcp, living.used_tcp) == (["192.0.2.1"], True, True)
 
 
 def test_the_next_server_answers_for_a_dead_one() -> None:
@@ -179,6 +218,14 @@ def test_the_addresses_of_a_host_outside_are_added() -> None:
             assert records(response)[:2] == ["db.example.org.", "real.example.org."]
             assert {*records(response)[2:]} == {"192.0.2.1", "192.0.2.2"}
             assert {rrset.name.to_text() for rrset in response.answer[2:]} == {"real.example.org."}
+
+
+def test_a_truncated_answer_about_a_host_outside_is_asked_for_again_with_tcp() -> None:
+    with (
+        upstream(lambda query: [found(query, "A 192.0.2.1") if other.used_tcp else truncated(query)]) as other,
+        running(ZONE, forward=[other.address]) as port,
+    ):
+        assert records(ask(port, "db.services.internal")) == ["db.example.org.", "192.0.2.1"]
 
 
 def test_a_host_outside_that_doesn_t_exist() -> None:

@@ -28,6 +28,8 @@ class Upstream:
         self.queries: list[dns.message.Message] = []
         self.ports: list[int] = []
         self.used_tcp = False
+        self.missing_bytes = 0
+        """With TCP, it announces this many bytes more than it sends."""
 
     def handle_udp(self, request: Any, client: Any, _: object) -> None:
         packet, port = request
@@ -39,7 +41,7 @@ class Upstream:
         self.used_tcp = True
         with connection.makefile("rb") as stream:
             for response in self._answer(stream.read(int.from_bytes(stream.read(2)))):
-                connection.sendall(len(response).to_bytes(2) + response)
+                connection.sendall((len(response) + self.missing_bytes).to_bytes(2) + response)
 
     def _answer(self, packet: bytes) -> list[bytes]:
         self.queries.append(dns.message.from_wire(packet))
