@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from pathlib import Path
 from typing import Any, cast
 from unittest.mock import Mock
 
+import psutil
 import pytest
 
 from cluster.transport.stats import TransportStats
@@ -16,7 +18,7 @@ from etcdpy.monitoring.sources import Sources
 from etcdpy.ports import Peers, open_ports
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put
-from tests.support.http_fakes import Api, FakeNode, parse_answer, request_bytes, run
+from tests.support.http_fakes import Api, FakeNode, parse_answer, request_bytes, run, running_api
 from tests.support.simulated_time import in_simulated_time
 from tests.support.v3 import result
 from tests.support.waiting import DEADLINE_SECONDS
@@ -92,6 +94,20 @@ def test_closed_ports_leave_no_thread_for_passwords() -> None:
     for thread in threads:
         thread.join(DEADLINE_SECONDS)
         assert not thread.is_alive()
+
+
+def test_closed_ports_leave_no_audit_log_open(tmp_path: Path) -> None:
+    path = str(tmp_path.resolve() / "audit")
+
+    def is_open() -> bool:
+        return any(file.path == path for file in psutil.Process().open_files())
+
+    async def scenario() -> None:
+        async with running_api(audit_log=path):
+            assert is_open()
+        assert not is_open()
+
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize(

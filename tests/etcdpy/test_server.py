@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import sys
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from cluster import Replica, open_storage
 from etcdpy.command_versions import since
+from etcdpy.config.config import Config
 from etcdpy.golang.url import Url
 from etcdpy.monitoring.sources import Sources
 from etcdpy.process.acceptor import Acceptor
 from etcdpy.process.descriptors import limit_for_clients, limit_for_peers
+from etcdpy.server import Server, serve
 from tests.support import in_process
 from tests.support.cluster import Cluster
 from tests.support.http_fakes import request_bytes
@@ -40,6 +43,26 @@ def test_a_member_with_an_open_port_stops_in_order() -> None:
         [member] = cluster.members
         member.start()
         assert member.wait() == 0, member.log_text
+
+
+@pytest.mark.plain
+def test_a_member_that_has_ended_has_released_its_port_and_its_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Server, "run_until_stopped", AsyncMock(return_value=0))
+    client, peer = (Url("http", "127.0.0.1", free_port()) for _ in range(2))
+    config = Config(
+        data_dir=str(tmp_path),
+        listen_client_urls=(client,),
+        listen_peer_urls=(peer,),
+        initial_advertise_peer_urls=(peer,),
+        initial_cluster={"default": (str(peer),)},
+    )
+
+    async def twice() -> list[int]:
+        return [await serve(config) for _ in range(2)]
+
+    assert asyncio.run(twice()) == [0, 0]
 
 
 @pytest.mark.plain
@@ -107,16 +130,18 @@ def test_a_member_that_stops_closes_the_connections_of_all_its_ports(
     async def scenario(cluster: in_process.Cluster) -> None:
         (member,) = cluster.members
         client, peer = member.config.listen_client_urls[0], member.config.listen_peer_urls[0]
-        connections = []
-        for url, path in ((client, "/v2/keys"), (client, "/version"), (peer, "/version")):
-            reader, writer = await asyncio.open_connection(url.host, url.port)
-            writer.write(request_bytes("GET", path, closes=False))
-            await reader.readuntil(b"\r\n\r\n")
-            connections.append((reader, writer))
-        await member.stop()
-        for reader, writer in connections:
-            await asyncio.wait_for(reader.read(), 10)
-            writer.close()
+        with contextlib.ExitStack() as writers:
+            readers = []
+            for url, path in ((client, "/v2/keys"), (client, "/version"), (peer, "/version"), (metrics, "/health")):
+                reader, writer = await asyncio.open_connection(url.host, url.port)
+                writers.callback(writer.close)
+                writer.write(request_bytes("GET", path, closes=False))
+                await reader.readuntil(b"\r\n\r\n")
+                readers.append(reader)
+            await member.stop()
+            for reader in readers:
+                await asyncio.wait_for(reader.read(), 10)
         await member.start()
 
-    in_process.run(tmp_path, scenario, size=1)
+    metrics = Url("http", "127.0.0.1", free_port())
+    in_process.run(tmp_path, scenario, size=1, listen_metrics_urls=(metrics,))

@@ -7,9 +7,19 @@ import json
 from base64 import b64decode
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
+from etcdpy.cluster_service import ClusterService
+from etcdpy.config.config import Config
+from etcdpy.http.request import Request
+from etcdpy.http.responses import Response
+from etcdpy.http.wire import Framing
+from etcdpy.quota import Quota
+from etcdpy.v2.store.store import Store
+from etcdpy.v3.api.v3_api import V3Api
 from etcdpy.v3.commands import Put
-from tests.support.http_fakes import Api, request_bytes, run
+from tests.support.http_fakes import Api, FakeNode, request_bytes, run
+from tests.support.simulated_time import in_simulated_time
 from tests.support.v3 import ask, enable_users, refusal, result
 from tests.support.waiting import until
 
@@ -131,6 +141,27 @@ def test_a_stream_of_renewals_is_cut_off_at_a_refused_one() -> None:
         assert (answer.count(b'"result"'), answer.endswith(b"\r\n0\r\n\r\n")) == (1, False)
 
     run(scenario)
+
+
+def test_renewals_wait_for_a_client_that_does_not_read_their_answers() -> None:
+    async def scenario() -> None:
+        node, reads = FakeNode(Store()), asyncio.Event()
+        cluster = ClusterService(node, lambda: 1.0)
+        v3 = V3Api(Config(), cluster, node.state.v3, Quota(lambda: 0, 1), lambda: False, AsyncMock(), None)
+        path, body = "/v3/lease/keepalive", b'{"ID":7}' * 10
+        stream = await v3.routes[path].handler(
+            Request("POST", path, "", None, None, None, AsyncMock(return_value=body))
+        )
+        assert not isinstance(stream, Response)
+        written = bytearray()
+        sending = asyncio.create_task(stream.send(Mock(write=written.extend, drained=reads.wait), Framing()))
+        await asyncio.sleep(60)
+        assert written.count(b'"result"') <= 2
+        reads.set()
+        assert await sending
+        assert written.count(b'"result"') == 10
+
+    in_simulated_time(scenario())
 
 
 def test_the_leases_of_a_restored_backup_keep_their_time_until_the_first_command() -> None:
