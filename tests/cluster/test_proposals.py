@@ -165,9 +165,10 @@ def test_commands_are_refused_when_too_many_wait(monkeypatch: pytest.MonkeyPatch
     assert len(answers) == 1
 
 
-def test_a_command_over_the_size_limit_is_refused() -> None:
-    proposals, answers = asked(b"x" * MAX_COMMAND_BYTES)
-    assert ([type(answer) for answer in answers], len(proposals)) == ([RequestTooLarge], 0)
+def test_only_a_command_over_the_size_limit_is_refused() -> None:
+    largest = bytes(2 * MAX_COMMAND_BYTES - len(pack_value(bytes(MAX_COMMAND_BYTES))))
+    proposals, answers = asked(largest, largest + b"x")
+    assert ([type(answer) for answer in answers], len(proposals)) == ([RequestTooLarge], 1)
 
 
 def test_proposal_ids_stay_within_64_bits() -> None:
@@ -183,11 +184,21 @@ def test_a_later_write_does_not_extend_the_timeout_of_its_batch() -> None:
     assert isinstance(answers[0], RequestTimeout)
 
 
-def test_a_postponed_write_stays_before_later_ones() -> None:
-    proposals, answers = asked("old")
-    postpone_all(proposals)
-    proposals.ask("young", answers.append, 0.0)
-    assert [commands(proposal) for proposal in proposals.take_due()] == [["old"], ["young"]]
+def test_postponed_writes_keep_their_order_and_stay_before_later_ones() -> None:
+    proposals, answers = asked("a")
+    for command in "bcd":
+        postpone_all(proposals)
+        proposals.ask(command, answers.append, 0.0)
+    assert [commands(proposal) for proposal in proposals.take_due()] == [["a"], ["b"], ["c"], ["d"]]
+
+
+def test_lost_writes_are_repeated_in_their_order() -> None:
+    proposals, answers = asked()
+    for command in "abc":
+        proposals.ask(command, answers.append, 0.0)
+        propose(proposals, term=1)
+    proposals.repeat_lost(applied_term=2)
+    assert [commands(proposal) for proposal in proposals.take_due()] == [["a"], ["b"], ["c"]]
 
 
 def test_a_lost_write_does_not_displace_a_postponed_one() -> None:

@@ -551,3 +551,14 @@ def test_each_new_commit_index_is_sent_without_new_entries() -> None:
                 assert alone.sent[-1].commit == index
 
     in_simulated_time(scenario())
+
+
+def test_an_idle_member_begins_a_requested_election_without_a_tick() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running(tick_seconds=1.0) as replica:
+            await asyncio.sleep(0.01)
+            replica.node.campaign()
+            await asyncio.sleep(0.01)
+            assert [message.type for message in alone.sent] == [MessageType.PRE_VOTE]
+
+    in_simulated_time(scenario())

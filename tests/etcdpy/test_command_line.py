@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import re
+import resource
 import signal
 import socket
 import subprocess
@@ -19,6 +20,7 @@ import pytest
 from dns.resolver import NoNameservers
 
 import etcdpy.server
+from cluster.members.cluster_version import ProgramTooOld
 from cluster.storage.data_dir import DataDir, DataDirInUse
 from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
 from etcdpy import __version__
@@ -107,6 +109,15 @@ def test_the_exit_code_is_the_one_of_serve(monkeypatch: pytest.MonkeyPatch) -> N
     assert [config.name for config in served] == ["from-the-environment"]
 
 
+def test_a_member_may_open_as_many_files_as_possible_and_writes_no_core_dump(monkeypatch: pytest.MonkeyPatch) -> None:
+    serve_instead(monkeypatch, 0)
+    (_, files), (_, core) = resource.getrlimit(resource.RLIMIT_NOFILE), resource.getrlimit(resource.RLIMIT_CORE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files - 1, files))
+    resource.setrlimit(resource.RLIMIT_CORE, (core, core))
+    assert command.main(["--log-level", "error"]) == 0
+    assert (resource.getrlimit(resource.RLIMIT_NOFILE)[0], resource.getrlimit(resource.RLIMIT_CORE)[0]) == (files, 0)
+
+
 def test_an_inherited_sigchld_setting_is_reset(monkeypatch: pytest.MonkeyPatch) -> None:
     serve_instead(monkeypatch, 0)
     before = signal.signal(signal.SIGCHLD, signal.SIG_IGN)
@@ -124,6 +135,7 @@ def test_an_inherited_sigchld_setting_is_reset(monkeypatch: pytest.MonkeyPatch) 
         (StorageFailed("/data/0.wal", 4096, "I/O error"), 1, 'reason="/data/0.wal: offset 4096: I/O error"'),
         (DataCorrupt("/data/0.wal", 512, "bad\nrecord"), 1, 'reason="/data/0.wal: offset 512: bad\\nrecord"'),
         (DiskFull("/data/0.wal"), 1, 'reason="/data/0.wal: no space left on device"'),
+        (ProgramTooOld("upgrade this member"), 1, 'reason="upgrade this member"'),
         (OSError(98, "Address already in use"), 1, 'reason="[Errno 98] Address already in use"'),
         (KeyboardInterrupt(), 130, ""),
     ],

@@ -87,7 +87,8 @@ def test_a_snapshot_replaces_the_state_of_both_stores() -> None:
 
 def test_damaged_snapshots_are_refused() -> None:
     data = saved(machine_with(V2, *V3))
-    for damaged in (data[:-1], data[:-20], data + b"x", SEVERAL):
+    not_msgpack = data[:-5] + b"\xc1" + data[-4:]  # in the last value of the last part
+    for damaged in (data[:-1], data[:-20], data + b"x", SEVERAL, not_msgpack):
         with pytest.raises(SnapshotFormatError):
             loaded(damaged)
         with pytest.raises(SnapshotFormatError):

@@ -89,3 +89,11 @@ def test_the_rejection_of_an_acknowledged_position_is_ignored() -> None:
     progress.maybe_update(4)
     progress.become_replicate()
     assert [progress.maybe_decrease(rejected, hint=0) for rejected in (4, 5)] == [False, True]
+
+
+def test_a_member_gets_entries_immediately_after_its_snapshot_although_an_earlier_probe_has_no_answer() -> None:
+    progress = Progress(2, 3, Inflights(3, 100))
+    progress.sent_append(3, 10, 0)
+    progress.become_snapshot(7)
+    progress.become_probe()
+    assert (progress.wants_append(last_index=9, commit=0, announce=False), progress.next) == (True, 8)

@@ -46,3 +46,10 @@ def test_a_snapshot_replaces_unsaved_entries_and_is_handed_out_once() -> None:
     for expected in (snapshot, None):
         assert unstable.has_more is (expected is not None)
         assert unstable.hand_out() == ((), expected)
+
+
+def test_entries_after_a_snapshot_are_saved_even_if_the_replaced_log_was_longer() -> None:
+    unstable, entry = Unstable(10), Entry(2, 6)
+    unstable.restore(snapshot := Snapshot(5, 2, ConfState((1,))))
+    unstable.append(entry)
+    assert unstable.hand_out() == ((entry,), snapshot)

@@ -79,3 +79,15 @@ def test_a_snapshot_in_a_newer_format_is_refused(monkeypatch: pytest.MonkeyPatch
         disk.put("/file", b"".join(encoded(SNAPSHOT, b"", [])))
     with pytest.raises(CorruptSnapshot, match="version 2 is not supported"):
         SnapshotReader(disk, "/file")
+
+
+@pytest.mark.parametrize("copies", [0, 2])
+def test_a_missing_or_repeated_piece_is_detected_also_without_checksums(copies: int) -> None:
+    """`snapshot restore --skip-hash-check` reads a file in this way."""
+    disk, _ = written()
+    data = disk.content(path_of(SNAPSHOT))
+    end = data.index(PIECES[0]) + len(PIECES[0])
+    begin = end - len(PIECES[0]) - 8  # each piece has its length and its checksum in front
+    disk.put("/file", data[:begin] + copies * data[begin:end] + data[end:])
+    with pytest.raises(CorruptSnapshot, match="pieces are missing"):
+        list(SnapshotReader(disk, "/file", verifies=False).pieces())

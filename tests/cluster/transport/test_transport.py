@@ -198,6 +198,29 @@ def test_a_removed_member_is_disconnected_and_informed(loop: str) -> None:
     run_on(loop, test)
 
 
+def test_a_removed_member_has_no_statistics(loop: str) -> None:
+    async def test() -> None:
+        async with Cluster(one := Member(1), two := Member(2)) as cluster:
+            await cluster.connected()
+            two.transport.send([heartbeat(2, 1)])
+            await until(lambda: 2 in one.transport.stats.followers)
+            one.transport.remove_peer(2)
+            assert not one.transport.stats.followers
+
+    run_on(loop, test)
+
+
+def test_a_peer_that_is_added_again_is_accepted(loop: str) -> None:
+    async def test() -> None:
+        async with Cluster(one := Member(1, removed=(2,))), Cluster(two := Member(2)):
+            one.transport.add_peer(2, [two.url])
+            two.transport.add_peer(1, [one.url])
+            await until(lambda: one.sees_inbound(2) or two.told_removed)
+            assert not two.told_removed
+
+    run_on(loop, test)
+
+
 def test_a_member_that_was_removed_before_this_start_is_told(loop: str) -> None:
     async def test() -> None:
         async with Cluster(one := Member(1, removed=(2,))), Cluster(two := Member(2)):

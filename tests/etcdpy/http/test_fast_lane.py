@@ -826,3 +826,15 @@ def test_a_request_for_an_upgrade_is_passed_on() -> None:
         assert [slow.received for slow in bench.slow] == [request]
 
     in_loop(test)
+
+
+def test_any_host_name_is_simple_on_an_address_that_is_not_loopback() -> None:
+    """Most clients of a real cluster use such a name, and they must not be slower than local ones."""
+
+    def test(bench: Bench) -> None:
+        bench.transport.get_extra_info = {"sockname": ("10.0.0.1", 2379)}.get  # type: ignore[assignment]
+        bench.connection.connection_made(bench.transport)
+        bench.receive(get(headers="Host: etcd.example\r\n"))
+        assert (len(bench.keys.asked), bench.slow) == (1, [])
+
+    in_loop(test)

@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from etcdpy.v2.auth.model import Permissions, Role
+from tests.support.headers import CLUSTER
 from tests.support.http_fakes import Api, run
 from tests.support.waiting import until
 
@@ -105,5 +106,15 @@ def test_a_failed_comparison_has_the_index_also_without_read_permission() -> Non
         api.store.set("/a", "secret", False, None, False, 0)
         restrict_guests(api, read=(), write=ALL)
         assert json.loads((await api.ask("DELETE", "/v2/keys/a?prevValue=guess")).body)["index"] == api.store.index
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("target", ["/v2/keys/", "/v2/keys/missing"])
+def test_the_cluster_id_is_the_same_text_as_in_the_list_of_members(target: str) -> None:
+    """Clients compare these texts. The id of this cluster has 15 digits."""
+
+    async def scenario(api: Api) -> None:
+        assert CLUSTER in (await api.ask("GET", target)).headers
 
     run(scenario)

@@ -186,6 +186,12 @@ def test_peer_urls(name: str) -> None:
     assert parse_peer_urls(body.encode()) == ["http://a:2", "http://b:1"]
 
 
+def test_only_the_last_list_of_peer_urls_counts() -> None:
+    assert parse_peer_urls(b'{"peerURLs":["http://a:1"],"peerURLs":["http://b:1"]}') == ["http://b:1"]
+    with pytest.raises(UrlError, match="no valid URLs given"):
+        parse_peer_urls(b'{"peerURLs":["http://a:1"],"peerURLs":null}')
+
+
 def test_a_peer_url_needs_a_port_that_others_can_use() -> None:
     with pytest.raises(UrlError, match="port from 1"):
         parse_peer_urls(b'{"peerURLs":["http://a:0"]}')

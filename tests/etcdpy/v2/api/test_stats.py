@@ -84,5 +84,13 @@ def test_the_uptime_begins_at_the_election_or_else_at_the_start(
     assert json.loads(asyncio.run(stats.of_self(Mock())).body)["leaderInfo"]["uptime"] == uptime
 
 
+def test_the_member_and_the_leader_have_their_own_start_times() -> None:
+    node, wall_ns = FakeNode(Store()), Mock(side_effect=[10 * 10**9, 15 * 10**9])
+    node.leader_changes, node.lead_elected_at = 1, 48.0
+    stats = Stats(ClusterService(node, lambda: 1.0), Store(), "name", TransportStats(), lambda: 50.0, wall_ns)
+    shown = json.loads(asyncio.run(stats.of_self(Mock())).body)
+    assert (shown["startTime"], shown["leaderInfo"]["startTime"]) == ("1970-01-01T00:00:10Z", "1970-01-01T00:00:13Z")
+
+
 def test_a_whole_minute_or_hour_is_shown_with_its_unit() -> None:
     assert [go_duration(seconds * 10**9) for seconds in (59, 60, 3600)] == ["59s", "1m0s", "1h0m0s"]

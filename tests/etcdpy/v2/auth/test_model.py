@@ -277,6 +277,18 @@ def test_granted_permissions_are_added_to_the_old_ones() -> None:
     assert target.auth.role("app").permissions == Permissions(("/a", "/b"), ("/c",))
 
 
+@pytest.mark.parametrize(
+    ("grant", "revoke", "message"),
+    [
+        (["guest", "guest"], None, "Granting duplicate role guest for user alice"),
+        (None, ["app", "app"], "Revoking ungranted role app for user alice"),
+    ],
+)
+def test_a_request_cannot_name_a_role_twice(grant: list[str] | None, revoke: list[str] | None, message: str) -> None:
+    change = UserPut("alice", "", None, grant, revoke, True)
+    assert apply(secured(), by("root", change)) == [AuthError(409, message)]
+
+
 def test_enabling_twice_is_refused() -> None:
     results = apply(machine(), user("root"), AuthEnable(True), by("root", AuthEnable(True)))
     assert results[-1] == AuthError(409, "already enabled")

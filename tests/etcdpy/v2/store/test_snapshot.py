@@ -9,7 +9,7 @@ from collections.abc import Iterable
 import msgpack
 import pytest
 
-from etcdpy.snapshot_rows import PIECE_BYTES, SnapshotFormatError
+from etcdpy.snapshot_rows import PIECE_BYTES, SnapshotFormatError, unpacked
 from etcdpy.v2.errors import EtcdError
 from etcdpy.v2.store import snapshot
 from etcdpy.v2.store.event import Event, NodeView
@@ -187,6 +187,15 @@ def test_ttls_of_a_backup_stop_until_the_new_cluster_begins() -> None:
     assert [event.node.key for event in restored.expire(much_later + 3 * SECOND)] == ["/short"]
     assert [event.node.key for event in restored.expire(much_later + 58 * SECOND)] == ["/d"]
     assert restored.next_deadline_ns() == 2**63 - 1
+
+
+def test_only_a_snapshot_with_stopped_ttls_has_a_version_that_older_programs_refuse() -> None:
+    """They would ignore the stop, and remove the keys too early."""
+    store = Store()
+    assert next(unpacked(snapshot.dump(store)))["version"] == 2
+    store.set("/a", "", False, SECOND, False, NOW)
+    store.begin_again(NOW)
+    assert next(unpacked(snapshot.dump(store)))["version"] == 3
 
 
 def test_a_backup_continues_far_above_the_indexes_that_clients_have_seen() -> None:
