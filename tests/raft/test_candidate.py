@@ -115,3 +115,12 @@ def test_each_election_has_a_new_random_timeout() -> None:
         raw.tick()
         terms.append(raw.term)
     assert len({terms.count(term) for term in range(1, raw.term)}) > 1
+
+
+@pytest.mark.parametrize("request_type", [MessageType.PRE_VOTE, VOTE])
+def test_a_follower_that_hears_from_its_leader_answers_no_candidate(request_type: MessageType) -> None:
+    raw, storage = member(term=1)
+    raw.step(Message(HEARTBEAT, 1, 2, 1))
+    settle(raw, storage)
+    raw.step(Message(request_type, 1, 3, 2))
+    assert settle(raw, storage) == []

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from raft import confchange
+from raft.errors import ConfChangeRefused
 from raft.messages import ConfChange, ConfChangeType, ConfState
 
 ids = st.integers(1, 5)
@@ -38,3 +40,17 @@ def test_membership_changes_match_a_model_with_sets(todo: list[ConfChange]) -> N
 
 def test_the_second_of_two_removals_does_not_remove_the_last_voter() -> None:
     assert confchange.apply(ConfState((1,), (2,)), ConfChange(ConfChangeType.REMOVE, 1)) == ConfState((1,), (2,))
+
+
+def test_the_members_are_sorted_by_their_ids() -> None:
+    for kind, expected in (
+        (ConfChangeType.ADD_VOTER, ((1, 2, 8), (3, 16))),
+        (ConfChangeType.ADD_LEARNER, ((1, 8), (2, 3, 16))),
+    ):
+        assert confchange.apply(ConfState((1, 8), (3, 16)), ConfChange(kind, 2)) == expected
+
+
+@pytest.mark.parametrize("data", [b"", b"\x09" + bytes(8)], ids=["cut off", "unknown type"])
+def test_invalid_data_is_refused(data: bytes) -> None:
+    with pytest.raises(ConfChangeRefused):
+        confchange.decode(data)

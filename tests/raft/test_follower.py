@@ -142,3 +142,24 @@ def test_a_late_snapshot_from_before_the_first_entry_changes_nothing() -> None:
         raw.step(Message(MessageType.SNAP, 1, 2, 1, snapshot=Snapshot(index, 1, ConfState((1, 2, 3)))))
         settle(raw, storage)
     assert (raw.commit, storage.last_index) == (9, 9)
+
+
+def test_the_answer_to_an_old_snapshot_acknowledges_only_committed_entries() -> None:
+    """The later entries may differ from those of the leader, which would count them for its majority."""
+    raw, storage = member(1, 1, 1, 1, commit=2)
+    raw.step(Message(MessageType.SNAP, 1, 2, 2, snapshot=Snapshot(1, 1, ConfState((1, 2, 3)))))
+    assert [message.index for message in settle(raw, storage)] == [2]
+
+
+def test_the_hint_of_a_rejection_is_not_after_the_rejected_position() -> None:
+    raw, storage = member(1, 1, 1, 1)
+    raw.step(Message(MessageType.APP, 1, 2, 2, log_term=2, index=2))
+    assert [message.reject_hint for message in settle(raw, storage)] == [2]
+
+
+def test_a_forwarded_proposal_names_its_sender() -> None:
+    """A member accepts a message only from the connection of its sender."""
+    net = Network(3)
+    net.elect(1)
+    net.propose(2, b"a")
+    assert [message.sender for message in net.sent(MessageType.PROP)] == [2]

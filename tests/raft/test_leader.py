@@ -11,6 +11,7 @@ from raft.errors import ConfChangeRefused, ProposalDropped
 from raft.messages import ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType, ReadState, Role
 from raft.progress import ProgressState
 from tests.raft.network import Network
+from tests.raft.test_paper import lead
 
 
 @pytest.mark.parametrize("limit", [{"max_inflight_messages": 2}, {"max_inflight_bytes": 10}])
@@ -313,3 +314,82 @@ def test_a_removed_leader_commits_nothing_after_it_has_stepped_down() -> None:
     net.nodes[1].process()
     leader.step(Message(MessageType.APP_RESP, 1, 2, 1, index=3, commit=2))
     assert (leader.role, leader.commit) == (Role.FOLLOWER, 2)
+
+
+def test_only_a_member_that_has_answered_since_the_last_check_of_the_majority_gets_a_snapshot() -> None:
+    net = Network(3)
+    leader = net.elect(1)
+    leader.report_unreachable(3)
+    net.propose(1, b"a")
+    net.nodes[1].compact()
+    leader.step(Message(MessageType.HEARTBEAT_RESP, 1, 3, leader.term))
+    for _ in range(10):
+        leader.tick()
+    assert {message.type for message in net.nodes[1].process()} == {MessageType.HEARTBEAT}
+    net.tick(1)
+    assert net.nodes[3].data == [b"a"]
+
+
+def test_an_unreachable_member_is_probed_only_after_it_has_answered_a_heartbeat() -> None:
+    net = Network(3)
+    leader = net.elect(1)
+    leader.report_unreachable(3)
+    leader.propose(b"a")
+    assert [message.to for message in net.nodes[1].process()] == [2]
+
+
+def test_a_transfer_continues_when_another_member_is_added() -> None:
+    leader = Network(3).elect(1)
+    leader.transfer_leader(3)
+    leader.apply_conf_change(ConfChange(ConfChangeType.ADD_LEARNER, 4))
+    assert leader.status().lead_transferee == 3
+
+
+def test_a_removed_leader_leaves_immediately_if_the_others_already_know_about_it() -> None:
+    net = Network(3)
+    leader = net.elect(1)
+    leader.apply_conf_change(remove(1))
+    assert leader.role == Role.FOLLOWER
+
+
+def test_a_write_does_not_delay_a_membership_change() -> None:
+    net = Network(3)
+    leader = net.elect(1)
+    leader.propose(b"a")
+    leader.propose_conf_change(remove(3))
+    net.stabilize()
+    assert leader.conf_state.voters == (1, 2)
+
+
+def test_a_late_acknowledgement_does_not_end_the_search_for_the_common_entries() -> None:
+    net = Network(3)
+    leader = net.elect(1)
+    net.propose(1, b"a")
+    leader.report_unreachable(3)
+    leader.step(Message(MessageType.APP_RESP, 1, 3, leader.term, index=1))
+    assert leader.status().progress[3].state == ProgressState.PROBE
+
+
+def test_a_late_answer_to_a_probe_does_not_skip_the_entries_before_the_probe() -> None:
+    raw, _ = lead(1, 1, 1)
+    raw.step(Message(MessageType.APP_RESP, 1, 2, raw.term, index=1))
+    assert raw.status().progress[2].next == 2
+
+
+def test_the_commit_index_is_sent_again_to_a_member_that_may_have_missed_it() -> None:
+    net = Network(3)
+    leader = net.elect(1)
+    leader.report_unreachable(3)
+    leader.step(Message(MessageType.APP_RESP, 1, 3, leader.term, index=1))
+    assert [(message.to, message.commit) for message in net.nodes[1].process()] == [(3, 1)]
+
+
+def test_the_leader_commits_and_tells_the_others_when_its_own_disk_is_the_last_of_the_majority() -> None:
+    net = Network(2)
+    leader = net.elect(1)
+    leader.propose(b"a")
+    ready = leader.ready()
+    leader.step(Message(MessageType.APP_RESP, 1, 2, leader.term, index=2))
+    net.nodes[1].save(ready)
+    leader.advance(ready)
+    assert [message.commit for message in net.nodes[1].process()] == [2]

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raft.errors import InvalidMessage
+from raft.errors import Compacted, InvalidMessage
 from raft.log import Log
-from raft.messages import ConfState, Entry, EntryType, HardState
+from raft.messages import ConfState, Entry, EntryType, HardState, Snapshot
 from raft.storage import MemoryStorage
 
 
@@ -136,3 +137,18 @@ def test_committed_entries_are_handed_out_only_as_far_as_they_are_saved() -> Non
     for commit in (2, 1):
         log.commit_to(commit)
     assert (log.commit, log.hand_out_committed(100)) == (2, (Entry(1, 1),))
+
+
+def test_a_member_that_starts_applies_only_the_entries_after_its_snapshot() -> None:
+    storage = MemoryStorage()
+    storage.save(None, [Entry(1, 6)], Snapshot(5, 1, ConfState((1,))))
+    assert Log(storage, HardState(1, 0, 6), applied=0).hand_out_committed(100) == (Entry(1, 6),)
+
+
+def test_a_received_snapshot_hides_the_old_entries_before_it_is_saved() -> None:
+    log = make_log([1, 1], stable=2, compacted=0)
+    log.restore(Snapshot(5, 2, ConfState((1,))))
+    log.append(Entry(2, 6))
+    assert [log.term(index) for index in (2, 5, 6)] == [None, 2, 2]
+    with pytest.raises(Compacted):
+        log.entries(1, 3, 100)

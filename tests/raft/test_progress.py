@@ -97,3 +97,11 @@ def test_a_member_gets_entries_immediately_after_its_snapshot_although_an_earlie
     progress.become_snapshot(7)
     progress.become_probe()
     assert (progress.wants_append(last_index=9, commit=0, announce=False), progress.next) == (True, 8)
+
+
+def test_a_member_is_not_told_again_and_again_about_a_proposal_that_is_not_committed() -> None:
+    progress = Progress(2, 6, Inflights(3, 100))
+    progress.become_replicate()
+    progress.proposed = 5
+    progress.sent_append(5, 10, commit=4)
+    assert [progress.wants_append(5, commit, announce=False) for commit in (4, 5)] == [False, True]

@@ -4,7 +4,20 @@ from __future__ import annotations
 
 import pytest
 
-from raft.messages import ConfState, Entry, EntryType, HardState, Message, MessageType, Ready, Role, Snapshot, SoftState
+from raft.messages import (
+    ConfChange,
+    ConfChangeType,
+    ConfState,
+    Entry,
+    EntryType,
+    HardState,
+    Message,
+    MessageType,
+    Ready,
+    Role,
+    Snapshot,
+    SoftState,
+)
 from raft.rawnode import RawNode
 from raft.storage import MemoryStorage
 from tests.raft.network import Network
@@ -136,3 +149,27 @@ def test_an_empty_proposal_becomes_an_entry() -> None:
     pair = raw, _ = lead()
     raw.propose(b"")
     assert [(entry.index, entry.data) for entry in pay(pair).entries] == [(2, b"")]
+
+
+def test_a_commit_index_that_a_follower_has_not_saved_is_work_for_the_caller() -> None:
+    pair = raw, _ = member(1)
+    raw.step(Message(MessageType.HEARTBEAT, 1, 2, 1, commit=1))
+    pay(pair)
+    assert (raw.has_ready(announce=False), raw.has_ready()) == (False, True)
+
+
+def test_a_removed_follower_still_knows_its_leader() -> None:
+    net = Network(3)
+    net.elect(1)
+    net[2].apply_conf_change(ConfChange(ConfChangeType.REMOVE, 2))
+    assert net[2].lead == 1
+
+
+def test_a_candidate_repeats_its_election_after_one_to_two_election_timeouts() -> None:
+    raw, _ = member()
+    terms = []
+    for _ in range(1000):
+        raw.tick()
+        terms.append(raw.term)
+    lengths = {terms.count(term) for term in range(1, raw.term)}
+    assert (min(lengths), max(lengths)) == (10, 19)

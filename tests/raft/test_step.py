@@ -115,3 +115,15 @@ def test_a_leader_takes_no_commit_index_from_a_late_rejection_of_its_election() 
     raw, _ = lead(1)
     raw.step(Message(MessageType.VOTE_RESP, 1, 3, 2, log_term=1, commit=1, reject=True))
     assert raw.commit == 0
+
+
+def test_a_snapshot_without_a_term_is_refused() -> None:
+    raw, _ = member()
+    with pytest.raises(InvalidMessage):
+        raw.step(Message(SNAP, 1, 2, 2, snapshot=Snapshot(3, 0, ConfState((1, 2)))))
+
+
+def test_an_answer_of_an_old_term_gets_no_answer() -> None:
+    raw, _ = member(3)
+    raw.step(Message(APP_RESP, 1, 2, 2))
+    assert not raw.has_ready()
