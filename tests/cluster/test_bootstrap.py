@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.bootstrap import CannotJoin, InitialCluster, create_joining_member
+from cluster.bootstrap import CannotJoin, InitialCluster, create_first_member, create_joining_member
 from cluster.members.membership import Member, Membership
 from cluster.storage.data_dir import DataDir
 from cluster.storage.wal.identity import read_metadata
@@ -36,3 +36,12 @@ def test_the_order_of_the_urls_in_the_cluster_does_not_matter_either() -> None:
     cluster = Membership(7, [Member(2, "", ("http://b:1", "http://a:1"))])
     create_joining_member(disk, DataDir("/", WAL_DIR, SNAP_DIR, []), initial, cluster, [])
     assert read_metadata(disk, WAL_DIR) == Metadata(7, 2)
+
+
+def test_each_first_member_gets_the_id_of_its_own_name() -> None:
+    urls: dict[str, tuple[str, ...]] = {name: (f"http://{name}:1",) for name in "ab"}
+    cluster = Membership.bootstrap(urls, "token")
+    for member in cluster.members:
+        disk, initial = FakeDisk(), InitialCluster(member.name, urls, "token")
+        create_first_member(disk, DataDir("/", WAL_DIR, SNAP_DIR, []), initial, [])
+        assert read_metadata(disk, WAL_DIR) == Metadata(cluster.cluster_id, member.id)

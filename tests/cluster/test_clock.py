@@ -130,3 +130,25 @@ def test_an_old_leader_does_not_go_back_before_its_own_entries() -> None:
     stamp = time.clock.stamp_ns()
     time.clock.set_by_leader(50_100)
     assert time.clock.now_ns() == stamp
+
+
+def test_a_wall_clock_that_is_behind_the_log_does_not_set_the_time_back() -> None:
+    time = Time(wall=10)
+    time.clock.not_before(50_000)
+    assert time.clock.now_ns() == 50_000
+
+
+def test_a_time_that_is_only_assumed_is_not_kept_for_the_next_start() -> None:
+    time = Time(wall=10)
+    time.clock.not_before(50_000)
+    assert time.clock.ahead_of_wall_ns == 0
+
+
+def test_a_former_leader_follows_the_time_of_its_successor() -> None:
+    time = Time(wall=50_000)
+    time.clock.stamp_ns()
+    time.clock.set_by_leader(60_000)
+    time.passes(700)
+    time.clock.not_before(55_000)
+    time.clock.set_by_leader(60_100)
+    assert time.clock.now_ns() == 60_100

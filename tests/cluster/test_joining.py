@@ -61,3 +61,12 @@ def test_silent_peers_are_asked_with_pauses_until_a_timeout_and_the_error_names_
         assert connect.called_at[-1] == pytest.approx(TIMEOUT_SECONDS, abs=2 * RETRY_SECONDS)
 
     in_simulated_time(scenario())
+
+
+def test_the_order_of_the_urls_in_the_answer_does_not_matter() -> None:
+    async def scenario() -> None:
+        connect = Scripted(response(b'[{"id": 2, "peerURLs": ["http://b:1", "http://a:1"]}]'))
+        await fetch_membership(["http://old:1"], ["http://a:1", "http://b:1"], Dialler(connect=connect))
+        assert len(connect.called_at) == 1
+
+    in_simulated_time(scenario())

@@ -97,3 +97,10 @@ def test_a_member_whose_log_removes_all_others_stays_as_it_is() -> None:
     files = open_storage(disk, WAL_DIR, SNAP_DIR, InlineSyncer(), Pause, CONFIG)
     finish(force_new_cluster(files, Ledger(), ClusterVersion()))
     assert (files.storage.last_index, disk.open_handles) == (3, 0)
+
+
+def test_a_command_is_never_mistaken_for_the_removal_of_the_member() -> None:
+    """The time at the start of an entry can have any bytes."""
+    payload = pack_commands(2, [pack_value("a")])
+    _, _, commands = force(begun(Entry(1, 2, data=with_prefix(10**18, payload)), commit=2))
+    assert commands == ["a"]

@@ -225,6 +225,7 @@ MALFORMED = {
     "a change that is cut off": lambda _: Entry(0, 0, EntryType.CONF_CHANGE, b"\x01"),
     "a change without context": change(b""),
     "a change without a member": change(pack_value([1, []])),
+    "a list as id of a change": change(pack_value([[], [9, "", [], []]])),
     "a list as peer URL": change(pack_value([1, [9, "", [[]], []]])),
     "attributes of a list": normal(pack_value([Kind.ATTRIBUTES, 1, [[], "name", []]])),
 }
@@ -704,5 +705,74 @@ def test_a_forwarded_write_gets_the_time_of_the_leader() -> None:
             await until(partial(len, propose(cluster.follower(), "x")))
             stored, index = cluster.disks[leader.status.member_id].stored, leader.raft_index
             assert 10**15 <= prefix_of(stored.entries(index, index + 1, 1 << 20)[0].data) <= leader.now_ns()
+
+    in_simulated_time(scenario())
+
+
+def test_a_second_member_that_claims_to_lead_in_the_same_term_does_not_set_the_time() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            node = cluster.nodes[1]
+            node.receive(Message(MessageType.HEARTBEAT, 1, 2, 5, stamp_ns=10**12))
+            node.receive(Message(MessageType.HEARTBEAT, 1, 3, 5, stamp_ns=10**15))
+            await asyncio.sleep(TICK_SECONDS)
+            assert 10**12 <= node.now_ns() < 10**13
+
+    in_simulated_time(scenario())
+
+
+def test_a_follower_does_not_keep_the_time_of_its_wall_clock_when_it_finds_a_leader() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            node = cluster.nodes[1]
+            node.receive(Message(MessageType.APP, 1, 2, 1))
+            await asyncio.sleep(TICK_SECONDS)
+            cluster.wall_ns = 10**15
+            assert node.now_ns() == 10**15
+
+    in_simulated_time(scenario())
+
+
+def test_a_write_through_the_leader_gets_its_time() -> None:
+    async def scenario() -> None:
+        async with Cluster(1) as cluster:
+            cluster.wall_ns = 10**15
+            leader = await cluster.elect()
+            await until(partial(len, propose(leader, "x")))
+            (entry,) = cluster.disks[1].stored.entries(leader.raft_index, leader.raft_index + 1, 1 << 20)
+            assert 10**15 <= prefix_of(entry.data) <= leader.now_ns()
+
+    in_simulated_time(scenario())
+
+
+def test_a_read_is_not_repeated_before_an_election_timeout() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            await cluster.elect()
+            cluster.network.is_lost = lambda message: message.type == MessageType.READ_INDEX
+            read(cluster.follower())
+            await asyncio.sleep(8 * TICK_SECONDS)
+            assert cluster.network.dropped == 1
+
+    in_simulated_time(scenario())
+
+
+def test_a_member_that_stops_saves_nothing_more() -> None:
+    async def scenario() -> None:
+        async with Cluster(1) as cluster:
+            leader = await cluster.elect()
+            await asyncio.sleep(TICK_SECONDS)
+            answers = propose(leader, "x")
+            leader.stop()
+        assert [type(answer) for answer in answers] == [Stopped]
+
+    in_simulated_time(scenario())
+
+
+def test_a_command_may_have_numbers_as_keys() -> None:
+    async def scenario() -> None:
+        async with Cluster(1) as cluster:
+            await until(partial(len, propose(await cluster.elect(), {1: "x"})))
+            assert cluster.ledgers[1].commands == [{1: "x"}]
 
     in_simulated_time(scenario())

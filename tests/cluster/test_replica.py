@@ -37,7 +37,7 @@ from cluster.codec import pack_commands, pack_value, with_prefix
 from cluster.errors import NotCapable, NotEnoughStartedMembers, Stopped
 from cluster.members import membership
 from cluster.members.cluster_version import Version
-from cluster.replica import HAND_OVER_SECONDS, LAST_SAVE_SECONDS
+from cluster.replica import HAND_OVER_SECONDS, LAST_SAVE_SECONDS, PUBLISH_RETRY_SECONDS
 from cluster.storage.snapshot_files import Snapshotter
 from cluster.storage.syncer import InlineSyncer
 from raft import confchange
@@ -562,3 +562,24 @@ def test_an_idle_member_begins_a_requested_election_without_a_tick() -> None:
             assert [message.type for message in alone.sent] == [MessageType.PRE_VOTE]
 
     in_simulated_time(scenario())
+
+
+def test_a_member_publishes_only_once() -> None:
+    async def scenario() -> None:
+        async with Alone(names="a").running(tick_seconds=1.0) as replica:
+            await asyncio.sleep(1.5)
+            published = replica.storage.last_index
+            await asyncio.sleep(3 * PUBLISH_RETRY_SECONDS)
+            assert replica.storage.last_index == published
+
+    in_simulated_time(scenario())
+
+
+def test_a_removal_is_logged_only_once(caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario() -> None:
+        async with Alone().running() as replica:
+            replica.report_removed()
+            replica.report_removed()
+
+    in_simulated_time(scenario())
+    assert caplog.text.count("was removed") == 1

@@ -29,3 +29,7 @@ def test_clients_can_read_the_json_for_clients(member: Member) -> None:
 def test_an_invalid_answer_raises_an_error(answer: Any) -> None:
     with pytest.raises(ValueError, match="no list of members"):
         read_members(answer)
+
+
+def test_the_json_for_members_has_no_empty_fields() -> None:
+    assert for_peers(NOT_STARTED) == {"id": 7, "peerURLs": ("http://b:1",)}

@@ -135,3 +135,20 @@ def test_the_order_of_removals_does_not_change_a_snapshot() -> None:
             membership.apply(ConfChange(ConfChangeType.REMOVE, member_id), Member(member_id, "", ()))
         packed.append(membership.pack())
     assert packed[0] == packed[1]
+
+
+def test_a_promoted_member_keeps_the_name_that_it_has_published_since_the_proposal() -> None:
+    membership = Membership(7, [A])
+    apply(membership, ConfChangeType.ADD_LEARNER, B)
+    membership.publish(B.id, "new", ("http://b:2",))
+    apply(membership, ConfChangeType.ADD_VOTER, B)
+    assert membership.get(B.id) == B._replace(name="new", client_urls=("http://b:2",))
+
+
+def test_each_change_gives_the_membership_a_new_version() -> None:
+    membership = Membership(7, [A])
+    versions = {membership.version}
+    apply(membership, ConfChangeType.ADD_LEARNER, B)
+    versions.add(membership.version)
+    membership.publish(B.id, "new", ())
+    assert len(versions | {membership.version}) == 3

@@ -9,6 +9,7 @@ import pytest
 
 from cluster.members.membership import Member, Membership
 from cluster.members.unknown_peers import PAUSE_SECONDS, UnknownPeers
+from raft.messages import ConfChange, ConfChangeType
 
 CLUSTER = 7
 PEER, STATED, KNOWN = 9, ("http://stated:1",), ("http://known:1",)
@@ -112,3 +113,12 @@ def test_half_of_the_members_are_no_majority() -> None:
     bench.answer(2, 1, 2)
     bench.fail(3, 4)
     assert bench.transport.added == [(PEER, STATED)]
+
+
+def test_a_member_that_was_alone_checks_peers_once_it_has_others() -> None:
+    transport, membership = Transport(False), Membership(CLUSTER, [Member(1, "", ())])
+    unknown_peers = UnknownPeers(1, membership, transport, lambda: 100.0)
+    unknown_peers.check(PEER, STATED)
+    membership.apply(ConfChange(ConfChangeType.ADD_VOTER, 2), Member(2, "", ()))
+    unknown_peers.check(PEER, STATED)
+    assert transport.questions.keys() == {2}

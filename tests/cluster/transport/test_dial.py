@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+from time import perf_counter
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
@@ -307,3 +308,42 @@ def test_closing_a_broken_connection_is_no_error(error: type[OSError]) -> None:
     writer = Mock(asyncio.StreamWriter, wait_closed=AsyncMock(side_effect=error))
     asyncio.run(Connection(Mock(), writer).close(1))
     writer.close.assert_called_once()
+
+
+def test_the_duration_of_an_answer_begins_with_its_request() -> None:
+    async def test() -> None:
+        begun = perf_counter()
+        answer = await Dialler(connect=Scripted(response(b"[]"))).get(URL, "/members")
+        assert 0 <= answer.seconds <= perf_counter() - begun
+
+    in_simulated_time(test())
+
+
+def test_an_answer_of_another_protocol_is_a_failed_question() -> None:
+    async def test() -> None:
+        with pytest.raises(DialError, match="not HTTP"):
+            await Dialler(connect=Scripted(b"SSH-2.0-OpenSSH\r\n")).get(URL, "/members")
+
+    in_simulated_time(test())
+
+
+def test_without_tls_peers_need_no_certificates() -> None:
+    assert not Dialler().uses_certificates
+
+
+@pytest.mark.parametrize(
+    ("error", "text"),
+    [(TimeoutError(110, "Connection timed out"), "Connection timed out"), (TimeoutError(), "no answer in time")],
+)
+def test_a_timeout_of_the_kernel_is_described_in_its_own_words(error: OSError, text: str) -> None:
+    assert dial.describe(error) == text
+
+
+def test_closing_waits_a_limited_time_until_the_data_is_sent() -> None:
+    async def test() -> None:
+        clock = asyncio.get_running_loop().time
+        begun = clock()
+        await Connection(Mock(), Mock(asyncio.StreamWriter, wait_closed=asyncio.Event().wait)).close(3)
+        assert clock() - begun == pytest.approx(3)
+
+    in_simulated_time(test())

@@ -208,3 +208,13 @@ def test_a_server_with_a_wrong_certificate_gets_no_messages(loop: str, kind: str
             await no_more_calls(one, two)
 
     run_on(loop, test)
+
+
+def test_a_stream_begins_only_with_a_get_request_and_a_refusal_says_why(loop: str) -> None:
+    async def test() -> None:
+        async with Cluster(one := Member(1)):
+            said = await answer(one.port, stream_head(CLUSTER, 2, 1).replace(b"GET", b"PUT"))
+            assert said.startswith(b"HTTP/1.1 400 not a raft stream request\r\n")
+            assert said.endswith(b"\r\n\r\nnot a raft stream request")
+
+    run_on(loop, test)

@@ -76,3 +76,7 @@ def test_an_unknown_member_that_states_its_urls_passes_the_check() -> None:
 def test_only_a_part_of_what_a_caller_states_is_kept() -> None:
     headers = request_headers(Identity(1, 1, "9" * 1000, ("http://a:1",) * 100), 2)
     assert (len(stated_urls(headers)), len(stated_version(headers))) == (MAX_STATED_URLS, MAX_VERSION_CHARACTERS)
+
+
+def test_an_id_may_contain_every_digit() -> None:
+    assert check(call(sender=0xFEDCBA9876543210), US, {0xFEDCBA9876543210}, ()) == 0xFEDCBA9876543210

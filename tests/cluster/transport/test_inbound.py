@@ -34,3 +34,11 @@ def test_a_connection_that_has_ended_is_not_reported_as_silent(caplog: pytest.Lo
 
     in_simulated_time(test())
     assert caplog.messages == []
+
+
+def test_a_connection_is_closed_when_the_peer_closes_its_side() -> None:
+    async def test() -> None:
+        transport = Mock(**{"set_protocol.return_value": None})
+        assert not InboundStream(2, 1, transport, asyncio.Protocol(), lambda *received: None).eof_received()
+
+    in_simulated_time(test())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from typing import Any
+from unittest.mock import Mock, call
 
 import pytest
 
@@ -75,3 +76,17 @@ def test_the_rate_of_bytes_covers_all_appends_and_nothing_else() -> None:
     for now in (0.0, 1.0):
         connection.outbound.send([message, message, heartbeat(1, 2)], now)
     assert connection.stats.sent.rates(1.0) == (4, 4 * len(encode_frame(message)))
+
+
+def test_a_lost_connection_gets_no_pings() -> None:
+    connection = Connection()
+    connection.outbound.lost()
+    connection.outbound.ping_if_silent()
+    assert connection.written == []
+
+
+@pytest.mark.parametrize(("tls", "limits"), [(None, [call(high=0)]), (object(), [])])
+def test_only_a_connection_without_tls_sends_each_write_immediately(tls: object, limits: list[object]) -> None:
+    transport = Mock(**{"get_extra_info.return_value": tls, "set_write_buffer_limits.return_value": None})
+    Outbound(2, TransportStats(), lambda: None).connected(transport)
+    assert transport.set_write_buffer_limits.call_args_list == limits

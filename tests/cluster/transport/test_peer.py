@@ -168,3 +168,23 @@ def test_a_connection_that_the_kernel_has_given_up_is_opened_again() -> None:
             assert len(connect.readers) == 2
 
     in_simulated_time(test())
+
+
+def test_unchanged_urls_do_not_shorten_the_pause() -> None:
+    async def test() -> None:
+        async with calling(connect := Scripted()) as transport:
+            await asyncio.sleep(BACKOFF_FIRST_SECONDS / 100)
+            transport.add_peer(2, ["http://two:1"])
+            await asyncio.sleep(BACKOFF_FIRST_SECONDS / 100)
+            assert len(connect.called_at) == 1
+
+    in_simulated_time(test())
+
+
+def test_a_stop_sends_the_remaining_data_before_it_ends_the_connection() -> None:
+    async def test() -> None:
+        async with calling(connect := Scripted(ACCEPTED)):
+            await asyncio.sleep(BACKOFF_FIRST_SECONDS)
+        assert [call[0] for call in connect.writers[0].mock_calls[-3:]] == ["close", "wait_closed", "transport.abort"]
+
+    in_simulated_time(test())
