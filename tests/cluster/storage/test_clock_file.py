@@ -48,3 +48,10 @@ def test_a_clock_file_with_other_types_is_ignored(tmp_path: Path) -> None:
     for content in (b"\x05", b"\x92\x01\xc0"):
         (tmp_path / "clock").write_bytes(content)
         assert ClockFile(RealDisk(), str(tmp_path / "clock"), InlineSyncer()).load() == 0
+
+
+def test_a_small_change_of_a_large_difference_is_not_saved() -> None:
+    file = ClockFile(FakeDisk(), "/clock", InlineSyncer())
+    for told in (10**12, 10**12 + 1):
+        file.update(told)
+    assert file.load() == 10**12

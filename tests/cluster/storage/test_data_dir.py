@@ -188,3 +188,23 @@ def test_files_that_are_set_aside_stay_there_after_a_power_cut(
         places = directory.set_aside()
     for changed in [directory.path, *([directory.wal_dir, places[1]] if wal else [])]:
         assert synced[os.stat(changed).st_ino] == set(os.listdir(changed))
+
+
+def test_a_normal_start_gives_no_warning(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    DataDir.open(str(tmp_path / "data")).close()
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize(("wal", "places"), [(None, 1), ("data/member-log", 2)])
+def test_only_a_log_outside_the_members_directory_is_set_aside_separately(
+    tmp_path: Path, wal: str | None, places: int
+) -> None:
+    with contextlib.closing(DataDir.open(str(tmp_path / "data"), wal and str(tmp_path / wal))) as directory:
+        assert len(directory.set_aside()) == places
+
+
+def test_a_file_in_the_place_of_the_directory_of_snapshots_is_an_error(tmp_path: Path) -> None:
+    (tmp_path / "member").mkdir()
+    (tmp_path / "member/snap").touch()
+    with pytest.raises(FileExistsError):
+        DataDir.open(str(tmp_path))

@@ -7,6 +7,7 @@ import pytest
 
 from cluster.storage.disk import SHRINK_BYTES, Disk, RealDisk, opened, replace_file, shrink
 from tests.cluster.storage.storage_harness import open_files
+from tests.support.disk import FakeDisk
 
 
 def test_all_operations_of_a_file(tmp_path: Path) -> None:
@@ -85,3 +86,18 @@ def test_a_file_that_is_overwritten_does_not_block_a_later_reader(tmp_path: Path
     handle = disk.reuse(str(file))
     os.close(os.open(file, os.O_RDONLY | os.O_NONBLOCK))
     disk.close(handle)
+
+
+def test_names_are_listed_in_order(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The files of the log are read in this order."""
+    with monkeypatch.context() as patched:
+        patched.setattr(os, "listdir", lambda path: ["b", "c", "a"])
+        assert RealDisk().listdir(str(tmp_path)) == ["a", "b", "c"]
+
+
+def test_each_step_of_a_deletion_reaches_the_disk_on_its_own() -> None:
+    """Otherwise, the next fsync of the log would wait for all steps."""
+    disk = FakeDisk()
+    disk.put("/old", bytes(SHRINK_BYTES + 1))
+    assert shrink(disk, "/old")
+    assert disk.is_durable("/old")

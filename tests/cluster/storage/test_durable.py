@@ -545,3 +545,73 @@ def test_the_files_are_closed_even_if_the_mark_of_the_last_snapshot_cannot_be_wr
     monkeypatch.setattr(driver.disk, "pwrite", write := Mock(side_effect=OSError(error, "failed")))
     driver.storage.close()
     assert (write.called, driver.disk.open_handles) == (True, 0)
+
+
+def test_a_save_never_calls_fsync_in_the_thread_of_the_caller() -> None:
+    driver = DurableDriver()
+    driver.disk.log.clear()
+    saving = driver.storage.save(HardState(1), [entry(1)], None, must_sync=True)
+    assert [line.split()[0] for line in driver.disk.log] == ["pwrite"]
+    finish(saving)
+
+
+def test_an_empty_save_writes_nothing() -> None:
+    driver = DurableDriver()
+    calls = driver.disk.calls
+    driver.save(must_sync=False)
+    assert driver.disk.calls == calls
+
+
+def test_an_entry_that_an_installed_snapshot_contains_is_not_written() -> None:
+    driver = DurableDriver()
+    with pytest.raises(StorageError):
+        driver.save(HardState(1, 0, 5), [entry(5)], Snapshot(5, 1, VOTERS))
+    driver.reopen()
+    assert driver.storage.last_index == 0
+
+
+def test_a_full_disk_and_its_end_are_each_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+    driver = DurableDriver(config=StorageConfig())
+    for capacity in (driver.disk.used, driver.disk.used, 1 << 40, 1 << 40):
+        driver.disk.capacity = capacity
+        driver.storage.probe()
+    assert caplog.messages == ["disk full", "the disk has free space again"]
+
+
+def test_an_older_snapshot_does_not_displace_one_that_waits_for_its_mark() -> None:
+    driver = grown(5)
+    older = driver.create_snapshot(3)
+    driver.snapshotter.write(newer := Snapshot(5, 1, VOTERS), b"header", [])
+    for snapshot in (newer, older):
+        driver.storage.create_snapshot(snapshot)
+    driver.save(None, [entry(6)])
+    assert driver.storage.snapshot() == newer
+
+
+def test_a_snapshot_that_waits_for_its_mark_does_not_count_when_old_log_files_are_deleted() -> None:
+    driver = grown(30)
+    driver.snapshotter.write(Snapshot(30, 1, VOTERS), b"header", [])
+    driver.create_snapshot(29)
+    damage(driver, snap_path(29))
+    driver.reopen()
+    assert (driver.storage.first_index, driver.storage.last_index) == (1, 30)
+
+
+def test_a_first_member_begins_in_the_term_of_its_snapshot_and_its_log_after_it() -> None:
+    disk = FakeDisk()
+    disk.put(f"{SNAP_DIR}/unfinished.tmp", b"")
+    create_storage(disk, WAL_DIR, SNAP_DIR, METADATA, Snapshot(1, 1, VOTERS), b"", ())
+    assert disk.paths() == [snap_path(1), f"{WAL_DIR}/{0:016x}-{2:016x}.wal"]
+    assert open_storage(disk, WAL_DIR, SNAP_DIR, InlineSyncer()).storage.initial_state()[0] == HardState(1, 0, 1)
+
+
+def test_a_new_member_cannot_begin_with_a_snapshot_that_needs_a_mark() -> None:
+    with pytest.raises(ValueError, match="index 2"):
+        create_storage(FakeDisk(), WAL_DIR, SNAP_DIR, METADATA, Snapshot(2, 1, VOTERS), b"", ())
+
+
+def test_a_damaged_log_is_reported_as_such() -> None:
+    driver = grown(2)
+    driver.disk.put(f"{WAL_DIR}/{segments(driver)[0]}", b"damaged")
+    with pytest.raises(CorruptLog):
+        driver.reopen()

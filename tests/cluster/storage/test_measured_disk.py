@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from time import perf_counter
 from unittest.mock import Mock
 
 import pytest
@@ -100,3 +101,13 @@ def test_a_file_that_gets_the_descriptor_of_a_closed_snapshot_is_not_measured(tm
     disk.fdatasync(clock)
     disk.close(clock)
     assert fsyncs == []
+
+
+def test_only_the_duration_of_the_fsync_is_measured(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "fdatasync", lambda handle: None)
+    fsyncs: list[float] = []
+    disk, begun = MeasuredDisk(fsyncs.append), perf_counter()
+    handle = disk.create(str(tmp_path / "1.wal"))
+    disk.fdatasync(handle)
+    disk.close(handle)
+    assert 0 <= fsyncs[0] <= perf_counter() - begun

@@ -321,3 +321,9 @@ def test_a_file_that_cannot_be_deleted_only_gives_a_warning(caplog: pytest.LogCa
     snapshotter.discard(4711)
     snapshotter.purge(SNAPSHOT, keep=1)
     assert caplog.text.count("could not be deleted") == 2
+
+
+def test_a_snapshot_that_was_set_aside_does_not_return_after_a_power_cut() -> None:
+    disk, snapshotter = written()
+    snapshotter.set_aside(SnapshotName.of(SNAPSHOT))
+    assert disk.durable_paths() == [path_of(SNAPSHOT) + ".broken"]

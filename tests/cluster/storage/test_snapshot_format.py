@@ -91,3 +91,21 @@ def test_a_missing_or_repeated_piece_is_detected_also_without_checksums(copies: 
     disk.put("/file", data[:begin] + copies * data[begin:end] + data[end:])
     with pytest.raises(CorruptSnapshot, match="pieces are missing"):
         list(SnapshotReader(disk, "/file", verifies=False).pieces())
+
+
+def test_another_kind_of_file_and_a_file_that_ends_within_a_piece_each_have_their_reason() -> None:
+    disk, snapshotter = written()
+    original = disk.content(path_of(SNAPSHOT))
+    for data, reason in ((b"E" + original[1:], "not a snapshot"), (original[:-1], "longer than the rest")):
+        disk.put(path_of(SNAPSHOT), data)
+        with pytest.raises(CorruptSnapshot, match=reason):
+            snapshotter.check(SnapshotName.of(SNAPSHOT))
+
+
+def test_the_checksum_of_a_snapshot_depends_on_its_last_piece() -> None:
+    checksums = set()
+    for piece in (b"a", b"b", b"a"):
+        snapshotter = Snapshotter(FakeDisk(), DIR)
+        snapshotter.write(SNAPSHOT, b"", [piece])
+        checksums.add(snapshotter.check(SnapshotName.of(SNAPSHOT)).checksum)
+    assert len(checksums) == 2

@@ -320,3 +320,18 @@ def test_closing_the_flusher_waits_for_the_report_of_its_fsync(tmp_path: Path) -
         is_closing.set()
         flusher.close()
         assert reports == [None]
+
+
+@pytest.mark.parametrize("work", [lambda: 1, lambda: 1 // 0], ids=["result", "exception"])
+def test_the_end_of_an_operation_that_was_cancelled_is_ignored(work: Callable[[], int]) -> None:
+    complaints: list[object] = []
+
+    async def main() -> None:
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: complaints.append(context))
+        asyncio.ensure_future(syncer.run(work)).cancel()
+        await syncer.run(lambda: None)
+
+    syncer = WorkerThread()
+    asyncio.run(main())
+    syncer.close()
+    assert complaints == []

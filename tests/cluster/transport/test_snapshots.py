@@ -420,3 +420,22 @@ def test_all_urls_are_tried_before_a_snapshot_fails(loop: str) -> None:
             await snapshots.send_snapshot(snap(1, 2), urls, Identity(CLUSTER, 1), files, dialler)
 
     run_on(loop, test)
+
+
+def test_a_transfer_that_is_cancelled_during_a_write_ends_without_a_file(loop: str) -> None:
+    async def test() -> None:
+        reader, files, running = asyncio.StreamReader(), Mock(), asyncio.get_running_loop()
+        reader.feed_data(GOOD)
+        receiving = asyncio.create_task(snapshots.receive_snapshot(reader, len(GOOD), 1, 2, files))
+        cancelled = threading.Event()
+
+        def write(piece: bytes) -> None:
+            running.call_soon_threadsafe(receiving.cancel)
+            running.call_soon_threadsafe(cancelled.set)
+            cancelled.wait()
+
+        files.begin().write = write
+        await asyncio.wait([receiving])
+        assert (receiving.cancelled(), files.begin().commit.called) == (True, False)
+
+    run_on(loop, test)

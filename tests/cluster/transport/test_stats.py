@@ -98,3 +98,15 @@ def test_only_an_acknowledgement_counts_as_a_success() -> None:
     for message in (Message(MessageType.HEARTBEAT_RESP, 1, 2, 1), acknowledged(7, reject=True), acknowledged(7)):
         follower.received(message, 1.0)
     assert follower.success == 1
+
+
+def test_without_samples_there_is_no_deviation() -> None:
+    assert Latency().standard_deviation == 0
+
+
+def test_each_append_is_measured_from_its_own_start() -> None:
+    stats = FollowerStats()
+    for index, now in ((1, 10.0), (2, 20.0)):
+        stats.sent(appended(index), now)
+        stats.received(acknowledged(index), now + 1)
+    assert (stats.latency.count, stats.latency.maximum) == (2, 1000)

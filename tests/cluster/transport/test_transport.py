@@ -598,3 +598,11 @@ def test_a_learner_hides_only_the_removal_and_not_other_reasons_for_a_refusal(lo
                 assert verdict.status == status
 
     run_on(loop, test)
+
+
+def test_a_member_that_is_no_peer_is_not_connected(loop: str) -> None:
+    async def test() -> None:
+        async with without_sockets() as one:
+            assert one.transport.active_since(9) is None
+
+    run_on(loop, test)

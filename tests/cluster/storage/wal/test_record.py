@@ -134,3 +134,26 @@ def test_a_file_that_ends_within_a_record_counts_as_damaged(size: int) -> None:
     with pytest.raises(BadRecord, match="the file ends") as damaged:
         read_record(memoryview(data[:size]), 0, 3, 7)
     assert not damaged.value.torn
+
+
+def test_a_record_without_its_last_byte_is_refused() -> None:
+    data, _ = encode(b"payload")
+    with pytest.raises(BadRecord):
+        read_record(memoryview(data.rstrip(b"\0")[:-1] + bytes(512)), 0, 3, 7)
+
+
+def test_a_record_that_fills_its_sectors_can_end_the_file() -> None:
+    for size in range(480, 512):
+        data, _ = encode(b"x" * size)
+        assert len(data) == record_bytes(size)
+        assert len(data) % 512 == 0
+        assert read_record(memoryview(data), 0, 3, 7) is not None
+
+
+def test_the_search_for_a_later_record_ignores_one_that_is_cut_off() -> None:
+    data = bytes(512) + encode(b"payload", offset=512)[0].rstrip(b"\0")
+    assert [size for size in range(512, len(data) + 1) if find_barrier(data[:size], 0, 3)] == [len(data)]
+
+
+def test_zeros_in_a_payload_do_not_look_like_a_missing_sector() -> None:
+    assert bytes(512) not in encode(bytes(2000))[0]

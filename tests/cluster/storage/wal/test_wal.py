@@ -612,3 +612,25 @@ def test_the_name_of_a_file_is_right_after_a_start_and_after_an_installed_snapsh
 def test_a_directory_without_files_is_no_log() -> None:
     with pytest.raises(CorruptLog, match="no log files"):
         reopen(FakeDisk())
+
+
+def test_the_owner_of_a_log_is_not_read_from_other_files() -> None:
+    disk = FakeDisk()
+    create(disk).close()
+    disk.put(f"{DIR}/.wal", b"data")
+    assert read_metadata(disk, DIR) == METADATA
+
+
+def test_the_error_for_a_missing_log_file_names_its_number() -> None:
+    disk = FakeDisk()
+    filled(disk, 10).close()
+    disk.unlink(f"{DIR}/{segments(disk)[1]}")
+    with pytest.raises(CorruptLog, match=f"{1:016x}, is missing"):
+        reopen(disk)
+
+
+def test_the_mark_of_an_older_installed_snapshot_does_not_bring_back_entries() -> None:
+    disk = FakeDisk()
+    wal = create(disk)
+    save(wal, None, [entry(6), entry(7)], Mark(5, 1, installed=True))
+    assert reopen(disk, after=6).entries == [entry(7)]
