@@ -721,11 +721,12 @@ def test_a_second_member_that_claims_to_lead_in_the_same_term_does_not_set_the_t
     in_simulated_time(scenario())
 
 
-def test_a_follower_does_not_keep_the_time_of_its_wall_clock_when_it_finds_a_leader() -> None:
+def test_neither_a_new_leader_nor_a_forwarded_write_makes_a_follower_assume_a_time() -> None:
     async def scenario() -> None:
         async with Cluster(3) as cluster:
             node = cluster.nodes[1]
             node.receive(Message(MessageType.APP, 1, 2, 1))
+            node.receive(Message(MessageType.PROP, 1, 3, entries=(normal(pack_value([Kind.COMMANDS, 1, []]))(1),)))
             await asyncio.sleep(TICK_SECONDS)
             cluster.wall_ns = 10**15
             assert node.now_ns() == 10**15

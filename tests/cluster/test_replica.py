@@ -37,6 +37,7 @@ from cluster.codec import pack_commands, pack_value, with_prefix
 from cluster.errors import NotCapable, NotEnoughStartedMembers, Stopped
 from cluster.members import membership
 from cluster.members.cluster_version import Version
+from cluster.node import ANNOUNCE_SECONDS
 from cluster.replica import HAND_OVER_SECONDS, LAST_SAVE_SECONDS, PUBLISH_RETRY_SECONDS
 from cluster.storage.snapshot_files import Snapshotter
 from cluster.storage.syncer import InlineSyncer
@@ -583,3 +584,19 @@ def test_a_removal_is_logged_only_once(caplog: pytest.LogCaptureFixture) -> None
 
     in_simulated_time(scenario())
     assert caplog.text.count("was removed") == 1
+
+
+def test_reads_in_quick_succession_do_not_delay_a_new_commit_index() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running(tick_seconds=1.0) as replica:
+            await alone.lead()
+            replica.node.propose(1, alone.ignore)
+            await asyncio.sleep(0.01)
+            index = replica.storage.last_index
+            replica.receive(Message(MessageType.APP_RESP, replica.id, alone.other, 2, index=index))
+            for _ in range(10):
+                replica.node.read_index(alone.ignore)
+                await asyncio.sleep(ANNOUNCE_SECONDS / 2)
+            assert index in [message.commit for message in alone.sent if message.type == MessageType.APP]
+
+    in_simulated_time(scenario())

@@ -78,3 +78,7 @@ def test_a_name_of_another_kind_is_no_host_name() -> None:
 
 def test_a_name_in_a_certificate_may_end_with_a_dot() -> None:
     assert names_host({"subjectAltName": (("DNS", "infra1.example."),)}, "infra1.example")
+
+
+def test_an_empty_name_in_a_certificate_is_not_valid_for_a_url_without_a_host() -> None:
+    assert not names_one_of({"subjectAltName": (("DNS", "."),)}, ["https://"])

@@ -26,6 +26,8 @@ def test_all_secure_cipher_suites_are_enabled_by_default() -> None:
         ("TLS_RSA_WITH_AES_128_GCM_SHA256", "insecure"),
         ("TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256", "insecure"),
         ("tls_ecdhe_rsa_with_aes_256_gcm_sha384", "unexpected"),
+        ("TLS_UNKNOWN", "unexpected"),
+        ("AES_CBC_SHA", "unexpected"),
         ("ALL", "unexpected"),
         ("", "unexpected"),
     ],

@@ -704,3 +704,39 @@ def test_clients_with_certificates_get_no_session_tickets(loop: str, tmp_path: P
             assert not session.has_ticket
 
     run(loop, Tls(authority.tls_config(authority.issue("server"))), test)
+
+
+def test_the_contexts_check_what_the_configuration_asks_for(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    issued = authority.issue("server")
+    strict = load(authority.tls_config(issued))
+    assert (strict.client.check_hostname, strict.server.check_hostname, strict.server.num_tickets) == (True, False, 0)
+    assert strict.server.options & strict.client.options & ssl.OP_NO_RENEGOTIATION
+    lax = Tls(TlsConfig(*issued.files, verify_servers=False))
+    assert lax.listening.num_tickets > 0
+    assert lax.check_server(Mock(**{"getpeercert.return_value": {}})) is None
+
+
+def test_a_file_of_authorities_without_a_certificate_is_an_error_even_if_nothing_is_verified(tmp_path: Path) -> None:
+    (empty := tmp_path / "empty.pem").touch()
+    with pytest.raises(TlsError, match=r"cannot use .*empty\.pem"):
+        load(TlsConfig(*Authority(tmp_path).issue("server").files, str(empty), verify_servers=False))
+
+
+def test_a_missing_file_is_reported_in_plain_words(tmp_path: Path) -> None:
+    with pytest.raises(TlsError, match=r"missing: No such file or directory$"):
+        load(TlsConfig(str(tmp_path / "missing"), str(tmp_path / "missing")))
+
+
+def test_only_a_resumed_session_from_the_second_of_a_change_of_authorities_is_rejected(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    tls = Tls(authority.tls_config(authority.issue("server")))
+    connection = Mock(session=Mock(time=0), **{"getpeercert.return_value": {"subject": ()}})
+    for connection.session_reused, reason in ((False, None), (True, "session from before the authorities changed")):
+        assert tls.check_client(connection) == reason
+
+
+def test_an_accepted_client_is_not_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    tls = Tls(TlsConfig(*Authority(tmp_path).issue("server").files, verify_servers=False))
+    tls.guard(Mock)().connection_made(transport := Mock(**{"get_extra_info.return_value": None}))
+    assert (transport.set_protocol.called, caplog.messages) == (True, [])

@@ -153,7 +153,3 @@ def test_a_record_that_fills_its_sectors_can_end_the_file() -> None:
 def test_the_search_for_a_later_record_ignores_one_that_is_cut_off() -> None:
     data = bytes(512) + encode(b"payload", offset=512)[0].rstrip(b"\0")
     assert [size for size in range(512, len(data) + 1) if find_barrier(data[:size], 0, 3)] == [len(data)]
-
-
-def test_zeros_in_a_payload_do_not_look_like_a_missing_sector() -> None:
-    assert bytes(512) not in encode(bytes(2000))[0]

@@ -4,11 +4,14 @@ never makes a file shorter."""
 
 from __future__ import annotations
 
+import errno
 import functools
 from collections.abc import Iterator
+from unittest.mock import Mock
 
 import pytest
 
+from cluster.storage.failures import StorageFailed
 from cluster.storage.wal import segment
 from cluster.storage.wal.record import CorruptLog, Mark
 from cluster.storage.wal.repair import Metadata, ReplayedLog
@@ -303,3 +306,37 @@ def test_the_copy_of_a_torn_write_survives_a_power_cut() -> None:
     disk.put(path, disk.content(path)[:1536].ljust(len(disk.content(path)), b"\0"))
     open_wal(disk, DIR)
     assert disk.is_durable(f"{path}.torn-512")
+
+
+def test_a_missing_sector_in_the_last_save_before_a_restart_is_an_error_after_the_next_save() -> None:
+    disk, _ = one_segment(1)
+    wal, _ = open_wal(disk, DIR)
+    save(wal, None, [Entry(1, 2)])
+    original = disk.content(path := last_path(disk))
+    assert isinstance(outcome(disk, path, original[:1024] + bytes(512) + original[1536:]), CorruptLog)
+
+
+def test_the_copy_of_a_torn_write_is_closed_and_durable_before_the_write_is_removed() -> None:
+    disk, _ = one_segment(1)
+    path = last_path(disk)
+    disk.put(path, disk.content(path)[:1536].ljust(len(disk.content(path)), b"\0"))
+    disk.fail = lambda call, file: errno.EIO if (call, file) == ("pwrite", path) else None
+    with pytest.raises(StorageFailed):
+        open_wal(disk, DIR)
+    assert (disk.is_durable(f"{path}.torn-512"), disk.open_handles) == (True, 0)
+
+
+def test_a_start_writes_only_the_last_save_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    disk, starts = one_segment(3)
+    monkeypatch.setattr(disk, "pwrite", write := Mock(wraps=disk.pwrite))
+    open_wal(disk, DIR)
+    ((_, data, offset),) = [call.args for call in write.call_args_list]
+    assert (offset // 512, len(data)) == (starts[-1] // 512 + 1, 3 * 512)
+
+
+def test_a_first_file_without_its_head_is_an_error() -> None:
+    disk, _ = one_segment(0)
+    original = disk.content(path := last_path(disk))
+    disk.put(path, (bytes(512) + b"data").ljust(len(original), b"\0"))
+    with pytest.raises(CorruptLog, match="without a record header"):
+        open_wal(disk, DIR)

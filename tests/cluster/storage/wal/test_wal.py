@@ -634,3 +634,62 @@ def test_the_mark_of_an_older_installed_snapshot_does_not_bring_back_entries() -
     wal = create(disk)
     save(wal, None, [entry(6), entry(7)], Mark(5, 1, installed=True))
     assert reopen(disk, after=6).entries == [entry(7)]
+
+
+def test_the_first_file_gets_its_name_only_when_its_head_is_on_disk() -> None:
+    disk = FakeDisk()
+    create(disk)
+    calls = [line.split()[0] for line in disk.log]
+    assert calls[calls.index("rename") - 1] == "fdatasync"
+
+
+def test_a_save_without_sync_is_on_disk_before_the_next_file_begins() -> None:
+    """Otherwise, a power cut could leave a gap between the files."""
+    disk = FakeDisk()
+    wal = filled(disk, 1)
+    save(wal, HardState(1, 2, 1), sync=False)
+    save(wal, None, [entry(2, data=bytes(SEGMENT))])
+    old = f"{DIR}/{segments(disk)[0]}"
+    assert disk.durable(old).startswith(disk.content(old))
+
+
+def test_after_a_failure_each_step_of_a_save_is_refused_without_using_the_disk() -> None:
+    disk = FakeDisk()
+    wal = create(disk)
+    batch = wal.prepare(None, [entry(1)])
+    with pytest.raises(StorageFailed):
+        wal.synced(OSError(errno.EIO, "Input/output error"))
+    calls = disk.calls
+    for step in (lambda: wal.prepare(None, [entry(1)]), lambda: wal.write(batch), wal.sync):
+        with pytest.raises(StorageFailed, match="earlier"):
+            step()
+    assert disk.calls == calls
+
+
+def test_a_new_log_is_not_full_and_only_a_save_within_its_prepared_space_fits() -> None:
+    for segment_bytes, size in ((SEGMENT, SEGMENT), (4 * ROOM_STEP_BYTES, ROOM_STEP_BYTES)):
+        wal = create(FakeDisk(), segment_bytes)
+        assert not wal.full
+        assert [wal.fits(wal.prepare(None, [entry(1, data=b"d" * each)])) for each in (1, size)] == [True, False]
+
+
+def test_a_large_file_gets_its_space_only_a_few_steps_in_advance() -> None:
+    disk = FakeDisk()
+    wal = create(disk, 2 * ROOM_AHEAD_BYTES)
+    for _ in range(10):
+        wal.make_room()
+    assert disk.used == ROOM_AHEAD_BYTES + ROOM_STEP_BYTES
+
+
+def test_the_next_file_gets_no_more_space_than_a_file_needs() -> None:
+    disk = FakeDisk()
+    wal = create(disk)
+    for _ in range(3):
+        wal.make_room()
+    assert disk.used == 2 * ROOM_STEP_BYTES
+
+
+def test_the_present_file_is_never_released() -> None:
+    disk = FakeDisk()
+    filled(disk, 10).release(10, keep=0)
+    assert len(segments(disk)) == 1
