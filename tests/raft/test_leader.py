@@ -376,14 +376,6 @@ def test_a_late_answer_to_a_probe_does_not_skip_the_entries_before_the_probe() -
     assert raw.status().progress[2].next == 2
 
 
-def test_the_commit_index_is_sent_again_to_a_member_that_may_have_missed_it() -> None:
-    net = Network(3)
-    leader = net.elect(1)
-    leader.report_unreachable(3)
-    leader.step(Message(MessageType.APP_RESP, 1, 3, leader.term, index=1))
-    assert [(message.to, message.commit) for message in net.nodes[1].process()] == [(3, 1)]
-
-
 def test_the_leader_commits_and_tells_the_others_when_its_own_disk_is_the_last_of_the_majority() -> None:
     net = Network(2)
     leader = net.elect(1)

@@ -347,3 +347,13 @@ def test_closing_waits_a_limited_time_until_the_data_is_sent() -> None:
         assert clock() - begun == pytest.approx(3)
 
     in_simulated_time(test())
+
+
+def test_an_https_url_is_called_with_tls_for_its_host_and_a_limit_for_the_head() -> None:
+    async def test() -> None:
+        tls, connect = Mock(), AsyncMock(side_effect=ConnectionRefusedError)
+        with pytest.raises(DialError):
+            await Dialler(tls, connect).get("https://two:1", "/members")
+        connect.assert_called_once_with("two", 1, limit=dial.MAX_HEAD_BYTES, ssl=tls.dialling(), server_hostname="two")
+
+    in_simulated_time(test())

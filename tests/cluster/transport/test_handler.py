@@ -18,6 +18,7 @@ from tests.cluster.transport.transport_harness import (
     LOOPS,
     Cluster,
     Member,
+    Scripted,
     answer,
     append,
     extra,
@@ -25,6 +26,7 @@ from tests.cluster.transport.transport_harness import (
     snap,
     snapshot_at,
     stream_head,
+    talk,
     turns,
 )
 from tests.support.certificates import SERVER, Authority
@@ -216,5 +218,19 @@ def test_a_stream_begins_only_with_a_get_request_and_a_refusal_says_why(loop: st
             said = await answer(one.port, stream_head(CLUSTER, 2, 1).replace(b"GET", b"PUT"))
             assert said.startswith(b"HTTP/1.1 400 not a raft stream request\r\n")
             assert said.endswith(b"\r\n\r\nnot a raft stream request")
+
+    run_on(loop, test)
+
+
+def test_the_answer_to_a_stream_request_names_the_new_protocol(loop: str) -> None:
+    """A proxy between the members needs these headers."""
+
+    async def test() -> None:
+        async with Cluster(one := Member(1, connect=Scripted())):
+            one.transport.add_peer(2, ["http://two:1"])
+            reader, writer = await talk(one.port, stream_head(CLUSTER, 2, 1))
+            head = await reader.readuntil(b"\r\n\r\n")
+            writer.transport.abort()
+            assert {b"connection: upgrade", b"upgrade: etcdpy-raft"} <= set(head.lower().splitlines())
 
     run_on(loop, test)

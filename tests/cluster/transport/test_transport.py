@@ -606,3 +606,13 @@ def test_a_member_that_is_no_peer_is_not_connected(loop: str) -> None:
             assert one.transport.active_since(9) is None
 
     run_on(loop, test)
+
+
+def test_a_snapshot_that_was_not_sent_is_logged(loop: str, caplog: pytest.LogCaptureFixture) -> None:
+    async def test() -> None:
+        async with without_sockets(2) as one:
+            one.transport.send([snap(1, 2)])
+            assert await until(lambda: one.snapshots_sent) == [(2, False)]
+
+    run_on(loop, test)
+    assert "snapshot not sent" in caplog.messages
