@@ -114,3 +114,12 @@ def test_a_follower_takes_a_started_and_connected_learner_for_caught_up(monkeypa
     node = FakeNode(Store())
     monkeypatch.setattr(node, "follower_lags", dict)
     assert ClusterService(node, lambda: 1.0).has_caught_up(Member(7, "new", ()))
+
+
+def test_a_member_that_stays_a_learner_votes_after_its_promotion() -> None:
+    node = FakeNode(Store())
+    cluster = ClusterService(node, lambda: 1.0)
+    added = asyncio.run(cluster.add_member(URLS, stays_learner=True))
+    assert [member.id for member in cluster.members if member.stays_learner] == [added.id]
+    asyncio.run(cluster.promote_member(added))
+    assert added.id in node.membership.voters

@@ -13,7 +13,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import psutil
 import pytest
@@ -22,7 +22,10 @@ from dns.resolver import NoNameservers
 import etcdpy.server
 from cluster.members.cluster_version import ProgramTooOld
 from cluster.storage.data_dir import DataDir, DataDirInUse
+from cluster.storage.disk import RealDisk
 from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
+from cluster.storage.wal.repair import Metadata
+from cluster.storage.wal.wal import WAL
 from etcdpy import __version__
 from etcdpy import command_line as command
 from etcdpy.config.config import Config
@@ -301,3 +304,33 @@ def test_sigterm_ends_the_start_of_the_first_process_of_a_container() -> None:
         with subprocess.Popen([*container, sys.executable, "-m", "etcdpy", *flags]) as process, silent.accept()[0]:
             psutil.Process(process.pid).children()[0].terminate()
             assert process.wait() == 128 + signal.SIGTERM
+
+
+def test_the_arguments_come_from_the_process_and_an_answer_has_no_empty_last_line(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(sys, "argv", ["etcdpy", "--version"])
+    assert command.main() == 0
+    assert capsys.readouterr().out.splitlines()[-1]
+
+
+@pytest.mark.plain
+def test_the_caller_chooses_how_members_connect(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(etcdpy.server, "serve", serve := AsyncMock(return_value=0))
+    assert command.main([], connect := Mock()) == 0
+    assert serve.call_args.args[1] is connect
+
+
+@pytest.mark.plain
+def test_a_log_in_its_own_directory_counts_as_existing_data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    WAL.create(RealDisk(), str(tmp_path), Metadata(1, 1)).close()
+    serve_instead(monkeypatch, 0)
+    assert command.main(["--initial-cluster=other=http://127.0.0.1:1", f"--wal-dir={tmp_path}"]) == 0
+
+
+def test_srv_records_are_searched_in_the_local_domains_and_have_no_final_dot(monkeypatch: pytest.MonkeyPatch) -> None:
+    def resolve(name: str, kind: str, search: bool = False) -> list[Mock]:
+        return [Mock(target="a.example.", port=2380)] if search else []
+
+    monkeypatch.setattr("dns.resolver.resolve", resolve)
+    assert command._srv_records("_etcd-server._tcp") == [("a.example", 2380)]

@@ -18,6 +18,7 @@ from etcdpy.monitoring.sources import Sources
 from etcdpy.ports import Peers, open_ports
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put
+from etcdpy.web import figures
 from tests.support.http_fakes import Api, FakeNode, parse_answer, request_bytes, run, running_api
 from tests.support.simulated_time import in_simulated_time
 from tests.support.v3 import result
@@ -132,3 +133,22 @@ def test_the_fast_lane_answers_the_usual_requests_of_both_apis_itself(request_: 
         await port.close()
 
     in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("fast_lane", "path"), [(True, "/v2/keys"), (True, "/version"), (False, "/v2/keys")])
+def test_only_the_fast_lane_answers_without_a_task(fast_lane: bool, path: str) -> None:
+    async def scenario() -> None:
+        async with running_api(fast_lane=fast_lane) as api, api.connected() as (reader, writer):
+            writer.write(request_bytes("GET", path, closes=False))
+            await reader.readuntil(b"\r\n\r\n")
+            assert (len(asyncio.all_tasks()) == 1) == (fast_lane and path == "/v2/keys")
+
+    asyncio.run(scenario())
+
+
+def test_the_page_and_its_figures_for_other_members_are_served() -> None:
+    async def scenario(api: Api) -> None:
+        assert (await api.ask("GET", "/ui/")).status == 200
+        assert (await api.ask_peer("GET", figures.PATH)).status == 200
+
+    run(scenario)

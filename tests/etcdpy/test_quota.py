@@ -18,3 +18,8 @@ def test_a_warning_comes_first(caplog: pytest.LogCaptureFixture) -> None:
 @pytest.mark.parametrize(("used", "more", "fits"), [(0, 999, True), (0, 1000, False), (999, 0, True), (1000, 0, False)])
 def test_the_stores_stay_below_the_limit(used: int, more: int, fits: bool) -> None:
     assert Quota(lambda: used, 1000).has_space(more) == fits
+
+
+def test_the_first_warning_is_at_four_fifths(caplog: pytest.LogCaptureFixture) -> None:
+    assert Quota(lambda: 800, 1000).has_space()
+    assert caplog.messages == ["the store is almost full"]

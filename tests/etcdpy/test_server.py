@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import sys
 from pathlib import Path
 from typing import Any
@@ -11,11 +12,18 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+import raft.rawnode
 from cluster import Replica, open_storage
+from cluster.bootstrap import CannotJoin
+from etcdpy import __version__
 from etcdpy.command_versions import since
+from etcdpy.compiled import is_compiled
 from etcdpy.config.config import Config
 from etcdpy.golang.url import Url
+from etcdpy.monitoring.disk_usage import DiskUsage
+from etcdpy.monitoring.probing import PeerProbes
 from etcdpy.monitoring.sources import Sources
+from etcdpy.pki.expiry import CertificateExpiry
 from etcdpy.process.acceptor import Acceptor
 from etcdpy.process.descriptors import limit_for_clients, limit_for_peers
 from etcdpy.server import Server, serve
@@ -69,10 +77,12 @@ def test_a_member_that_has_ended_has_released_its_port_and_its_directory(
 def test_the_flags_reach_the_replica_and_its_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcdpy.server.Replica", replica := Mock(wraps=Replica))
     monkeypatch.setattr("etcdpy.server.open_storage", storage := Mock(wraps=open_storage))
-    in_process.run(tmp_path, in_process.Cluster.settle, size=1, election_timeout_ms=500, max_wals=2, max_snapshots=3)
+    flags = {"election_timeout_ms": 500, "max_wals": 2, "max_snapshots": 3, "snapshot_count": 77}
+    in_process.run(tmp_path, in_process.Cluster.settle, 1, **flags)
     config, files = replica.call_args.args[-1], storage.call_args.kwargs["config"]
     assert (config.tick_seconds, config.election_ticks, config.request_timeout_seconds) == (0.02, 25, 6.0)
-    assert (config.strict_reconfig, config.since) == (True, since)
+    assert (config.strict_reconfig, config.snapshot_count) == (True, 77)
+    assert (config.since, config.version) == (since, __version__)
     assert (files.segments_kept, files.snapshots_kept) == (2, 3)
 
 
@@ -145,3 +155,46 @@ def test_a_member_that_stops_closes_the_connections_of_all_its_ports(
 
     metrics = Url("http", "127.0.0.1", free_port())
     in_process.run(tmp_path, scenario, size=1, listen_metrics_urls=(metrics,))
+
+
+@pytest.mark.plain
+def test_a_new_member_asks_only_the_others_and_fails_without_them(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("etcdpy.server.fetch_membership", fetch := AsyncMock(side_effect=CannotJoin("refused")))
+    members: dict[str, tuple[str, ...]] = {"default": ("http://own:1",), "other": ("http://a:1", "http://b:1")}
+    config = Config(data_dir=str(tmp_path), initial_cluster=members, initial_cluster_state="existing")
+    assert asyncio.run(serve(config)) == 1
+    assert fetch.call_args.args[:2] == (["http://a:1", "http://b:1"], ("http://own:1",))
+
+
+def test_the_log_tells_the_ids_and_the_name_of_a_started_member(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def scenario(cluster: in_process.Cluster) -> None:
+        node = cluster.members[0].server.node
+        (fields,) = (vars(line)["fields"] for line in caplog.records if line.msg == "member started")
+        assert (fields["member"], fields["cluster"]) == (
+            f"{node.status.member_id:x}",
+            f"{node.membership.cluster_id:x}",
+        )
+        assert (fields["name"], fields["compiled"]) == ("m0", is_compiled(raft.rawnode))
+
+    caplog.set_level(logging.INFO)
+    in_process.run(tmp_path, scenario, size=1)
+
+
+@pytest.mark.plain
+def test_a_member_measures_its_event_loop_and_begins_all_its_checks(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("etcdpy.monitoring.event_loop.EventLoopLag.check", lag := Mock())
+    checks = {kind: AsyncMock() for kind in (CertificateExpiry, DiskUsage, PeerProbes)}
+    for kind, watch in checks.items():
+        monkeypatch.setattr(kind, "watch", watch)
+
+    async def scenario(cluster: in_process.Cluster) -> None:
+        await until(lambda: lag.called, "a measurement")
+        assert [watch.await_count for watch in checks.values()] == [1, 1, 1]
+
+    in_process.run(tmp_path, scenario, size=1)

@@ -57,3 +57,11 @@ def test_the_route_refuses_a_client_without_a_login() -> None:
         assert (await api.ask("POST", "/snapshot")).status == 401
 
     run(scenario)
+
+
+def test_an_unknown_user_gets_none() -> None:
+    assert not allows(Credentials(basic("nobody", "secret").encode()))
+
+
+def test_a_certificate_is_no_login_for_a_user_without_a_password() -> None:
+    assert not allows(Credentials(common_name="robot"))

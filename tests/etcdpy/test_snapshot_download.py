@@ -5,16 +5,25 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+import signal
 from collections.abc import Iterator
+from pathlib import Path
 from unittest.mock import AsyncMock, Mock, call
 
+import psutil
 import pytest
 
+from cluster.codec import unpack_value
 from cluster.errors import RequestTimeout
+from cluster.members.membership import Member, Membership
+from cluster.storage.disk import RealDisk
+from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy.http.wire import Framing, last_chunk
 from etcdpy.snapshot_download import READ_BYTES, SLOWEST_BYTES_PER_SECOND, STALL_SECONDS, SnapshotStream, _pass_on
+from raft.messages import ConfState, Snapshot
 from tests.support.http_fakes import Api, run
 from tests.support.simulated_time import in_simulated_time
+from tests.support.waiting import until
 
 
 def test_a_member_without_a_majority_gives_no_snapshot() -> None:
@@ -87,3 +96,37 @@ def test_a_failed_fork_ends_the_download_with_its_reason(
     monkeypatch.setattr(os, "fork", Mock(side_effect=OSError(errno.ENOMEM, "no memory")))
     assert not asyncio.run(SnapshotStream(lambda: [b"state"], asyncio.Lock(), "").send(Mock(), Framing()))
     assert os.strerror(errno.ENOMEM) in vars(caplog.records[-1])["fields"]["reason"]
+
+
+def test_a_snapshot_has_the_applied_index_the_members_and_the_time(tmp_path: Path) -> None:
+    async def scenario(api: Api) -> None:
+        node = api.node
+        node.membership = Membership(1, [Member(1, "", ()), Member(2, "", (), is_learner=True)])
+        node.status = node.status._replace(term=3, raft_index=9, applied_index=6)
+        (tmp_path / "saved").write_bytes((await api.ask("POST", "/snapshot")).body)
+        reader = SnapshotReader(RealDisk(), str(tmp_path / "saved"))
+        assert b"".join(reader.pieces()) == b"".join(node.state.dump())
+        assert reader.snapshot == Snapshot(6, 3, ConfState((1,), (2,)))
+        assert unpack_value(reader.header)[1] == node.time_ns
+
+    run(scenario)
+
+
+def test_a_client_that_disconnects_leaves_no_child_process_and_no_pipe() -> None:
+    def encode() -> Iterator[bytes]:
+        yield bytes(READ_BYTES)
+        signal.pause()
+
+    async def scenario() -> None:
+        process, client = psutil.Process(), Mock(drained=AsyncMock(side_effect=ConnectionResetError))
+        children, pipes = set(process.children()), open_pipes()
+        with pytest.raises(ConnectionResetError):
+            await SnapshotStream(encode, asyncio.Lock(), "").send(client, Framing())
+        assert set(process.children()) <= children
+        await until(lambda: open_pipes() <= pipes, "a closed pipe")
+
+    asyncio.run(scenario())
+
+
+def open_pipes() -> set[str]:
+    return {file.name for file in map(Path.resolve, Path("/proc/self/fd").iterdir()) if file.name.startswith("pipe:")}

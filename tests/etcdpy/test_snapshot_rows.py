@@ -6,7 +6,7 @@ import gc
 
 import pytest
 
-from etcdpy.snapshot_rows import PIECE_BYTES, collector_off, packed, unpacked
+from etcdpy.snapshot_rows import PIECE_BYTES, SnapshotFormatError, collector_off, expect, packed, unpacked
 
 
 @pytest.mark.parametrize("size", [PIECE_BYTES - 4, PIECE_BYTES - 3, PIECE_BYTES - 2])
@@ -26,3 +26,9 @@ def test_the_garbage_collector_pauses_during_loading(was_on: bool) -> None:
         assert gc.isenabled() == was_on
     finally:
         gc.enable()
+
+
+@pytest.mark.parametrize("values", [[], ["events"]])
+def test_a_missing_marker_is_an_error(values: list[str]) -> None:
+    with pytest.raises(SnapshotFormatError, match="'nodes'"):
+        expect("nodes", iter(values))

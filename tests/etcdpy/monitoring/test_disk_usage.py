@@ -48,3 +48,10 @@ def test_a_file_that_is_deleted_during_a_measurement_does_not_hide_the_others(
         patch.setattr(os, "scandir", lambda directory: contextlib.nullcontext(entries))
         usage.measure()
     assert usage.log_bytes == 7
+
+
+def test_a_folder_has_no_size(tmp_path: Path) -> None:
+    (tmp_path / "lost+found").mkdir()
+    usage = DiskUsage(str(tmp_path), str(tmp_path))
+    usage.measure()
+    assert usage.log_bytes == 0

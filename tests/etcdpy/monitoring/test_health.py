@@ -6,7 +6,7 @@ import pytest
 
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member
-from etcdpy.v3.commands import Alarm
+from etcdpy.v3.commands import Alarm, AlarmKind
 from tests.support.headers import NOSNIFF, TEXT, own_headers
 from tests.support.http_fakes import Api, run
 
@@ -146,5 +146,32 @@ def test_the_metrics_have_the_latest_result_of_a_check_and_count_all_answers() -
         lines = (await api.ask("GET", "/metrics")).body.decode().splitlines()
         assert 'etcd_server_healthcheck{name="linearizable_read",type="readyz"} 1.0' in lines
         assert {"etcd_server_health_success 1.0", "etcd_server_health_failures 3.0"} <= set(lines)
+
+    run(scenario)
+
+
+def test_only_an_alarm_of_corruption_makes_a_member_not_ready() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.propose(Alarm(True, 1, AlarmKind.NOSPACE), lambda result: None)
+        assert (await api.ask("GET", "/readyz")).status == 200
+        api.node.propose(Alarm(True, 1, AlarmKind.CORRUPT), lambda result: None)
+        answer = await api.ask("GET", "/readyz/data_corruption")
+        assert (answer.status, answer.body) == (503, b"[-]data_corruption failed: alarm activated: CORRUPT\n\n")
+        lines = (await api.ask("GET", "/metrics")).body.decode().splitlines()
+        for status in ("success", "error"):
+            assert (
+                f'etcd_server_healthchecks_total{{name="data_corruption",status="{status}",type="readyz"}} 1.0' in lines
+            )
+
+    run(scenario)
+
+
+def test_a_member_that_is_not_in_its_own_list_is_no_learner() -> None:
+    """It was just removed, or it has joined and lacks the entry that added it."""
+
+    async def scenario(api: Api) -> None:
+        api.node.status = api.node.status._replace(member_id=1)
+        assert (await api.ask("GET", "/readyz/non_learner")).status == 200
+        assert "etcd_server_is_learner 0.0" in (await api.ask("GET", "/metrics")).body.decode().splitlines()
 
     run(scenario)

@@ -8,6 +8,7 @@ import pytest
 
 from cluster.members.membership import Membership
 from etcdpy.cluster_service import ClusterService
+from etcdpy.monitoring.event_loop import EventLoopLag
 from etcdpy.monitoring.metrics import MemberMetrics
 from etcdpy.monitoring.sources import Sources
 from etcdpy.v2.store.store import Store
@@ -82,3 +83,14 @@ def test_a_member_shows_whether_it_is_a_learner(is_learner: bool) -> None:
     node = FakeNode(Store())
     node.membership = Membership(1, [node.membership.members[0]._replace(is_learner=is_learner)])
     assert values(node, Sources())["etcd_server_is_learner"] == is_learner
+
+
+def test_the_lag_of_the_event_loop_and_the_expiry_of_each_certificate_are_shown() -> None:
+    sources = Sources(certificates=lambda: {"a.pem": 10.0, "b.pem": 20.0})
+    sources.event_loop = EventLoopLag(1.0, iter((0.0, 0.0, 1.125)).__next__)
+    for _ in range(2):
+        sources.event_loop.check()
+    families = MemberMetrics(ClusterService(FakeNode(Store()), lambda: 1.0), sources).collect()
+    shown = {family.name: [(sample.labels, sample.value) for sample in family.samples] for family in families}
+    assert shown["etcdpy_event_loop_lag_seconds"] == [({}, 0.125)]
+    assert shown["etcdpy_certificate_expiry_timestamp_seconds"] == [({"file": "a.pem"}, 10), ({"file": "b.pem"}, 20)]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import logging
+import resource
+import sys
 
 import pytest
 
@@ -34,7 +36,8 @@ def test_metrics() -> None:
             'etcdpy_cluster_version{version="0.2.0"} 1.0',
         ):
             assert line in lines
-        assert any(line.startswith("process_resident_memory_bytes ") for line in lines)
+        for name in ("process_resident_memory_bytes ", "python_gc_collections_total{"):
+            assert any(line.startswith(name) for line in lines)
         assert (await api.ask("POST", "/metrics")).status == 200
 
     run(scenario)
@@ -61,6 +64,8 @@ def test_debug_vars() -> None:
         ("[]", 400, "Invalid json body"),
         ('{"Level":1}', 400, "Invalid json body"),
         ('{"Level":"info"', 400, "Invalid json body"),
+        ("null", 400, "Invalid log level "),
+        ('{"Level":"nope","level":null}', 400, "Invalid log level nope"),
         ("{}", 400, "Invalid log level "),
         ('{"Level":"nope"}', 400, "Invalid log level nope"),
         ('{"Level":"info","level":"nope"}', 400, "Invalid log level nope"),
@@ -90,5 +95,17 @@ def test_a_member_that_has_applied_nothing_yet() -> None:
         assert json.loads((await api.ask("GET", "/version")).body)["etcdcluster"] == "not_decided"
         shown = json.loads((await api.ask("GET", "/debug/vars")).body)["raft.status"]
         assert (shown["commit"], shown["applied"]) == (4, 0)
+
+    run(scenario)
+
+
+def test_debug_vars_have_hexadecimal_ids_and_the_settings_of_the_process() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.status = api.node.status._replace(member_id=0xAB, lead=0xCD, raft_index=5)
+        assert json.loads((await api.ask("GET", "/debug/vars")).body) == {
+            "cmdline": sys.argv,
+            "file_descriptor_limit": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
+            "raft.status": {"id": "ab", "term": 2, "commit": 5, "lead": "cd", "applied": 4},
+        }
 
     run(scenario)

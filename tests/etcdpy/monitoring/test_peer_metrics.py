@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from cluster.members.membership import Member, Membership
 from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
@@ -29,4 +31,22 @@ def test_a_connected_member_and_one_that_never_was() -> None:
         "etcdpy_follower_lag_entries": [3],
         "etcdpy_clock_difference_seconds": [-1.5],
         "etcd_server_heartbeat_send_failures": [11],
+    }
+
+
+def test_the_labels_are_those_of_etcd_with_hexadecimal_ids(monkeypatch: pytest.MonkeyPatch) -> None:
+    node, probes = FakeNode(Store()), PeerProbes()
+    node.membership = Membership(1, [*node.membership.members, Member(0xAB, "", ())])
+    monkeypatch.setattr(node, "follower_lags", lambda: {0xAB: 3})
+    probes.clock_differences[0xAB] = 0.0
+    families = PeerMetrics(ClusterService(node, lambda: 1.0), TransportStats(), probes).collect()
+    assert {family.name: family.samples[-1].labels for family in families} == {
+        "etcd_network_active_peers": {"Local": "2e1259d415f2a040", "Remote": "ab"},
+        "etcd_network_peer_sent_bytes": {"To": "ab"},
+        "etcd_network_peer_received_bytes": {"From": "ab"},
+        "etcd_network_peer_sent_failures": {"To": "ab"},
+        "etcd_network_peer_round_trip_time_seconds": {"To": "ab"},
+        "etcdpy_follower_lag_entries": {"member": "ab"},
+        "etcdpy_clock_difference_seconds": {"member": "ab"},
+        "etcd_server_heartbeat_send_failures": {},
     }

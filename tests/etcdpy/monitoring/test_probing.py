@@ -10,7 +10,7 @@ import pytest
 
 from cluster.transport.dial import Answer, DialError
 from etcdpy.cluster_service import ClusterService
-from etcdpy.monitoring.probing import PATH, PROBE_SECONDS, PeerProbes
+from etcdpy.monitoring.probing import FIRST_PROBE_SECONDS, PATH, PROBE_SECONDS, PeerProbes
 from etcdpy.v2.store.store import Store
 from tests.support.http_fakes import Api, FakeNode, run
 from tests.support.simulated_time import in_simulated_time
@@ -100,3 +100,20 @@ def test_probing_goes_on_after_a_strange_answer(body: bytes) -> None:
         assert list(probes.clock_differences) == [other.id]
 
     in_simulated_time(scenario())
+
+
+def test_the_first_probe_gives_the_other_members_time_to_start() -> None:
+    times: list[float] = []
+
+    async def ask(url: str, path: str) -> Answer:
+        times.append(asyncio.get_running_loop().time())
+        return answer(NOW, seconds=0.5)
+
+    async def scenario() -> None:
+        cluster = ClusterService(FakeNode(Store()), lambda: NOW)
+        await cluster.add_member(["http://up:1"])
+        await asyncio.wait_for(PeerProbes().watch(cluster, ask), 2 * PROBE_SECONDS)
+
+    with pytest.raises(TimeoutError):
+        in_simulated_time(scenario())
+    assert times == [FIRST_PROBE_SECONDS, FIRST_PROBE_SECONDS + PROBE_SECONDS]

@@ -9,14 +9,16 @@ import fcntl
 import gc
 import os
 import socket
+import struct
 from collections.abc import Awaitable, Callable
 from typing import cast
+from unittest.mock import AsyncMock, Mock
 from weakref import WeakSet
 
 import pytest
 import uvloop
 
-from cluster.tls.contexts import HANDSHAKE_SECONDS, Tls, TlsConfig
+from cluster.tls.contexts import HANDSHAKE_SECONDS, SHUTDOWN_SECONDS, Tls, TlsConfig
 from etcdpy.golang.url import Url
 from etcdpy.pki.certificates import Period, self_signed
 from etcdpy.pki.files import PairFiles, write_pair
@@ -283,3 +285,60 @@ def test_a_port_for_https_serves_no_plain_http_and_forgets_the_failed_handshake(
             await until(lambda: are_freed(tasks), "freed tasks")
 
     uvloop.run(scenario())
+
+
+def test_a_port_for_https_does_not_answer_plain_text(certificate: Tls) -> None:
+    async def scenario() -> None:
+        accepting, address = Acceptor(), ("127.0.0.1", free_port())
+        await accepting.listen(Url("https", *address), Echo, certificate, limit_for_clients())
+        await accepting.start()
+        with contextlib.closing(accepting), socket.create_connection(address) as client:
+            client.setblocking(False)
+            assert not await is_served(client)
+
+    uvloop.run(scenario())
+
+
+def test_tls_has_a_timeout_for_its_beginning_and_its_end(certificate: Tls, monkeypatch: pytest.MonkeyPatch) -> None:
+    connect = AsyncMock(side_effect=lambda protocol, client, **options: client.close())
+    monkeypatch.setattr(uvloop.Loop, "connect_accepted_socket", connect)
+
+    async def scenario(clients: Clients) -> None:
+        (await clients()).send(TLS_HANDSHAKE)
+        options = (await until(lambda: connect.call_args, "a handshake")).kwargs
+        assert options["ssl_handshake_timeout"] == HANDSHAKE_SECONDS
+        assert options["ssl_shutdown_timeout"] == SHUTDOWN_SECONDS
+
+    run(certificate, scenario)
+
+
+def test_clients_that_reset_their_connections_or_are_refused_cause_no_error(
+    tls: Tls | None, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def reset(connect: Clients) -> None:
+        with socket.create_connection((await connect()).getpeername()) as client:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        later = await connect()
+        assert await is_served(later)
+        later.shutdown(socket.SHUT_WR)
+        assert await is_closed(later)
+
+    async def refused(connect: Clients) -> None:
+        assert await is_closed(await connect())
+
+    run(tls, reset)
+    run(tls, refused, descriptors=1)
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize(
+    ("families", "chosen"), [((socket.AF_INET6, socket.AF_INET), socket.AF_INET), ((socket.AF_INET6,), socket.AF_INET6)]
+)
+def test_a_name_means_its_address_of_ipv4_if_it_has_one(
+    families: tuple[int, ...], chosen: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    found = [(family, socket.SOCK_STREAM, 0, "", f"address {family}") for family in families]
+    monkeypatch.setattr(socket, "getaddrinfo", Mock(return_value=found))
+    monkeypatch.setattr(socket, "create_server", create := Mock())
+    asyncio.run(Acceptor().listen(Url("http", "etcd.example", 1), Echo, None, limit_for_clients()))
+    assert (create.call_args.args, create.call_args.kwargs["family"]) == ((f"address {chosen}",), chosen)

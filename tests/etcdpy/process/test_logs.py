@@ -20,6 +20,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpy.process.logs import JsonFormatter, TextFormatter, ThreadHandler, configure, escape
+from etcdpy.testing.cluster import eventually
 
 ANYTHING = st.text(st.characters(codec=None, categories=None), max_size=60)
 PIPE_SECONDS = 10.0
@@ -344,3 +345,11 @@ def test_only_the_reset_of_an_abandoned_handshake_is_left_out_of_the_log() -> No
 
 def test_a_field_of_any_type_can_be_in_a_line_of_json() -> None:
     assert json.loads(JsonFormatter().format(make_record("opened", file=Path("/a"))))["file"] == "/a"
+
+
+def test_a_line_about_a_mistake_in_a_log_call_names_its_place(tmp_path: Path) -> None:
+    with (tmp_path / "log").open("wb") as file, contextlib.closing(ThreadHandler(file.fileno())) as handler:
+        handler.setFormatter(JsonFormatter())
+        handler.handle(logging.makeLogRecord({"msg": "%d", "args": ("x",), "pathname": "node.py", "lineno": 7}))
+        line = json.loads(eventually((tmp_path / "log").read_text, "a line"))
+    assert (line["level"], line["logger"], line["line"]) == ("error", "etcdpy.process.logs", "node.py:7")

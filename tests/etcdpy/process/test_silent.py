@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from unittest.mock import Mock, call
 
+import pytest
+
 from etcdpy.process.silent import SILENT_SECONDS, FirstByte, SilentConnections
 from tests.support.simulated_time import in_simulated_time
 
@@ -46,5 +48,25 @@ def test_the_next_protocol_gets_the_connection_with_its_first_bytes() -> None:
         connection.data_received(b"GET")
         transport.set_protocol.assert_called_once_with(protocol)
         assert protocol.mock_calls == [call.connection_made(transport), call.data_received(b"GET")]
+
+    in_simulated_time(scenario())
+
+
+def test_one_connection_more_than_the_limit_closes_the_oldest() -> None:
+    async def scenario() -> None:
+        silent, connections = SilentConnections(2), [Mock() for _ in range(3)]
+        for connection in connections:
+            silent.add(connection, connection.close)
+        assert [connection.close.called for connection in connections] == [True, False, False]
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("descriptor", "is_refused"), [(99, False), (100, True)])
+def test_a_descriptor_must_be_below_the_limit(descriptor: int, is_refused: bool) -> None:
+    async def scenario() -> None:
+        transport = Mock(get_extra_info={"socket": Mock(fileno=lambda: descriptor)}.get)
+        FirstByte(asyncio.Protocol, SilentConnections(2), descriptors=100).connection_made(transport)
+        assert transport.abort.called == is_refused
 
     in_simulated_time(scenario())
