@@ -11,6 +11,7 @@ from unittest.mock import Mock
 import psutil
 import pytest
 
+from cluster.errors import RequestTimeout
 from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
 from etcdpy.config.config import Config
@@ -152,3 +153,19 @@ def test_the_page_and_its_figures_for_other_members_are_served() -> None:
         assert (await api.ask_peer("GET", figures.PATH)).status == 200
 
     run(scenario)
+
+
+@pytest.mark.parametrize(("cors", "allowed"), [("*", "*"), ("http://a.example", None)])
+def test_both_lanes_send_the_cors_headers_only_if_every_origin_is_allowed(cors: str, allowed: str | None) -> None:
+    async def scenario(api: Api) -> None:
+        assert (await api.ask("GET", "/v2/keys")).header("Access-Control-Allow-Origin") == allowed
+
+    run(scenario, cors=frozenset([cors]))
+
+
+def test_a_certificate_also_makes_a_change_of_users_wait_for_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its client may just have enabled authentication through another member."""
+    node = FakeNode(Store())
+    monkeypatch.setattr(node, "read_index", lambda done: done(RequestTimeout()))
+    request = request_bytes("DELETE", "/v2/auth/roles/app", closes=False)
+    assert statuses(node, request, {"peercert": ROOT_CERTIFICATE}, client_cert_auth=True) == {500}

@@ -13,6 +13,7 @@ import pytest
 from cluster.errors import RequestTimeout, RequestTimeoutLeaderFailure
 from etcdpy.http import connection
 from etcdpy.http.app import Mux, Route
+from etcdpy.http.responses import message_response
 from etcdpy.v2.store.event import Event
 from tests.support.headers import CLUSTER, CORS, JSON, NOSNIFF, TEXT, own_headers
 from tests.support.http_fakes import FORM, Api, parse_answer, request_bytes, run
@@ -591,3 +592,34 @@ def test_no_web_page_may_read_the_answers_of_a_secret_route() -> None:
         assert (await api.ask("OPTIONS", "/snapshot")).header("Access-Control-Allow-Origin") is None
 
     run(scenario, cors=frozenset("*"))
+
+
+@pytest.mark.parametrize(
+    ("head", "status"),
+    [
+        ("GET * HTTP/1.1\r\nHost: h", 400),
+        ("GET /v2/keys/a?wait=true&waitIndex=1 HTTP/1.1\r\nHost: h\r\nConnection: close", 200),
+    ],
+    ids=["a star", "a watch with Connection: close"],
+)
+def test_no_request_follows_one_that_ends_its_connection(head: str, status: int) -> None:
+    async def scenario(api: Api) -> None:
+        api.store.set("/a", "1", False, None, False, 0)
+        data = await api.raw(f"{head}\r\n\r\n".encode())
+        assert data.startswith(b"HTTP/1.1 %d" % status)
+        assert b"\r\nConnection: close\r\n" in data
+
+    run(scenario)
+
+
+def test_the_peer_port_has_no_answer_for_the_questions_of_browsers() -> None:
+    async def scenario(api: Api) -> None:
+        assert (await api.ask_peer("OPTIONS", "/members")).status == 405
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("length", [200, 201])
+def test_a_message_is_cut_only_above_200_characters(length: int) -> None:
+    message = json.loads(message_response(400, "a" * length).body)["message"]
+    assert message == ("a" * 200 if length == 200 else "a" * 100 + "...")

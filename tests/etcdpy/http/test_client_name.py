@@ -8,10 +8,11 @@ import ssl
 from pathlib import Path
 from typing import cast
 
+import pytest
 import uvloop
 
 from cluster.tls.contexts import Tls, TlsConfig
-from etcdpy.http.client_name import common_name_of
+from etcdpy.http.client_name import common_name_of, is_plain_loopback
 from etcdpy.pki.certificates import Kind, Period, issue, make_authority
 from etcdpy.pki.files import PairFiles, write_pair
 
@@ -58,3 +59,19 @@ def test_the_common_name_of_a_verified_certificate(tmp_path: Path) -> None:
 def test_a_connection_without_a_certificate_has_no_common_name() -> None:
     assert common_name_of(None) is None
     assert common_name_of(asyncio.Transport()) is None
+
+
+@pytest.mark.parametrize(
+    ("connection", "expected"),
+    [
+        ({"sockname": ("127.0.0.1", 1)}, True),
+        ({"sockname": ("127.0.0.1", 1), "sslcontext": object()}, False),
+        ({"sockname": ("10.0.0.1", 1)}, False),
+    ],
+)
+def test_plain_loopback_is_a_local_address_without_tls(connection: dict[str, object], expected: bool) -> None:
+    assert is_plain_loopback(asyncio.Transport(connection)) == expected
+
+
+def test_a_certificate_without_a_common_name_gives_none() -> None:
+    assert common_name_of(asyncio.Transport({"peercert": {"subject": ((("organizationName", "a"),),)}})) is None

@@ -8,6 +8,7 @@ import gc
 import gzip
 import weakref
 from collections.abc import Callable, Iterator
+from typing import cast
 from unittest.mock import Mock
 
 import pytest
@@ -20,6 +21,7 @@ from etcdpy.http.connection import (
     BODY_BYTES_PER_SECOND,
     BODY_GRACE_SECONDS,
     HEAD_SECONDS,
+    IDLE_SECONDS,
     MAX_READ_AHEAD_BYTES,
     Exchange,
     Sent,
@@ -413,5 +415,81 @@ def test_a_long_request_line_is_read_to_its_end() -> None:
         with connected() as (send, transport):
             send(b"GET /?" + b"a" * 2 * MAX_READ_AHEAD_BYTES)
             transport.pause_reading.assert_not_called()
+
+    in_simulated_time(scenario())
+
+
+def test_an_idle_connection_is_closed_after_its_time() -> None:
+    async def scenario() -> None:
+        with connected() as (send, transport):
+            send(request_bytes("GET", "/", closes=False))
+            await asyncio.sleep(IDLE_SECONDS - 2)
+            assert not transport.close.called
+            await asyncio.sleep(4)
+            assert transport.close.called
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(
+    ("head", "status", "stays_open"),
+    [
+        ("GET / HTTP/1.1\r\nHost: a\r\nHost: b", 400, False),
+        ("GET / HTTP/1.1", 400, False),
+        ("PUT / HTTP/1.0\r\nExpect: 100-continue", 417, False),
+        ("OPTIONS * HTTP/1.1\r\nHost: a\r\nExpect: 100-continue", 200, True),
+    ],
+    ids=["two hosts", "no host", "an expectation in HTTP/1.0", "an expectation without a body"],
+)
+def test_unusual_heads_get_the_answers_of_go(head: str, status: int, stays_open: bool) -> None:
+    async def scenario() -> None:
+        with connected() as (send, transport):
+            send(f"{head}\r\n\r\n".encode())
+            await asyncio.sleep(1)
+            assert (statuses(transport), not transport.close.called) == ([status], stays_open)
+
+    in_simulated_time(scenario())
+
+
+def test_nothing_is_written_to_a_closing_connection() -> None:
+    """uvloop would raise an error, perhaps while an event is applied."""
+
+    async def scenario() -> None:
+        with connected() as (send, transport):
+            transport.is_closing = lambda: True
+            send(request_bytes("GET", "/"))
+            await asyncio.sleep(1)
+            transport.write.assert_not_called()
+
+    in_simulated_time(scenario())
+
+
+def test_a_client_with_few_requests_ahead_need_not_wait() -> None:
+    async def scenario() -> None:
+        with connected() as (send, transport):
+            send(request_bytes("GET", "/", closes=False) * 3)
+            await asyncio.sleep(1)
+            assert (statuses(transport), transport.pause_reading.called) == ([200] * 3, False)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("is_stream", "stays_open"), [(False, True), (True, False)])
+def test_a_client_that_sends_no_more_may_wait_for_a_response_but_not_for_a_stream(
+    is_stream: bool, stays_open: bool
+) -> None:
+    async def answer(request: web.BaseRequest) -> web.StreamResponse:
+        if is_stream:
+            Exchange(request).stream_begins()
+        await asyncio.sleep(2)
+        return Sent(keep_alive=False)
+
+    async def scenario() -> None:
+        connection = Server(answer, waiting_bytes.WaitingBytes())()
+        connection.connection_made(Mock(spec=asyncio.Transport, get_extra_info={}.get))
+        connection.data_received(request_bytes("GET", "/"))
+        await asyncio.sleep(1)
+        assert bool(cast(asyncio.Protocol, connection).eof_received()) == stays_open
+        connection.connection_lost(None)
 
     in_simulated_time(scenario())

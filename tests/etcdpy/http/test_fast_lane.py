@@ -7,15 +7,18 @@ from collections.abc import Callable
 from typing import Any
 from unittest.mock import Mock
 
+import httptools
 import pytest
 
 from etcdpy.http.fast_lane import (
     BODY_SECONDS,
+    MANY_POLLS,
     MAX_BUFFERED_BYTES,
     MAX_REMEMBERED,
     MAX_REMEMBERED_BYTES,
     MAX_REMEMBERED_OWN,
     MAX_TURN_BYTES,
+    STALL_SECONDS,
     Answer,
     FastLane,
     Lane,
@@ -838,3 +841,105 @@ def test_any_host_name_is_simple_on_an_address_that_is_not_loopback() -> None:
         assert (len(bench.keys.asked), bench.slow) == (1, [])
 
     in_loop(test)
+
+
+def begin_poll(bench: Bench) -> Callable[[bytes, bool], None]:
+    """Answers the waiting request with a long poll. Returns the function that ends it."""
+    bench.keys.replies.pop()(poll := Mock(LongPoll, headers=""))
+    finish: Callable[[bytes, bool], None] = poll.wait.call_args.args[1]
+    return finish
+
+
+@pytest.mark.parametrize("login", ["", "Authorization: Basic eDp5\r\n"])
+def test_known_headers_are_not_parsed_again(login: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(httptools, "HttpRequestParser", parser := Mock(wraps=httptools.HttpRequestParser))
+    in_loop(lambda bench: bench.receive(b"".join(get(f"/v2/keys/{key}", f"Host: h\r\n{login}") for key in "abc")))
+    parser.assert_called_once()
+
+
+@pytest.mark.parametrize(
+    ("polls", "answers", "is_shared"),
+    [(MANY_POLLS, MANY_POLLS, True), (MANY_POLLS - 1, MANY_POLLS, False), (MANY_POLLS, MANY_POLLS - 1, False)],
+)
+def test_two_threads_send_only_the_answers_of_many_long_polls(
+    polls: int, answers: int, is_shared: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("etcdpy.http.fast_lane.write_all", write_all := Mock())
+
+    def test(bench: Bench) -> None:
+        for _ in range(polls):
+            bench.lane.close_soon(Mock(LongPoll))
+        bench.receive(get() * (1 + answers))  # the first answer of a turn does not wait
+        assert (len(bench.written), write_all.called) == (1 if is_shared else 1 + answers, is_shared)
+
+    in_loop(test)
+
+
+def test_a_client_that_sends_no_more_does_not_wait_for_its_long_poll() -> None:
+    def test(bench: Bench) -> None:
+        bench.keys.answer = None
+        bench.receive(get())
+        begin_poll(bench)
+        assert not bench.connection.eof_received()
+
+    in_loop(test)
+
+
+def test_the_end_of_a_long_poll_is_not_written_to_a_closing_connection() -> None:
+    def test(bench: Bench) -> None:
+        bench.keys.answer = None
+        bench.receive(get())
+        finish = begin_poll(bench)
+        bench.transport.abort()
+        finish(b"event", True)
+        assert b"event" not in bench.written
+
+    in_loop(test)
+
+
+def test_requests_behind_a_short_wait_do_not_count_as_waiting_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.http.waiting_bytes.MAX_WAITING_BYTES", 0)
+
+    def test(bench: Bench) -> None:
+        bench.keys.answer = None
+        for _ in range(2):
+            bench.receive(get())
+        assert not bench.transport.aborted
+
+    in_loop(test)
+
+
+def test_a_client_that_must_wait_is_paused_only_once() -> None:
+    def test(bench: Bench) -> None:
+        bench.connection.pause_writing()
+        bench.receive(put("v" * (MAX_BUFFERED_BYTES // 8)) * 8)
+        bench.receive(get())
+        assert not bench.transport.reading
+
+    in_loop(test)
+
+
+def test_a_connection_that_was_passed_on_has_no_deadline_here() -> None:
+    async def scenario() -> None:
+        bench = Bench()
+        bench.receive(put()[:-1])
+        bench.keys.needs_task = True
+        bench.receive(put()[-1:])
+        await asyncio.sleep(2 * BODY_SECONDS)
+        assert [slow.received for slow in bench.slow] == [put()]
+
+    in_simulated_time(scenario())
+
+
+def test_a_client_that_reads_nothing_gets_the_time_for_reading_and_not_that_for_a_body() -> None:
+    async def scenario() -> None:
+        bench = Bench()
+        bench.receive(put()[:-1])
+        bench.connection.pause_writing()
+        await asyncio.sleep(2 * BODY_SECONDS)
+        bench.connection.resume_writing()
+        bench.receive(put()[-1:])
+        await asyncio.sleep(2 * STALL_SECONDS)
+        assert (len(bench.written), bench.slow, bench.transport.aborted) == (1, [], False)
+
+    in_simulated_time(scenario())

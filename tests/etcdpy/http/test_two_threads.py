@@ -142,3 +142,16 @@ def test_the_transport_gets_the_data_that_its_socket_refuses() -> None:
         )
         write_all([(Output(transport), b"data")])
     transport.write.assert_called_once_with(b"data")
+
+
+def test_a_plain_socket_is_written_directly_and_other_connections_through_their_transports() -> None:
+    own, other = socket.socketpair()
+    with own, other:
+        plain, secure = (
+            Mock(asyncio.Transport, get_extra_info=extra.get, is_closing=bool, get_write_buffer_size=int)
+            for extra in ({"socket": own}, {"socket": own, "sslcontext": Mock()})
+        )
+        write_all([(Output(plain), b"plain"), (Output(secure), b"secret")])
+        assert other.recv(100, socket.MSG_DONTWAIT) == b"plain"
+    plain.write.assert_not_called()
+    secure.write.assert_called_once_with(b"secret")

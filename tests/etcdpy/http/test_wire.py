@@ -81,3 +81,15 @@ def test_the_date_header_is_created_once_a_second() -> None:
     assert date() is first
     now += 0.1
     assert date() == DATE.replace(":55", ":56")
+
+
+@pytest.mark.parametrize(("version", "keep_alive", "headers"), [(1, False, ["Connection: close"]), (0, True, [])])
+def test_a_stream_announces_its_end_and_never_promises_keep_alive_in_http_1_0(
+    version: int, keep_alive: bool, headers: list[str]
+) -> None:
+    lines = wire.encode_stream_head(200, "", DATE, Framing(version, keep_alive)).decode().split("\r\n")
+    assert [line for line in lines if line.startswith("Connection")] == headers
+
+
+def test_a_head_without_its_long_body_keeps_a_connection_of_http_1_0() -> None:
+    assert not wire.ends_with_connection(10_000, Framing(0, head_only=True))

@@ -6,13 +6,14 @@ import asyncio
 import base64
 from collections.abc import Callable, Coroutine
 from typing import Any
+from unittest.mock import AsyncMock
 from weakref import WeakSet
 
 import bcrypt
 import pytest
 
 from etcdpy.login.credentials import Credentials, parse_basic
-from etcdpy.login.passwords import Passwords
+from etcdpy.login.passwords import Busy, Passwords
 from etcdpy.login.rate_limit import MAX_BUCKETS, PER_ADDRESS, PER_USER_AND_ADDRESS, RateLimit
 from etcdpy.login.verifier import UNKNOWN, Verifier
 from etcdpy.login.waiting_line import MAX_WAITING_SECONDS
@@ -304,3 +305,14 @@ def test_the_digest_of_a_password_is_useless_in_another_process() -> None:
 
 def test_credentials_with_characters_outside_of_base64_are_invalid() -> None:
     assert (parse_basic(b"Basic YTpi") is None, parse_basic(b"Basic YT!!!!pi") is None) == (False, True)
+
+
+def test_a_login_that_finds_no_free_place_is_in_the_log(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def scenario(bench: Bench) -> None:
+        monkeypatch.setattr(bench.passwords, "is_right", AsyncMock(side_effect=Busy))
+        assert await bench.ask("alice", "right") is None
+
+    run(scenario)
+    assert caplog.messages == ["login refused: too many logins are waiting"]

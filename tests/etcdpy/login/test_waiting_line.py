@@ -46,3 +46,15 @@ def test_a_login_that_gets_no_attempt_is_refused_after_its_time() -> None:
         assert now() >= MAX_WAITING_SECONDS
 
     in_simulated_time(scenario())
+
+
+def test_a_line_sleeps_until_the_next_attempt_is_allowed() -> None:
+    async def scenario() -> None:
+        limit, sleep = RateLimit(asyncio.get_running_loop().time), Mock(wraps=asyncio.sleep)
+        while limit.take("alice", "1.1.1.1"):
+            pass
+        pause = limit.seconds_until("alice", "1.1.1.1")
+        assert await WaitingLine(limit, sleep).admit("alice", "1.1.1.1")
+        sleep.assert_called_once_with(pause)
+
+    in_simulated_time(scenario())

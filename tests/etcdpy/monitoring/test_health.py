@@ -175,3 +175,14 @@ def test_a_member_that_is_not_in_its_own_list_is_no_learner() -> None:
         assert "etcd_server_is_learner 0.0" in (await api.ask("GET", "/metrics")).body.decode().splitlines()
 
     run(scenario)
+
+
+def test_an_excluded_alarm_does_not_count() -> None:
+    async def scenario(api: Api) -> None:
+        api.node.propose(Alarm(True, 1, AlarmKind.NOSPACE), lambda result: None)
+        assert [(await api.ask("GET", f"/health?exclude={name}")).status for name in ("NOSPACE", "CORRUPT")] == [
+            200,
+            503,
+        ]
+
+    run(scenario)

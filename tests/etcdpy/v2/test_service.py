@@ -168,3 +168,12 @@ def test_a_listing_without_quorum_does_not_wait_for_the_cluster() -> None:
     results = list[Any]()
     Service(Rounds(store := Store()), store).read(Get("/", True, False, False), results.append)
     assert len(results) == 1
+
+
+def test_readers_of_a_missing_directory_all_get_its_error() -> None:
+    node = Rounds(store := Store())
+    service, results = Service(node, store), list[Any]()
+    for _ in range(2):
+        service.read(Get("/no", True, True, True), results.append)
+    node.answer()
+    assert results == [EtcdError(100, "/no", 0)] * 2

@@ -101,3 +101,16 @@ def test_users_can_be_changed(service: Service) -> None:
 def test_deleted_keys_make_room(service: Service) -> None:
     write(service, Delete("/b", False, False))
     assert isinstance(write(service, Set("/c", "", False, None, False)), Event)
+
+
+def test_errors_are_equal_only_with_the_same_code_cause_and_index() -> None:
+    """The other tests compare them."""
+    assert EtcdError(100, "/a", 1) == EtcdError(100, "/a", 1)
+    assert EtcdError(100, "/a", 1) not in (EtcdError(101, "/a", 1), EtcdError(100, "/b", 1), EtcdError(100, "/a", 2))
+
+
+def test_the_text_of_an_error_has_its_cause_if_there_is_one() -> None:
+    assert [str(EtcdError(100, cause, 1)) for cause in ("/a", "")] == [
+        "100: Key not found (/a) [1]",
+        "100: Key not found [1]",
+    ]

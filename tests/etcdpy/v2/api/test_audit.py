@@ -150,3 +150,18 @@ def test_a_change_is_in_the_log_even_if_its_client_does_not_wait(tmp_path: Path)
             await until(lambda: changes(path), "the line")
 
     asyncio.run(scenario())
+
+
+def test_an_invalid_change_and_one_with_a_wrong_password_are_refused_without_a_user(tmp_path: Path) -> None:
+    path = tmp_path / "audit"
+
+    async def scenario() -> None:
+        async with running_api(audit_log=str(path)) as api:
+            await put_user(api, "root")
+            assert (await api.ask("PUT", "/v2/auth/roles/app", "{")).status == 400
+            api.node.machine.auth.enable(guest_is_open=True)
+            for target in ("/v2/auth/roles/app", "/v2/keys/a"):
+                assert (await api.ask("DELETE", target, headers=basic("nobody"))).status == 401
+
+    asyncio.run(scenario())
+    assert [change[:2] for change in changes(path)[1:]] == [("", "refused")] * 3

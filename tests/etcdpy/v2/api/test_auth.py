@@ -150,3 +150,18 @@ def test_a_role_with_empty_changes_is_created_and_one_with_real_changes_must_hav
             assert (await api.ask("PUT", "/v2/auth/roles/app", body)).status == status
 
     run(scenario)
+
+
+@pytest.mark.parametrize(("method", "is_enabled"), [("GET", False), ("DELETE", True)])
+def test_only_a_change_while_authentication_is_off_must_first_catch_up(
+    method: str, is_enabled: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario(api: Api) -> None:
+        await api.ask("PUT", "/v2/auth/users/root", '{"user":"root","password":"secret"}')
+        if is_enabled:
+            api.node.machine.auth.enable(guest_is_open=True)
+        monkeypatch.setattr(api.node, "read_index", lambda done: done(RequestTimeout()))
+        answer = await api.ask(method, "/v2/auth/roles/app", headers=f"Authorization: {basic('root', 'secret')}\r\n")
+        assert answer.status == 404
+
+    run(scenario)

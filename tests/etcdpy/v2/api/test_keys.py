@@ -9,9 +9,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from etcdpy.golang.form import MAX_FORM_BYTES
 from etcdpy.v2.auth.model import Permissions, Role
 from tests.support.headers import CLUSTER
-from tests.support.http_fakes import Api, run
+from tests.support.http_fakes import FORM, Api, run
 from tests.support.waiting import until
 
 ALL = ("/*",)
@@ -118,3 +119,43 @@ def test_the_cluster_id_is_the_same_text_as_in_the_list_of_members(target: str) 
         assert CLUSTER in (await api.ask("GET", target)).headers
 
     run(scenario)
+
+
+@pytest.mark.parametrize(("length", "status"), [(MAX_FORM_BYTES, 413), (MAX_FORM_BYTES + 1, 400)])
+def test_only_a_form_above_the_limit_of_go_gets_the_answer_of_etcd(
+    length: int, status: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("etcdpy.http.connection.LINGER_SECONDS", 0)  # the body never comes
+
+    async def scenario(api: Api) -> None:
+        headers = f"Content-Type: {FORM}\r\nContent-Length: {length}\r\n"
+        assert (await api.ask("PUT", "/v2/keys/a", headers=headers)).status == status
+
+    run(scenario)
+
+
+@pytest.mark.plain
+def test_the_warning_of_a_slow_request_names_its_method_and_key(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr("etcdpy.v2.api.keys.SLOW_SECONDS", -1)
+    run(lambda api: api.ask("DELETE", "/v2/keys/a"))
+    fields = next(vars(line)["fields"] for line in caplog.records if line.msg == "request took too long")
+    assert (fields["method"], fields["key"]) == ("DELETE", "/a")
+
+
+@pytest.mark.parametrize("method", ["PUT", "DELETE"])
+def test_a_request_with_a_wrong_password_does_not_count_as_one_of_a_guest(method: str) -> None:
+    async def scenario(api: Api) -> None:
+        restrict_guests(api, read=ALL, write=ALL)
+        assert (await api.ask(method, "/v2/keys/a", headers="Authorization: Bearer x\r\n")).status == 401
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(("quirks", "status"), [(False, 400), (True, 201)])
+def test_a_ttl_that_is_too_large_is_accepted_only_with_quirks(quirks: bool, status: int) -> None:
+    async def scenario(api: Api) -> None:
+        assert (await api.ask("PUT", "/v2/keys/a", "ttl=8000000000")).status == status
+
+    run(scenario, v2_quirks=quirks)

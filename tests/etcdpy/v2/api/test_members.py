@@ -204,3 +204,11 @@ def test_an_id_has_at_most_64_bits_but_any_number_of_zeros() -> None:
             assert (answer.status, json.loads(answer.body)["message"]) == (404, f"No such member: {shown}")
 
     run(scenario)
+
+
+def test_a_new_member_is_shown_with_the_id_of_its_cluster() -> None:
+    async def scenario(api: Api) -> None:
+        answer = await api.ask("POST", "/v2/members", NEW, content_type="application/json")
+        assert (answer.status, own_headers(answer)) == (201, [JSON, CLUSTER])
+
+    run(scenario)

@@ -41,3 +41,10 @@ def test_only_successful_reads_count() -> None:
     store = Store()
     store.stats.counters.update(getsSuccess=1, getsFail=2)
     assert value("etcd_debugging_store_reads_total", store) == 1
+
+
+def test_the_size_of_the_store_has_both_names_of_etcd_next_to_its_quota() -> None:
+    families = V2Metrics(Store(), RequestCounters(), lambda: NOW, Quota(lambda: 5, 9)).collect()
+    shown = {sample.name: sample.value for family in families for sample in family.samples}
+    assert shown["etcd_mvcc_db_total_size_in_bytes"] == shown["etcd_mvcc_db_total_size_in_use_in_bytes"] == 5
+    assert shown["etcd_server_quota_backend_bytes"] == 9

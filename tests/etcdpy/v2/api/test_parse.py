@@ -323,3 +323,8 @@ def test_a_long_key_must_not_have_many_levels() -> None:
     """A listing repeats the start of the key for each level."""
     assert parse("GET", "/a" * 4000).operation == Get("/a" * 4000, False, False, False)
     assert refusal("GET", "/a" * 4100)[:2] == (209, "the key has too many levels (4100) for its length")
+
+
+@pytest.mark.parametrize("key", ["/" + "a" * 100_000, ("/" + "a" * 15) * 1024 + "a" * 16_384], ids=["flat", "deep"])
+def test_a_long_key_is_allowed_while_its_listing_has_at_most_32_mib(key: str) -> None:
+    assert parse("GET", key).operation == Get(key, False, False, False)

@@ -12,6 +12,7 @@ from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
 from etcdpy.v2.api.stats import Stats, go_duration
 from etcdpy.v2.store.store import Store
+from raft.messages import Role
 from tests.support.headers import JSON, own_headers
 from tests.support.http_fakes import Api, FakeNode, run
 
@@ -94,3 +95,23 @@ def test_the_member_and_the_leader_have_their_own_start_times() -> None:
 
 def test_a_whole_minute_or_hour_is_shown_with_its_unit() -> None:
     assert [go_duration(seconds * 10**9) for seconds in (59, 60, 3600)] == ["59s", "1m0s", "1h0m0s"]
+
+
+def test_the_followers_are_sorted_by_the_text_of_their_ids() -> None:
+    node, peers = FakeNode(Store()), TransportStats()
+    for member_id in (0xB, 0xA0, 0x2):
+        peers.follower(member_id)
+    stats = Stats(ClusterService(node, lambda: 1.0), Store(), "", peers, lambda: 1.0, node.now_ns)
+    assert list(json.loads(asyncio.run(stats.of_leader(Mock())).body)["followers"]) == ["2", "a0", "b"]
+
+
+@pytest.mark.parametrize(("lead", "shown"), [(0xAB, "ab"), (0, "")])
+def test_a_follower_shows_its_leader_and_its_rate_of_sending(lead: int, shown: str) -> None:
+    node, peers = FakeNode(Store()), TransportStats()
+    node.status = node.status._replace(role=Role.FOLLOWER, lead=lead)
+    for now in (0.0, 1.0):
+        peers.sent.add(now, 1, 10)
+    stats = Stats(ClusterService(node, lambda: 1.0), Store(), "name", peers, lambda: 1.0, node.now_ns)
+    own = json.loads(asyncio.run(stats.of_self(Mock())).body)
+    assert (own["name"], own["state"], own["leaderInfo"]["leader"]) == ("name", "StateFollower", shown)
+    assert (own["sendPkgRate"], own["sendBandwidthRate"]) == (2, 20)

@@ -181,3 +181,10 @@ def test_the_permissions_of_a_user_are_those_of_all_its_roles_in_order() -> None
     state.put_role(Role("writer", Permissions(None, tuple("zyxwvuts"))))
     state.put_user("ann", "hash", ("reader", "writer"), None, None, True)
     assert permissions_of(state, "ann") == Permissions(tuple("abcdefgh"), tuple("stuvwxyz"))
+
+
+def test_a_guest_has_only_the_permissions_of_the_role_for_guests() -> None:
+    state = AuthState(lambda: None)
+    state.put_role(Role("guest", Permissions(("/open",), ())))
+    state.put_role(Role("app", Permissions(("/secret",), ("/secret",))))
+    assert permissions_of(state, "") == Permissions(("/open",), ())

@@ -331,3 +331,9 @@ def test_the_other_roles_of_a_new_root_user_stay() -> None:
 
 def test_the_user_root_can_be_deleted_while_authentication_is_off() -> None:
     assert apply(machine(), user("root"), UserDelete("root"))[-1] is None
+
+
+def test_errors_are_equal_only_with_the_same_status_and_message() -> None:
+    """The other tests compare them."""
+    assert AuthError(404, "a") == AuthError(404, "a")
+    assert AuthError(404, "a") not in (AuthError(409, "a"), AuthError(404, "b"), None)

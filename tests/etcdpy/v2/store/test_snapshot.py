@@ -229,3 +229,11 @@ def test_loading_leaves_the_garbage_collector_as_it_was(is_enabled: bool) -> Non
 def test_data_after_the_end_is_refused() -> None:
     with pytest.raises(SnapshotFormatError, match="after the end"):
         snapshot.load(Store(), [*snapshot.dump(Store()), msgpack.packb("more")])
+
+
+def test_reads_leave_no_trace_in_a_snapshot() -> None:
+    """Each member has its own reads."""
+    store = Store()
+    store.stats.succeeded("gets")
+    store.stats.failed("gets")
+    assert list(snapshot.dump(store)) == list(snapshot.dump(Store()))

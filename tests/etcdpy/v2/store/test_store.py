@@ -307,3 +307,27 @@ def test_the_expired_nodes_of_all_times_are_counted(store: Store) -> None:
     for seconds in (1, 2, 3):
         store.expire(NOW + seconds * SECOND)
     assert store.statistics()["expireCount"] == 3
+
+
+def test_views_are_equal_only_with_the_same_fields() -> None:
+    """The other tests compare them."""
+    view = NodeView("/a", "v", False, 2, 1)
+    assert view == NodeView("/a", "v", False, 2, 1)
+    assert view not in (view.with_value("w"), NodeView("/a", "v", False, 2, 2), None)
+
+
+def test_a_directory_takes_no_space_for_a_value_that_it_ignores(store: Store) -> None:
+    before = store.bytes
+    store.set("/d", "ignored", True, None, False, NOW)
+    store.delete("/d", True, False, NOW)
+    assert store.bytes == before
+
+
+def test_a_key_that_is_created_again_with_the_same_deadline_expires_in_its_new_order(store: Store) -> None:
+    for path in ("/a", "/b", "/a"):
+        put(store, path, ttl=1)
+    assert [event.node.key for event in store.expire(NOW + SECOND)] == ["/b", "/a"]
+
+
+def test_an_unsorted_listing_has_the_order_of_creation(store: Store) -> None:
+    assert [node.key for node in store.get("/", False, False, NOW).node.nodes or ()] == ["/file", "/dir", "/empty"]

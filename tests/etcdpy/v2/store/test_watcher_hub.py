@@ -348,3 +348,17 @@ def test_a_watch_from_the_past_gets_only_the_events_of_its_key(quirks: bool) -> 
     store.delete("/file", False, False, NOW)
     assert Client(store, "/d", since=1).heard == []
     assert Client(store, "/file/below", recursive=True, since=1).heard == []
+
+
+def test_a_long_poll_that_is_served_from_the_past_is_no_watcher() -> None:
+    put(store := Store(), "/a")
+    client = Client(store, "/", recursive=True, stream=False, since=1)
+    assert (client.heard, store.hub.count) == (["set /a"], 0)
+
+
+def test_a_long_poll_that_another_one_ends_gets_no_event() -> None:
+    store = Store()
+    store.watch("/a/b", False, False, 0, lambda event: store.unwatch(second.watcher), lambda: None).resume()
+    second = Client(store, "/a/b", stream=False)
+    put(store, "/a/b")
+    assert (second.heard, store.hub.count) == ([], 0)
