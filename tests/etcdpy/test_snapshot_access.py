@@ -61,6 +61,7 @@ def test_the_route_refuses_a_client_without_a_login() -> None:
 
 def test_an_unknown_user_gets_none() -> None:
     assert not allows(Credentials(basic("nobody", "secret").encode()))
+    assert not allows(Credentials(common_name="nobody"))
 
 
 def test_a_certificate_is_no_login_for_a_user_without_a_password() -> None:

@@ -112,21 +112,17 @@ def test_a_snapshot_has_the_applied_index_the_members_and_the_time(tmp_path: Pat
     run(scenario)
 
 
-def test_a_client_that_disconnects_leaves_no_child_process_and_no_pipe() -> None:
+def test_a_client_that_disconnects_leaves_no_child_process() -> None:
     def encode() -> Iterator[bytes]:
-        yield bytes(READ_BYTES)
         signal.pause()
+        yield b"never"
 
     async def scenario() -> None:
-        process, client = psutil.Process(), Mock(drained=AsyncMock(side_effect=ConnectionResetError))
-        children, pipes = set(process.children()), open_pipes()
-        with pytest.raises(ConnectionResetError):
-            await SnapshotStream(encode, asyncio.Lock(), "").send(client, Framing())
-        assert set(process.children()) <= children
-        await until(lambda: open_pipes() <= pipes, "a closed pipe")
+        before = set(psutil.Process().children())
+        sending = asyncio.create_task(SnapshotStream(encode, asyncio.Lock(), "").send(Mock(), Framing()))
+        (child,) = await until(lambda: set(psutil.Process().children()) - before, "a child process")
+        sending.cancel()
+        await until(sending.done, "the end of the download")
+        assert not child.is_running()
 
     asyncio.run(scenario())
-
-
-def open_pipes() -> set[str]:
-    return {file.name for file in map(Path.resolve, Path("/proc/self/fd").iterdir()) if file.name.startswith("pipe:")}

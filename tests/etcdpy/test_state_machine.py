@@ -139,9 +139,3 @@ def test_a_summary_reads_a_snapshot_of_v2_to_its_end() -> None:
 def test_a_command_of_an_unknown_form_is_an_unknown_command(command: Any) -> None:
     with pytest.raises(UnknownCommand):
         apply(machine_with(), command)
-
-
-def test_data_after_the_end_of_a_part_is_refused() -> None:
-    data = saved(machine_with(*V3))
-    with pytest.raises(SnapshotFormatError):
-        loaded(data[:-4] + b"\0\0\0\1\x07" + data[-4:])

@@ -18,7 +18,6 @@ from etcdpy.http.fast_lane import (
     MAX_REMEMBERED_BYTES,
     MAX_REMEMBERED_OWN,
     MAX_TURN_BYTES,
-    STALL_SECONDS,
     Answer,
     FastLane,
     Lane,
@@ -919,27 +918,14 @@ def test_a_client_that_must_wait_is_paused_only_once() -> None:
     in_loop(test)
 
 
-def test_a_connection_that_was_passed_on_has_no_deadline_here() -> None:
+def test_a_client_that_sends_no_more_loses_its_connection_after_a_long_poll_with_a_past_event() -> None:
     async def scenario() -> None:
         bench = Bench()
-        bench.receive(put()[:-1])
-        bench.keys.needs_task = True
-        bench.receive(put()[-1:])
-        await asyncio.sleep(2 * BODY_SECONDS)
-        assert [slow.received for slow in bench.slow] == [put()]
-
-    in_simulated_time(scenario())
-
-
-def test_a_client_that_reads_nothing_gets_the_time_for_reading_and_not_that_for_a_body() -> None:
-    async def scenario() -> None:
-        bench = Bench()
-        bench.receive(put()[:-1])
-        bench.connection.pause_writing()
-        await asyncio.sleep(2 * BODY_SECONDS)
-        bench.connection.resume_writing()
-        bench.receive(put()[-1:])
-        await asyncio.sleep(2 * STALL_SECONDS)
-        assert (len(bench.written), bench.slow, bench.transport.aborted) == (1, [], False)
+        bench.keys.answer = None
+        bench.receive(get())
+        assert bench.connection.eof_received()
+        bench.keys.replies.pop()(Mock(LongPoll, headers="", wait=lambda framing, finish: finish(b"event", True)))
+        await asyncio.sleep(1)
+        assert (bench.written[-1], bench.transport.aborted) == (b"event", True)
 
     in_simulated_time(scenario())

@@ -30,3 +30,9 @@ def test_a_full_table_still_limits_a_new_address() -> None:
     for number in range(MAX_BUCKETS // 2):
         limit.take("ann", str(number))
     assert not all(limit.take("ann", "attacker") for _ in range(100))
+
+
+def test_a_right_password_gives_back_one_attempt() -> None:
+    use_up(limit := RateLimit(lambda: 0.0))
+    limit.give_back("alice", "1.1.1.1")
+    assert [limit.take("alice", "1.1.1.1") for _ in range(2)] == [True, False]

@@ -165,3 +165,16 @@ def test_only_a_change_while_authentication_is_off_must_first_catch_up(
         assert answer.status == 404
 
     run(scenario)
+
+
+@pytest.mark.parametrize("quirks", [False, True])
+def test_only_with_quirks_the_lists_lack_names_with_an_underscore(quirks: bool) -> None:
+    async def scenario(api: Api) -> None:
+        for name in ("ann", "_ben"):
+            api.node.machine.auth.put_user(name, "hash", None, None, None, True)
+            api.node.machine.auth.put_role(Role(name))
+        for kind in ("users", "roles"):
+            listed = (await api.ask("GET", f"/v2/auth/{kind}")).body
+            assert (b"ann" in listed, b"_ben" in listed) == (True, not quirks)
+
+    run(scenario, v2_quirks=quirks)

@@ -159,3 +159,22 @@ def test_a_ttl_that_is_too_large_is_accepted_only_with_quirks(quirks: bool, stat
         assert (await api.ask("PUT", "/v2/keys/a", "ttl=8000000000")).status == status
 
     run(scenario, v2_quirks=quirks)
+
+
+def test_a_client_without_read_permission_gets_the_usual_answers_where_there_is_no_old_value() -> None:
+    async def scenario(api: Api) -> None:
+        restrict_guests(api, read=(), write=ALL)
+        assert (await api.ask("DELETE", "/v2/keys/d")).status == 404
+        assert (await api.ask("PUT", "/v2/keys/d", "dir=true")).status == 201
+        assert "value" not in json.loads((await api.ask("DELETE", "/v2/keys/d?dir=true")).body)["prevNode"]
+
+    run(scenario)
+
+
+def test_with_quirks_a_client_without_read_permission_learns_the_old_value() -> None:
+    async def scenario(api: Api) -> None:
+        api.store.set("/a", "secret", False, None, False, 0)
+        restrict_guests(api, read=(), write=ALL)
+        assert b"secret" in (await api.ask("DELETE", "/v2/keys/a")).body
+
+    run(scenario, v2_quirks=True)

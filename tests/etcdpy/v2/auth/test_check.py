@@ -13,7 +13,7 @@ import uvloop
 
 from etcdpy.login.rate_limit import PER_USER_AND_ADDRESS
 from etcdpy.v2.auth.check import MAX_REMEMBERED, may_access, permissions_of
-from etcdpy.v2.auth.model import AuthState, Permissions, Role
+from etcdpy.v2.auth.model import AuthState, Permissions, Role, User
 from etcdpy.v2.commands import Access
 from tests.support.http_fakes import Api, parse_answer, request_bytes, run, running_api
 
@@ -188,3 +188,9 @@ def test_a_guest_has_only_the_permissions_of_the_role_for_guests() -> None:
     state.put_role(Role("guest", Permissions(("/open",), ())))
     state.put_role(Role("app", Permissions(("/secret",), ("/secret",))))
     assert permissions_of(state, "") == Permissions(("/open",), ())
+
+
+def test_a_user_without_roles_has_no_permissions_unless_it_is_root() -> None:
+    state = AuthState(lambda: None)
+    state.users = {name: User(name, "hash") for name in ("ann", "root")}
+    assert [permissions_of(state, name).write for name in state.users] == [(), ("/*",)]

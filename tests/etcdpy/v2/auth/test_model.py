@@ -337,3 +337,7 @@ def test_errors_are_equal_only_with_the_same_status_and_message() -> None:
     """The other tests compare them."""
     assert AuthError(404, "a") == AuthError(404, "a")
     assert AuthError(404, "a") not in (AuthError(409, "a"), AuthError(404, "b"), None)
+
+
+def test_an_unknown_user_has_no_password() -> None:
+    assert machine().auth.password_hash("nobody") is None
