@@ -26,6 +26,12 @@ from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
 
+@pytest.fixture(autouse=True)
+def usual_priority(monkeypatch: pytest.MonkeyPatch) -> None:
+    """While other tests use all processors, a child process with the lowest priority needs many seconds."""
+    monkeypatch.setattr("cluster.forked.take_lowest_priority", lambda: None)
+
+
 def test_a_member_without_a_majority_gives_no_snapshot() -> None:
     """It may lack writes that were acknowledged."""
 
