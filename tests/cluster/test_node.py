@@ -581,12 +581,13 @@ def test_after_a_failed_save_new_writes_are_refused(monkeypatch: pytest.MonkeyPa
     assert [type(answer) for answer in answers] == [Stopped]
 
 
-def test_only_the_present_leader_sets_the_time() -> None:
+@pytest.mark.parametrize("term", [4, 5], ids=["a former leader", "a second leader of the same term"])
+def test_only_the_present_leader_sets_the_time(term: int) -> None:
     async def scenario() -> None:
         async with Cluster(3) as cluster:
             node = cluster.nodes[1]
             node.receive(Message(MessageType.HEARTBEAT, 1, 2, 5, stamp_ns=10**12))
-            node.receive(Message(MessageType.HEARTBEAT, 1, 3, 4, stamp_ns=10**15))
+            node.receive(Message(MessageType.HEARTBEAT, 1, 3, term, stamp_ns=10**15))
             await asyncio.sleep(TICK_SECONDS)
             assert 10**12 <= node.now_ns() < 10**13
 
@@ -705,18 +706,6 @@ def test_a_forwarded_write_gets_the_time_of_the_leader() -> None:
             await until(partial(len, propose(cluster.follower(), "x")))
             stored, index = cluster.disks[leader.status.member_id].stored, leader.raft_index
             assert 10**15 <= prefix_of(stored.entries(index, index + 1, 1 << 20)[0].data) <= leader.now_ns()
-
-    in_simulated_time(scenario())
-
-
-def test_a_second_member_that_claims_to_lead_in_the_same_term_does_not_set_the_time() -> None:
-    async def scenario() -> None:
-        async with Cluster(3) as cluster:
-            node = cluster.nodes[1]
-            node.receive(Message(MessageType.HEARTBEAT, 1, 2, 5, stamp_ns=10**12))
-            node.receive(Message(MessageType.HEARTBEAT, 1, 3, 5, stamp_ns=10**15))
-            await asyncio.sleep(TICK_SECONDS)
-            assert 10**12 <= node.now_ns() < 10**13
 
     in_simulated_time(scenario())
 

@@ -107,14 +107,16 @@ def test_a_follower_protects_its_leader_for_one_election_timeout(check_quorum: b
     assert follower.status().vote == vote
 
 
-def test_each_election_has_a_new_random_timeout() -> None:
+def test_each_election_begins_after_a_new_random_time_of_one_to_two_timeouts() -> None:
     """Otherwise, two members with the same timeout could split the votes forever."""
     raw, _ = member()
     terms = []
-    for _ in range(200):
+    for _ in range(1000):
         raw.tick()
         terms.append(raw.term)
-    assert len({terms.count(term) for term in range(1, raw.term)}) > 1
+    lengths = {terms.count(term) for term in range(1, raw.term)}
+    assert len(lengths) > 1
+    assert (min(lengths), max(lengths)) == (10, 19)
 
 
 @pytest.mark.parametrize("request_type", [MessageType.PRE_VOTE, VOTE])

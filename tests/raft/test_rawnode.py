@@ -163,13 +163,3 @@ def test_a_removed_follower_still_knows_its_leader() -> None:
     net.elect(1)
     net[2].apply_conf_change(ConfChange(ConfChangeType.REMOVE, 2))
     assert net[2].lead == 1
-
-
-def test_a_candidate_repeats_its_election_after_one_to_two_election_timeouts() -> None:
-    raw, _ = member()
-    terms = []
-    for _ in range(1000):
-        raw.tick()
-        terms.append(raw.term)
-    lengths = {terms.count(term) for term in range(1, raw.term)}
-    assert (min(lengths), max(lengths)) == (10, 19)
