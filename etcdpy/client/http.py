@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-from httptools import HttpParserError, HttpResponseParser
+from httptools import HttpParserCallbackError, HttpParserError, HttpResponseParser
 
 FORM: Final = "Content-Type: application/x-www-form-urlencoded\r\n"
 JSON: Final = "Content-Type: application/json\r\n"
@@ -76,6 +76,8 @@ class Answer:
         """Raises ConnectionFailed if the data isn't valid HTTP."""
         try:
             self._parser.feed_data(data)
+        except HttpParserCallbackError as error:  # Ctrl-C or another signal came while the parser called a method here
+            raise error.__context__ or error from None
         except HttpParserError as error:
             raise ConnectionFailed(f"the answer is no HTTP: {error}", sent=True) from None
 

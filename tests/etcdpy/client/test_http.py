@@ -71,3 +71,16 @@ def test_after_bytes_that_are_no_http_a_write_must_not_be_repeated() -> None:
     with pytest.raises(ConnectionFailed, match="no HTTP") as caught:
         fed(b"SSH-2.0-OpenSSH\r\n")
     assert (caught.value.sent, caught.value.silent) == (True, False)
+
+
+@pytest.mark.parametrize("interruption", [KeyboardInterrupt(), SystemExit(143), TimeoutError("from SIGALRM")])
+def test_the_exception_of_a_signal_handler_is_not_mistaken_for_a_bad_answer(interruption: BaseException) -> None:
+    """Python runs signal handlers in any function, so also in those that the parser calls."""
+
+    class Interrupted(Answer):
+        def on_header(self, name: bytes, value: bytes) -> None:
+            raise interruption
+
+    with pytest.raises(type(interruption)) as raised:
+        Interrupted().feed(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+    assert raised.value is interruption
