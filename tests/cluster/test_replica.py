@@ -484,6 +484,22 @@ def test_only_a_strict_member_refuses_a_removal_that_loses_the_majority(strict: 
     in_simulated_time(scenario())
 
 
+def test_a_strict_member_may_remove_a_learner_although_another_learner_is_down() -> None:
+    async def scenario() -> None:
+        async with (alone := Alone(names="a")).running(tick_seconds=1.0, strict_reconfig=True) as replica:
+            await asyncio.sleep(1.1)
+            answers: list[object] = []
+            other = membership.Member(NEWCOMER.id + 1, "", ("http://other:1",))
+            add, remove = ConfChangeType.ADD_LEARNER, ConfChangeType.REMOVE
+            for change, member in ((add, NEWCOMER), (add, other), (remove, NEWCOMER)):
+                alone.sent.clear()  # no other member is connected
+                replica.node.change_membership(change, member, answers.append)
+                await asyncio.sleep(0.1)
+            assert answers == [None] * 3
+
+    in_simulated_time(scenario())
+
+
 def test_a_command_that_is_newer_than_the_cluster_is_refused() -> None:
     async def scenario() -> None:
         async with Alone().running(version="0.2.0", since=lambda command: Version(0, command)) as replica:

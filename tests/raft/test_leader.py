@@ -127,6 +127,16 @@ def test_writes_and_reads_that_waited_for_a_removed_member_continue_at_once() ->
     assert (net.nodes[1].data, net.nodes[1].read_states) == ([b"a"], [ReadState(1, b"read")])
 
 
+def test_a_silent_learner_does_not_count_as_active() -> None:
+    """Otherwise it could be promoted, and the cluster would need its vote."""
+    net = Network(1, learners=[2], election_ticks=10)
+    leader = net.elect(1)
+    assert leader.status().progress[2].recent_active
+    net.isolate(2)
+    net.tick(2 * 10)
+    assert not leader.status().progress[2].recent_active
+
+
 def test_reads_are_confirmed_without_asking_learners() -> None:
     net = Network(2, learners=[3])
     net.elect(1).read_index(b"read")

@@ -520,11 +520,15 @@ async def without_sockets(*others: int) -> AsyncIterator[Member]:
 
 def test_a_certificate_counts_for_the_known_urls_and_not_for_stated_ones(loop: str) -> None:
     async def test() -> None:
-        headers = request_headers(Identity(CLUSTER, 2, "", ("https://stated:1",)), 1)
+        headers, forged = (
+            request_headers(Identity(CLUSTER, 2, version, ("https://stated:1",)), 1) for version in ("0.1.0", "9.9.9")
+        )
         async with without_sockets(2) as one:
             known, stated = ({"subjectAltName": [("DNS", host)]} for host in ("known", "stated"))
             assert one.transport.check(headers, "10.0.0.1", known) == 2
-            assert isinstance(one.transport.check(headers, "10.0.0.1", stated), Refusal)
+            one.transport.accept_stream(2, Mock(), asyncio.Protocol())
+            assert isinstance(one.transport.check(forged, "10.0.0.1", stated), Refusal)
+            assert one.transport.version_of(2) == "0.1.0", "a refused caller changes nothing"
 
     run_on(loop, test)
 
