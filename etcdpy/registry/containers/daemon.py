@@ -44,7 +44,7 @@ async def connect(url: str) -> AsyncIterator[Daemon]:
         try:
             info = await docker.system.info()
         except (DockerError, ClientError, TimeoutError) as error:
-            reason = getattr(error.__context__, "strerror", None) or error
+            reason = getattr(error.__context__, "strerror", None) or _reason(error)
             raise ConnectionError(f"Docker doesn't answer at {url}: {reason}") from None
         yield Daemon(docker, info)
 
@@ -154,7 +154,7 @@ class Daemon:
                 else:
                     log.warning("Docker can't describe the container %s: %s", id[:12], error.message)
             except (ClientError, TimeoutError, OSError) as error:
-                log.warning("Docker doesn't describe the container %s: %s", id[:12], error or "no answer in time")
+                log.warning("Docker doesn't describe the container %s: %s", id[:12], _reason(error))
         del self._looks[id]
 
     def _end(self, id: str, exit_code: int) -> None:
@@ -171,3 +171,8 @@ class Daemon:
             self._containers[id] = container
         else:
             self._containers.pop(id, None)
+
+
+def _reason(error: Exception) -> str:
+    """A timeout has no text."""
+    return str(error) or "no answer in time"

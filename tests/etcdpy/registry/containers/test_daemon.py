@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
+import socket
 from collections.abc import AsyncIterator, Mapping
 from functools import partial
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
+from typing import Any
+from unittest.mock import Mock
 
 import pytest
+from aiodocker import DockerError
+from aiohttp import ClientError
 
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.daemon import Daemon, connect
@@ -46,10 +51,10 @@ class Shown:
 
 @contextlib.asynccontextmanager
 async def followed(docker: FakeDocker, folder: Path) -> AsyncIterator[Shown]:
-    socket = folder / "docker.sock"
-    runner = await docker.serve(socket)
+    path = folder / "docker.sock"
+    runner = await docker.serve(path)
     shown = Shown()
-    async with connect(f"unix://{socket}") as daemon:
+    async with connect(f"unix://{path}") as daemon:
         following = asyncio.create_task(daemon.follow(shown.show, 600))
         yield shown
         docker.end()
@@ -187,31 +192,168 @@ def test_a_url_that_is_not_dockers_is_named() -> None:
         asyncio.run(connect("nonsense").__aenter__())
 
 
+def test_a_daemon_that_is_missing_or_silent_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fails(reason: str) -> None:
+        with pytest.raises(ConnectionError, match=f"Docker doesn't answer at unix://{path}: {reason}$"):
+            asyncio.run(asyncio.wait_for(connect(f"unix://{path}").__aenter__(), DEADLINE_SECONDS))
+
+    path = tmp_path / "docker.sock"
+    fails("No such file or directory")
+    monkeypatch.setattr("etcdpy.registry.containers.daemon.ANSWER_SECONDS", 0.01)
+    with socket.create_server(str(path), family=socket.AF_UNIX):
+        fails("no answer in time")
+
+
+class Simulated:
+    """A followed daemon without I/O, for simulated time. Its container `a` has 20 s to stop."""
+
+    def __init__(self) -> None:
+        self.status = "running"
+        self.error: Exception | None = None
+        """The answer to each request about the container."""
+        self.listed = ["a"]
+        self.shown: list[str] = []
+        """The status at each call of `show`, or `gone`."""
+        self.asked: dict[str, Any] = {}
+        """The parameters of the request for events."""
+        self._events: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
+        docker = Mock()
+        docker.events.subscribe().queue = self._events
+        docker.events.run = self._subscribe
+        docker.containers.list = self._list
+        docker.containers.container = lambda id: Mock(show=partial(self._inspect, id))
+        self.following = asyncio.create_task(Daemon(docker, INFO).follow(self._show, 100))
+
+    async def send(self, action: str, kind: str = "container", id: str = "a", **attributes: str) -> None:
+        """Like Docker, it sends only the events that the filters allow. Then a second passes."""
+        filters = json.loads(self.asked["filters"])
+        if kind in filters["type"] and action.partition(":")[0] in filters["event"]:
+            self._events.put_nowait({"Action": action, "Actor": {"ID": id, "Attributes": attributes}})
+        await asyncio.sleep(1)
+
+    def _show(self, containers: Mapping[str, Container]) -> None:
+        self.shown.append(containers["a"].status if containers else "gone")
+
+    async def _subscribe(self, **parameters: Any) -> None:
+        self.asked = parameters
+
+    async def _list(self) -> list[Mock]:
+        return [Mock(id=id) for id in self.listed]
+
+    async def _inspect(self, id: str) -> dict[str, Any]:
+        """The answer is 1.5 s old when it arrives."""
+        state = {"Status": self.status}
+        await asyncio.sleep(1.5)
+        if self.error or id != "a":
+            raise self.error or DockerError(404, "no such container")
+        return {"Id": id, "Name": "/a", "Config": {"Image": "web", "StopTimeout": 20}, "State": state}
+
+
+async def simulated() -> Simulated:
+    docker = Simulated()
+    await asyncio.sleep(2)
+    assert docker.shown.pop() == "running"
+    return docker
+
+
 @pytest.mark.parametrize(
-    ("action", "signal", "expected"),
-    [("kill", "15", ["running", "stopping", "running"]), ("kill", "1", ["running"]), ("rename", "15", ["running"])],
+    ("action", "signal", "expected"), [("kill", "15", ["stopping", "running"]), ("kill", "1", []), ("rename", "15", [])]
 )
 def test_a_container_is_stopping_from_its_stop_signal_until_it_has_survived_it(
     action: str, signal: str, expected: list[str]
 ) -> None:
-    docker = Mock()
-    docker.events.run = AsyncMock()
-    docker.containers.list = AsyncMock(return_value=[Mock(id="a")])
-    inspected = {"Id": "a", "Name": "/a", "Config": {"Image": "web"}, "State": {"Status": "running"}}
-    docker.containers.container().show = AsyncMock(return_value=inspected)
-    shown: list[str] = []
-
     async def scenario() -> None:
-        events = docker.events.subscribe().queue = asyncio.Queue()
-        following = asyncio.create_task(Daemon(docker, INFO).follow(lambda all: shown.append(all["a"].status), 100))
-        await asyncio.sleep(1)
-        events.put_nowait({"Action": action, "Actor": {"ID": "a", "Attributes": {"signal": signal}}})
-        await asyncio.sleep(11)
-        assert shown == expected[:2]
+        docker = await simulated()
+        await docker.send("unpause")  # its answer arrives after the signal
+        await docker.send(action, signal=signal)
+        await docker.send("health_status: unhealthy")
+        await asyncio.sleep(21)
+        assert docker.shown == expected[:1]
         await asyncio.sleep(2)
-        assert shown == expected
-        inspected["State"] = {"Status": "paused"}
+        assert docker.shown == expected
+        docker.status = "paused"
         await asyncio.sleep(100)
-        assert (shown[-1], following.done()) == ("paused", False), "a change without an event is found, too"
+        assert docker.shown[-1] == "paused", "a change without an event is found, too"
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(
+    "action", ["start", "pause", "unpause", "health_status: healthy", "rename", "connect", "disconnect"]
+)
+def test_each_event_that_can_change_an_entry_is_noticed(action: str) -> None:
+    async def scenario() -> None:
+        docker = await simulated()
+        await docker.send("kill", id="unknown", signal="15")
+        docker.status = "paused"
+        await (docker.send(action, "network", "bridge", container="a") if "connect" in action else docker.send(action))
+        await asyncio.sleep(1)
+        assert docker.shown == ["paused"]
+
+    in_simulated_time(scenario())
+
+
+def test_events_are_asked_for_from_the_time_of_the_daemon_s_own_clock() -> None:
+    async def scenario() -> None:
+        assert (await simulated()).asked["since"] == 1_767_225_600
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("signal", "expected"), [("1", ["exited", "gone"]), ("15", ["stopping", "gone", "gone"])])
+def test_a_failure_is_shown_once_and_an_error_after_the_stop_signal_is_none(signal: str, expected: list[str]) -> None:
+    async def scenario() -> None:
+        docker = await simulated()
+        await docker.send("kill", signal=signal)
+        docker.listed, docker.status = [], "exited"
+        await docker.send("die", exitCode="1")
+        await asyncio.sleep(100)
+        assert docker.shown == expected
+
+    in_simulated_time(scenario())
+
+
+def test_a_container_that_ends_without_any_event_is_found_missing() -> None:
+    async def scenario() -> None:
+        docker = await simulated()
+        docker.listed, docker.status = [], "exited"
+        await asyncio.sleep(102)
+        assert docker.shown[-1:] == ["gone"]
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(
+    ("error", "reason"),
+    [
+        (DockerError(500, "busy"), "busy"),
+        (ClientError("cut"), "cut"),
+        (OSError("reset"), "reset"),
+        (TimeoutError(), "no answer in time"),
+    ],
+)
+def test_a_container_stays_if_docker_fails_to_describe_it(
+    caplog: pytest.LogCaptureFixture, error: Exception, reason: str
+) -> None:
+    async def scenario() -> None:
+        docker = await simulated()
+        docker.error = error
+        await docker.send("rename")
+        await asyncio.sleep(5)
+        assert (docker.shown, docker.following.done()) == ([], False)
+        assert f"describe the container a: {reason}" in caplog.text
+
+    in_simulated_time(scenario())
+
+
+def test_a_burst_of_changes_is_shown_in_few_calls() -> None:
+    async def scenario() -> None:
+        docker = await simulated()
+        async with asyncio.TaskGroup() as events:
+            for action in ("kill", "die"):
+                events.create_task(docker.send(action, signal="15"))
+                await asyncio.sleep(0.02)
+            assert docker.shown == ["stopping"]
+        assert docker.shown == ["stopping", "gone"]
 
     in_simulated_time(scenario())
