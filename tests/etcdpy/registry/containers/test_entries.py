@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import json
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
-from etcdpy.client import Client, KeyNotFound
+from etcdpy.client import Client, KeyNotFound, Node
 from etcdpy.registry.containers.entries import Entries, Layout
 from etcdpy.registry.containers.leftovers import claims_key
+from etcdpy.registry.formats import Format
 from etcdpy.registry.instance import CRITICAL, Instance
 from etcdpy.testing import Cluster
+from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
 A, B, C = (Instance("web", id, "10.0.0.1", 80) for id in "abc")
@@ -78,3 +83,144 @@ def test_the_next_registrar_removes_only_own_entries_of_ended_containers(member:
     run(member, is_killed, A, B, C)
     etcd.set("/services/web/c", "10.0.0.9:80")
     run(member, goes_on, A)
+
+
+def test_an_entry_that_registrator_has_left_stays_only_while_its_container_runs(member: Cluster, etcd: Client) -> None:
+    async def scenario(entries: Entries) -> None:
+        await until(lambda: len(stored(etcd)) == 1)
+        etcd.delete(CLAIMS)
+        for name in ("running", "ended"):
+            etcd.set(f"/services/web/host:{name}:80", "10.0.0.1:80")
+        await entries.remove_registrators("host")
+        assert stored(etcd).keys() == {"host:running:80"}
+
+    run(member, scenario, replace(A, id="host:running:80"))
+
+
+class Store:
+    """A client and its store without I/O, for simulated time. A write takes 0.1 s. Keys are shortened to their ends."""
+
+    session = None
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, format: Format = Format.REGISTRATOR) -> None:
+        self.values: dict[str, str] = {}
+        self.writes = Counter[str]()
+        self.failing = ""
+        """A key whose writes fail."""
+        monkeypatch.setattr("etcdpy.registry.containers.entries.Entry", self._entry)
+        self.entries = Entries(Mock(wraps=self), Layout("/services", format, ttl=600, refresh=10))
+        self.entries.may_refresh.set()
+
+    @property
+    def claims(self) -> dict[str, str]:
+        return {_end(key): place for key, place in json.loads(self.values["daemon"]).items()}
+
+    async def begin(self, *wanted: Instance, daemon: str = "daemon") -> None:
+        await self.entries.begin(daemon, wanted)
+        await self.update(*wanted)
+
+    async def update(self, *wanted: Instance) -> None:
+        await self.entries.update(wanted)
+        await asyncio.sleep(1)
+
+    async def get(self, key: str, quorum: bool) -> Node:
+        if _end(key) not in self.values:
+            raise KeyNotFound(key)
+        return Node(key, self.values[_end(key)])
+
+    async def compare_and_delete(self, key: str, previous_index: int) -> None:
+        del self.values[_end(key)]
+
+    async def run(self, entry: Mock) -> float:
+        key, value = _end(entry.key), entry.value
+        await asyncio.sleep(0.1)
+        self.writes[key] += 1
+        entry.error = ConnectionError() if key == self.failing else None
+        if entry.error is None:
+            self.values = {one: text for one, text in (self.values | {key: value}).items() if text is not None}
+        return float(entry.seconds)
+
+    def _entry(self, session: None, key: str, ttl: int, refresh: float | None = None) -> Mock:
+        entry = Mock(key=key, seconds=refresh or ttl / 3)
+        entry.update.return_value = entry
+        return entry
+
+
+def _end(key: str) -> str:
+    return key.rpartition("/")[2]
+
+
+@pytest.mark.plain
+def test_the_claims_have_the_present_address_of_each_key_until_it_is_removed(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        store = Store(monkeypatch, Format.JSON)
+        await store.begin(A, replace(B, health=CRITICAL))
+        assert json.loads(store.values["b"])["health"] == CRITICAL
+        await store.update(replace(A, port=81))
+        assert store.claims == {"a": "10.0.0.1:81", "b": "10.0.0.1:80"}, "b was still there"
+        await store.update(A)
+        await store.update(C)
+        assert store.claims.keys() == {"a", "c"}
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.plain
+def test_a_daemon_with_a_new_id_gets_new_claims(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        store = Store(monkeypatch)
+        await store.begin(A, daemon="earlier")
+        await store.begin(A)
+        assert store.claims.keys() == {"a"}
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.plain
+def test_the_next_registrar_removes_the_plain_entry_of_a_sick_container(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        killed, store = Store(monkeypatch), Store(monkeypatch)
+        await killed.begin(A, B)
+        store.values = killed.values
+        await store.begin(replace(A, health=CRITICAL), B)
+        assert store.values.keys() == {"daemon", "b"}
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.plain
+def test_entries_are_refreshed_on_time_unless_they_shall_expire(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def scenario() -> None:
+        store = Store(monkeypatch)
+        await store.begin(A, B)
+        store.entries.leave([B, C])
+        await asyncio.sleep(25)
+        assert (store.writes["a"], store.writes["b"]) == (3, 1)
+        await store.update(A, B)
+        store.entries.may_refresh.clear()
+        await asyncio.sleep(25)
+        assert (store.writes["a"], store.writes["b"]) == (3, 2)
+        await store.entries.close()
+        assert store.values == {}, "also without a daemon"
+
+    caplog.set_level("INFO", "etcdpy.registry")
+    in_simulated_time(scenario())
+    for line in ("a: registered as 10.0.0.1:80", "b: left to its TTL", "a: removed"):
+        assert f"/services/web/{line}" in caplog.messages
+
+
+@pytest.mark.plain
+def test_the_claims_stay_if_an_entry_cannot_be_removed_in_time(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def scenario() -> None:
+        store = Store(monkeypatch)
+        await store.begin(A, B)
+        store.failing = "a"
+        await asyncio.wait_for(store.entries.close(), 5)  # half of the time that `docker stop` allows
+        assert store.values.keys() == {"daemon", "a"}
+        assert "didn't remove all entries in time" in caplog.text
+
+    in_simulated_time(scenario())

@@ -35,6 +35,9 @@ def test_a_value_that_changes_during_a_write_is_stored_by_the_next_one() -> None
         store.kept.set("second")
         await asyncio.wait_for(store.kept.stored(), 2)
         assert store.written == ["first", "second"]
+        store.kept.set("third")
+        await store.kept.stored()
+        assert store.written[-1] == "third"
 
     in_simulated_time(scenario())
 

@@ -1,23 +1,104 @@
-"""The registrar removes the old entries of registrator, whatever else the directory contains."""
+"""A registrar removes what earlier ones have left behind, and nothing else."""
 
 from __future__ import annotations
 
 import asyncio
+import json
+from collections.abc import Awaitable, Callable
+from typing import Any
+from unittest.mock import AsyncMock, Mock
 
-from etcdpy.client import AsyncClient, Client
-from etcdpy.registry.containers.leftovers import remove_registrators
+import pytest
+
+from etcdpy.client import AsyncClient, Client, KeyNotFound, Node, PermissionDenied
+from etcdpy.registry.containers.leftovers import claims_key, remove_claimed, remove_registrators
 from etcdpy.testing import Cluster
+
+PLACE = "10.0.0.1:80"
+SKYDNS = '{"host":"10.0.0.1","port":80}'
+CLAIMS = claims_key("/services", "daemon")
+OLD = "/services/web/web.1:old:80"
+
+
+class Lagging(AsyncClient):
+    """A client of a member that has applied nothing yet. So only a read with a quorum finds a key."""
+
+    def __init__(self, member: Cluster) -> None:
+        super().__init__(member.endpoints)
+        self.after: dict[str, Callable[[], object]] = {}
+        """What another client does after this one has read the key."""
+
+    async def get(self, key: str, *, quorum: bool = False, **options: Any) -> Node:
+        try:
+            if not quorum:
+                raise KeyNotFound("not applied yet")
+            return await super().get(key, quorum=True, **options)
+        finally:
+            self.after.pop(key, lambda: None)()
+
+    def work(self, removal: Awaitable[None]) -> None:
+        async def main() -> None:
+            async with self:
+                await removal
+
+        asyncio.run(main())
+
+
+def ids(etcd: Client) -> set[str]:
+    return {node.key.removeprefix("/services/web/") for node in etcd.ls("/services/web")}
 
 
 def test_a_very_deep_key_does_not_end_the_registrar(member: Cluster, etcd: Client) -> None:
     """The `SERVICE_NAME` of a container on any host can cause such a key."""
-    etcd.set(f"/services{'/a' * 1200}", "10.0.0.1:80")
-    etcd.set("/services/web/host:old:80", "10.0.0.1:80")
-    etcd.set("/services/web/host:living:80", "10.0.0.1:81", ttl=600)
+    etcd.set(f"/services{'/a' * 1200}", PLACE)
+    etcd.set(OLD, PLACE)
+    client = Lagging(member)
+    client.work(remove_registrators(client, "/services", "web.1", ()))
+    assert ids(etcd) == set()
 
-    async def work() -> None:
-        async with AsyncClient(member.endpoints) as client:
-            await remove_registrators(client, "/services", "host", ())
 
-    asyncio.run(work())
-    assert [node.key for node in etcd.ls("/services/web")] == ["/services/web/host:living:80"]
+def test_only_unclaimed_entries_that_registrator_wrote_on_this_host_are_removed(member: Cluster, etcd: Client) -> None:
+    others = ("web-1:a:80", "my.web.1:a:80", "web.1:a:80:sctp", "web.1:a:b:80", "web.1:-a:80", "web.1:a:http")
+    staying = dict.fromkeys((*others, "web.1:wanted:80", "web.1:claimed:80"), PLACE)
+    staying |= {"web.1:json:80": '{"address": "10.0.0.1", "port": 80}', "web.1:text:80": "no instance"}
+    etcd.set(CLAIMS, json.dumps({"/services/web/web.1:claimed:80": PLACE}))
+    etcd.set("/services/web/web.1:living:80", PLACE, ttl=600)
+    for id, value in (staying | {"web.1:My_app-2.0:53:udp": PLACE, "web.1:a:80": SKYDNS}).items():
+        etcd.set(f"/services/web/{id}", value)
+    client = Lagging(member)
+    client.work(remove_registrators(client, "/services/", "web.1", {"/services/web/web.1:wanted:80"}))
+    assert ids(etcd) == {*staying, "web.1:living:80"}
+
+
+@pytest.mark.parametrize("read", [claims_key("/services", ""), OLD], ids=["after the list", "before the removal"])
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_an_entry_that_changes_during_the_cleanup_is_left_alone(
+    member: Cluster, etcd: Client, read: str, is_removed: bool
+) -> None:
+    etcd.set(OLD, PLACE)
+    client = Lagging(member)
+    client.after[read] = lambda: etcd.delete(OLD) if is_removed else etcd.update(OLD, PLACE)
+    client.work(remove_registrators(client, "/services", "web.1", ()))
+    assert (len(ids(etcd)), client.after) == (0 if is_removed else 1, {})
+
+
+def test_a_user_that_may_not_read_the_directory_gets_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+    asyncio.run(remove_registrators(Mock(run=AsyncMock(side_effect=PermissionDenied("no"))), "/services", "host", ()))
+    assert "can't read /services" in caplog.text
+
+
+def test_claimed_entries_are_removed_in_any_format_unless_they_have_changed(
+    member: Cluster, etcd: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO", "etcdpy.registry")
+    staying = {"wanted": PLACE, "moved": "10.0.0.1:81", "text": "no instance"}
+    values = staying | {"plain": PLACE, "skydns": SKYDNS, "json": '{"address": "10.0.0.1", "port": 80}'}
+    for id, value in values.items():
+        etcd.set(f"/services/web/{id}", value)
+    etcd.mkdir("/services/web/directory")
+    claimed = [*(f"expired{number}" for number in range(20)), "directory", *values]
+    etcd.set(CLAIMS, json.dumps({f"/services/web/{id}": PLACE for id in claimed}))
+    client = Lagging(member)
+    client.work(remove_claimed(client, CLAIMS, {"/services/web/wanted"}))
+    assert ids(etcd) == {*staying, "directory"}
+    assert "/services/web/plain: removed" in caplog.text

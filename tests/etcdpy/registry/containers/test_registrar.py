@@ -14,6 +14,8 @@ from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+from aiodocker import DockerError
+from aiohttp import ClientError
 
 from etcdpy.client import Client, EtcdError
 from etcdpy.registry.containers.container import Container, Port
@@ -130,6 +132,7 @@ class Host:
     def __init__(self, monkeypatch: pytest.MonkeyPatch, is_forced: bool = True, **options: bool) -> None:
         self.is_up = True
         self.attempts = 0
+        self.compares_every = 0.0
         self.registered: set[str] = set()
         self.entries = Mock(Entries, may_refresh=asyncio.Event())
         self.entries.update.side_effect = lambda wanted: setattr(self, "registered", names(wanted))
@@ -144,6 +147,7 @@ class Host:
         await asyncio.sleep(5)
 
     async def follow(self, show: Show, every: float) -> None:
+        self.compares_every = every
         while True:
             containers = await self.changes.get()
             if not self.is_up:
@@ -172,6 +176,56 @@ def test_a_registrar_that_cannot_begin_gives_up_after_its_attempts(monkeypatch: 
         with pytest.raises(ConnectionError, match="no daemon"):
             await asyncio.wait_for(host.registrar.run("", attempts=2, pause=7), 100)
         assert (host.attempts, asyncio.get_running_loop().time()) == (3, 14)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.plain
+@pytest.mark.parametrize("error", [ClientError("no"), DockerError(500, "no"), EtcdError("no"), TimeoutError("no")])
+def test_a_failure_during_the_cleanup_is_logged_and_followed_by_another_attempt(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, error: Exception
+) -> None:
+    async def scenario() -> None:
+        host = Host(monkeypatch)
+        host.entries.remove_registrators.side_effect = [error, None]
+        running = asyncio.create_task(host.registrar.run(""))
+        await host.has(container("a"))
+        assert (host.attempts, caplog.messages, running.done()) == (2, [f"{error}; trying again"], False)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.plain
+def test_each_cleanup_waits_for_the_present_containers_of_its_daemon(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        host = Host(monkeypatch)
+        host.entries.begin.side_effect = [EtcdError("no leader"), None]
+        running = asyncio.create_task(host.registrar.run("", attempts=-1))
+        for name in "ab":
+            await host.has(container(name))
+        begun = [(call.args[0], names(call.args[1])) for call in host.entries.begin.await_args_list]
+        assert begun == [("daemon", {"a"}), ("daemon", {"b"})]
+        running.cancel()
+        await host.registrar.close()
+        host.entries.close.assert_awaited_once()
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.plain
+def test_running_containers_are_registered_before_registrator_s_entries_go(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        host, protected = Host(monkeypatch), list[str]()
+
+        async def update(wanted: Iterable[Instance]) -> None:
+            await asyncio.sleep(1)
+            host.registered = names(wanted)
+
+        host.entries.update.side_effect = update
+        host.entries.remove_registrators.side_effect = lambda _: protected.extend(host.registered)
+        running = asyncio.create_task(host.registrar.run(""))
+        await host.has(container("a"))
+        assert (protected, running.done()) == (["a"], False)
 
     in_simulated_time(scenario())
 
@@ -216,7 +270,8 @@ def test_leftovers_of_registrator_are_removed_at_the_start_and_at_each_resync(
         host = Host(monkeypatch)
         running = asyncio.create_task(host.registrar.run("", resync=resync))
         await host.has()
-        assert (host.entries.remove_registrators.await_count, running.done()) == (times, False)
+        assert host.entries.remove_registrators.await_args_list == [(("host",),)] * times
+        assert (host.compares_every, running.done()) == (resync or COMPARE_SECONDS, False)
 
     in_simulated_time(scenario())
 

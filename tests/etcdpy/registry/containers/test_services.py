@@ -33,13 +33,14 @@ def places(*containers: Container, rules: Rules = RULES) -> dict[str, str]:
 
 def test_a_service_with_defaults() -> None:
     """docker run --name redis.0 -p 10000:6379 progrium/redis"""
-    assert found(REDIS) == [Instance("redis", "host:redis.0:6379", "192.168.1.102", 10000, host="host")]
+    expected = Instance("redis", "host:redis.0:6379", "192.168.1.102", 10000, host="host", registered=7)
+    assert found(replace(REDIS, started=7)) == [expected]
 
 
 @pytest.mark.parametrize("source", ["environment", "labels"])
 def test_a_service_with_metadata(source: str) -> None:
     """docker run -e SERVICE_NAME=db -e SERVICE_TAGS=master,backups -e SERVICE_REGION=us2 …"""
-    metadata = {"SERVICE_NAME": "db", "SERVICE_TAGS": "master,backups", "SERVICE_REGION": "us2", "OTHER": "x"}
+    metadata = {"SERVICE_NAME": "db", "SERVICE_TAGS": "master,backups", "SERVICE_REGION": "us2", "SERVICES": "x"}
     change: dict[str, Any] = {source: metadata}
     (db,) = found(replace(REDIS, **change))
     assert (db.name, db.tags, db.attributes) == ("db", ["master", "backups"], {"region": "us2"})
@@ -115,6 +116,13 @@ def test_checks_are_ignored() -> None:
     assert found(replace(REDIS, labels=labels))[0].attributes == {}
 
 
+def test_all_other_settings_are_attributes_with_names_in_lower_case() -> None:
+    names = ("CHECKOUT", "DATA_CENTER", "6379_LOG_LEVEL", "80", "63_OTHER_PORT")
+    labels = {f"SERVICE_{name}": "X" for name in names} | {"SERVICE_IGNORE": ""}
+    expected = dict.fromkeys(("checkout", "data_center", "log_level", "80"), "X")
+    assert found(replace(REDIS, labels=labels))[0].attributes == expected
+
+
 def test_ports_that_are_only_exposed() -> None:
     exposed = replace(NGINX, ports=(Port(80, published=(("0.0.0.0", 8000),)), Port(443)))
     assert places(exposed) == {"nginx": "host:nginx.0:80 192.168.1.102:8000"}
@@ -130,6 +138,11 @@ def test_a_port_that_is_published_on_one_address() -> None:
     assert places(local, rules=replace(RULES, is_forced=True)) == {"redis": "host:redis.0:6379 192.168.1.102:10000"}
 
 
+@pytest.mark.parametrize("everywhere", ["", "0.0.0.0", "::"])
+def test_a_port_that_is_published_on_all_addresses(everywhere: str) -> None:
+    assert places(replace(REDIS, ports=(Port(6379, published=((everywhere, 10000),)),))) == places(REDIS)
+
+
 def test_the_network_of_the_host() -> None:
     host = replace(REDIS, ports=(Port(6379),), network_mode="host")
     for rules in (RULES, replace(RULES, internal=True)):
@@ -141,6 +154,12 @@ def test_a_network_of_the_user() -> None:
     web = replace(REDIS, network_mode="mine", addresses={"a": "10.1.0.2", "mine": "10.2.0.2"})
     assert places(web) == {"redis": "host:redis.0:6379 192.168.1.102:10000"}
     assert places(web, rules=replace(RULES, internal=True)) == {"redis": "host:redis.0:6379 10.2.0.2:6379"}
+
+
+@pytest.mark.parametrize("networks", [("mine", "bridge"), ("other",)])
+def test_the_own_address_is_that_of_the_default_network_or_else_of_any(networks: tuple[str, ...]) -> None:
+    web = replace(REDIS, network_mode="mine", addresses={name: name for name in networks})
+    assert found(web, rules=replace(RULES, internal=True))[0].address == networks[-1]
 
 
 def test_a_container_without_a_network_has_no_services() -> None:
@@ -156,6 +175,8 @@ def test_the_network_of_another_container() -> None:
     assert services["app-81"] == "host:app:81 172.17.0.2:81"
     assert places(replace(NGINX, network_mode="host"), app)["app-81"] == "host:app:81 192.168.1.102:81"
     assert places(NGINX, app, rules=replace(RULES, internal=True))["app-80"] == "host:app:80 172.17.0.2:80"
+    for port in (Port(80), Port(80, "udp", (("", 8000),))):
+        assert places(replace(NGINX, ports=(port,)), app)["app-80"] == "host:app:80 172.17.0.2:80"
 
 
 def test_an_address_in_a_label() -> None:
@@ -183,11 +204,14 @@ def test_health(change: dict[str, Any], health: str) -> None:
 def test_two_containers_with_the_same_id() -> None:
     one, two = (
         replace(REDIS, id=id, started=started, labels={"SERVICE_ID": "main"}, addresses={"bridge": id})
-        for id, started in (("10.0.0.1", 1), ("10.0.0.2", 2))
+        for id, started in (("10.0.0.3", 1), ("10.0.0.2", 2))
     )
     internal = replace(RULES, internal=True)
     assert places(one, two, rules=internal) == {"redis": "main 10.0.0.2:6379"}
-    assert places(one, replace(two, status="paused"), rules=internal) == {"redis": "main 10.0.0.1:6379"}
+    assert places(one, replace(two, status="paused"), rules=internal) == {"redis": "main 10.0.0.3:6379"}
+    twin = replace(two, started=1)
+    assert places(one, twin, rules=internal) == places(twin, one, rules=internal), "the choice is stable"
+    assert places(one, replace(two, image="db")).keys() == {"redis", "db"}
 
 
 def test_a_container_writes_only_below_the_prefix() -> None:
@@ -195,6 +219,7 @@ def test_a_container_writes_only_below_the_prefix() -> None:
     assert places(replace(REDIS, labels=labels)) == {"config": "x 192.168.1.102:10000"}
     for name in ("..", "_registrars", "a/_b"):
         assert found(replace(REDIS, labels={"SERVICE_NAME": name})) == []
+        assert found(replace(REDIS, labels={"SERVICE_ID": name})) == []
 
 
 def test_a_label_with_a_huge_port_is_ignored() -> None:
