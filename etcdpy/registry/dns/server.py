@@ -86,7 +86,7 @@ class Server:
         if len(self._connections) >= CONNECTIONS:
             idlest = next(iter(self._connections))
             del self._connections[idlest]
-            idlest.transport.abort()
+            _abort(idlest)
         try:
             while True:
                 self._connections.pop(writer, None)
@@ -99,7 +99,7 @@ class Server:
         except (OSError, EOFError):
             await _close(writer)
         finally:
-            writer.transport.abort()
+            _abort(writer)
             self._connections.pop(writer, None)
 
     def _answer(
@@ -157,3 +157,10 @@ async def _close(writer: asyncio.StreamWriter) -> None:
     with suppress(OSError):
         async with asyncio.timeout(IDLE_SECONDS):
             await writer.wait_closed()
+
+
+def _abort(writer: asyncio.StreamWriter) -> None:
+    """Closes at once. `abort` alone raises an error if asyncio has closed the connection after its last write."""
+    writer.close()
+    if writer.transport.get_write_buffer_size():
+        writer.transport.abort()

@@ -7,18 +7,23 @@ import contextlib
 import socket
 import struct
 import time
+from collections.abc import AsyncIterator
 from unittest import mock
 
+import dns.edns
 import dns.exception
 import dns.message
 import dns.query
 import pytest
 
 from etcdpy.registry.dns import server
+from etcdpy.registry.dns.address import Address
 from etcdpy.registry.dns.client_limit import ClientLimit
 from etcdpy.registry.dns.responder import Responder
+from etcdpy.testing.ports import reserved_ports
 from tests.etcdpy.registry.dns.judge import zone_with
 from tests.etcdpy.registry.dns.running import SECONDS, running
+from tests.support.waiting import until
 
 NAME = "web.services.internal"
 ZONE = zone_with(
@@ -124,8 +129,12 @@ def test_a_new_connection_replaces_the_idlest_one(monkeypatch: pytest.MonkeyPatc
             third.sendall(framed(dns.message.make_query(NAME, "A")))
             assert read_answer(third).answer
             assert has_ended(second)
-            first.sendall(framed(dns.message.make_query(NAME, "A")))
-            assert read_answer(first).answer
+            third.shutdown(socket.SHUT_WR)
+            assert has_ended(third)
+        with connect(port) as fourth:  # it has the place of the third one
+            for connection in (fourth, first):
+                connection.sendall(framed(dns.message.make_query(NAME, "A")))
+                assert read_answer(connection).answer
 
 
 def test_the_number_of_connections_stays_below_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -186,3 +195,88 @@ def test_the_limit_for_each_client() -> None:
         with pytest.raises(dns.exception.Timeout):
             dns.query.udp(query, "127.0.0.1", 0.2, port, source="127.0.0.2")
         assert dns.query.udp(query, "127.0.0.1", SECONDS, port, source="127.0.0.3").answer
+
+
+def test_udp_and_tcp_share_the_limit_of_a_client() -> None:
+    limit = ClientLimit(2, lambda: 0.0)
+    with running(ZONE, limit=limit) as port:
+        for ask in (dns.query.udp, dns.query.tcp):
+            ask(dns.message.make_query(NAME, "A"), "127.0.0.1", SECONDS, port, source="127.0.0.2")
+    assert not limit.allows("127.0.0.2")
+
+
+def test_a_fragment_is_ignored_and_a_large_query_is_answered(caplog: pytest.LogCaptureFixture) -> None:
+    padding = dns.edns.GenericOption(dns.edns.OptionType.PADDING, bytes(1000))
+    with (
+        running(ZONE, forward=[Address("127.0.0.1", 9)]) as port,
+        socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client,
+    ):
+        client.sendto(b"x", ("127.0.0.1", port))
+        for _ in range(2):
+            assert dns.query.udp(
+                dns.message.make_query(NAME, "A", options=[padding]), "127.0.0.1", SECONDS, port
+            ).answer
+    assert caplog.records == []
+
+
+def test_a_flood_with_invalid_senders_leaves_turns_for_other_ports() -> None:
+    query = dns.message.make_query(NAME, "A").to_wire()
+    flood = iter([(query, ("127.0.0.1", 0))] * 1000)
+    port = mock.Mock(recvfrom=lambda size: next(flood), sendto=mock.Mock(side_effect=OSError))
+    server.Server(Responder(ZONE, forwards=False), None, None)._receive(port)
+    assert 0 < len([*flood]) < 999
+
+
+def test_a_server_listens_on_all_addresses_of_both_families_also_after_it_was_closed() -> None:
+    async def serve(port: int) -> None:
+        for _ in range(2):
+            await serve_once(port)
+
+    async def serve_once(port: int) -> None:
+        both = server.Server(Responder(ZONE, forwards=False), None, None)
+        for host in ("0.0.0.0", "::"):
+            await both.listen(Address(host, port))
+        for host in ("127.0.0.1", "::1"):
+            for ask in (dns.query.udp, dns.query.tcp):
+                await asyncio.to_thread(ask, dns.message.make_query(NAME, "A"), host, SECONDS, port)
+        await until(lambda: not both._tasks, "end of the connections")
+        both.close()
+
+    with reserved_ports(1) as (port,):
+        asyncio.run(serve(port))
+
+
+@contextlib.asynccontextmanager
+async def slow_client() -> AsyncIterator[socket.socket]:
+    """It has sent its only query, and the answer is too large for the buffers. The server must close the connection."""
+    with socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as client:
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1024)
+        client.settimeout(SECONDS)
+        client.connect(listener.getsockname())
+        client.sendall(framed(dns.message.make_query("large.services.internal", "A")))
+        client.shutdown(socket.SHUT_WR)
+        accepted, _ = listener.accept()
+        accepted.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1024)
+        reader, writer = await asyncio.open_connection(sock=accepted)
+        task = asyncio.create_task(server.Server(Responder(ZONE, forwards=False), None, None)._serve(reader, writer))
+        await until(writer.is_closing)
+        yield client
+        await until(lambda: accepted.fileno() == -1, "end of the connection")
+        await task
+
+
+def test_a_slow_client_gets_its_last_answer_and_causes_no_error() -> None:
+    async def scenario() -> None:
+        async with slow_client() as client:
+            assert len((await asyncio.to_thread(read_answer, client)).answer[0]) == 1000
+
+    asyncio.run(scenario())
+
+
+def test_a_client_that_never_reads_its_last_answer_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        async with slow_client():
+            pass
+
+    monkeypatch.setattr(server, "IDLE_SECONDS", 0.05)
+    asyncio.run(scenario())
