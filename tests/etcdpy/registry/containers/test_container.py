@@ -7,7 +7,7 @@ import pytest
 from etcdpy.registry.containers.container import Container, Port, read_container
 
 INSPECTED = {
-    "Id": "0123",
+    "Id": "0123" * 16,
     "Name": "/web",
     "Config": {
         "Image": "web:1.0",
@@ -35,7 +35,7 @@ INSPECTED = {
 
 def test_the_answer_of_docker() -> None:
     assert read_container(INSPECTED) == Container(
-        "0123",
+        "0123" * 16,
         "web",
         "web:1.0",
         "running",

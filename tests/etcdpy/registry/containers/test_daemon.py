@@ -205,7 +205,7 @@ def test_a_daemon_that_is_missing_or_silent_is_named(tmp_path: Path, monkeypatch
 
 
 class Simulated:
-    """A followed daemon without I/O, for simulated time. Its container `a` has 20 s to stop."""
+    """A followed daemon without I/O, for simulated time. Its container `a` stops with signal 3, within 20 s."""
 
     def __init__(self) -> None:
         self.status = "running"
@@ -228,7 +228,7 @@ class Simulated:
         """Like Docker, it sends only the events that the filters allow. Then a second passes."""
         filters = json.loads(self.asked["filters"])
         if kind in filters["type"] and action.partition(":")[0] in filters["event"]:
-            self._events.put_nowait({"Action": action, "Actor": {"ID": id, "Attributes": attributes}})
+            self._events.put_nowait({"Action": action, "Actor": {"ID": id, "Attributes": {"name": "x", **attributes}}})
         await asyncio.sleep(1)
 
     def _show(self, containers: Mapping[str, Container]) -> None:
@@ -246,7 +246,8 @@ class Simulated:
         await asyncio.sleep(1.5)
         if self.error or id != "a":
             raise self.error or DockerError(404, "no such container")
-        return {"Id": id, "Name": "/a", "Config": {"Image": "web", "StopTimeout": 20}, "State": state}
+        config = {"Image": "web", "StopSignal": "SIGQUIT", "StopTimeout": 20}
+        return {"Id": id, "Name": "/a", "Config": config, "State": state}
 
 
 async def simulated() -> Simulated:
@@ -257,7 +258,7 @@ async def simulated() -> Simulated:
 
 
 @pytest.mark.parametrize(
-    ("action", "signal", "expected"), [("kill", "15", ["stopping", "running"]), ("kill", "1", []), ("rename", "15", [])]
+    ("action", "signal", "expected"), [("kill", "3", ["stopping", "running"]), ("kill", "15", []), ("rename", "3", [])]
 )
 def test_a_container_is_stopping_from_its_stop_signal_until_it_has_survived_it(
     action: str, signal: str, expected: list[str]
@@ -284,11 +285,24 @@ def test_a_container_is_stopping_from_its_stop_signal_until_it_has_survived_it(
 def test_each_event_that_can_change_an_entry_is_noticed(action: str) -> None:
     async def scenario() -> None:
         docker = await simulated()
-        await docker.send("kill", id="unknown", signal="15")
+        await docker.send("kill", id="unknown", signal="3")
         docker.status = "paused"
         await (docker.send(action, "network", "bridge", container="a") if "connect" in action else docker.send(action))
         await asyncio.sleep(1)
         assert docker.shown == ["paused"]
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("action", "status"), [("unpause", "running"), ("die", "exited")])
+def test_a_container_that_does_not_work_is_still_followed(action: str, status: str) -> None:
+    async def scenario() -> None:
+        docker = await simulated()
+        for event, new in (("pause", "paused"), (action, status)):
+            docker.status = new
+            await docker.send(event, exitCode="1")
+            await asyncio.sleep(1)
+        assert docker.shown == ["paused", status]
 
     in_simulated_time(scenario())
 
@@ -300,7 +314,7 @@ def test_events_are_asked_for_from_the_time_of_the_daemon_s_own_clock() -> None:
     in_simulated_time(scenario())
 
 
-@pytest.mark.parametrize(("signal", "expected"), [("1", ["exited", "gone"]), ("15", ["stopping", "gone", "gone"])])
+@pytest.mark.parametrize(("signal", "expected"), [("1", ["exited", "gone"]), ("3", ["stopping", "gone", "gone"])])
 def test_a_failure_is_shown_once_and_an_error_after_the_stop_signal_is_none(signal: str, expected: list[str]) -> None:
     async def scenario() -> None:
         docker = await simulated()
@@ -313,12 +327,35 @@ def test_a_failure_is_shown_once_and_an_error_after_the_stop_signal_is_none(sign
     in_simulated_time(scenario())
 
 
+def test_the_regular_comparison_does_not_bring_back_a_stopping_container() -> None:
+    async def scenario() -> None:
+        docker = await simulated()
+        await asyncio.sleep(95)
+        await docker.send("kill", signal="3")
+        await asyncio.sleep(10)
+        assert docker.shown == ["stopping", "stopping"]
+
+    in_simulated_time(scenario())
+
+
+def test_the_exit_code_may_arrive_a_moment_after_the_container_was_removed() -> None:
+    async def scenario() -> None:
+        docker = await simulated()
+        docker.error = DockerError(404, "no such container")
+        await docker.send("disconnect")
+        await asyncio.sleep(0.7)
+        await docker.send("die", exitCode="1")
+        assert docker.shown == ["exited"]
+
+    in_simulated_time(scenario())
+
+
 def test_a_container_that_ends_without_any_event_is_found_missing() -> None:
     async def scenario() -> None:
         docker = await simulated()
         docker.listed, docker.status = [], "exited"
         await asyncio.sleep(102)
-        assert docker.shown[-1:] == ["gone"]
+        assert {*docker.shown} == {"gone"}
 
     in_simulated_time(scenario())
 
@@ -351,7 +388,7 @@ def test_a_burst_of_changes_is_shown_in_few_calls() -> None:
         docker = await simulated()
         async with asyncio.TaskGroup() as events:
             for action in ("kill", "die"):
-                events.create_task(docker.send(action, signal="15"))
+                events.create_task(docker.send(action, signal="3"))
                 await asyncio.sleep(0.02)
             assert docker.shown == ["stopping"]
         assert docker.shown == ["stopping", "gone"]

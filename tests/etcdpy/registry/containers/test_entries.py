@@ -21,11 +21,11 @@ from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
 A, B, C = (Instance("web", id, "10.0.0.1", 80) for id in "abc")
-CLAIMS = claims_key("/services", "daemon")
+CLAIMS = claims_key("/registry", "daemon")
 
 
 def stored(etcd: Client) -> dict[str, str | None]:
-    return {node.key.removeprefix("/services/web/"): node.value for node in etcd.get("/", recursive=True).files()}
+    return {node.key.removeprefix("/registry/web/"): node.value for node in etcd.get("/", recursive=True).files()}
 
 
 def run(member: Cluster, scenario: Callable[[Entries], Awaitable[None]], *running: Instance) -> None:
@@ -33,7 +33,7 @@ def run(member: Cluster, scenario: Callable[[Entries], Awaitable[None]], *runnin
 
     async def main() -> None:
         async with member.async_client() as etcd:
-            entries = Entries(etcd, Layout("/services", ttl=600))
+            entries = Entries(etcd, Layout("/registry", ttl=600))
             entries.may_refresh.set()
             await entries.begin("daemon", running)
             await entries.update(running)
@@ -47,7 +47,7 @@ def run(member: Cluster, scenario: Callable[[Entries], Awaitable[None]], *runnin
 def test_entries_are_written_changed_removed_and_written_again(member: Cluster, etcd: Client) -> None:
     async def scenario(entries: Entries) -> None:
         await until(lambda: stored(etcd).keys() == {"a", "b", "c"})
-        assert 500 < (etcd.get("/services/web/a").ttl or 0) <= 600
+        assert 500 < (etcd.get("/registry/web/a").ttl or 0) <= 600
         await entries.update([replace(A, port=81), replace(B, health=CRITICAL)])
         await until(lambda: stored(etcd) == {"a": "10.0.0.1:81"})
         await entries.update([B])
@@ -73,7 +73,7 @@ def test_the_end_removes_the_claims_and_all_entries_except_those_left_to_their_t
 
 def test_the_next_registrar_removes_only_own_entries_of_ended_containers(member: Cluster, etcd: Client) -> None:
     async def is_killed(entries: Entries) -> None:
-        assert "/services/web/c" in (etcd.get(CLAIMS).value or ""), "the claims come before the entries"
+        assert "/registry/web/c" in (etcd.get(CLAIMS).value or ""), "the claims come before the entries"
         await until(lambda: len(stored(etcd)) == 3)
 
     async def goes_on(entries: Entries) -> None:
@@ -81,7 +81,7 @@ def test_the_next_registrar_removes_only_own_entries_of_ended_containers(member:
         await entries.close()
 
     run(member, is_killed, A, B, C)
-    etcd.set("/services/web/c", "10.0.0.9:80")
+    etcd.set("/registry/web/c", "10.0.0.9:80")
     run(member, goes_on, A)
 
 
@@ -90,7 +90,7 @@ def test_an_entry_that_registrator_has_left_stays_only_while_its_container_runs(
         await until(lambda: len(stored(etcd)) == 1)
         etcd.delete(CLAIMS)
         for name in ("running", "ended"):
-            etcd.set(f"/services/web/host:{name}:80", "10.0.0.1:80")
+            etcd.set(f"/registry/web/host:{name}:80", "10.0.0.1:80")
         await entries.remove_registrators("host")
         assert stored(etcd).keys() == {"host:running:80"}
 
@@ -108,7 +108,7 @@ class Store:
         self.failing = ""
         """A key whose writes fail."""
         monkeypatch.setattr("etcdpy.registry.containers.entries.Entry", self._entry)
-        self.entries = Entries(Mock(wraps=self), Layout("/services", format, ttl=600, refresh=10))
+        self.entries = Entries(Mock(wraps=self), Layout("/registry", format, ttl=600, refresh=10))
         self.entries.may_refresh.set()
 
     @property
@@ -183,7 +183,7 @@ def test_the_next_registrar_removes_the_plain_entry_of_a_sick_container(monkeypa
         await killed.begin(A, B)
         store.values = killed.values
         await store.begin(replace(A, health=CRITICAL), B)
-        assert store.values.keys() == {"daemon", "b"}
+        assert store.values.keys() == store.writes.keys() == {"daemon", "b"}
 
     in_simulated_time(scenario())
 
@@ -208,19 +208,20 @@ def test_entries_are_refreshed_on_time_unless_they_shall_expire(
     caplog.set_level("INFO", "etcdpy.registry")
     in_simulated_time(scenario())
     for line in ("a: registered as 10.0.0.1:80", "b: left to its TTL", "a: removed"):
-        assert f"/services/web/{line}" in caplog.messages
+        assert f"/registry/web/{line}" in caplog.messages
 
 
 @pytest.mark.plain
-def test_the_claims_stay_if_an_entry_cannot_be_removed_in_time(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("failing", ["a", "daemon"])
+def test_the_claims_stay_if_a_key_cannot_be_removed_in_time(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, failing: str
 ) -> None:
     async def scenario() -> None:
         store = Store(monkeypatch)
         await store.begin(A, B)
-        store.failing = "a"
+        store.failing = failing
         await asyncio.wait_for(store.entries.close(), 5)  # half of the time that `docker stop` allows
-        assert store.values.keys() == {"daemon", "a"}
-        assert "didn't remove all entries in time" in caplog.text
+        assert store.values.keys() == {"daemon", failing}
+        assert ("didn't remove all entries in time" in caplog.text) == (failing == "a")
 
     in_simulated_time(scenario())

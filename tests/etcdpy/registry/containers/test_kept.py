@@ -77,3 +77,13 @@ def test_a_failed_removal_is_repeated() -> None:
         assert await removed([store.kept], seconds=REFRESH_SECONDS + 2)
 
     in_simulated_time(scenario())
+
+
+def test_a_key_is_removed_also_while_it_may_not_be_refreshed() -> None:
+    async def scenario() -> None:
+        store = Store()
+        await store.kept.stored()
+        store.may_refresh.clear()
+        assert await removed([store.kept], seconds=2)
+
+    in_simulated_time(scenario())

@@ -139,7 +139,7 @@ class Host:
         self.changes: asyncio.Queue[list[Container]] = asyncio.Queue()
         monkeypatch.setattr("etcdpy.registry.containers.registrar.connect", self._connect)
         monkeypatch.setattr("etcdpy.registry.containers.registrar.Entries", lambda *_: self.entries)
-        rules = Rules("host", "192.0.2.1", is_forced=is_forced)
+        rules = Rules("host", "192.0.2.1", is_forced=is_forced, tags="mine")
         self.registrar = Registrar(Mock(), rules, Layout("/services"), **options)
 
     async def has(self, *containers: Container) -> None:
@@ -181,7 +181,7 @@ def test_a_registrar_that_cannot_begin_gives_up_after_its_attempts(monkeypatch: 
 
 
 @pytest.mark.plain
-@pytest.mark.parametrize("error", [ClientError("no"), DockerError(500, "no"), EtcdError("no"), TimeoutError("no")])
+@pytest.mark.parametrize("error", [ClientError("no"), DockerError(500, "no"), EtcdError("no"), OSError("no")])
 def test_a_failure_during_the_cleanup_is_logged_and_followed_by_another_attempt(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, error: Exception
 ) -> None:
@@ -191,6 +191,17 @@ def test_a_failure_during_the_cleanup_is_logged_and_followed_by_another_attempt(
         running = asyncio.create_task(host.registrar.run(""))
         await host.has(container("a"))
         assert (host.attempts, caplog.messages, running.done()) == (2, [f"{error}; trying again"], False)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.plain
+def test_an_error_that_no_attempt_can_cure_ends_the_registrar(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        host = Host(monkeypatch)
+        monkeypatch.setattr("etcdpy.registry.containers.registrar.connect", Mock(side_effect=ValueError("no URL")))
+        with pytest.raises(ValueError, match="no URL"):
+            await asyncio.wait_for(host.registrar.run("", attempts=-1), 100)
 
     in_simulated_time(scenario())
 
@@ -255,9 +266,9 @@ def test_the_entries_of_failed_containers_are_left_to_their_ttl_only_on_request(
     async def scenario() -> None:
         host = Host(monkeypatch, leaves_failed=leaves_failed)
         running = asyncio.create_task(host.registrar.run(""))
-        await host.has(container("well"), container("done", "exited"), container("failed", "exited", 3))
+        await host.has(container("sick", "paused"), container("done", "exited"), container("failed", "exited", 3))
         left = names(one for call in host.entries.leave.call_args_list for one in call.args[0])
-        assert (host.registered, left, running.done()) == ({"well"}, {"failed"} if leaves_failed else set(), False)
+        assert (host.registered, left, running.done()) == ({"sick"}, {"failed"} if leaves_failed else set(), False)
 
     in_simulated_time(scenario())
 
@@ -287,8 +298,8 @@ def test_the_entries_follow_the_address_of_the_host_unless_it_is_forced(
         running = asyncio.create_task(host.registrar.run(""))
         await host.has(container("a"))
         await asyncio.sleep(COMPARE_SECONDS)
-        first, *_, last = (one.address for call in host.entries.update.mock_calls for one in call.args[0])
-        assert [first, last] == addresses
+        first, *_, last = (one for call in host.entries.update.mock_calls for one in call.args[0])
+        assert ([first.address, last.address], last.tags) == (addresses, ["mine"])
         running.cancel()
 
     in_simulated_time(scenario())

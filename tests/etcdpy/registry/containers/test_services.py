@@ -92,9 +92,13 @@ def test_ignored_containers_and_ports() -> None:
     assert len(found(replace(NGINX, labels={"SERVICE_IGNORE": ""}))) == 2
 
 
+def test_an_empty_name_or_id_counts_as_none() -> None:
+    assert found(replace(REDIS, labels={"SERVICE_NAME": "", "SERVICE_ID": ""})) == found(REDIS)
+
+
 def test_explicit_names_only() -> None:
     rules = replace(RULES, explicit=True)
-    assert found(NGINX, rules=rules) == []
+    assert found(replace(NGINX, labels={"SERVICE_TAGS": "a"}), rules=rules) == []
     assert places(replace(NGINX, labels={"SERVICE_80_NAME": "web"}), rules=rules).keys() == {"web"}
 
 
@@ -107,8 +111,8 @@ def test_a_udp_port() -> None:
 
 
 def test_tags_of_the_container_and_of_the_command_line() -> None:
-    (one,) = found(replace(REDIS, labels={"SERVICE_TAGS": r"a,/(;\,:-_)/,,b"}), rules=replace(RULES, tags="b,c"))
-    assert one.tags == ["a", "/(;,:-_)/", "b", "c"]
+    (one,) = found(replace(REDIS, labels={"SERVICE_TAGS": r"a,/(;\,:-_)/,,b"}), rules=replace(RULES, tags=r"b,c\,d"))
+    assert one.tags == ["a", "/(;,:-_)/", "b", "c,d"]
 
 
 def test_checks_are_ignored() -> None:
@@ -173,18 +177,22 @@ def test_the_network_of_another_container() -> None:
     services = places(NGINX, app)
     assert services["app-80"] == "host:app:80 192.168.1.102:8000", "the neighbour has published this port"
     assert services["app-81"] == "host:app:81 172.17.0.2:81"
-    assert places(replace(NGINX, network_mode="host"), app)["app-81"] == "host:app:81 192.168.1.102:81"
+    for rules in (RULES, replace(RULES, internal=True)):
+        assert places(replace(NGINX, network_mode="host"), app, rules=rules)["app-81"] == "host:app:81 192.168.1.102:81"
+    local = replace(NGINX, ports=(Port(80, published=(("10.0.0.5", 8000),)),))
+    assert places(local, app)["app-80"] == "host:app:80 10.0.0.5:8000"
     assert places(NGINX, app, rules=replace(RULES, internal=True))["app-80"] == "host:app:80 172.17.0.2:80"
     for port in (Port(80), Port(80, "udp", (("", 8000),))):
         assert places(replace(NGINX, ports=(port,)), app)["app-80"] == "host:app:80 172.17.0.2:80"
 
 
 def test_an_address_in_a_label() -> None:
-    rules = replace(RULES, address_label="ip")
+    rules = replace(RULES, address_label="ip", is_forced=True)
     assert places(replace(REDIS, labels={"ip": "10.9.0.7/24"}), rules=rules) == {
         "redis": "host:redis.0:6379 10.9.0.7:10000"
     }
     assert places(REDIS, rules=rules) == places(REDIS)
+    assert found(replace(REDIS, labels={"ip": "10.9.0.7"}), rules=replace(rules, internal=True)), "Docker knows none"
 
 
 @pytest.mark.parametrize(
@@ -209,6 +217,7 @@ def test_two_containers_with_the_same_id() -> None:
     internal = replace(RULES, internal=True)
     assert places(one, two, rules=internal) == {"redis": "main 10.0.0.2:6379"}
     assert places(one, replace(two, status="paused"), rules=internal) == {"redis": "main 10.0.0.3:6379"}
+    assert places(one, replace(two, started=None), rules=internal) == {"redis": "main 10.0.0.3:6379"}
     twin = replace(two, started=1)
     assert places(one, twin, rules=internal) == places(twin, one, rules=internal), "the choice is stable"
     assert places(one, replace(two, image="db")).keys() == {"redis", "db"}
