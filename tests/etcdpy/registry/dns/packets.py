@@ -27,4 +27,5 @@ def code_of(packet: bytes) -> int:
     response = respond(packet)
     assert response is not None
     assert response[:2] == packet[:2]
+    assert response[2] & 0x79 == packet[2] & 0x79, "the operation and RD are those of the query"
     return dns.message.from_wire(response).rcode()

@@ -46,7 +46,13 @@ def test_a_service_record_points_to_its_host() -> None:
 
 @pytest.mark.parametrize(
     ("room", "counts", "is_cut"),
-    [(19, (1, 0, 0), True), (30, (3, 0, 0), False), (49, (3, 1, 0), False), (50, (3, 1, 1), False)],
+    [
+        (19, (1, 0, 0), True),
+        (20, (2, 0, 0), True),
+        (30, (3, 0, 0), False),
+        (49, (3, 1, 0), False),
+        (50, (3, 1, 1), False),
+    ],
 )
 def test_a_part_has_the_alias_first_and_is_cut_only_if_it_lacks_a_record(
     room: int, counts: tuple[int, ...], is_cut: bool
@@ -57,14 +63,26 @@ def test_a_part_has_the_alias_first_and_is_cut_only_if_it_lacks_a_record(
     assert body.startswith(alias)
 
 
+def test_the_size_of_an_answer_counts_all_sections() -> None:
+    answer = Answer([b"record"], chain=[b"alias"], authority=[b"authority"], additional=[b"more"])
+    assert (answer.body, answer.size) == (b"aliasrecordauthoritymore", 24)
+
+
+def test_a_part_has_all_small_records_that_come_before_a_large_one() -> None:
+    answer = Answer([b"a", b"b", b"c", b"large" * 9])
+    assert max(len(answer.part(3)[1]) for _ in range(200)) == 3
+
+
 def test_the_limit_is_for_each_second_and_forgets_clients() -> None:
     now = 0.0
     limit = ClientLimit(2, lambda: now)
     assert [limit.allows("a") for _ in range(3)] == [True, True, False]
-    now = 0.9
+    now = 0.5
     assert [limit.allows("b"), limit.allows("a")] == [True, False]
     now = 1.0
     assert [limit.allows("a"), limit.allows("b"), limit.allows("b")] == [True, True, False]
+    now = 1.5
+    assert limit.allows("b"), "its second is over"
     for number in range(10_000):
         now += 0.01
         limit.allows(str(number))

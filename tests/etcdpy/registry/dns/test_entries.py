@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
+from typing import Any
 
 import pytest
 
-from etcdpy.registry.dns.entries import read_service
-from tests.etcdpy.registry.dns.judge import WEB, answers, ask, zone_with
+from etcdpy.registry.dns.entries import Encoder, Service, read_service
+from tests.etcdpy.registry.dns.judge import DOMAIN, WEB, answers, ask, zone_with
 
 
 def test_a_service_has_the_addresses_of_its_passing_instances() -> None:
@@ -19,9 +20,9 @@ def test_a_service_has_the_addresses_of_its_passing_instances() -> None:
 def test_critical_instances_are_included_only_on_request() -> None:
     sick = json.dumps(WEB["web/sick"])
     assert read_service(["web", "sick"], sick) is None
-    found = read_service(["web", "sick"], sick, all=True)
-    assert found is not None
-    assert found.host == "10.0.0.9"
+    zone = zone_with({})
+    zone.put("web/sick", Encoder(DOMAIN, 5, all=True).encode(["web", "sick"], sick))
+    assert answers(zone, "web.services.internal") == {"10.0.0.9"}
 
 
 def test_a_part_of_a_service_is_found_by_tag_or_id() -> None:
@@ -38,7 +39,9 @@ def test_srv_records_have_the_port_and_a_host_with_the_address() -> None:
     given = {found.name: found[0].to_text() for found in response.additional}
     assert {port: given[host] for port, host in hosts.items()} == {80: "10.0.0.1", 81: "10.0.0.2", 82: "fd00::6"}
     assert answers(zone, hosts[80].to_text()) == {"10.0.0.1"}
+    assert answers(zone, hosts[80].to_text(), "ANY") == {"10.0.0.1"}
     assert answers(zone, hosts[82].to_text(), "AAAA") == {"fd00::6"}
+    assert hosts[82].to_text() == f"fd00{'-0000' * 6}-0006.addr.services.internal.", "a valid name for a host"
 
 
 def test_srv_records_can_be_asked_for_by_protocol() -> None:
@@ -54,9 +57,9 @@ def test_txt_records_have_the_attributes() -> None:
 
 
 def test_long_attributes_are_divided_and_too_long_ones_left_out() -> None:
-    zone = zone_with({"web/a": {"address": "10.0.0.1", "port": 80, "attributes": {"a": "b" * 600, "c": "d" * 70_000}}})
+    zone = zone_with({"web/a": {"address": "10.0.0.1", "port": 80, "attributes": {"a": "é" * 300, "c": "d" * 70_000}}})
     (record,) = ask(zone, "web.services.internal", "TXT", limit=65_535).answer[0]
-    assert b"".join(record.strings) == b"a=" + b"b" * 600
+    assert b"".join(record.strings) == b"a=" + "é".encode() * 300
 
 
 def test_an_address_leads_back_to_its_services() -> None:
@@ -95,3 +98,53 @@ def test_a_host_name_is_an_alias_and_the_target_of_srv() -> None:
     assert answers(zone, "db.services.internal") == {"db.example.org."}
     assert answers(zone, "db.services.internal", "CNAME") == {"db.example.org."}
     assert answers(zone, "db.services.internal", "SRV") == {"10 100 5432 db.example.org."}
+
+
+@pytest.mark.parametrize(("service", "name"), [("café/1", "xn--caf-dma"), ("alone", "alone")])
+def test_an_address_leads_back_to_one_name_that_programs_accept(service: str, name: str) -> None:
+    assert answers(zone_with({service: {"host": "10.0.0.1"}}), "1.0.0.10.in-addr.arpa", "PTR") == {f"{name}.{DOMAIN}."}
+
+
+def test_all_records_of_a_skydns_entry_have_its_ttl() -> None:
+    fields = {"ttl": 86_400, "text": "hello"}
+    zone = zone_with({"web/1": {"host": "10.0.0.1", **fields}, "db/1": {"host": "example.org", **fields}})
+    questions = ((f"web.{DOMAIN}", "ANY"), (f"db.{DOMAIN}", "CNAME"), ("1.0.0.10.in-addr.arpa", "PTR"))
+    assert [found.ttl for question in questions for found in ask(zone, *question).answer] == [86_400] * 5
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [("priority", 65_536), ("weight", 65_536), ("weight", -1), ("weight", True), ("ttl", 2**31), ("text", 7)],
+)
+def test_an_invalid_field_of_skydns_gets_its_default(field: str, value: object) -> None:
+    assert read_service(["web", "1"], json.dumps({"host": "a", field: value})) == Service([], "a", tags=[])
+
+
+def test_the_largest_numbers_of_skydns() -> None:
+    fields: dict[str, Any] = {"host": "a", "priority": 65_535, "weight": 65_535, "ttl": 2**31 - 1}
+    assert read_service(["web", "1"], json.dumps(fields)) == Service([], tags=[], **fields)
+
+
+@pytest.mark.parametrize(
+    "value", ["7", "[]", "{", '{"a":' * 100_000, '{"host": "a..b"}'], ids=["number", "list", "cut", "deep", "bad host"]
+)
+def test_a_value_that_is_no_entry_has_no_names(value: str) -> None:
+    encoder = Encoder(DOMAIN, 5)
+    assert encoder.encode(["web", "1"], value) == encoder.encode_reverse(["in-addr", "10"], value) == {}
+
+
+@pytest.mark.parametrize(("fields", "ttl"), [({}, 5), ({"ttl": 60}, 60)])
+def test_a_reverse_record_of_skydns(fields: dict[str, int], ttl: int) -> None:
+    zone, path = zone_with({}), ["in-addr", "10", "0", "0", "7"]
+    zone.put("key", Encoder(DOMAIN, 5).encode_reverse(path, json.dumps({"host": "example.org", **fields})))
+    (found,) = ask(zone, "7.0.0.10.in-addr.arpa", "PTR").answer
+    assert (found.ttl, found[0].to_text()) == (ttl, "example.org.")
+
+
+def test_tags_and_protocols_belong_to_the_whole_name_of_a_service() -> None:
+    zone = zone_with({"east/web/1": WEB["web/a"]})
+    assert answers(zone, f"v1.web.east.{DOMAIN}") == answers(zone, f"_web.east._tcp.{DOMAIN}") == {"10.0.0.1"}
+
+
+def test_only_records_of_skydns_need_no_directory() -> None:
+    assert Encoder(DOMAIN, 5).encode(["web"], "10.0.0.1:80") == {}

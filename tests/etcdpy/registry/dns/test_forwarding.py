@@ -22,9 +22,10 @@ from etcdpy.testing.ports import reserved_ports
 from tests.etcdpy.registry.dns.judge import zone_with
 from tests.etcdpy.registry.dns.running import SECONDS, running
 from tests.etcdpy.registry.dns.upstream import Reply, failure, found, truncated, upstream
+from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
-ZONE = zone_with({"web/1": "10.0.0.1:80", "db/1": {"address": "db.example.org", "port": 5432}})
+ZONE = zone_with({"web/1": "10.0.0.1:80", "db/1": "db.example.org:5432", "sql/1": "db.services.internal:5432"})
 
 
 def ask(port: int, name: str, kind: str = "A", **options: Any) -> dns.message.Message:
@@ -34,6 +35,16 @@ def ask(port: int, name: str, kind: str = "A", **options: Any) -> dns.message.Me
 
 def records(response: dns.message.Message) -> list[str]:
     return [record.to_text() for rrset in response.answer for record in rrset]
+
+
+async def forwarded(forwarder: forwarding.Forwarder, *queries: dns.message.Message) -> list[dns.message.Message]:
+    """The responses to UDP queries that arrive at the same time."""
+    responses = [asyncio.Future[bytes]() for _ in queries]
+    for query, response in zip(queries, responses, strict=True):
+        outside = Responder(ZONE, forwards=True).respond(query.to_wire(), PLAIN_UDP_BYTES)
+        assert isinstance(outside, Outside)
+        forwarder.forward(outside, PLAIN_UDP_BYTES, response.set_result)
+    return [dns.message.from_wire(one) for one in await asyncio.wait_for(asyncio.gather(*responses), SECONDS)]
 
 
 def test_other_names_are_asked_for_elsewhere() -> None:
@@ -75,7 +86,8 @@ def test_forged_answers_are_ignored() -> None:
         forged = found(query, "A 192.0.2.66")
         other_id = bytes([forged[0] ^ 1]) + forged[1:]
         other_question = found(dns.message.make_query("evil.org", "A", id=query.id), "A 192.0.2.66")
-        return [other_id, other_question, query.to_wire(), b"", b"short", found(query, "A 192.0.2.1")]
+        two_questions = forged[:5] + b"\2" + forged[6:]
+        return [other_id, other_question, two_questions, query.to_wire(), b"", b"short", found(query, "A 192.0.2.1")]
 
     with upstream(reply) as other, running(ZONE, forward=[other.address]) as port:
         assert records(ask(port, "example.org")) == ["192.0.2.1"]
@@ -97,6 +109,37 @@ def test_too_large_answers_are_truncated() -> None:
     with upstream(lambda query: [found(query, *addresses)]) as other, running(ZONE, forward=[other.address]) as port:
         response = dns.query.udp(dns.message.make_query("example.org", "A"), "127.0.0.1", SECONDS, port)
         assert response.flags & dns.flags.TC
+        assert response.rcode() == dns.rcode.NOERROR, "so that the client asks again with TCP"
+
+
+@pytest.mark.parametrize(
+    ("count", "payload", "is_truncated"), [(100, 1623, False), (100, 1622, True), (300, 4096, True)]
+)
+def test_a_client_with_edns_gets_answers_up_to_its_size(count: int, payload: int, is_truncated: bool) -> None:
+    """This server also changes the case of the name."""
+    addresses = [f"A 192.0.{number >> 8}.{number & 255}" for number in range(count)]
+    with upstream(lambda query: [found(dns.message.make_query("a.org", "A", id=query.id), *addresses)]) as other:
+        query = dns.message.make_query("A.ORG", "A", payload=payload)
+        (response,) = asyncio.run(forwarded(forwarding.Forwarder([other.address]), query))
+    assert (bool(response.flags & dns.flags.TC), len(records(response))) == (is_truncated, 0 if is_truncated else count)
+
+
+def test_the_other_server_may_have_an_ipv6_address() -> None:
+    with running(zone_with({"www/1": "192.0.2.1:80"}, domain="example.org"), host="::1") as port:
+        forwarder = forwarding.Forwarder([Address("::1", port)])
+        (response,) = asyncio.run(forwarded(forwarder, dns.message.make_query("www.example.org", "A")))
+    assert records(response) == ["192.0.2.1"]
+
+
+def test_only_queries_that_differ_in_nothing_but_the_id_share_an_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(forwarding, "ATTEMPT_SECONDS", SECONDS)
+    options: list[dict[str, Any]] = [{}, {}, {"flags": dns.flags.CD}, {"payload": 1232}, {"want_dnssec": True}]
+    queries = [dns.message.make_query("a.org", "A", id=id, **more) for id, more in enumerate(options)]
+    queries.append(dns.message.make_query("A.org", "A"))
+    with upstream(lambda query: [found(query, "A 192.0.2.1")]) as other:
+        responses = asyncio.run(forwarded(forwarding.Forwarder([other.address]), *queries))
+    assert [response.id for response in responses] == [query.id for query in queries]
+    assert len(other.queries) == len(queries) - 1
 
 
 def test_a_client_with_tcp_does_not_share_the_truncated_answer_of_one_with_udp() -> None:
@@ -174,6 +217,73 @@ def test_without_any_answer_the_client_gets_an_error(monkeypatch: pytest.MonkeyP
         assert ask(port, "example.org").rcode() == dns.rcode.SERVFAIL
 
 
+def simulate_servers(monkeypatch: pytest.MonkeyPatch, **replies: dns.rcode.Rcode | None) -> list[str]:
+    """Each server answers with its code, or never. The result gets the name of each server that is asked."""
+
+    async def ask_server(server: Address, packet: bytes, end: int) -> bytes:
+        asked.append(server.host)
+        code = replies[server.host]
+        while code is None:
+            await asyncio.Event().wait()
+        return failure(dns.message.from_wire(packet), code)
+
+    asked: list[str] = []
+    monkeypatch.setattr(forwarding, "_ask_with_udp", ask_server)
+    return asked
+
+
+async def codes(forwarder: forwarding.Forwarder, *names: str) -> list[str]:
+    responses = await forwarded(forwarder, *(dns.message.make_query(name, "A") for name in names))
+    assert all(response.flags & dns.flags.RA for response in responses)
+    return [dns.rcode.to_text(response.rcode()) for response in responses]
+
+
+@pytest.mark.plain
+@pytest.mark.parametrize("name", ["example.org", "db.services.internal"])
+def test_three_attempts_end_before_the_client_gives_up(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    async def scenario() -> None:
+        forwarder = forwarding.Forwarder([Address("a", 53)])
+        for attempts in (3, 6):  # a failure is not remembered
+            assert (await asyncio.wait_for(codes(forwarder, name), 4.9), len(asked)) == (["SERVFAIL"], attempts)
+
+    asked = simulate_servers(monkeypatch, a=None)
+    in_simulated_time(scenario())
+
+
+@pytest.mark.plain
+def test_all_servers_are_asked_in_the_given_order_and_a_silent_one_last(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        forwarder = forwarding.Forwarder(Address(host, 53) for host in "acbde")
+        for _ in range(2):
+            assert await codes(forwarder, "example.org") == ["NXDOMAIN"]
+
+    asked = simulate_servers(monkeypatch, a=None, c=dns.rcode.SERVFAIL, b=dns.rcode.REFUSED, d=dns.rcode.NXDOMAIN)
+    in_simulated_time(scenario())
+    assert asked == [*"acbd", *"cbd"]
+
+
+@pytest.mark.plain
+def test_the_client_gets_the_refusal_of_one_server_if_the_others_are_silent(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        assert await codes(forwarding.Forwarder([Address("a", 53), Address("b", 53)]), "a.org") == ["REFUSED"]
+
+    simulate_servers(monkeypatch, a=dns.rcode.REFUSED, b=None)
+    in_simulated_time(scenario())
+
+
+@pytest.mark.plain
+def test_only_clients_that_still_wait_count_for_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        forwarder = forwarding.Forwarder([Address("a", 53)])
+        for _ in range(2):
+            assert await codes(forwarder, "a.org", "b.org", "c.org") == ["NOERROR", "NOERROR", "SERVFAIL"]
+            await asyncio.sleep(1)
+
+    monkeypatch.setattr(forwarding, "PENDING", 2)
+    simulate_servers(monkeypatch, a=dns.rcode.NOERROR)
+    in_simulated_time(scenario())
+
+
 def test_the_next_server_may_know_what_one_refuses() -> None:
     with (
         upstream(lambda query: [failure(query, dns.rcode.REFUSED)]) as first,
@@ -218,6 +328,13 @@ def test_the_addresses_of_a_host_outside_are_added() -> None:
             assert records(response)[:2] == ["db.example.org.", "real.example.org."]
             assert {*records(response)[2:]} == {"192.0.2.1", "192.0.2.2"}
             assert {rrset.name.to_text() for rrset in response.answer[2:]} == {"real.example.org."}
+            assert (response.rcode(), bool(response.flags & dns.flags.RA)) == (dns.rcode.NOERROR, True)
+            assert [rrset.ttl for rrset in response.answer] == [5, 300, 300]
+        query = dns.message.make_query("db.services.internal", "AAAA")
+        assert len(dns.query.udp(query, "127.0.0.1", SECONDS, port, one_rr_per_rrset=True).answer) == 4
+        last = other.queries[-1]
+        assert (last.question[0].to_text(), last.flags) == ("db.example.org. IN AAAA", dns.flags.RD)
+        assert not other.used_tcp
 
 
 def test_a_truncated_answer_about_a_host_outside_is_asked_for_again_with_tcp() -> None:
@@ -228,6 +345,15 @@ def test_a_truncated_answer_about_a_host_outside_is_asked_for_again_with_tcp() -
         assert records(ask(port, "db.services.internal")) == ["db.example.org.", "192.0.2.1"]
 
 
+def test_many_addresses_of_a_host_outside_follow_the_whole_chain_and_need_tcp() -> None:
+    addresses = [f"A 192.0.2.{number}" for number in range(50)]
+    with upstream(lambda query: [found(query, *addresses)]) as other, running(ZONE, forward=[other.address]) as port:
+        query = dns.message.make_query("sql.services.internal", "A")
+        response, used_tcp = dns.query.udp_with_fallback(query, "127.0.0.1", SECONDS, port)
+    assert records(response)[:2] == ["db.services.internal.", "db.example.org."]
+    assert (len(records(response)), used_tcp) == (52, True)
+
+
 def test_a_host_outside_that_doesn_t_exist() -> None:
     with (
         upstream(lambda query: [failure(query, dns.rcode.NXDOMAIN)]) as other,
@@ -235,5 +361,7 @@ def test_a_host_outside_that_doesn_t_exist() -> None:
     ):
         response = ask(port, "db.services.internal")
         assert (response.rcode(), records(response)) == (dns.rcode.NXDOMAIN, ["db.example.org."])
-        other.reply = lambda query: [failure(query, dns.rcode.SERVFAIL)]
+        other.reply = lambda query: [failure(query, dns.rcode.REFUSED)]
         assert ask(port, "db.services.internal").rcode() == dns.rcode.SERVFAIL
+        other.reply = lambda query: [found(query, "A 192.0.2.1")[:-1]]
+        assert ask(port, "db.services.internal").rcode() == dns.rcode.SERVFAIL, "an invalid answer"

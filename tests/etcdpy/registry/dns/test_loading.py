@@ -4,15 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from typing import Any
+from unittest.mock import Mock
 
-from etcdpy.client import AsyncClient, Client
-from etcdpy.client.values import Node
+import pytest
+
+from etcdpy.client import AsyncClient, Client, EtcdError, PermissionDenied
+from etcdpy.client.values import Event, Node
 from etcdpy.registry.dns.entries import Encoder
 from etcdpy.registry.dns.loading import Loader
 from etcdpy.registry.dns.zone import Zone
 from etcdpy.testing import Cluster
 from tests.etcdpy.registry.dns.judge import DOMAIN, answers, ask
 from tests.support.cluster import eventually
+from tests.support.simulated_time import in_simulated_time
 
 WEB = f"web.{DOMAIN}"
 SECONDS = 10.0
@@ -65,18 +70,102 @@ def test_the_zone_is_complete_when_all_directories_are_loaded() -> None:
     async def load() -> None:
         loading = asyncio.create_task(loader.load(large))
         await asyncio.sleep(0)
+        assert 0 < len(large.news) < 100, "queries have a turn"
+        assert files[0].key not in large.news, "the oldest change comes first"
         await loader.load(small)
         assert not zone.is_complete
+        assert not loader.completed.is_set()
         await loading
 
     asyncio.run(load())
     assert zone.is_complete
+    assert loader.completed.is_set()
     assert len(answers(zone, WEB, limit=4096)) == 100
 
 
-def test_a_directory_without_permission_does_not_count() -> None:
-    zone, loader = make("/services", "/skydns/internal/services")
-    allowed, denied = loader.directories
-    denied.is_denied = True
-    asyncio.run(loader.load(allowed))
-    assert zone.is_complete
+def tree(files: dict[str, int]) -> Node:
+    """Each number is the end of an address."""
+    return Node("", dir=True, nodes=tuple(Node(key, f"10.0.0.{number}:80") for key, number in files.items()))
+
+
+def loaded(zone: Zone, loader: Loader, name: str = "*") -> set[int]:
+    for directory in loader.directories:
+        asyncio.run(loader.load(directory))
+    return {int(one.to_text().split(".")[3]) for found in ask(zone, f"{name}.{DOMAIN}").answer for one in found}
+
+
+@pytest.mark.parametrize(("path", "prefix"), [("/s", "/s"), ("s/", "/s"), ("/", "")])
+def test_a_new_copy_replaces_the_old_one_and_only_its_differences_are_loaded(path: str, prefix: str) -> None:
+    zone, loader = make(path)
+    (directory,) = loader.directories
+    same, changed, removed, new = (f"{prefix}/shop/{id}" for id in "abcd")
+    directory.replace(directory.path, tree({same: 1, changed: 2, removed: 3}))
+    assert loaded(zone, loader, "shop") == {1, 2, 3}
+    directory.replace(directory.path, tree({same: 1, changed: 4, new: 5}))
+    directory.apply(Event("set", Node(prefix or "/", '{"host": "10.0.0.9"}')))  # a file instead of the directory
+    directory.apply(Event("update", Node(same, "10.0.0.1:80")))
+    assert directory.news.keys() == {changed, removed, new}
+    assert loaded(zone, loader, "shop") == {1, 4, 5}
+    directory.replace(directory.path, None)
+    assert loaded(zone, loader) == set()
+
+
+@pytest.mark.parametrize("action", ["delete", "expire", "compareAndDelete"])
+def test_a_removal_takes_away_exactly_its_file_or_directory(action: str) -> None:
+    zone, loader = make("/s")
+    (directory,) = loader.directories
+    directory.replace("/s", tree({"/s/web/1": 1, "/s/web2/1": 2, "/s/db/1": 3, "/s/db/2": 4}))
+    directory.apply(Event("update", Node("/s/db", dir=True, ttl=60)))
+    directory.apply(Event(action, Node("/s/web", dir=True)))
+    directory.apply(Event(action, Node("/s/db/1", "")))
+    assert loaded(zone, loader) == {2, 4}
+    directory.apply(Event("set", Node("/s/web/1", "10.0.0.1:80")))
+    assert loaded(zone, loader) == {1, 2, 4}
+
+
+def test_two_directories_may_have_the_same_names() -> None:
+    zone, loader = make("/a", "/b")
+    for number, directory in enumerate(loader.directories):
+        directory.replace(directory.path, tree({f"{directory.path}/web/1": number}))
+    assert loaded(zone, loader, "web") == {0, 1}
+
+
+def play(monkeypatch: pytest.MonkeyPatch, **scripts: list[EtcdError | None]) -> Zone:
+    """Follows directories in simulated time. Each attempt ends with the next error, or with a change for None."""
+
+    def following(session: object, path: str, contents: object) -> Mock:
+        made = Mock(error=None, script=iter(scripts[path.strip("/")]))
+        made.next.return_value = made
+        return made
+
+    async def run(made: Any) -> bool:
+        for error in made.script:
+            made.error = error
+            return error is None
+        return await asyncio.Event().wait()
+
+    async def scenario() -> None:
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(loader.follow(Mock(run=run)), 1)
+
+    monkeypatch.setattr("etcdpy.registry.dns.loading.Following", following)
+    zone, loader = make(*scripts)
+    in_simulated_time(scenario())
+    return zone
+
+
+@pytest.mark.plain
+def test_a_directory_without_permission_does_not_count_unless_all_are_so(monkeypatch: pytest.MonkeyPatch) -> None:
+    denied, away = PermissionDenied("no"), EtcdError("away")
+    assert play(monkeypatch, a=[denied], b=[None]).is_complete
+    assert play(monkeypatch, a=[None], b=[denied]).is_complete
+    assert not play(monkeypatch, a=[None], b=[away]).is_complete
+    assert not play(monkeypatch, a=[denied], b=[denied]).is_complete
+
+
+@pytest.mark.plain
+def test_a_failure_and_its_end_are_logged_once(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    play(monkeypatch, a=[None, EtcdError("away"), EtcdError("still away"), None, None])
+    assert caplog.messages == ["can't follow /a, trying again: away", "following /a again"]

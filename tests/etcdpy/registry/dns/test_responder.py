@@ -18,7 +18,7 @@ from etcdpy.registry.dns.query import PLAIN_UDP_BYTES
 from etcdpy.registry.dns.wire import TCP_BYTES, encode_name
 from etcdpy.registry.dns.zone import Zone
 from tests.etcdpy.registry.dns.judge import answers, ask, change, zone_with
-from tests.etcdpy.registry.dns.packets import NAME, QUERY, QUESTION, ZONE, code_of, respond
+from tests.etcdpy.registry.dns.packets import NAME, OPT, QUERY, QUESTION, ZONE, code_of, respond
 
 # Size
 
@@ -52,9 +52,10 @@ def test_a_thousand_srv_records_come_with_tcp() -> None:
 # Kept answers
 
 
-def test_a_newer_version_of_edns_is_refused() -> None:
-    response = ask(ZONE, "few.services.internal", use_edns=1)
-    assert (response.rcode(), response.edns) == (dns.rcode.BADVERS, 0)
+@pytest.mark.parametrize("version", [1, 255])
+def test_a_newer_version_of_edns_is_refused(version: int) -> None:
+    response = ask(ZONE, "few.services.internal", use_edns=version, flags=0)
+    assert (response.rcode(), response.edns, response.flags) == (dns.rcode.BADVERS, 0, flags.QR)
 
 
 def test_kept_answers_are_the_same_as_new_ones() -> None:
@@ -62,11 +63,42 @@ def test_kept_answers_are_the_same_as_new_ones() -> None:
     zone = zone_with({"web/1": "10.0.0.1:80"})
     for kind in ("A", "SRV", "AAAA"):
         for edns in ({}, {"payload": 512}, {"payload": 4096}, {"ednsflags": flags.DO}, {"options": options}):
-            query = dns.message.make_query(NAME, kind, **edns).to_wire()
+            query = dns.message.make_query(NAME.upper(), kind, **edns).to_wire()
             zone.names[encode_name(NAME)].answers.clear()
             new = respond(query, zone)
             assert new
             assert respond(query, zone) == new
+
+
+@pytest.mark.parametrize(("edns", "limit"), [({}, 512), ({"payload": 100}, 512), ({"payload": 600}, 600)])
+def test_new_and_kept_answers_are_truncated_exactly_if_they_exceed_the_limit(edns: dict[str, Any], limit: int) -> None:
+    query = dns.message.make_query(NAME, "TXT", **edns).to_wire()
+    others = len(respond(query, zone_with({"web/1": {"text": "a" * 400}}), TCP_BYTES) or b"") - 400
+    for excess in (-1, 0):
+        text = "a" * (limit - others + excess - (limit > 512))  # from 511 bytes on, a text needs a third string
+        zone = zone_with({"web/1": {"text": text}})
+        assert [len(respond(query, zone) or b"") for _ in range(2)] == [limit + excess] * 2
+    change(zone, {"web/1": {"text": f"{text}a"}})
+    assert all(ask(zone, NAME, "TXT", **edns).flags & flags.TC for _ in range(2))
+
+
+def test_a_kept_answer_is_not_given_to_a_query_that_only_looks_like_a_usual_one() -> None:
+    for count, rest in ((0, OPT), (2, OPT), (1, b""), (1, b"\1" + OPT[1:]), (1, b"\0\0\x10" + OPT[3:])):
+        zone, query = zone_with({"web/1": "10.0.0.1:80"}), QUERY[:10] + count.to_bytes(2) + QUESTION + rest
+        new = respond(query, zone)
+        respond(QUERY, zone)
+        assert respond(query, zone) == new
+
+
+@pytest.mark.plain
+def test_a_usual_query_is_parsed_only_once_and_gets_each_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    zone = zone_with({"web/1": "10.0.0.1:80", "web/2": "10.0.0.2:80"})
+    respond(QUERY, zone)
+    monkeypatch.delattr("etcdpy.registry.dns.responder.read_query")
+    for edns in (False, 0):
+        query = dns.message.make_query(NAME.upper(), "A", use_edns=edns).to_wire()
+        orders = {respond(query, zone) or b"" for _ in range(50)}
+        assert [len(dns.message.from_wire(one).answer[0]) for one in orders] == [2, 2]
 
 
 # Flags and codes
@@ -74,15 +106,19 @@ def test_kept_answers_are_the_same_as_new_ones() -> None:
 
 @pytest.mark.parametrize("edns", [False, 0])
 def test_the_flags_of_an_answer(edns: int) -> None:
-    response = ask(ZONE, "few.services.internal", flags=flags.RD | flags.CD | flags.AD, use_edns=edns)
-    assert response.flags == flags.QR | flags.AA | flags.RD | flags.CD
-    response = ask(ZONE, "few.services.internal", flags=0, use_edns=edns, forwards=True)
-    assert response.flags == flags.QR | flags.AA | flags.RA
+    for asked, forwards, expected in (
+        (flags.RD | flags.CD | flags.AD, False, flags.RD | flags.CD),
+        (0, True, flags.RA),
+    ):
+        zone = zone_with({"web/1": "10.0.0.1:80"})
+        new, kept = (ask(zone, NAME, flags=asked, use_edns=edns, forwards=forwards) for _ in range(2))
+        assert new.flags == kept.flags == flags.QR | flags.AA | expected
 
 
 def test_nothing_is_known_before_the_first_copy_of_the_store() -> None:
     zone = Zone("services.internal", serial=1, ttl=5)
     assert ask(zone, NAME).rcode() == dns.rcode.SERVFAIL
+    assert ask(zone, NAME, forwards=True).flags & flags.RA
     assert ask(zone, "example.org").rcode() == dns.rcode.REFUSED
     change(zone, {"web/1": "10.0.0.1:80"})
     assert ask(zone, NAME).rcode() == dns.rcode.SERVFAIL, "a part of the instances is no answer"
@@ -90,8 +126,10 @@ def test_nothing_is_known_before_the_first_copy_of_the_store() -> None:
 
 def test_other_classes_and_transfers_are_refused() -> None:
     assert ask(ZONE, "version.bind", "TXT", rdclass="CH").rcode() == dns.rcode.REFUSED
-    assert ask(ZONE, NAME, rdclass="ANY").rcode() == dns.rcode.REFUSED
-    assert ask(ZONE, "services.internal", "AXFR").rcode() == dns.rcode.REFUSED
+    assert ask(ZONE, "few.services.internal").answer, "this answer is kept"
+    assert ask(ZONE, "few.services.internal", rdclass="ANY").rcode() == dns.rcode.REFUSED
+    for kind in ("AXFR", "IXFR", "MAILA", "OPT"):
+        assert ask(ZONE, "services.internal", kind).rcode() == dns.rcode.REFUSED
 
 
 def test_unknown_types_have_no_records() -> None:

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import struct
 from collections import Counter
 from ipaddress import IPv4Address
 from typing import Any
 
+import dns.flags
 import dns.rcode
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
 from etcdpy.registry.dns.wire import AAAA, ANY, PTR, SRV, TCP_BYTES, A, address_record, encode_name
-from etcdpy.registry.dns.zone import Zone
+from etcdpy.registry.dns.zone import KEPT_PATTERNS, Zone
 from tests.etcdpy.registry.dns.judge import DOMAIN, WEB, answers, ask, change, zone_with
 
 
@@ -20,16 +22,22 @@ def test_case_and_escaped_dots_make_no_difference() -> None:
     zone = zone_with({"Web/Host1:web.2:80": "10.0.0.2:80"})
     assert answers(zone, "wEB.Services.INTERNAL") == {"10.0.0.2"}
     assert answers(zone, r"host1:WEB\.2:80.web.services.internal") == {"10.0.0.2"}
+    assert ask(zone, r"a\.\.b.web.services.internal").rcode() == dns.rcode.NXDOMAIN
 
 
 def test_any_has_all_types() -> None:
-    response = ask(zone_with(WEB), "a.web.services.internal", "ANY")
-    assert {found.rdtype.name for found in response.answer} == {"A", "SRV", "TXT"}
+    response = ask(zone_with({**WEB, "a.web/1": "example.org:80"}), "a.web.services.internal", "ANY")
+    assert {found.rdtype.name for found in response.answer} == {"A", "SRV", "TXT"}, "but no alias"
+    assert response.authority == []
 
 
 @pytest.mark.parametrize("name", ["9.0.0.10.in-addr.arpa", "0.0.10.in-addr.arpa", "in-addr.arpa"])
 def test_other_addresses_are_outside(name: str) -> None:
     assert ask(zone_with(WEB), name, "PTR").rcode() == dns.rcode.REFUSED
+
+
+def test_the_reverse_name_of_a_known_address_is_outside_for_other_types() -> None:
+    assert ask(zone_with(WEB), "1.0.0.10.in-addr.arpa", "TXT").rcode() == dns.rcode.REFUSED
 
 
 def test_a_service_and_a_tag_with_the_same_name_both_answer() -> None:
@@ -58,6 +66,33 @@ def test_only_one_alias_is_given_and_none_beside_an_address() -> None:
     change(zone, {"db/3": "10.0.0.3:1"})
     assert answers(zone, "db.services.internal") == {"10.0.0.3"}
     assert answers(zone, "db.services.internal", "AAAA") == answers(zone, "db.services.internal", "CNAME") == set()
+    change(zone, {"db/3": "[fd00::3]:1"})
+    assert answers(zone, "db.services.internal") == set()
+
+
+def test_an_alias_is_followed_only_for_addresses_and_hidden_at_the_domain() -> None:
+    zone = zone_with({"db/1": "example.org:1", "top": {"host": "example.org"}})
+    assert answers(zone, f"db.{DOMAIN}", "TXT") == answers(zone, DOMAIN) == set()
+
+
+def test_an_alias_may_have_wildcards_and_needs_no_other_server() -> None:
+    zone = zone_with({"db/1": f"any.web.{DOMAIN}:1", "web/1": "10.0.0.1:80"})
+    assert answers(zone, f"db.{DOMAIN}", forwards=True) == {f"any.web.{DOMAIN}.", "10.0.0.1"}
+
+
+def test_the_address_of_a_host_with_two_ports_is_added_once() -> None:
+    zone = zone_with({"web/1": "10.0.0.1:80", "web/2": "10.0.0.1:81"})
+    answer = zone.answer(encode_name(f"web.{DOMAIN}"), SRV)
+    assert answer is not None
+    assert struct.unpack(">4H", answer.head) == (1, 2, 0, 1)
+
+
+@pytest.mark.parametrize("kind", ["SRV", "ANY"])
+def test_the_additional_address_of_a_host_in_the_domain_follows_its_changes(kind: str) -> None:
+    zone = zone_with({"db/1": f"web.{DOMAIN}:1"})
+    for address in ("10.0.0.1", "10.0.0.2"):
+        change(zone, {"web/1": f"{address}:80"})
+        assert [found[0].to_text() for found in ask(zone, f"db.{DOMAIN}", kind).additional] == [address]
 
 
 def test_aliases_in_a_circle_end() -> None:
@@ -69,7 +104,8 @@ def test_aliases_in_a_circle_end() -> None:
         }
     )
     assert len(ask(zone, "a.services.internal").answer) <= 8
-    assert ask(zone, "c.services.internal").rcode() == dns.rcode.NXDOMAIN
+    response = ask(zone, "c.services.internal")
+    assert (response.rcode(), len(response.answer), len(response.authority)) == (dns.rcode.NXDOMAIN, 1, 1)
 
 
 def test_an_alias_that_leads_back_never_hides_another_one() -> None:
@@ -113,6 +149,7 @@ def test_skydns_records_are_found_at_each_depth() -> None:
         ("rails.*.*", {"10.0.1.124", "10.0.1.125"}),
         ("*.staging.east", {"10.0.1.125"}),
         ("*.*.staging.east", {"10.0.1.125"}),
+        ("*.*.alone", {"10.0.1.126"}),
         ("*", {"10.0.1.124", "10.0.1.125", "10.0.1.126"}),
     ],
 )
@@ -145,6 +182,8 @@ def test_wildcards_see_changes() -> None:
     change(zone, {"east/test/rails/1": {"host": "10.0.1.130", "port": 8080}})
     assert answers(zone, "rails.*.east.services.internal") == {"10.0.1.125", "10.0.1.130"}
     assert ask(zone, "java.*.east.services.internal").rcode() == dns.rcode.NXDOMAIN
+    zone.put("east/test/rails/1", {})
+    assert answers(zone, "rails.*.east.services.internal") == {"10.0.1.125"}
 
 
 def test_answers_for_wildcards_are_kept_until_the_next_change() -> None:
@@ -152,6 +191,14 @@ def test_answers_for_wildcards_are_kept_until_the_next_change() -> None:
     name = encode_name("*.services.internal")
     for kind in (A, AAAA, SRV, ANY):
         assert zone.answer(name, kind) is zone.answer(name, kind)
+
+
+def test_each_pattern_has_its_own_answer_and_only_some_are_kept() -> None:
+    zone = zone_with({f"s{number}/1": f"10.0.0.{number}:80" for number in range(KEPT_PATTERNS + 1)})
+    names = [encode_name(f"*.s{number}.{DOMAIN}") for number in range(KEPT_PATTERNS + 1)]
+    first, *_ = [zone.answer(name, A) for name in names]
+    assert zone.answer(names[0], A) is not first
+    assert ask(zone, f"2.*.s0.{DOMAIN}").rcode() == dns.rcode.NXDOMAIN
 
 
 def test_the_domain_has_the_records_of_entries_without_a_directory() -> None:
@@ -177,6 +224,7 @@ def test_a_service_may_have_more_entries_than_an_answer_can_count() -> None:
     for number in range(70_000):
         zone.put(str(number), {name: {A: [address_record(IPv4Address(number), 5)]}})
     assert len(ask(zone, "web.services.internal", limit=TCP_BYTES).answer[0]) > 3_900
+    assert {*zone.names[name].records(A)} != {*zone.names[name].records(A)}, "each entry has a chance"
 
 
 def test_the_other_fields_of_skydns() -> None:
@@ -210,7 +258,7 @@ def test_the_records_of_a_name_have_the_same_ttl() -> None:
 )
 def test_missing_names_and_missing_records(name: str, code: int) -> None:
     response = ask(zone_with(WEB), f"{name}.services.internal")
-    assert response.rcode() == code
+    assert (response.rcode(), bool(response.flags & dns.flags.AA)) == (code, True)
     assert response.answer == []
     (authority,) = response.authority
     assert authority.to_text().startswith("services.internal. 5 IN SOA ns.services.internal. ")
@@ -224,8 +272,18 @@ def test_the_domain_itself() -> None:
     assert answers(zone, "services.internal") == set()
 
 
+@pytest.mark.parametrize(("ttl", "negative"), [(60, 5), (2, 2)])
+def test_the_absence_of_a_name_is_remembered_for_5_seconds_at_most(ttl: int, negative: int) -> None:
+    zone = Zone(DOMAIN, serial=77, ttl=ttl)
+    zone.is_complete = True
+    (authority,) = ask(zone, f"gone.{DOMAIN}").authority
+    assert (authority.ttl, authority[0].minimum, authority[0].serial) == (negative, negative, 77)
+    assert authority[0].rname.to_text() == f"hostmaster.{DOMAIN}."
+    assert ask(zone, DOMAIN, "NS").answer[0].ttl == ttl
+
+
 def test_names_that_only_look_like_the_domain_are_outside() -> None:
-    for name in ("xservices.internal", r"x\008services.internal", "internal", "."):
+    for name in ("xservices.internal", r"x\008services.internal", "internal", ".", "*.example.org"):
         assert ask(zone_with(WEB), name).rcode() == dns.rcode.REFUSED
 
 

@@ -89,7 +89,7 @@ def found(query: dns.message.Message, *records: str) -> bytes:
 
 
 def failure(query: dns.message.Message, code: dns.rcode.Rcode) -> bytes:
-    response = dns.message.make_response(query)
+    response = dns.message.make_response(query, recursion_available=True)
     response.set_rcode(code)
     return response.to_wire()
 
