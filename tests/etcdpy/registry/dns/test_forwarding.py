@@ -332,8 +332,8 @@ def test_the_addresses_of_a_host_outside_are_added() -> None:
             assert [rrset.ttl for rrset in response.answer] == [5, 300, 300]
         query = dns.message.make_query("db.services.internal", "AAAA")
         assert len(dns.query.udp(query, "127.0.0.1", SECONDS, port, one_rr_per_rrset=True).answer) == 4
-        last = other.queries[-1]
-        assert (last.question[0].to_text(), last.flags) == ("db.example.org. IN AAAA", dns.flags.RD)
+        asked = {(one.question[0].to_text(), one.flags) for one in other.queries}
+        assert asked == {(f"db.example.org. IN {kind}", dns.flags.RD) for kind in ("A", "AAAA")}
         assert not other.used_tcp
 
 
