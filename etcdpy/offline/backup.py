@@ -30,8 +30,9 @@ def back_up(data_dir: Path, wal_dir: Path | None, backup_dir: Path, backup_wal_d
     log = wal_dir or data_dir / "member" / "wal"
     if not storage_exists(RealDisk(), str(log)):
         raise CannotBackUp(f"{log} has no log of a member")
-    if backup_dir.exists() and any(backup_dir.iterdir()):
-        raise CannotBackUp(f"{backup_dir} is not empty")
+    for target in filter(None, (backup_dir, backup_wal_dir)):
+        if target.exists() and any(target.iterdir()):
+            raise CannotBackUp(f"{target} is not empty")
     copy = DataDir.open(str(backup_dir), None if backup_wal_dir is None else str(backup_wal_dir))
     try:
         for attempt in range(1, ATTEMPTS + 1):

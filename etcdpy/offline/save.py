@@ -82,12 +82,13 @@ def _download(endpoint: Endpoint, tls: ssl.SSLContext | None, user: tuple[str, s
     with closing(connection):
         try:
             connection.request("POST", PATH, headers={"Authorization": f"Basic {credentials}"} if credentials else {})
-            response = connection.getresponse()
-            if response.status != 200:
-                raise _NoSnapshot(_reason(response), is_final=response.status in _REFUSED)
-            connection.sock.settimeout(SILENCE_SECONDS)
-            while piece := response.read(PIECE_BYTES):
-                yield piece
+            socket = connection.sock  # `connection` forgets it if the answer has "Connection: close"
+            with connection.getresponse() as response:
+                if response.status != 200:
+                    raise _NoSnapshot(_reason(response), is_final=response.status in _REFUSED)
+                socket.settimeout(SILENCE_SECONDS)
+                while piece := response.read(PIECE_BYTES):
+                    yield piece
         except HTTPException:
             raise _NoSnapshot("the connection ended before the snapshot was complete") from None
         except OSError as error:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import threading
@@ -11,8 +12,11 @@ from unittest.mock import DEFAULT, Mock
 
 import pytest
 
+from cluster.bootstrap import InitialCluster, create_first_member
+from cluster.storage.data_dir import DataDir
+from cluster.storage.disk import RealDisk
 from etcdpy.client import Client
-from etcdpy.offline.backup import ATTEMPTS
+from etcdpy.offline import backup
 from etcdpy.testing import Cluster
 from tests.support.cluster import eventually
 from tests.support.etcdctl import etcdctl
@@ -78,7 +82,7 @@ def test_a_failed_backup_leaves_nothing_behind(tmp_path: Path) -> None:
     assert not (tmp_path / "target").exists()
 
 
-@pytest.mark.parametrize(("failures", "is_made"), [(ATTEMPTS - 1, True), (ATTEMPTS, False)])
+@pytest.mark.parametrize(("failures", "is_made"), [(backup.ATTEMPTS - 1, True), (backup.ATTEMPTS, False)])
 def test_a_backup_begins_again_if_the_member_removes_a_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failures: int, is_made: bool
 ) -> None:
@@ -94,3 +98,64 @@ def test_a_backup_begins_again_if_the_member_removes_a_file(
     assert {file.stat().st_mode & 0o777 for file in tmp_path.glob("copied-log/*.wal")} == (
         {0o600} if is_made else set()
     )
+
+
+@pytest.fixture
+def source(tmp_path: Path) -> Path:
+    """The data directory of a member that has a log and a snapshot."""
+    directory = DataDir.open(str(tmp_path / "source"))
+    create_first_member(RealDisk(), directory, InitialCluster("m1", {"m1": ("http://m1:1",)}, ""), [b"state"])
+    directory.close()
+    return tmp_path / "source"
+
+
+def files(data_dir: Path) -> dict[str, bytes]:
+    return {file.name: file.read_bytes() for file in data_dir.glob("member/*/0*")}
+
+
+def test_a_backup_is_synced_and_free_for_a_member(
+    source: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The log comes first. A snapshot that the member is still writing is left out."""
+    (source / "member/snap/0.snap.tmp").touch()
+    (copy := tmp_path / "copy").mkdir()
+    synced = []
+    monkeypatch.setattr(os, "fsync", lambda handle: synced.append(Path(f"/proc/self/fd/{handle}").readlink().suffix))
+    backup.back_up(source, None, copy, None)
+    assert [suffix for suffix in synced if suffix][:2] == [".wal", ".snap"]
+    assert sorted(Path(name).suffix for name in files(copy)) == [".snap", ".wal"]
+    DataDir.open(str(copy)).close()
+
+
+def test_a_copy_that_is_damaged_is_made_again_from_the_present_files(
+    source: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (log,), (snapshot,) = source.glob("member/wal/*.wal"), source.glob("member/snap/*.snap")
+    older = Path(shutil.copy(snapshot, snapshot.with_name(f"{0:016x}-{0:016x}.snap")))
+
+    def copy_badly(file: Path, target: Path) -> None:
+        is_damaged = file == log and older.exists()
+        target.write_bytes(b"x" * 100 if is_damaged else file.read_bytes())
+        if file == older:
+            older.unlink()
+
+    monkeypatch.setattr(shutil, "copyfile", copy_badly)
+    backup.back_up(source, None, tmp_path / "copy", None)
+    assert files(tmp_path / "copy").keys() == {log.name, snapshot.name}
+    assert files(tmp_path / "copy")[log.name][:100] == log.read_bytes()[:100]
+
+
+def test_an_interrupted_backup_leaves_nothing_behind(
+    source: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(shutil, "copyfile", Mock(side_effect=KeyboardInterrupt))
+    with pytest.raises(KeyboardInterrupt):
+        backup.back_up(source, None, tmp_path / "copy", tmp_path / "copied-log")
+    assert list(tmp_path.iterdir()) == [source]
+
+
+def test_a_backup_never_replaces_a_log(source: Path, tmp_path: Path) -> None:
+    before = files(source)
+    with pytest.raises(backup.CannotBackUp, match="wal is not empty"):
+        backup.back_up(source, None, tmp_path / "copy", source / "member" / "wal")
+    assert files(source) == before
