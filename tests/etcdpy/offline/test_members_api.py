@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import socket
+import ssl
+
 import pytest
 
 from etcdpy.offline.members_api import ApiError, MembersApi
 from tests.support.canned import Reply, canned
+from tests.support.cluster import Cluster
+from tests.support.passwords import basic
 
 NOWHERE = "http://127.0.0.1:1"
 MEMBER = {"id": "a1", "name": "m1", "peerURLs": ["http://m1:1"], "clientURLs": []}
@@ -15,8 +20,9 @@ def test_the_first_endpoint_that_answers_counts_and_no_proxy_is_used(monkeypatch
     monkeypatch.setenv("http_proxy", NOWHERE)
     monkeypatch.setenv("no_proxy", "")
     with canned(Reply({"members": [MEMBER]})) as member:
-        cluster_id, members = MembersApi([NOWHERE, member.url]).members()
+        cluster_id, members = MembersApi([NOWHERE, f"{member.url}/"]).members()
     assert (cluster_id, [one.id for one in members]) == (0xC1, [0xA1])
+    assert [(one.line, one.body) for one in member.received] == [("GET /v2/members", b"")]
 
 
 @pytest.mark.parametrize("status", [204, 404, 410])
@@ -27,10 +33,34 @@ def test_a_member_that_is_gone_counts_as_removed(status: int) -> None:
 
 
 def test_a_rejected_change_is_an_error_and_is_not_sent_again() -> None:
-    with canned(Reply(b"unhealthy\n", 500)) as member:
+    with canned(Reply(b"\xff unhealthy\n", 500)) as member:
         api = MembersApi([member.url] * 2)
-        with pytest.raises(ApiError, match=r"remove member a1: 500 unhealthy$"):
+        with pytest.raises(ApiError, match=r"remove member a1: 500 . unhealthy$"):
             api.remove(0xA1)
-        with pytest.raises(ApiError, match=r"add the member: 500 unhealthy$"):
+        with pytest.raises(ApiError, match=r"add the member: 500 . unhealthy$"):
             api.add(["http://m1:1"])
     assert len(member.received) == 2
+
+
+def test_a_member_is_added_and_removed_over_https() -> None:
+    urls = ("https://127.0.0.1:1", "https://127.0.0.1:2")
+    with Cluster(1, tls=True) as cluster:
+        api = MembersApi(cluster.endpoints, ssl.create_default_context(cafile=cluster.ca))
+        before, added = api.members(), api.add(urls)
+        assert added.peer_urls == urls
+        assert added in api.members().members
+        api.remove(added.id)
+        assert [one.id for one in api.members().members] == [one.id for one in before.members]
+
+
+def test_any_password_arrives_unchanged() -> None:
+    with canned(Reply(status=204)) as member:
+        MembersApi([member.url], user=("root", "ä???>>>")).remove(1)
+    assert member.received[0].headers["Authorization"] == basic("root", "ä???>>>")
+
+
+def test_without_an_answer_the_error_has_the_reason_of_each_endpoint(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.offline.members_api.ANSWER_SECONDS", 0.01)
+    with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(ApiError) as failed:
+        MembersApi(["m1", "http://m2:port", f"http://127.0.0.1:{silent.getsockname()[1]}"]).members()
+    assert failed.match("^no endpoint answered: m1: unknown url .*; http://m2:port: nonnumeric .*; .*: timed out$")

@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from cluster.bootstrap import InitialCluster, create_first_member
+from cluster.codec import unpack_value
 from cluster.members.membership import Member, Membership
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
+from cluster.storage.snapshot_format import SnapshotReader
 from cluster.storage.wal.identity import read_metadata
 from etcdpy.offline.members_api import ClusterMembers
 from etcdpy.offline.rebuild import CannotRebuild, give_to_owner, rebuild
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store.store import Store
 
-URLS = {f"m{i}": (f"http://127.0.0.1:{i}",) for i in range(1, 4)}
+URLS = {f"m{i}": (f"http://127.0.0.1:{i}", f"http://127.0.0.2:{i}") for i in range(1, 4)}
 INITIAL = InitialCluster("m3", URLS, "token")
 
 
@@ -72,10 +75,10 @@ def data_dir(tmp_path: Path) -> Path:
     return tmp_path / "m3"
 
 
-def run(data_dir: Path, api: FakeApi, name: str | None = None) -> Member:
+def run(data_dir: Path, api: FakeApi, name: str | None = None, tell: Callable[[str], object] = str) -> Member:
     directory = DataDir.open(str(data_dir))
     try:
-        return rebuild(RealDisk(), directory, api, name, lambda line: None)  # type: ignore[arg-type]
+        return rebuild(RealDisk(), directory, api, name, tell)  # type: ignore[arg-type]
     finally:
         directory.close()
 
@@ -95,6 +98,7 @@ def test_an_interrupted_rebuild_can_be_run_again(data_dir: Path, fails_at: int) 
     assert (metadata.member_id, metadata.cluster_id) == (added.id, api.cluster_id)
     assert sorted(api.known) == sorted([id_of("m1"), id_of("m2"), added.id])
     assert old_id in api.removed
+    assert added.peer_urls == URLS["m3"]
     assert not (data_dir / "rebuild.json").exists()
     kept = [read_metadata(RealDisk(), str(path / "wal")) for path in data_dir.glob("member.aside-*")]
     assert old_id in [each.member_id for each in kept if each is not None]
@@ -142,14 +146,15 @@ def test_a_log_in_a_separate_directory_is_set_aside_there(tmp_path: Path, data_d
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files to others")
-def test_the_new_files_belong_to_the_user_of_the_member(data_dir: Path) -> None:
-    nobody = 65534
-    os.chown(data_dir, nobody, nobody)
+def test_the_new_files_belong_to_the_user_of_the_member(data_dir: Path, tmp_path: Path) -> None:
+    os.chown(data_dir, 65534, 65533)
     run(data_dir, FakeApi())
-    directory = DataDir.open(str(data_dir))
+    log = wal(data_dir).rename(tmp_path / "wal-disk")
+    directory = DataDir.open(str(data_dir), str(log))
     give_to_owner(directory)
     directory.close()
-    assert {place.stat().st_uid for place in (data_dir / "member").rglob("*")} == {nobody}
+    places = [place for top in (data_dir / "member", log) for place in (top, *top.rglob("*"))]
+    assert {(place.stat().st_uid, place.stat().st_gid) for place in places} == {(65534, 65533)}
 
 
 def test_a_member_that_the_cluster_does_not_know_is_not_rebuilt(data_dir: Path) -> None:
@@ -162,7 +167,59 @@ def test_a_member_that_the_cluster_does_not_know_is_not_rebuilt(data_dir: Path) 
 def test_without_its_log_a_member_needs_a_name_that_no_other_has(tmp_path: Path) -> None:
     api = FakeApi()
     api.known[7] = Member(7, "m1", ("http://127.0.0.1:7",))
+    with pytest.raises(CannotRebuild, match="identify the member with --name"):
+        run(tmp_path, api)
     with pytest.raises(CannotRebuild, match="more than one member named m1"):
         run(tmp_path, api, "m1")
     run(tmp_path, api, "m2")
     assert api.removed == [id_of("m2")]
+
+
+def test_the_log_identifies_the_member_and_each_step_is_told(data_dir: Path) -> None:
+    told: list[str] = []
+    run(data_dir, FakeApi(), "m1", told.append)
+    assert told == [
+        f"member {id_of('m3'):x} m3 removed from the cluster",
+        f"old files moved to {data_dir}/member.aside-1",
+    ]
+
+
+def test_the_new_member_begins_without_a_vote(data_dir: Path) -> None:
+    added = run(data_dir, FakeApi())
+    (snapshot,) = data_dir.glob("member/snap/*.snap")
+    known = Membership(0, [])
+    known.load(unpack_value(SnapshotReader(RealDisk(), str(snapshot)).header)[0])
+    assert [member.id for member in known.members if member.is_learner] == [added.id]
+
+
+def test_members_with_the_old_id_or_with_one_of_the_urls_are_removed(data_dir: Path) -> None:
+    """An operator has changed the members between two runs."""
+    api, old_id = FakeApi(fails_at=2), id_of("m3")
+    with pytest.raises(Interrupted):
+        run(data_dir, api)
+    api.known |= {old_id: Member(old_id, "m3", ("http://moved:1",)), 7: Member(7, "", URLS["m3"][1:])}
+    run(data_dir, api)
+    assert api.removed == [old_id, 7]
+
+
+@pytest.mark.parametrize("plan", ["{", "{}", "[]"])
+def test_a_damaged_plan_is_ignored(data_dir: Path, plan: str) -> None:
+    (data_dir / "rebuild.json").write_text(plan)
+    assert run(data_dir, FakeApi()).peer_urls == URLS["m3"]
+
+
+def test_the_end_of_a_rebuild_is_on_disk(data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    synced = []
+    has_plan = (data_dir / "rebuild.json").exists
+    monkeypatch.setattr(os, "fsync", lambda handle: synced.append((os.fstat(handle).st_ino, has_plan())))
+    run(data_dir, FakeApi())
+    assert synced[-1] == (data_dir.stat().st_ino, False)
+
+
+def test_only_root_gives_files_to_another_user(data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    if os.geteuid() == 0:
+        os.chown(data_dir, 65534, 65534)
+    with closing(DataDir.open(str(data_dir))) as directory:
+        monkeypatch.setattr(os, "geteuid", lambda: 1000)
+        monkeypatch.setattr(os, "chown", lambda *_: pytest.fail("this user may not do that"))
+        give_to_owner(directory)

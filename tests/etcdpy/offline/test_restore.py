@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from cluster.bootstrap import InitialCluster
+from cluster.storage.data_dir import DataDir
 from etcdpy.offline.restore import CannotRestore, restore
 
 INITIAL = InitialCluster("m1", {"m1": ("http://127.0.0.1:1",)}, "token")
@@ -20,13 +21,22 @@ def file(snapshot: bytes, tmp_path: Path) -> Path:
 
 
 def test_the_log_can_have_its_own_place(file: Path, tmp_path: Path) -> None:
-    restore(file, INITIAL, tmp_path / "data", tmp_path / "log")
-    assert sorted(os.listdir(tmp_path)) == ["backup.db", "data", "log"]
-    assert {one.parent for one in tmp_path.rglob("*.wal") if one.is_file()} == {tmp_path / "log"}
+    restore(file, INITIAL, tmp_path / "m1.etcd", tmp_path / "m1.log")
+    assert sorted(os.listdir(tmp_path)) == ["backup.db", "m1.etcd", "m1.log"]
+    assert {one.parent for one in tmp_path.rglob("*.wal") if one.is_file()} == {tmp_path / "m1.log"}
 
 
-def test_an_existing_log_is_kept(file: Path, tmp_path: Path) -> None:
-    (tmp_path / "log").mkdir()
+def test_the_log_can_be_anywhere_in_the_data_directory(
+    file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    restore(file, INITIAL, tmp_path / "data", Path("data/logs/m1"))
+    assert {one.parent for one in tmp_path.rglob("0*.wal")} == {tmp_path / "data/logs/m1"}
+    DataDir.open("data").close()  # it is not locked
+
+
+def test_an_existing_log_is_kept_also_while_its_disk_is_missing(file: Path, tmp_path: Path) -> None:
+    (tmp_path / "log").symlink_to("unmounted")
     with pytest.raises(CannotRestore, match="log already exists"):
         restore(file, INITIAL, tmp_path / "data", tmp_path / "log")
 
@@ -51,3 +61,24 @@ def test_an_interruption_after_the_log_has_its_name_leaves_nothing(
     with pytest.raises(KeyboardInterrupt):
         restore(file, INITIAL, tmp_path / "data", tmp_path / "log")
     assert list(tmp_path.iterdir()) == [file]
+
+
+def test_a_failure_removes_only_the_empty_parents_that_it_has_made(
+    file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def rename(old: Path, new: Path) -> None:
+        (tmp_path / "new" / "of another process").touch()
+        raise OSError("broken")
+
+    (tmp_path / "old").mkdir()
+    monkeypatch.setattr(Path, "rename", rename)
+    with pytest.raises(OSError, match="broken"):
+        restore(file, INITIAL, tmp_path / "old/a/b/data", tmp_path / "new/log")
+    assert sorted(one.name for one in tmp_path.rglob("*")) == ["backup.db", "new", "of another process", "old"]
+
+
+def test_the_name_of_the_data_directory_is_on_disk(file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    data, synced = tmp_path / "data", []
+    monkeypatch.setattr(os, "fsync", lambda handle: synced.append((os.fstat(handle).st_ino, data.exists())))
+    restore(file, INITIAL, data)
+    assert synced[-1] == (tmp_path.stat().st_ino, True)
