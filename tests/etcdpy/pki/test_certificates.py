@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 
 from etcdpy.cli.more import commands
 from etcdpy.pki.certificates import (
@@ -28,6 +29,7 @@ from etcdpy.pki.certificates import (
     self_signed,
 )
 from etcdpy.pki.files import PairFiles, read_certificate, read_pair, write_pair
+from tests.support.certificates import Authority
 
 NOW = datetime.datetime.now(datetime.UTC)
 YEAR = Period.from_now(NOW, 365)
@@ -249,6 +251,7 @@ def test_show_marks_expired_certificates(tmp_path: Path, days: int, word: str) -
         (("issue", "server", "x", "--host", "https://infra1"), 1, "not an address or host name"),
         (("issue", "server", "x", "--host", "infra1:2379"), 1, "not an address or host name"),
         (("issue", "server", "x", "--host", "bücher.example"), 1, "not an address or host name"),
+        (("issue", "server", "x", "--host", f"{'a' * 64}.example"), 1, "not an address or host name"),
         (("issue", "client", "x", "--days", "0"), 2, "'--days'"),
         (("renew", "none.pem"), 1, "cannot read none.pem: No such file or directory"),
         (("show", "none.pem"), 1, "cannot read none.pem: No such file or directory"),
@@ -310,9 +313,11 @@ def test_a_new_certificate_works_on_a_machine_whose_clock_is_a_little_late() -> 
     assert certificate.not_valid_before_utc < NOW - datetime.timedelta(minutes=1)
 
 
-def test_an_authority_cannot_have_authorities_below_it() -> None:
+def test_an_authority_signs_revocation_lists_and_has_no_authorities_below_it() -> None:
     extensions = make_authority("ca", YEAR).certificate.extensions
     assert extensions.get_extension_for_class(x509.BasicConstraints).value.path_length == 0
+    usage = extensions.get_extension_for_class(x509.KeyUsage)
+    assert (usage.value.crl_sign, usage.critical) == (True, True)
 
 
 def test_a_name_has_up_to_64_characters() -> None:
@@ -325,3 +330,31 @@ def test_a_host_name_has_up_to_253_characters() -> None:
     self_signed("x", ["a." * 126 + "a"], YEAR)
     with pytest.raises(PkiError, match="not an address or host name"):
         self_signed("x", ["a." * 126 + "ab"], YEAR)
+
+
+def test_names_and_extensions_from_another_tool_stay_as_they_are() -> None:
+    """Here, the names have several parts, and the hosts are critical."""
+    ours, hosts = make_authority("ca", YEAR), x509.SubjectAlternativeName([x509.DNSName("a")])
+    issuer, subject = (x509.Name.from_rfc4514_string(f"CN={name},CN=all,O=Example") for name in ("ca", "ann"))
+
+    def signed(name: x509.Name) -> x509.Certificate:
+        builder = x509.CertificateBuilder(issuer, name, ours.key.public_key(), 1, *YEAR)
+        return builder.add_extension(hosts, critical=True).sign(ours.key, hashes.SHA256())
+
+    authority = ours._replace(certificate=signed(issuer))
+    renewed = renew(authority, signed(subject), YEAR)
+    renewed.verify_directly_issued_by(renew_authority(authority, YEAR))
+    assert renewed.subject == subject
+    assert renewed.extensions.get_extension_for_class(x509.SubjectAlternativeName).critical
+    assert describe(renewed)[:4] == (Kind.UNKNOWN, "ann", ("a",), "ca")
+
+
+def test_a_certificate_has_each_host_once() -> None:
+    hosts = ("1st.example", "db_1.my_net", f"{'a' * 63}.example")
+    assert describe(self_signed("x", hosts * 2, YEAR).certificate).hosts == hosts
+
+
+def test_a_certificate_may_lack_hosts_and_a_common_name(tmp_path: Path) -> None:
+    assert describe(read_certificate(Authority(tmp_path).issue("").cert_file)).common_name == ""
+    client = issue(make_authority("ca", YEAR), Kind.CLIENT, "ann", (), YEAR).certificate
+    assert x509.SubjectAlternativeName.oid not in {each.oid for each in client.extensions}, "an empty list is invalid"

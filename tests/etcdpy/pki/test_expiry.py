@@ -33,7 +33,7 @@ class Clock:
 
 def test_a_warning_appears_every_day_from_thirty_days_before_expiry(caplog: pytest.LogCaptureFixture) -> None:
     clock = Clock()
-    expiries = {"near.pem": clock.now + 31 * DAY, "far.pem": clock.now + 300 * DAY}
+    expiries = {"far.pem": clock.now + 300 * DAY, "near.pem": clock.now + 31 * DAY}
     expiry = CertificateExpiry(lambda: expiries, clock)
     for _ in range(4 * 24):  # four days, each hour
         expiry.check()
@@ -44,10 +44,11 @@ def test_a_warning_appears_every_day_from_thirty_days_before_expiry(caplog: pyte
     ]
 
 
-def test_an_expired_certificate_is_logged_as_an_error(caplog: pytest.LogCaptureFixture) -> None:
-    CertificateExpiry(lambda: {"old.pem": Clock.now - 1}, Clock()).check()
-    assert [(record.levelno, record.message) for record in caplog.records] == [
-        (logging.ERROR, "certificate has expired")
+def test_each_expired_certificate_is_logged_as_an_error(caplog: pytest.LogCaptureFixture) -> None:
+    CertificateExpiry(lambda: {"a.pem": DAY, "b.pem": DAY}, Clock()).check()
+    assert [(record.levelno, record.message, vars(record)["fields"]) for record in caplog.records] == [
+        (logging.ERROR, "certificate has expired", {"file": file, "expires": "1970-01-02T00:00:00+00:00"})
+        for file in ("a.pem", "b.pem")
     ]
 
 
@@ -60,9 +61,10 @@ def test_warnings_end_once_the_certificate_is_renewed(caplog: pytest.LogCaptureF
     clock.now += 2 * DAY
     expiry.check()
     assert len(caplog.records) == 1
-    expiries["a.pem"] = clock.now + 2 * DAY
-    expiry.check()
-    assert len(caplog.records) == 2, "another certificate is warned of at once"
+    for days in (2, 3):
+        expiries["a.pem"] = clock.now + days * DAY
+        expiry.check()
+    assert len(caplog.records) == 3, "another certificate is warned of at once"
 
 
 PLAIN = Config(listen_client_urls=(Url("http", "127.0.0.1", 2379),), listen_peer_urls=(Url("http", "::1", 2380),))
@@ -70,7 +72,8 @@ PLAIN = Config(listen_client_urls=(Url("http", "127.0.0.1", 2379),), listen_peer
 
 def test_plain_http_on_loopback_gives_no_warning() -> None:
     assert warnings(PLAIN) == []
-    assert warnings(dataclasses.replace(PLAIN, listen_client_urls=(Url("http", "localhost", 2379),))) == []
+    for host in ("localhost", "127.0.0.2"):
+        assert warnings(dataclasses.replace(PLAIN, listen_client_urls=(Url("http", host, 2379),))) == []
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "10.0.0.1", "::", "2001:db8::1", ""])
@@ -82,6 +85,7 @@ def test_plain_http_on_other_addresses_gives_a_warning(host: str, kind: str, fie
     assert [warning.split(" and can")[0] for warning in warnings(config)] == [
         f"{kind} url {open_to_all} is NOT ENCRYPTED"
     ]
+    assert warnings(config)[0].endswith("--peer-cert-file" if kind == "peer" else "--cert-file")
 
 
 @pytest.mark.parametrize(
@@ -105,9 +109,10 @@ def test_settings_that_are_less_secure_than_they_seem_give_a_warning(settings: d
 HTTPS = ("--listen-client-urls", "https://127.0.0.1:2379", "--advertise-client-urls", "https://127.0.0.1:2379")
 
 
-def test_an_unusable_certificate_file_is_a_config_error(tmp_path: Path) -> None:
-    config = parse([*HTTPS, "--cert-file", str(tmp_path / "none.pem"), "--key-file", "key.pem"], {})
-    with pytest.raises(ConfigError, match=r"TLS for clients: .*none\.pem.*No such file"):
+@pytest.mark.parametrize(("prefix", "port"), [("--", "clients"), ("--peer-", "peers")])
+def test_an_unusable_certificate_file_is_a_config_error(tmp_path: Path, prefix: str, port: str) -> None:
+    config = parse([f"{prefix}cert-file={tmp_path}/none.pem", f"{prefix}key-file=key.pem"], {})
+    with pytest.raises(ConfigError, match=rf"TLS for {port}: .*none\.pem.*No such file"):
         make_tls(config, str(tmp_path))
 
 

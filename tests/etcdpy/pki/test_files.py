@@ -17,6 +17,7 @@ from etcdpy.pki.certificates import (
     make_authority,
 )
 from etcdpy.pki.files import PairFiles, read_certificate, read_pair, write_pair
+from tests.support.certificates import Authority
 
 NOW = datetime.datetime.now(datetime.UTC)
 YEAR = Period.from_now(NOW, 365)
@@ -81,3 +82,19 @@ def test_a_key_with_a_password_is_an_error_with_its_name(tmp_path: Path) -> None
     )
     with pytest.raises(PkiError, match=r"ca-key\.pem is not a private key"):
         read_pair(files)
+
+
+def test_an_interruption_leaves_no_copy_of_the_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "fsync", Mock(side_effect=KeyboardInterrupt))
+    with pytest.raises(KeyboardInterrupt):
+        write_pair(PairFiles.of(tmp_path / "ca.pem"), make_authority("x", YEAR))
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_the_name_of_a_key_has_all_parts_of_the_name_of_its_certificate() -> None:
+    assert PairFiles.of(Path("pki/m1.example.crt")).key == Path("pki/m1.example-key.crt")
+
+
+def test_the_first_certificate_of_a_chain_is_read(tmp_path: Path) -> None:
+    issued = Authority(tmp_path, "intermediate", parent=Authority(tmp_path)).issue("member")
+    assert read_certificate(issued.cert_file).serial_number == issued.serial_number

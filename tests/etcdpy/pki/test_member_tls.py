@@ -37,13 +37,23 @@ def test_a_generated_certificate_is_replaced_when_it_lacks_a_new_host(tmp_path: 
 
 
 def test_a_generated_certificate_is_valid_for_the_advertised_hosts_and_for_localhost(tmp_path: Path) -> None:
-    flags = ["--listen-client-urls", "https://0.0.0.0:2379", "--advertise-client-urls", "https://etcd:2379"]
-    make_tls(parse([*flags, "--auto-tls"], {}), str(tmp_path))
-    certificate = read_certificate(tmp_path / "fixtures" / "client" / "cert.pem")
-    assert set(hosts_of(certificate)) == {"localhost", "127.0.0.1", "::1", "etcd"}
+    clients = ["--listen-client-urls=https://0.0.0.0:2379", "--advertise-client-urls=https://client:2379"]
+    peers = ["--listen-peer-urls=https://[::]:2380", "--initial-advertise-peer-urls=https://peer:2380"]
+    make_tls(parse([*clients, *peers, "--auto-tls", "--peer-auto-tls"], {}), str(tmp_path))
+    for port in ("client", "peer"):
+        certificate = read_certificate(tmp_path / "fixtures" / port / "cert.pem")
+        assert set(hosts_of(certificate)) == {"localhost", "127.0.0.1", "::1", port}
+        assert (certificate.not_valid_after_utc - certificate.not_valid_before_utc).days == 3650
 
 
-def test_each_port_gets_the_restrictions_of_its_flags(tmp_path: Path) -> None:
+def test_members_with_generated_certificates_do_not_verify_each_other(tmp_path: Path) -> None:
+    peers = make_tls(Config(peer_auto_tls=True, listen_peer_urls=(Url("https", "::1", 2380),)), str(tmp_path)).peers
+    assert peers is not None
+    assert (peers.config.verify_clients, peers.config.verify_servers) == (False, False)
+
+
+@pytest.mark.parametrize("versions", [("TLS1.3", ""), ("TLS1.2", "TLS1.2")])
+def test_each_port_gets_the_restrictions_of_its_flags(tmp_path: Path, versions: tuple[str, str]) -> None:
     authority = Authority(tmp_path)
     certificate, key = authority.issue("member").files
     suites = ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",)
@@ -57,15 +67,16 @@ def test_each_port_gets_the_restrictions_of_its_flags(tmp_path: Path) -> None:
         peer_trusted_ca_file=str(authority.path),
         peer_cert_allowed_cn="member",
         peer_cert_allowed_hostname="peer.example",
-        tls_min_version="TLS1.3",
-        tls_max_version="TLS1.3",
+        tls_min_version=versions[0],
+        tls_max_version=versions[1],
         cipher_suites=suites,
     )
     clients, peers, metrics = (tls.config for tls in make_tls(config, str(tmp_path)) if tls is not None)
     assert (clients.verify_clients, clients.allowed_cn, clients.allowed_hostname) == (True, None, "client.example")
     assert (peers.verify_clients, peers.allowed_cn, peers.allowed_hostname) == (True, "member", "peer.example")
+    assert (metrics.verify_clients, metrics.allowed_hostname) == (False, None)
     for port in (clients, peers, metrics):
-        assert (port.min_version, port.max_version, port.cipher_suites) == ("TLS1.3", "TLS1.3", suites)
+        assert (port.min_version, port.max_version, port.cipher_suites) == (*versions, suites)
 
 
 def test_the_ports_for_clients_and_metrics_do_not_read_the_authorities_of_the_system(
