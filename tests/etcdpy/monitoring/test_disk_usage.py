@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
@@ -55,3 +56,14 @@ def test_a_folder_has_no_size(tmp_path: Path) -> None:
     usage = DiskUsage(str(tmp_path), str(tmp_path))
     usage.measure()
     assert usage.log_bytes == 0
+
+
+def test_the_free_space_is_that_for_the_log_without_the_reserve_of_root(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (log := tmp_path / "wal").mkdir()
+    disks = {str(log): SimpleNamespace(f_frsize=512, f_bsize=4096, f_bavail=3, f_bfree=5)}
+    monkeypatch.setattr(os, "statvfs", disks.get)
+    usage = DiskUsage(str(log), str(tmp_path))
+    usage.measure()
+    assert usage.free_bytes == 3 * 512

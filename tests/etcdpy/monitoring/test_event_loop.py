@@ -31,3 +31,13 @@ def test_the_time_before_the_first_check_does_not_count() -> None:
     now += 10  # reads its files
     lag.check()
     assert lag.seconds == 0.0
+
+
+@pytest.mark.parametrize("delays", [(2, 1), (1, 2)])
+def test_of_two_delays_within_half_a_minute_the_longer_one_is_shown(delays: tuple[int, int]) -> None:
+    now = 0.0
+    lag = EventLoopLag(1, lambda: now)
+    for delay in (*[0] * 10, delays[0], *[0] * 24, delays[1]):
+        now += 1 + delay
+        lag.check()
+    assert lag.seconds == 2

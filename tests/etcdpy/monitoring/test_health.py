@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member
+from etcdpy.cluster_service import ClusterService
+from etcdpy.monitoring.health import Health
+from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Alarm, AlarmKind
 from tests.support.headers import NOSNIFF, TEXT, own_headers
-from tests.support.http_fakes import Api, run
+from tests.support.http_fakes import Api, FakeNode, run
+from tests.support.simulated_time import in_simulated_time
 
 ALL_WELL = b"""[+]data_corruption ok
 [+]serializable_read ok
@@ -59,6 +65,7 @@ def test_a_member_without_a_majority_lives_but_is_not_ready() -> None:
         assert (await api.ask("GET", "/readyz/serializable_read")).status == 200
         assert (await api.ask("GET", "/livez")).status == 200
         assert (await api.ask("GET", "/health")).status == 503
+        assert (await api.ask("GET", "/health?serializable=false")).status == 503
         assert (await api.ask("GET", "/health?serializable=true")).body == b'{"health":"true"}'
 
         api.node.status = api.node.status._replace(lead=0)
@@ -184,5 +191,20 @@ def test_an_excluded_alarm_does_not_count() -> None:
             200,
             503,
         ]
+        api.node.propose(Alarm(True, 1, AlarmKind.CORRUPT), lambda result: None)
+        answer = await api.ask("GET", "/health?exclude=NOSPACE")
+        assert answer.body == b'{"health":"false","reason":"ALARM CORRUPT"}\n'
 
     run(scenario)
+
+
+def test_without_an_answer_of_the_majority_a_member_is_unhealthy_after_a_second() -> None:
+    """The page and the probes of load balancers wait little longer."""
+
+    async def scenario() -> None:
+        node = FakeNode(Store())
+        node.held = []
+        assert not await Health(ClusterService(node, lambda: 1.0), list).is_healthy()
+        assert asyncio.get_running_loop().time() == 1
+
+    in_simulated_time(scenario())

@@ -47,7 +47,7 @@ def test_the_sizes_of_the_log_and_the_snapshots_are_those_of_all_their_files(tmp
         sources.disk_usage.measure()
     shown = values(FakeNode(Store()), sources)
     assert (shown["etcdpy_log_size_bytes"], shown["etcdpy_snapshots_size_bytes"]) == (120, 3)
-    assert shown["etcdpy_disk_free_bytes"] > 0
+    assert shown["etcdpy_disk_free_bytes"] == sources.disk_usage.free_bytes > 0
 
 
 def test_all_fsyncs_are_measured_and_a_slow_one_is_logged(caplog: pytest.LogCaptureFixture) -> None:
@@ -94,3 +94,11 @@ def test_the_lag_of_the_event_loop_and_the_expiry_of_each_certificate_are_shown(
     shown = {family.name: [(sample.labels, sample.value) for sample in family.samples] for family in families}
     assert shown["etcdpy_event_loop_lag_seconds"] == [({}, 0.125)]
     assert shown["etcdpy_certificate_expiry_timestamp_seconds"] == [({"file": "a.pem"}, 10), ({"file": "b.pem"}, 20)]
+
+
+def test_a_follower_shows_its_own_id_and_the_version_of_the_cluster() -> None:
+    node = FakeNode(Store())
+    node.status, node.cluster_version = node.status._replace(member_id=0xAB), "0.1.0"
+    families = MemberMetrics(ClusterService(node, lambda: 1.0), Sources()).collect()
+    labels = {sample.name: sample.labels for family in families for sample in family.samples}
+    assert (labels["etcd_server_id"], labels["etcdpy_cluster_version"]) == ({"server_id": "ab"}, {"version": "0.1.0"})

@@ -64,6 +64,7 @@ def test_debug_vars() -> None:
         ("[]", 400, "Invalid json body"),
         ('{"Level":1}', 400, "Invalid json body"),
         ('{"Level":"info"', 400, "Invalid json body"),
+        pytest.param('{"Level":"info"}'.rjust(100_000), 400, "Invalid json body", id="too large"),
         ("null", 400, "Invalid log level "),
         ('{"Level":"nope","level":null}', 400, "Invalid log level nope"),
         ("{}", 400, "Invalid log level "),
@@ -99,13 +100,34 @@ def test_a_member_that_has_applied_nothing_yet() -> None:
     run(scenario)
 
 
-def test_debug_vars_have_hexadecimal_ids_and_the_settings_of_the_process() -> None:
+def test_debug_vars_have_hexadecimal_ids_and_the_settings_of_the_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(resource, "getrlimit", {resource.RLIMIT_NOFILE: (1024, 4096)}.get)
+
     async def scenario(api: Api) -> None:
         api.node.status = api.node.status._replace(member_id=0xAB, lead=0xCD, raft_index=5)
         assert json.loads((await api.ask("GET", "/debug/vars")).body) == {
             "cmdline": sys.argv,
-            "file_descriptor_limit": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
+            "file_descriptor_limit": 1024,
             "raft.status": {"id": "ab", "term": 2, "commit": 5, "lead": "cd", "applied": 4},
         }
+
+    run(scenario)
+
+
+def test_each_level_of_etcd_has_its_effect(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO)  # restores the level afterwards
+    names = {
+        logging.CRITICAL: "CRITICAL C",
+        logging.ERROR: "ERROR 0 E",
+        logging.WARNING: "WARNING 1 W",
+        logging.INFO: "NOTICE 2 N INFO 3 I",
+        logging.DEBUG: "DEBUG 4 D TRACE 5 T",
+    }
+
+    async def scenario(api: Api) -> None:
+        for level, words in names.items():
+            for word in words.split():
+                answer = await api.ask("PUT", "/config/local/log", json.dumps({"Level": word}))
+                assert (answer.status, logging.getLogger().level) == (204, level), word
 
     run(scenario)

@@ -7,6 +7,7 @@ import pytest
 from cluster.members.membership import Member, Membership
 from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
+from etcdpy.histogram import NETWORK_BUCKETS, Histogram
 from etcdpy.monitoring.peer_metrics import PeerMetrics
 from etcdpy.monitoring.probing import PeerProbes
 from etcdpy.v2.store.store import Store
@@ -20,9 +21,12 @@ def test_a_connected_member_and_one_that_never_was() -> None:
     traffic.sent_bytes, traffic.received_bytes, traffic.fail = 100, 20, 4
     node.heartbeats_late, stats.heartbeats_dropped = 5, 6
     probes.clock_differences[7] = -1.5
+    probes.round_trips.setdefault(7, Histogram(NETWORK_BUCKETS)).observe(0.25)
     families = PeerMetrics(ClusterService(node, lambda: 1.0), stats, probes).collect()
     shown = {family.name: [sample.value for sample in family.samples] for family in families}
-    assert set(shown.pop("etcd_network_peer_round_trip_time_seconds")) == {0}
+    round_trips = shown.pop("etcd_network_peer_round_trip_time_seconds")
+    half = len(round_trips) // 2
+    assert (round_trips[:half][-2:], set(round_trips[half:])) == ([1, 0.25], {0})  # the count and the sum come last
     assert shown == {
         "etcd_network_active_peers": [1, 0],
         "etcd_network_peer_sent_bytes": [100, 0],
@@ -36,6 +40,7 @@ def test_a_connected_member_and_one_that_never_was() -> None:
 
 def test_the_labels_are_those_of_etcd_with_hexadecimal_ids(monkeypatch: pytest.MonkeyPatch) -> None:
     node, probes = FakeNode(Store()), PeerProbes()
+    node.status = node.status._replace(lead=0xAB)
     node.membership = Membership(1, [*node.membership.members, Member(0xAB, "", ())])
     monkeypatch.setattr(node, "follower_lags", lambda: {0xAB: 3})
     probes.clock_differences[0xAB] = 0.0

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from datetime import UTC, datetime
+from itertools import count
+from unittest.mock import Mock
 
 import pytest
 
+from cluster.members.membership import Member, Membership
 from cluster.transport.dial import Answer, DialError
 from etcdpy.cluster_service import ClusterService
 from etcdpy.monitoring.probing import FIRST_PROBE_SECONDS, PATH, PROBE_SECONDS, PeerProbes
@@ -25,7 +29,10 @@ def answer(their_time: float, seconds: float) -> Answer:
     return answer
 
 
-def test_a_clock_that_differs_gives_one_warning_with_numbers(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_clock_that_differs_gives_one_warning_with_numbers(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("etcdpy.process.limited_warnings.time", Mock(monotonic=count(step=600).__next__))
     probes = PeerProbes()
     probes.add(0xAB, answer(NOW + 0.5, seconds=1.0), NOW + 1)
     assert probes.clock_differences == {0xAB: pytest.approx(0.0)}
@@ -46,7 +53,8 @@ def test_a_slow_answer_says_little_about_the_clock(caplog: pytest.LogCaptureFixt
 
 def test_members_tell_each_other_their_time() -> None:
     async def scenario(api: Api) -> None:
-        shown = json.loads((await api.ask_peer("GET", PATH)).body)
+        shown, later = [json.loads((await api.ask_peer("GET", PATH)).body) for _ in range(2)]
+        assert shown["Now"] != later["Now"], "it has fractions of a second"
         assert shown["OK"] is True
         assert abs(datetime.fromisoformat(shown["Now"]) - datetime.now(UTC)).total_seconds() < 60
 
@@ -117,3 +125,20 @@ def test_the_first_probe_gives_the_other_members_time_to_start() -> None:
     with pytest.raises(TimeoutError):
         in_simulated_time(scenario())
     assert times == [FIRST_PROBE_SECONDS, FIRST_PROBE_SECONDS + PROBE_SECONDS]
+
+
+def test_a_follower_compares_its_clock_with_all_others_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(time, "time", lambda: NOW)
+
+    async def ask(url: str, path: str) -> Answer:
+        await asyncio.sleep(1)
+        return answer(NOW + 0.5, seconds=0.0)
+
+    node, probes = FakeNode(Store()), PeerProbes()
+    node.membership = Membership(1, [Member(id, "", (f"http://m{id}:1",)) for id in (1, 2, 3)])
+    node.status = node.status._replace(member_id=1, lead=2)
+    with pytest.raises(TimeoutError):
+        in_simulated_time(
+            asyncio.wait_for(probes.watch(ClusterService(node, time.time), ask), FIRST_PROBE_SECONDS + 1.5)
+        )
+    assert probes.clock_differences == {2: 0.5, 3: 0.5}

@@ -2,6 +2,8 @@ from __future__ import annotations
 
 import runpy
 import sys
+import time
+from itertools import count
 from pathlib import Path
 from types import FrameType
 
@@ -40,3 +42,12 @@ def test_the_thread_that_syncs_the_log_calls_only_compiled_modules(tmp_path: Pat
     wal.close()
     assert called
     assert called - {ROOT / file for file in runpy.run_path(str(ROOT / "setup.py"))["hot_files"](ROOT)} == set()
+
+
+def test_the_pause_between_two_ticks_is_no_lag(monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(time, "monotonic", count(step=5).__next__)
+        lag = Sources(tick_seconds=5).event_loop
+    for _ in range(2):
+        lag.check()
+    assert lag.seconds == 0
