@@ -28,6 +28,7 @@ def test_the_fair_queue_serves_groups_in_turn() -> None:
         (b"Basic Og==", ("", b"")),
         (b"Basic YTo=", ("a", b"")),
         (b"Basic YTr/", ("a", b"\xff")),
+        (b"Basic w6T/OmI=", ("ä\udcff", b"b")),
         (b"Basic  YTpi", None),
         (b"Basic YTpi ", None),
         (b"Basic YTpi=", None),

@@ -83,7 +83,7 @@ def test_unusual_passwords_that_bcrypt_accepts(password: bytes) -> None:
 def test_an_empty_password_and_a_broken_hash_are_wrong() -> None:
     async def scenario(passwords: Passwords) -> None:
         assert not await passwords.is_right(b"", HASH)
-        assert not await passwords.is_right(b"right", "no hash")
+        assert not await passwords.is_right(b"right", "no hash \udcff")
 
     run(scenario)
 
@@ -132,12 +132,19 @@ def test_cancelled_checks_do_not_block_the_queue() -> None:
     run(scenario)
 
 
-def test_unknown_and_known_users_take_the_same_time() -> None:
-    """Both need one bcrypt hash with the same work factor."""
-    passwords = Passwords(5)
-    assert passwords._dummy_hash.startswith(b"$2b$05$")
-    bcrypt.checkpw(b"x", passwords._dummy_hash)  # raises if it is not a valid hash
-    passwords.close()
+@pytest.mark.parametrize(("password", "known"), [(b"x", None), (b"x" * 73, None), (b"x" * 73, HASH)], ids=range(3))
+def test_unknown_users_and_invalid_passwords_take_as_long_as_others(
+    password: bytes, known: str | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """All need one bcrypt hash with the same work factor."""
+    computed = []
+    monkeypatch.setattr(bcrypt, "checkpw", lambda password, hashed: computed.append(bcrypt.hashpw(password, hashed)))
+
+    async def scenario(passwords: Passwords) -> None:
+        await passwords.is_right(password, known)
+
+    run(scenario)
+    assert [hashed[:7] for hashed in computed] == [b"$2b$04$"]
 
 
 @pytest.mark.parametrize("password", [b"right\0", b"x" * 73])

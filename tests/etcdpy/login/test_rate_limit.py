@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from etcdpy.login.rate_limit import MAX_BUCKETS, PER_USER_AND_ADDRESS, RateLimit
 
 
@@ -36,3 +38,14 @@ def test_a_right_password_gives_back_one_attempt() -> None:
     use_up(limit := RateLimit(lambda: 0.0))
     limit.give_back("alice", "1.1.1.1")
     assert [limit.take("alice", "1.1.1.1") for _ in range(2)] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("users", "burst", "per_second"), [(["alice"] * 50, 20, 5), (["", *map(str, range(50))], 40, 10)]
+)
+def test_the_limits_are_those_of_the_documentation(users: list[str], burst: int, per_second: int) -> None:
+    now = 0.0
+    limit = RateLimit(lambda: now)
+    assert sum(limit.take(user, "1.1.1.1") for user in users) == burst
+    now += 1.05
+    assert sum(limit.take(user, "1.1.1.1") for user in users) == per_second

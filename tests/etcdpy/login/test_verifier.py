@@ -101,7 +101,7 @@ def test_a_changed_deleted_or_new_user_is_verified_again() -> None:
 def test_a_user_who_is_changed_during_the_check_is_refused() -> None:
     async def scenario(bench: Bench) -> None:
         bench.passwords.during_check = lambda: bench.hashes.update(alice=OTHER_HASH)
-        assert await bench.ask("alice", "right") is None
+        assert [await bench.ask("alice", "right") for _ in range(2)] == [None, None]
 
     run(scenario)
 
@@ -133,8 +133,9 @@ def test_the_rate_limit_counts_for_one_user_at_one_address() -> None:
 def test_parallel_guesses_do_not_avoid_the_rate_limit() -> None:
     async def scenario(bench: Bench) -> None:
         guesses = [bench.ask("alice", f"wrong{number}") for number in range(60)]
-        assert set(await asyncio.gather(*guesses)) == {None}
+        assert set(await asyncio.gather(*guesses, bench.ask("alice", "right"))) == {None}
         assert len(bench.passwords.checks) == PER_USER_AND_ADDRESS.burst + 1, "one login waits, the others are refused"
+        assert await bench.ask("alice", "right") == "alice", "a refusal is not remembered"
 
     run(scenario)
 
@@ -307,12 +308,15 @@ def test_credentials_with_characters_outside_of_base64_are_invalid() -> None:
     assert (parse_basic(b"Basic YTpi") is None, parse_basic(b"Basic YT!!!!pi") is None) == (False, True)
 
 
-def test_a_login_that_finds_no_free_place_is_in_the_log(
+def test_a_login_that_finds_no_free_place_is_in_the_log_and_may_be_repeated(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def scenario(bench: Bench) -> None:
         monkeypatch.setattr(bench.passwords, "is_right", AsyncMock(side_effect=Busy))
         assert await bench.ask("alice", "right") is None
+        monkeypatch.undo()
+        assert await bench.ask("alice", "right") == "alice"
 
     run(scenario)
     assert caplog.messages == ["login refused: too many logins are waiting"]
+    assert vars(caplog.records[0])["fields"] == {"address": "1.1.1.1"}

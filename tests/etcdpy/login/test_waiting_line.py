@@ -43,7 +43,7 @@ def test_a_login_that_gets_no_attempt_is_refused_after_its_time() -> None:
         now = asyncio.get_running_loop().time
         exhausted = Mock(RateLimit, clock=now, take=lambda user, address: False, seconds_until=lambda user, address: 1)
         assert not await asyncio.wait_for(WaitingLine(exhausted).admit("alice", "1.1.1.1"), 2 * MAX_WAITING_SECONDS)
-        assert now() >= MAX_WAITING_SECONDS
+        assert 10 <= now() <= 11
 
     in_simulated_time(scenario())
 
@@ -56,5 +56,38 @@ def test_a_line_sleeps_until_the_next_attempt_is_allowed() -> None:
         pause = limit.seconds_until("alice", "1.1.1.1")
         assert await WaitingLine(limit, sleep).admit("alice", "1.1.1.1")
         sleep.assert_called_once_with(pause)
+
+    in_simulated_time(scenario())
+
+
+def test_waiting_logins_are_admitted_in_their_order_and_before_new_ones() -> None:
+    async def scenario() -> None:
+        now = 0.0
+        line, admitted = WaitingLine(RateLimit(lambda: now)), []
+
+        async def log_in(user: str) -> None:
+            await line.admit(user, "1.1.1.1")
+            admitted.append(user)
+
+        for number in range(int(PER_ADDRESS.burst)):
+            await line.admit(f"u{number}", "1.1.1.1")
+        waiting = asyncio.gather(log_in("first"), log_in("second"))
+        await asyncio.sleep(0)
+        now += 1
+        await asyncio.gather(log_in("new"), waiting)
+        assert admitted == ["first", "second", "new"]
+
+    in_simulated_time(scenario())
+
+
+def test_a_user_does_not_wait_for_the_limit_of_another_one() -> None:
+    async def scenario() -> None:
+        now = asyncio.get_running_loop().time
+        line = WaitingLine(limit := RateLimit(now))
+        while limit.take("alice", "1.1.1.1"):
+            pass
+        pause = limit.seconds_until("alice", "1.1.1.1")
+        alice, bob = (asyncio.create_task(line.admit(user, "1.1.1.1")) for user in ("alice", "bob"))
+        assert (await bob, now() < pause, await alice) == (True, True, True)
 
     in_simulated_time(scenario())
