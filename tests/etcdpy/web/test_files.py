@@ -3,8 +3,14 @@
 from __future__ import annotations
 
 import re
+from pathlib import Path
 
+import pytest
+
+from etcdpy.web import files
 from tests.support.http_fakes import Api, run
+
+TYPES = {"css": "text/css", "js": "text/javascript", "svg": "image/svg+xml"}
 
 
 def test_the_page_names_files_that_exist_and_may_be_kept() -> None:
@@ -18,6 +24,8 @@ def test_the_page_names_files_that_exist_and_may_be_kept() -> None:
             file = await api.ask("GET", name)
             assert file.status == 200, name
             assert "immutable" in (file.header("Cache-Control") or "")
+            assert (file.header("Content-Type") or "").partition(";")[0] == TYPES[name.rpartition(".")[2]]
+        assert (await api.ask("HEAD", "/ui")).status == 200
 
     run(scenario)
 
@@ -27,7 +35,10 @@ def test_only_own_files_run_and_no_other_page_shows_it_in_a_frame() -> None:
         page = await api.ask("GET", "/ui")
         policy = page.header("Content-Security-Policy") or ""
         assert policy.startswith("default-src 'none'; script-src 'self'; style-src 'self';")
-        assert "frame-ancestors 'none'" in policy
+        assert policy.endswith("base-uri 'none'; frame-ancestors 'none'; form-action 'none'")
+        assert page.header("Referrer-Policy") == "no-referrer"
+        for kind in ("Opener", "Resource"):
+            assert page.header(f"Cross-Origin-{kind}-Policy") == "same-origin"
         assert "unsafe" not in policy
         assert page.header("X-Content-Type-Options") == "nosniff"
 
@@ -40,3 +51,14 @@ def test_no_other_files_are_served() -> None:
             assert (await api.ask("GET", path)).status in (301, 404), path
 
     run(scenario)
+
+
+def test_after_a_change_of_any_file_the_page_names_new_paths(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def page_with(script: str) -> bytes:
+        (tmp_path / "page/main.js").write_text(script)
+        return files._responses.__wrapped__()["/ui"].body
+
+    (tmp_path / "page").mkdir()
+    (tmp_path / files.START).write_text("{files}/page/main.js")
+    monkeypatch.setattr(files, "FOLDER", tmp_path)
+    assert page_with("old") == page_with("old") != page_with("new")

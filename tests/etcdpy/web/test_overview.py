@@ -12,6 +12,7 @@ import pytest
 from cluster.members.membership import Member, Membership
 from cluster.transport.dial import Answer, DialError
 from etcdpy.cluster_service import ClusterService
+from etcdpy.monitoring.health import HEALTH_SECONDS
 from etcdpy.v2.store.store import Store
 from etcdpy.web.overview import ANSWER_SECONDS, FRESH_SECONDS, Heard, Overview, describe
 from tests.support.http_fakes import FakeNode
@@ -34,7 +35,7 @@ def test_a_member_without_an_answer_is_down_even_if_it_was_the_leader() -> None:
 
 
 def test_of_two_leaders_the_one_with_the_higher_term_counts() -> None:
-    shown = describe([heard(1, term=4, leads=True), heard(2, term=5, leads=True), heard(3, term=5)], lead=1)
+    shown = describe([heard(1, term=5), heard(2, term=5, leads=True), heard(3, term=4, leads=True)], lead=3)
     assert roles(shown) == {"m1": "follower", "m2": "leader", "m3": "follower"}
 
 
@@ -70,21 +71,25 @@ class Peers:
         self.questions += 1
         if url.startswith("slow"):
             await asyncio.sleep(2 * ANSWER_SECONDS)
-        if url.startswith(("old", "closed")):
-            raise DialError(url, 404 if url.startswith("old") else 0)
+        if url.startswith(("old", "closed", "failing")):
+            raise DialError(url, {"old": 404, "failing": 500}.get(url, 0))
+        if url == "unsure":
+            await asyncio.sleep(HEALTH_SECONDS)
         answer = Answer()
         answer.on_body(json.dumps(heard(2, term=2).figures).encode())
         return answer
 
-    def overview(self, *members: Member) -> Overview:
+    def overview(self, *members: Member, lead: int | None = None) -> Overview:
+        """Without `lead`, this member leads."""
         node = FakeNode(Store())
+        node.status = node.status._replace(lead=lead or node.status.member_id)
         node.membership = Membership(1, [*node.membership.members, *members])
-        own = Mock(now=AsyncMock(return_value=heard(1, term=3, leads=True).figures))
+        own = Mock(now=AsyncMock(return_value=heard(1, term=3, leads=lead is None).figures))
         return Overview(ClusterService(node, lambda: 1.0), own, self.ask)
 
 
 def test_each_member_is_asked_at_its_urls_until_one_answers_in_time() -> None:
-    urls = {"slow": ("slow",), "old": ("old",), "moved": ("closed 1", "open"), "gone": ("closed 2",)}
+    urls = {"slow": ("slow",), "old": ("old",), "moved": ("closed 1", "open"), "gone": ("closed 2", "failing")}
     overview = Peers().overview(*(Member(id, name, urls[name]) for id, name in enumerate(urls, start=1)))
 
     async def scenario() -> None:
@@ -122,3 +127,34 @@ def test_pages_share_the_answers_while_they_are_fresh_or_on_their_way(
 
 def test_a_member_that_has_not_started_is_shown_with_its_id() -> None:
     assert roles(describe([Heard(Member(0xAB, "", ()), None)], lead=0)) == {"ab": "down"}
+
+
+def test_a_member_is_shown_with_its_hexadecimal_id_its_client_urls_and_its_own_health() -> None:
+    member = Member(0xAB, "m", ("http://m:2380",), ("http://m:2379",), is_learner=True)
+    unhealthy = Heard(member, {"healthy": False, "leads": False})
+    _, shown = describe([heard(1, leads=True, lags={"ab": 7}), unhealthy], lead=1)
+    assert (shown["id"], shown["urls"], shown["lag"]) == ("ab", member.client_urls, 7)
+    assert (shown["isLearner"], shown["healthy"]) == (True, False)
+
+
+def test_a_follower_asks_the_others_at_once_and_waits_for_their_health() -> None:
+    members = Member(1, "m1", ("old",)), Member(2, "m2", ("unsure",)), Member(3, "m3", ("slow",))
+
+    async def scenario() -> None:
+        shown = await Peers().overview(*members, lead=1).members()
+        assert roles(shown) == {"default": "follower", "m1": "leader", "m2": "follower", "m3": "down"}
+        assert (shown[0]["term"], asyncio.get_running_loop().time()) == (3, ANSWER_SECONDS)
+
+    in_simulated_time(scenario())
+
+
+def test_a_page_that_is_closed_does_not_end_the_questions_of_another() -> None:
+    overview = Peers().overview(Member(2, "m2", ("unsure",)))
+
+    async def scenario() -> None:
+        closed, open = (asyncio.create_task(overview.members()) for _ in range(2))
+        await asyncio.sleep(HEALTH_SECONDS / 2)
+        closed.cancel()
+        assert roles(await open)["m2"] == "follower"
+
+    in_simulated_time(scenario())

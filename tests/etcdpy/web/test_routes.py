@@ -12,20 +12,22 @@ import pytest
 
 from tests.support.cluster import Cluster, Member
 from tests.support.http_fakes import Api, run
+from tests.support.passwords import basic
 
 ANN, ROOT = "ann:secret", "root:secret"
 
 
 @pytest.fixture(scope="module")
 def member() -> Iterator[Member]:
-    """ann may read the service `web`, and guests nothing."""
+    """ann may read the service `web` and one instance of `db`, and guests nothing."""
     with Cluster(1, flags=["--unsafe-no-fsync", "--bcrypt-cost=4"]) as cluster:
         with cluster.client(username="root", password="secret") as etcd:
-            for key in ("web/b", "web/a", "web/_hidden", "db/a", "no-service"):
+            for key in ("web/b", "web/a", "web/_hidden", "db/a", "db/b", "no-service"):
                 etcd.set(f"/services/{key}", "10.0.0.1:80")
             etcd.set("/skydns/internal/services/mail/a", '{"host": "10.0.0.2", "port": 25}')
             etcd.roles.add("reader")
             etcd.roles.grant("reader", "/services/web/*", read=True)
+            etcd.roles.grant("reader", "/services/db/b", read=True)
             etcd.users.add("ann", "secret", roles=["reader"])
             etcd.users.add("root", "secret")
             etcd.auth.enable()
@@ -46,7 +48,8 @@ def ask(member: Member, target: str, login: str = "") -> Any:
 
 
 @pytest.mark.parametrize(
-    ("login", "names"), [(ROOT, ["db/a", "mail/a", "web/a", "web/b"]), (ANN, ["web/a", "web/b"]), ("", [])]
+    ("login", "names"),
+    [(ROOT, ["db/a", "db/b", "mail/a", "web/a", "web/b"]), (ANN, ["db/b", "web/a", "web/b"]), ("", [])],
 )
 def test_a_user_sees_the_instances_that_it_may_read(member: Member, login: str, names: list[str]) -> None:
     assert [f"{one['name']}/{one['id']}" for one in ask(member, "/ui/services", login)] == names
@@ -70,7 +73,8 @@ def test_a_wrong_password_gets_nothing(member: Member, target: str) -> None:
 
 
 def test_the_page_learns_what_its_user_may_do(member: Member) -> None:
-    login = {"is_enabled": True, "user": "ann", "is_administrator": False, "read": ["/services/web/*"], "write": []}
+    read = ["/services/db/b", "/services/web/*"]
+    login = {"is_enabled": True, "user": "ann", "is_administrator": False, "read": read, "write": []}
     assert ask(member, "/ui/members", ANN)["login"] == login
     assert ask(member, "/ui/members", ROOT)["login"]["is_administrator"]
 
@@ -81,3 +85,15 @@ def test_without_users_a_search_without_options_finds_all_keys() -> None:
         assert [node["key"] for node in json.loads((await api.ask("GET", "/ui/search")).body)["nodes"]] == ["/a"]
 
     run(scenario)
+
+
+def test_without_users_any_password_is_ignored_and_with_them_guests_may_be_kept_out() -> None:
+    async def scenario(api: Api) -> None:
+        answer = await api.ask("GET", "/ui/members", headers=f"Authorization: {basic('old', 'password')}\r\n")
+        login = json.loads(answer.body)["login"]
+        assert (login["is_enabled"], login["user"], login["is_administrator"]) == (False, "", True)
+        api.node.machine.auth.put_user("root", "hash", None, None, None, True)
+        api.node.machine.auth.enable(guest_is_open=False)
+        assert (await api.ask("GET", "/ui/members")).status == 401
+
+    run(scenario, auth_guest="none")

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from etcdpy.v2.store.store import Store
-from etcdpy.web.search import MAX_FOUND, search
+from etcdpy.web.search import MAX_FOUND, SHOWN_CHARACTERS, search
 
 
 def find(store: Store, text: str, below: str = "/", may_read: Callable[[str], bool] = lambda key: True) -> Any:
@@ -52,6 +52,7 @@ def test_too_many_results_are_cut_and_it_says_so() -> None:
         store.set(f"/{number}", "x", False, None, False, 0)
     found = find(store, "x")
     assert len(found["nodes"]) == MAX_FOUND
+    assert found["nodes"] == sorted(found["nodes"], key=lambda node: node["key"])
     assert found["is_cut"]
     assert not find(store, "12")["is_cut"]
 
@@ -59,3 +60,13 @@ def test_too_many_results_are_cut_and_it_says_so() -> None:
 def test_a_permission_for_all_keys_in_a_directory_shows_the_directory(store: Store) -> None:
     found = find(store, "", may_read=lambda key: key in ("/web/", "/app/size"))
     assert [node["key"] for node in found["nodes"]] == ["/app/size", "/web"]
+
+
+def test_a_whole_value_is_searched_and_its_beginning_is_shown() -> None:
+    store, beginning = Store(), "x" * SHOWN_CHARACTERS
+    store.set("/Red/a", "old", False, None, False, 0)
+    store.update("/Red/a", f"{beginning}red", None, False, 0)
+    assert find(store, "red")["nodes"] == [
+        {"key": "/Red", "dir": True, "modifiedIndex": 1},
+        {"key": "/Red/a", "value": beginning, "modifiedIndex": 2},
+    ]

@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import json
+import mmap
+import time
 from itertools import count
 from unittest.mock import Mock
 
 import pytest
 
+from cluster.errors import RequestTimeout
+from etcdpy import __version__
 from etcdpy.v2.store.store import Store
 from etcdpy.web import figures
 from etcdpy.web.keys import SLICE_SECONDS, keys_below
 from etcdpy.web.services import instances
-from tests.support.http_fakes import Api, run
+from raft.messages import Role
+from tests.support.http_fakes import Api, request_bytes, run
 from tests.support.simulated_time import in_simulated_time
 
 
@@ -26,12 +31,15 @@ def store_with(values: dict[str, str]) -> Store:
 
 def test_a_member_tells_the_others_its_figures() -> None:
     async def scenario(api: Api) -> None:
-        for method, body in (("PUT", "value=1"), ("PUT", "value=2"), ("GET", None), ("DELETE", None)):
+        for method, body in (("PUT", "value=1"), ("PUT", "value=2"), ("GET", None), ("HEAD", None)):
             await api.ask(method, "/v2/keys/a", body)
+        await api.ask("GET", "/v2/keys/a?quorum=true")
         told = json.loads((await api.ask_peer("GET", figures.PATH)).body)
-        assert (told["reads"][-1], told["writes"][-1]) == (["+Inf", 1], ["+Inf", 3])
+        assert (told["reads"][-1], told["writes"][-1]) == (["+Inf", 3], ["+Inf", 2])
         assert (told["healthy"], told["leads"], told["term"], told["lags"]) == (True, True, 2, {"7": 3})
         assert (told["index"], told["quota"]) == (api.store.index, 12_345)
+        assert 0 < told["bytes"] < told["quota"]
+        assert told["fsyncs"][-1] == ["+Inf", 0]
 
     run(scenario, quota_backend_bytes=12_345)
 
@@ -60,3 +68,22 @@ def test_only_valid_entries_of_a_service_are_instances() -> None:
     store = store_with({**valid, "/services/web/c": "no address"})
     found = asyncio.run(instances(store, lambda key: True))
     assert [(one["name"], one["id"]) for one in found] == [("db/eu", "c"), ("web", "a"), ("web", "b")]
+
+
+def test_a_follower_without_a_majority_tells_the_figures_of_its_own_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(api: Api) -> None:
+        api.node.status = api.node.status._replace(role=Role.FOLLOWER, lead=7)
+        api.node.failure, api.node.cluster_version = RequestTimeout(), "0.1.0"
+        monkeypatch.setattr(api.node, "follower_lags", lambda: {0xAB: 3})
+        async with api.connected() as (reader, writer):
+            writer.write(request_bytes("GET", "/v2/keys/a?wait=true"))
+            await reader.readline()
+            before = time.monotonic()
+            told = json.loads((await api.ask_peer("GET", figures.PATH)).body)
+        assert (told["healthy"], told["leads"], told["lags"], told["watchers"]) == (False, False, {"ab": 3}, 1)
+        assert told["version"] == __version__
+        assert before <= told["seconds"] <= time.monotonic()
+        assert 10 << 20 < told["memory"] < 1 << 36
+
+    with mmap.mmap(-1, 1 << 36, mmap.MAP_PRIVATE, prot=0):  # addresses without memory
+        run(scenario)
