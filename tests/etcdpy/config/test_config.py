@@ -98,6 +98,9 @@ def test_a_configuration_cannot_be_changed() -> None:
         ("--ca-file ca.pem", "client_cert_auth", True),
         ("--peer-ca-file ca.pem", "peer_trusted_ca_file", "ca.pem"),
         ("--peer-ca-file ca.pem", "peer_client_cert_auth", True),
+        ("--ca-file= --trusted-ca-file ca.pem", "trusted_ca_file", "ca.pem"),
+        ("--listen-metrics-urls https://[::1]:1 --auto-tls", "auto_tls", True),
+        ("--auto-compaction-mode revision --auto-compaction-retention 5", "auto_compaction_retention", (5, 18_000)),
         ("--peer-cert-allowed-cn peer", "peer_cert_allowed_cn", "peer"),
     ],
 )
@@ -239,7 +242,7 @@ def test_bad_urls_to_listen_on(urls: str) -> None:
             " with HTTPS scheme",
         ),
         (
-            "--listen-metrics-urls https://127.0.0.1:3",
+            "--listen-metrics-urls http://127.0.0.1:1,https://127.0.0.1:3 --peer-cert-file c --peer-key-file k",
             "TLS key/cert (--cert-file, --key-file) must be provided for metrics url https://127.0.0.1:3"
             " with HTTPS scheme",
         ),

@@ -71,7 +71,9 @@ def test_sections_are_the_settings_of_tls() -> None:
           allowed-cn: peer
           allowed-hostname: example.com
           ca-file: authority
+          cipher-suites: [A]
     """)
+    assert config.cipher_suites == ("A",)
     assert (config.cert_file, config.key_file, config.client_cert_auth) == ("c", "k", True)
     assert (config.trusted_ca_file, config.client_crl_file) == ("t", "r")
     assert (config.peer_auto_tls, config.peer_cert_allowed_cn) == (True, "peer")
@@ -107,7 +109,8 @@ def test_advertised_client_urls_may_be_missing_as_in_etcd() -> None:
     ("content", "reason"),
     [
         ("\nnmae: a", "etcd.yml, line 2: unknown name nmae (did you mean name?)"),
-        ("zzzzzz: a", "etcd.yml, line 1: unknown name zzzzzz"),
+        ("peer-transport:", "unknown name peer-transport (did you mean peer-transport-security?)"),
+        ("cert-file: [a, b]", "invalid value [a, b] for cert-file: must not be a list"),
         ("config-file: a", "etcd.yml, line 1: unknown name config-file"),
         ("addr: a", "etcd.yml, line 1: addr is no longer supported: use advertise-client-urls"),
         ("max-wals: many", 'etcd.yml, line 1: invalid value "many" for max-wals: parse error: not an integer'),
@@ -218,7 +221,8 @@ def test_an_empty_variable_beside_a_file_gives_no_warning() -> None:
 
 
 def test_printing_a_configuration_asks_no_dns_server() -> None:
-    assert "\ndiscovery-srv: example.org # --discovery-srv\n" in printed("--discovery-srv=example.org")
+    lines = printed("--discovery-srv=example.org").splitlines()
+    assert {"discovery-srv: example.org # --discovery-srv", "initial-cluster: # default"} <= set(lines)
 
 
 def test_a_list_within_a_list_is_an_error() -> None:
@@ -246,3 +250,26 @@ def test_a_hint_never_names_a_removed_flag() -> None:
 @pytest.mark.parametrize("name", ["a\nb", "long " * 30 + "name"], ids=["two lines", "long"])
 def test_a_printed_text_is_complete(name: str) -> None:
     assert yaml.safe_load(printed(f"--name={name}"))["name"] == name
+
+
+def test_printed_lines_are_easy_to_read() -> None:
+    flags = "--name=ä --data-dir=d --initial-advertise-peer-urls=http://a:1,http://a:2 --key-file=k --cert-file=c"
+    text = printed(*flags.split())
+    assert set(text.splitlines()) >= {
+        "name: ä # --name",
+        "data-dir: d # --data-dir",
+        "initial-cluster: ä=http://a:1,ä=http://a:2 # default",
+        "client-transport-security: # --cert-file",
+    }
+    assert "debug" not in yaml.safe_load(text), "it is deprecated"
+
+
+def test_a_printed_file_has_the_warnings_of_a_start_and_any_path_stays_in_its_comment() -> None:
+    with pytest.raises(PrintRequested) as caught:
+        parse(["--config-file=a\n[", "--print-config"], {}, Machine(read_file=lambda path: "unsafe-no-fsync: true"))
+    assert caught.value.warnings == parse(["--unsafe-no-fsync"], {}).warnings
+    assert yaml.safe_load(caught.value.text)["unsafe-no-fsync"] is True
+
+
+def test_an_unknown_name_without_a_similar_one_gets_no_hint() -> None:
+    assert reason_against("zzzzzz: a") == "etcd.yml, line 1: unknown name zzzzzz"

@@ -23,7 +23,7 @@ def discovered(records: Mapping[str, Sequence[SrvRecord]], *arguments: str) -> C
 
 
 def test_the_records_are_the_members() -> None:
-    assert discovered({PLAIN: RECORDS}).initial_cluster == {
+    assert discovered({PLAIN: RECORDS}, "--initial-cluster=").initial_cluster == {
         "infra2": ("http://b.example.com:2380",),
         "a.example.com:2380": ("http://a.example.com:2380",),
         "c.example.com:2380": ("http://c.example.com:2380",),
