@@ -124,6 +124,16 @@ def test_a_user_needs_the_permission_for_all_that_a_command_reads_or_changes(
     assert refusal(machine_with(*USERS), command) == EMPTY_USER
 
 
+@pytest.mark.parametrize("command", [DeleteRange(b"a", b"c", prev_kv=True), LeaseRevoke(7)])
+def test_the_permission_for_the_first_key_is_not_enough(command: Any) -> None:
+    more = (
+        RoleGrantPermission("app", PermissionKind.READ, b"a", b""),
+        RoleGrantPermission("app", PermissionKind.WRITE, b"a", b"c"),
+    )
+    machine = machine_with(Put(b"a", lease=7), *USERS[:-1], *more, USERS[-1])
+    assert refusal(machine, OnBehalf(Caller("ann", machine.auth.revision), command)) == DENIED
+
+
 def test_a_snapshot_replaces_the_users_and_the_alarms() -> None:
     machine = machine_with(Alarm(True, 2, AlarmKind.CORRUPT))
     machine.load(machine_with(*USERS, Alarm(True, 1, AlarmKind.NOSPACE)).dump())

@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import RequestTimeout
+from etcdpy.v3.commands import Put
 from tests.support.cluster import Cluster
 from tests.support.http_fakes import Api, request_bytes, run
 from tests.support.passwords import basic
-from tests.support.v3 import Refused, ask, call, enable_users, refusal, result
+from tests.support.v3 import Refused, ask, call, enable_users, log_in, refusal, result
 
 
 def changes(path: Path) -> list[tuple[str, str, str, int]]:
@@ -84,8 +85,8 @@ def test_a_client_cannot_hide_a_change_by_disconnecting(tmp_path: Path, request_
 def test_a_write_with_an_unknown_result_has_a_line_without_a_revision(tmp_path: Path) -> None:
     async def scenario(api: Api) -> None:
         api.node.failure = RequestTimeout()
-        await ask(api, "kv/put", {"key": "a"})
-        assert changes(tmp_path / "audit")[-1] == ("", "v3/kv/put", "a", 0)
+        await api.ask("POST", "/v3/kv/put", '{"key":"/w=="}')
+        assert changes(tmp_path / "audit")[-1] == ("", "v3/kv/put", r"\xff", 0)
 
     run(scenario, audit_log=str(tmp_path / "audit"))
 
@@ -95,7 +96,11 @@ def test_a_user_without_the_permission_is_named(tmp_path: Path) -> None:
         _, ann = await enable_users(api)
         for token in (ann, "invalid"):
             await ask(api, "kv/put", {"key": "r"}, token)
-        assert changes(tmp_path / "audit")[-2:] == [("ann", "refused", "r", 0), ("", "refused", "r", 0)]
+        await ask(api, "auth/user/revoke", {"name": "ann", "role": "app"}, ann)
+        await result(api, "auth/user/get", {"name": "ann"}, ann)
+        await log_in(api, "ann")
+        refused = [("ann", "refused", "r", 0), ("", "refused", "r", 0), ("ann", "refused", "ann", 0)]
+        assert changes(tmp_path / "audit")[-3:] == refused
 
     run(scenario, audit_log=str(tmp_path / "audit"))
 
@@ -123,7 +128,11 @@ def test_a_transaction_has_a_line_for_each_executed_write_and_a_failed_write_has
 def test_reads_have_no_line_and_a_changed_alarm_has_one(tmp_path: Path) -> None:
     async def scenario(api: Api) -> None:
         before = len(changes(tmp_path / "audit"))
-        await result(api, "kv/range", {"key": "a"})
+        await result(api, "auth/user/list", {})
+        for read in ("range", "lease/timetolive", "lease/leases"):
+            await result(api, f"kv/{read}", {"key": "a"})
+        for read in ("status", "hash", "hashkv", "defragment"):
+            await result(api, f"maintenance/{read}", {})
         for action in ("GET", "ACTIVATE"):
             await result(api, "maintenance/alarm", {"action": action, "alarm": "NOSPACE"})
         assert [line[1] for line in changes(tmp_path / "audit")[before:]] == ["v3/maintenance/alarm"]
@@ -154,3 +163,13 @@ def test_a_member_is_named_by_its_id_and_a_transaction_without_writes_has_no_lin
 
     run(scenario, audit_log=str(tmp_path / "audit"))
     assert changes(tmp_path / "audit") == expected
+
+
+def test_a_write_whose_answer_is_too_large_has_a_line(tmp_path: Path) -> None:
+    async def scenario(api: Api) -> None:
+        api.node.state.v3.store.put(Put(b"a", bytes(1 << 20)))
+        before, reads = len(changes(tmp_path / "audit")), [{"request_range": {"key": "a"}}] * 65
+        assert (await refusal(api, "kv/txn", {"success": [*reads, {"request_put": {"key": "b"}}]}))[0] == 429
+        assert changes(tmp_path / "audit")[before:] == [("", "v3/kv/txn", "", 0)]
+
+    run(scenario, audit_log=str(tmp_path / "audit"))

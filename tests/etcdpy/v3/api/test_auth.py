@@ -184,3 +184,11 @@ def test_a_user_that_is_deleted_while_its_password_is_checked_gets_no_token(monk
         assert await refusal(api, "auth/authenticate", {"name": "deleted", "password": "x"}) == FAILED
 
     run(scenario)
+
+
+def test_passwords_are_hashed_with_the_configured_work_factor() -> None:
+    async def scenario(api: Api) -> None:
+        await result(api, "auth/user/add", {"name": "ann"})
+        assert api.node.state.v3.auth.users["ann"].password_hash.startswith("$2b$04$")
+
+    run(scenario, bcrypt_cost=4)

@@ -112,10 +112,11 @@ def test_a_body_that_is_not_a_request_is_an_error_and_an_empty_one_has_no_fields
     run(scenario)
 
 
-def test_the_limit_of_a_request_counts_the_values_of_all_its_operations() -> None:
+def test_the_limit_of_a_request_counts_its_texts_and_the_values_of_all_its_operations() -> None:
     async def scenario(api: Api) -> None:
         puts = [{"requestPut": {"key": key, "value": "x" * 1100}} for key in "ab"]
         assert await refusal(api, "kv/txn", {"success": puts}) == (400, "request is too large")
+        assert await refusal(api, "auth/role/add", {"name": "x" * 2001}) == (400, "request is too large")
 
     run(scenario, max_request_bytes=2000)
 
@@ -199,3 +200,12 @@ def test_an_empty_authorization_header_is_no_token() -> None:
         assert await refusal(api, "kv/put", {"key": "a", "value": "1"}, " ") == (400, "user name is empty")
 
     run(scenario)
+
+
+def test_larger_limits_also_allow_the_json_for_them() -> None:
+    async def scenario(api: Api) -> None:
+        await result(api, "kv/put", {"key": "a", "value": "x" * 1_999_999})
+        answer = await api.ask("POST", "/v3/kv/txn", json.dumps({"unknown": "{" * 20_000}))  # as in 4000 operations
+        assert answer.status == 200
+
+    run(scenario, max_request_bytes=2_000_000, max_txn_ops=4000)

@@ -6,8 +6,11 @@ import asyncio
 import json
 from typing import Any
 
+import pytest
+
 from etcdpy.v3.api.keys import MAX_DEPTH
-from etcdpy.v3.commands import Put
+from etcdpy.v3.commands import Put, Txn
+from etcdpy.v3.upkeep import TRIMMED_AT_ONCE
 from tests.support.http_fakes import Api, run
 from tests.support.v3 import ask, refusal, result
 from tests.support.waiting import until
@@ -173,7 +176,9 @@ def test_a_request_without_a_key_is_refused() -> None:
 def test_a_physical_compaction_is_answered_when_the_memory_is_free() -> None:
     async def scenario(api: Api) -> None:
         write_three_keys(api)
-        await result(api, "kv/compaction", {"revision": 5, "physical": True})
+        for _ in range(2):
+            api.node.state.v3.store.txn(Txn([], [Put(b"%d" % key) for key in range(2 * TRIMMED_AT_ONCE)], []))
+        await result(api, "kv/compaction", {"revision": 7, "physical": True})
         assert api.node.state.v3.store.keys.bytes == api.node.state.v3.store.keys.living_bytes
 
     run(scenario)
@@ -214,10 +219,28 @@ def test_a_comparison_without_an_operand_compares_with_zero() -> None:
 def test_an_answer_has_the_revision_of_its_own_write() -> None:
     async def scenario(api: Api) -> None:
         api.node.held = []
-        writing = asyncio.create_task(ask(api, "kv/put", {"key": "a"}))
+        writing = asyncio.create_task(ask(api, "kv/put", {"key": "a", "value": "1"}))
         (answer,) = await until(lambda: api.node.held)
         api.node.state.v3.store.put(Put(b"later"))
         answer()
         assert json.loads((await writing).body)["header"]["revision"] == "2"
+
+    run(scenario)
+
+
+def test_a_put_needs_space_for_its_key_and_its_value() -> None:
+    async def scenario(api: Api) -> None:
+        assert (await refusal(api, "kv/put", {"key": "k" * 500, "value": "x" * 500}))[0] == 429
+
+    run(scenario, quota_backend_bytes=1000)
+
+
+@pytest.mark.plain
+def test_previous_values_count_for_the_size_of_an_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.v3.api.keys.MAX_ANSWER_BYTES", 10)
+
+    async def scenario(api: Api) -> None:
+        await result(api, "kv/put", {"key": "a", "value": "x" * 11})
+        assert (await refusal(api, "kv/put", {"key": "a", "prev_kv": True}))[0] == 429
 
     run(scenario)

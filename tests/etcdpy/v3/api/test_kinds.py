@@ -32,6 +32,7 @@ MESSAGE = Message(("a", "b"), range_end=TEXT, a=INT64, b=INT64, inner=Message(fl
         (INT64, '"-9223372036854775808"', -(2**63)),
         (INT64, "9223372036854775807", 2**63 - 1),
         (UINT64, '"18446744073709551615"', 2**64 - 1),
+        (TEXT, r'"\ud800"', "\ufffd"),
         (ORDER, '"UP"', 1),
         (INT64, '"null"', 0),
         (ORDER, "7", 7),

@@ -131,14 +131,34 @@ def test_a_user_renews_and_lists_only_leases_whose_keys_it_may_use() -> None:
     run(scenario)
 
 
+def test_a_renewal_needs_the_permission_for_each_key() -> None:
+    async def scenario(api: Api) -> None:
+        root, ann = await enable_users(api)
+        await result(api, "lease/grant", {"TTL": 60, "ID": 7}, root)
+        for key, status in (("w", 200), ("x", 403)):
+            await result(api, "kv/put", {"key": key, "lease": 7}, root)
+            assert (await ask(api, "lease/keepalive", {"ID": 7}, ann)).status == status
+
+    run(scenario)
+
+
+def test_chosen_ids_fit_into_the_protocol_and_the_shortest_ttl_follows_the_election_timeout() -> None:
+    async def scenario(api: Api) -> None:
+        for _ in range(10):
+            lease = await result(api, "lease/grant", {"TTL": 1})
+            assert (0 < int(lease["ID"]) < 1 << 63, lease["TTL"]) == (True, "6")
+
+    run(scenario, election_timeout_ms=4000)
+
+
 def test_a_stream_of_renewals_is_cut_off_at_a_refused_one() -> None:
     async def scenario(api: Api) -> None:
         root, ann = await enable_users(api)
         await result(api, "lease/grant", {"TTL": 60, "ID": 7}, root)
         await result(api, "kv/put", {"key": "r", "lease": 7}, root)
-        body, login = '{"ID":8}{"ID":7}{"ID":8}', f"Authorization: {ann}\r\n"
+        body, login = '{"ID":8}{"ID":8}{"ID":7}{"ID":8}', f"Authorization: {ann}\r\n"
         answer = await api.raw(request_bytes("POST", "/v3/lease/keepalive", body, headers=login, closes=False))
-        assert (answer.count(b'"result"'), answer.endswith(b"\r\n0\r\n\r\n")) == (1, False)
+        assert (answer.count(b'"result"'), answer.endswith(b"\r\n0\r\n\r\n")) == (2, False)
 
     run(scenario)
 

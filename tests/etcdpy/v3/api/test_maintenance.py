@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from unittest.mock import AsyncMock, Mock
 
@@ -10,10 +11,13 @@ import pytest
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member, Membership
 from etcdpy.cluster_service import ClusterService
-from etcdpy.v3.api.maintenance import HASHED_AT_ONCE
-from etcdpy.v3.commands import Put
+from etcdpy.quota import Quota
+from etcdpy.v2.store.store import Store
+from etcdpy.v3.api.maintenance import HASHED_AT_ONCE, Maintenance
+from etcdpy.v3.commands import Put, Txn
+from etcdpy.v3.service import Service
 from raft.messages import Role
-from tests.support.http_fakes import Api, run
+from tests.support.http_fakes import Api, FakeNode, run
 from tests.support.v3 import ask, refusal, result
 
 
@@ -116,12 +120,13 @@ def test_a_transfer_that_takes_too_long_is_a_timeout(monkeypatch: pytest.MonkeyP
     run(scenario)
 
 
-def test_a_handover_that_fails_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_handover_that_fails_is_an_error_and_the_leader_needs_none_to_itself(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(api: Api) -> None:
         node = api.node
         monkeypatch.setattr(node, "transfer_leadership", Mock(side_effect=RequestTimeout))
         node.membership = Membership(1, [*node.membership.members, Member(7, "voter", ("http://a:1",))])
         assert await refusal(api, "maintenance/transfer-leadership", {"targetID": 7}) == (503, "request timed out")
+        await result(api, "maintenance/transfer-leadership", {"targetID": node.status.member_id})
 
     run(scenario)
 
@@ -134,3 +139,15 @@ def test_an_alarm_without_a_member_ends_for_all_members() -> None:
         assert ended == {"alarms": [alarm]}
 
     run(scenario)
+
+
+def test_the_header_of_a_hash_has_the_hashed_revision() -> None:
+    async def scenario() -> None:
+        node = FakeNode(Store())
+        store = node.state.v3.store
+        store.txn(Txn([], [Put(b"%d" % number) for number in range(HASHED_AT_ONCE)], []))
+        maintenance = Maintenance(Service(ClusterService(node, lambda: 1.0), node.state.v3, Quota(int, 1)))
+        asyncio.get_running_loop().call_soon(store.put, Put(b"between two portions"))
+        assert ((await maintenance.hash_kv({}, None))["header"]["revision"], store.revision) == (2, 3)
+
+    asyncio.run(scenario())

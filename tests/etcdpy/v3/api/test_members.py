@@ -15,7 +15,7 @@ def test_a_member_is_added_changed_and_removed() -> None:
     async def scenario(api: Api) -> None:
         [own] = (await result(api, "cluster/member/list", {}))["members"]
         assert (own["name"], own["peerURLs"], own["clientURLs"]) == ("default", [OWN_URL], ["http://127.0.0.1:2379"])
-        added = (await result(api, ADD, {"peerURLs": ["http://b:1", "http://a:1"]}))["member"]
+        added = (await result(api, ADD, {"peerURLs": ["http://b:1", "HTTP://a:1"]}))["member"]
         assert added == {"ID": added["ID"], "peerURLs": ["http://a:1", "http://b:1"]}
         moved = {"ID": added["ID"], "peerURLs": ["http://c:1"]}
         assert moved in (await result(api, "cluster/member/update", moved))["members"]
@@ -76,5 +76,15 @@ def test_the_members_and_the_status_can_be_read_while_the_cluster_has_an_old_ver
         api.node.cluster_version = "0.1.0"
         assert len((await result(api, "cluster/member/list", {}))["members"]) == 1
         assert "version" in await result(api, "maintenance/status", {})
+
+    run(scenario)
+
+
+def test_a_member_that_only_catches_up_is_no_learner_for_clients() -> None:
+    async def scenario(api: Api) -> None:
+        joining = Member(7, "m7", ("http://a:7",), is_learner=True)
+        api.node.membership = Membership(1, [*api.node.membership.members, joining])
+        assert await refusal(api, PROMOTE, {"ID": 7}) == (400, "can only promote a learner member")
+        await result(api, ADD, {"peerURLs": ["http://a:1"], "isLearner": True})
 
     run(scenario)

@@ -165,8 +165,8 @@ def test_17529_a_client_that_reads_slowly_gets_all_events() -> None:
 def test_15220_no_progress_is_reported_before_the_events() -> None:
     async def scenario(api: Api) -> None:
         await put(api, "a", "a")
-        async with watching(api, create(start_revision=1), {"progress_request": {}}) as stream:
-            assert (await stream.next())["created"]
+        async with watching(api, create(start_revision=1), create("b"), {"progress_request": {}}) as stream:
+            assert [(await stream.next())["created"] for _ in range(2)] == [True, True]
             assert len(await stream.changes()) == 2
 
     run(scenario)
@@ -424,8 +424,8 @@ def test_a_watch_from_the_present_revision_reports_progress_and_a_negative_one_i
 
 def test_a_watch_keeps_the_id_that_its_client_chose() -> None:
     async def scenario(api: Api) -> None:
-        async with watching(api, create(watch_id=70), create()) as stream:
-            assert [(await stream.next()).get("watch_id", 0) for _ in range(2)] == ["70", 0]
+        async with watching(api, create(watch_id=2), create(watch_id=1), create(), create()) as stream:
+            assert [(await stream.next()).get("watch_id", 0) for _ in range(4)] == ["2", "1", 0, "3"]
 
     run(scenario)
 
@@ -494,5 +494,19 @@ def test_an_empty_authorization_header_is_no_token() -> None:
         api.node.state.v3.auth.enabled = True
         async with watching(api, token=" ") as stream:
             assert (await stream.next())["cancel_reason"].endswith("user name is empty")
+
+    run(scenario)
+
+
+def test_a_watch_ends_when_the_user_loses_a_part_of_its_range() -> None:
+    async def scenario(api: Api) -> None:
+        root, ann = await enable_users(api)
+        keys = {"key": "r", "range_end": "s"}
+        await result(api, "auth/role/grant", {"name": "app", "perm": keys}, root)
+        async with watching(api, create("r", range_end="s"), token=ann) as stream:
+            assert "canceled" not in await stream.next()
+            await result(api, "auth/role/revoke", {"role": "app", **keys}, root)
+            await result(api, "kv/put", {"key": "r2"}, root)
+            assert (await stream.next())["cancel_reason"] == "etcdserver: permission denied"
 
     run(scenario)

@@ -86,6 +86,7 @@ CHANGES = [
     ([UserChangePassword("ann", "new")], [READ]),
     ([RoleRevokePermission("app", b"a", b"")], []),
     ([UserRevokeRole("ann", "app")], []),
+    ([UserGrantRole("root", "app"), UserRevokeRole("root", "app")], [READ]),
     ([UserDelete("ann")], []),
     ([RoleDelete("app")], []),
     ([RoleDelete("app"), RoleAdd("app"), RoleGrantPermission("app", READ, b"a", b"")], []),

@@ -103,3 +103,23 @@ def test_a_transaction_does_not_count_its_own_keys_at_an_old_revision() -> None:
 
 def test_a_negative_revision_means_the_newest_one() -> None:
     assert store_with(Put(b"a")).range(Range(b"a", revision=-1)).count == 1
+
+
+def test_the_count_of_an_old_revision_ignores_a_new_key_at_the_end_of_the_range() -> None:
+    store = store_with(Put(b"a"), Put(b"b"))
+    assert store.range(Range(b"a", b"b", revision=2, count_only=True)).count == 1
+
+
+def test_a_deleted_key_can_be_read_at_an_old_revision_also_after_an_earlier_deletion_is_freed() -> None:
+    store = Store()
+    for _ in range(2):
+        store.put(Put(b"a"))
+        store.delete_range(DeleteRange(b"a"))
+    store.compact(4)
+    store.trim(100)
+    assert store.range(Range(b"a", revision=4)).count == 1
+
+
+def test_equal_values_stay_in_the_order_of_their_keys() -> None:
+    read = Range(b"a", b"z", sort_order=SortOrder.DESCEND, sort_target=SortTarget.VALUE)
+    assert [record.key for record in store_with(Put(b"b"), Put(b"a")).range(read).records] == [b"a", b"b"]

@@ -86,7 +86,9 @@ def test_the_compacted_revision_keeps_the_deletion_of_a_key_that_it_created_agai
     store.put(Put(b"a"))
     store.txn(Txn([], [DeleteRange(b"a", b"\0"), Put(b"a")], []))
     store.compact(3)
-    assert [record.version for record in load(dump(store.keys)).history.at(3)] == [0, 1]
+    loaded = load(dump(store.keys))
+    assert [record.version for record in loaded.history.at(3)] == [0, 1]
+    assert loaded.bytes == loaded.living_bytes, "the key counts once"
 
 
 def test_a_stream_without_a_header_is_refused() -> None:

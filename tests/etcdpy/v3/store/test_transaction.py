@@ -24,14 +24,21 @@ def store() -> Store:
     return store
 
 
-@pytest.mark.parametrize("txn", [Txn([EXISTS] * 128, [], []), Txn([], [], [Txn([], [ALL] * 128, [])])])
+@pytest.mark.parametrize(
+    "txn",
+    [
+        Txn([EXISTS] * 128, [], []),
+        Txn([], [], [Txn([], [ALL] * 128, [])]),
+        Txn([], [], [DeleteRange(b"\0", b"\0")] * 128),
+    ],
+)
 def test_a_small_transaction_cannot_visit_all_keys_again_and_again(store: Store, txn: Txn) -> None:
     with pytest.raises(RequestError, match="too many operations"):
         store.txn(txn)
 
 
 def test_a_transaction_may_visit_all_keys_some_times(store: Store) -> None:
-    assert store.txn(Txn([EXISTS] * 50, [ALL] * 50, [])).succeeded
+    assert store.txn(Txn([EXISTS] * 50, [ALL] * 51, [])).succeeded
 
 
 def test_the_largest_limit_works_for_old_revisions(store: Store) -> None:
@@ -59,6 +66,7 @@ def test_the_visits_of_nested_transactions_add_up(store: Store) -> None:
         ([Put(b"b", b"", 9)], "lease not found"),
         ([Put(b"b", ignore_value=True)], "key not found"),
         ([DeleteRange(b"a"), Txn([], [Put(b"a", ignore_lease=True)], [])], "key not found"),
+        ([DeleteRange(b"a", b"\0"), Put(b"a", ignore_value=True)], "key not found"),
         ([Range(b"a", revision=99)], "future revision"),
     ],
 )
