@@ -101,6 +101,8 @@ def test_a_configuration_cannot_be_changed() -> None:
         ("--ca-file= --trusted-ca-file ca.pem", "trusted_ca_file", "ca.pem"),
         ("--listen-metrics-urls https://[::1]:1 --auto-tls", "auto_tls", True),
         ("--auto-compaction-mode revision --auto-compaction-retention 5", "auto_compaction_retention", (5, 18_000)),
+        ("--listen-peer-urls http://127.0.0.2:2379", "listen_peer_urls", (Url("http", "127.0.0.2", 2379),)),
+        ("--experimental-unknown -name a", "name", "a"),
         ("--peer-cert-allowed-cn peer", "peer_cert_allowed_cn", "peer"),
     ],
 )
@@ -237,7 +239,7 @@ def test_bad_urls_to_listen_on(urls: str) -> None:
         ("--tls-min-version TLS1.3 --tls-max-version TLS1.2", "--tls-max-version is older than --tls-min-version"),
         ("--tls-min-version SSL3", 'invalid value "SSL3" for flag -tls-min-version: must be TLS1.2 or TLS1.3'),
         (
-            " ".join(TLS_CLIENT),
+            " ".join([*TLS_CLIENT, "--peer-auto-tls"]),
             "TLS key/cert (--cert-file, --key-file) must be provided for client url https://127.0.0.1:1"
             " with HTTPS scheme",
         ),
@@ -245,6 +247,10 @@ def test_bad_urls_to_listen_on(urls: str) -> None:
             "--listen-metrics-urls http://127.0.0.1:1,https://127.0.0.1:3 --peer-cert-file c --peer-key-file k",
             "TLS key/cert (--cert-file, --key-file) must be provided for metrics url https://127.0.0.1:3"
             " with HTTPS scheme",
+        ),
+        (
+            " ".join([*CLIENT, "--listen-client-urls=http://[::1]:1,http://[::1]:2 --listen-peer-urls=http://[::1]:2"]),
+            "--listen-peer-urls: another URL already has the address of http://[::1]:2",
         ),
         (
             "--listen-metrics-urls http://localhost:2380",
@@ -277,6 +283,8 @@ def test_https_with_certificates(arguments: list[str]) -> None:
 def test_unused_certificates_give_a_warning() -> None:
     (warning,) = parse(CERTIFICATE, {}).warnings
     assert warning.startswith("The scheme of client url http://localhost:2379 is HTTP while client key/cert files are")
+    (warning,) = parsed("--peer-cert-file=c --peer-key-file=k").warnings
+    assert warning.startswith("The scheme of peer url http://localhost:2380 is HTTP while peer key/cert files are")
 
 
 def test_initial_cluster_is_not_checked_once_a_member_has_data() -> None:

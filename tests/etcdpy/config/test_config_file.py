@@ -240,7 +240,7 @@ def test_a_file_that_is_not_text_is_an_error() -> None:
 
 
 def test_a_setting_may_be_repeated_with_the_same_value() -> None:
-    assert from_file("name: a\nname: a").name == "a"
+    assert from_file("max-wals: 7\nmax-wals: 7").max_wals == 7
 
 
 def test_a_hint_never_names_a_removed_flag() -> None:

@@ -23,8 +23,8 @@ def run(scenario: Callable[[Passwords], Coroutine[Any, Any, None]]) -> None:
 
 
 def test_a_new_hash_has_the_configured_work_factor() -> None:
-    with contextlib.closing(Passwords(4)) as passwords:
-        assert asyncio.run(passwords.hash(b"secret")).startswith("$2b$04$")
+    with contextlib.closing(Passwords(5)) as passwords:
+        assert asyncio.run(passwords.hash(b"secret")).startswith("$2b$05$")
 
 
 def test_the_waiting_passwords_of_all_addresses_have_one_limit(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -58,7 +58,7 @@ def test_hashing_has_a_lower_priority_than_the_event_loop(niceness: int, monkeyp
         thread.submit(member).result()
 
 
-@pytest.mark.parametrize("password", [b"x" * 73, b"x" * 100_000, b"a\0b", b"\0"])
+@pytest.mark.parametrize("password", [b"x" * 73, "ä".encode() * 37, b"x" * 100_000, b"a\0b", b"\0"])
 def test_passwords_that_bcrypt_would_cut_are_rejected(password: bytes) -> None:
     async def scenario(passwords: Passwords) -> None:
         with pytest.raises(BadPassword) as refusal:
@@ -136,15 +136,13 @@ def test_cancelled_checks_do_not_block_the_queue() -> None:
 def test_unknown_users_and_invalid_passwords_take_as_long_as_others(
     password: bytes, known: str | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """All need one bcrypt hash with the same work factor."""
+    """All need one bcrypt hash. Without a user, it has the configured work factor."""
     computed = []
     monkeypatch.setattr(bcrypt, "checkpw", lambda password, hashed: computed.append(bcrypt.hashpw(password, hashed)))
 
-    async def scenario(passwords: Passwords) -> None:
-        await passwords.is_right(password, known)
-
-    run(scenario)
-    assert [hashed[:7] for hashed in computed] == [b"$2b$04$"]
+    with contextlib.closing(Passwords(5)) as passwords:
+        asyncio.run(passwords.is_right(password, known))
+    assert [hashed[:7] for hashed in computed] == [b"$2b$04$" if known else b"$2b$05$"]
 
 
 @pytest.mark.parametrize("password", [b"right\0", b"x" * 73])

@@ -320,3 +320,14 @@ def test_a_login_that_finds_no_free_place_is_in_the_log_and_may_be_repeated(
     run(scenario)
     assert caplog.messages == ["login refused: too many logins are waiting"]
     assert vars(caplog.records[0])["fields"] == {"address": "1.1.1.1"}
+
+
+def test_a_header_that_differs_in_one_letter_at_its_end_is_not_known() -> None:
+    async def scenario(bench: Bench) -> None:
+        credentials = basic("alice", "x" * 66)
+        await bench.identify(credentials)
+        header = credentials.authorization
+        assert bench.verifier.known(Credentials(header)) is None
+        assert bench.verifier.known(Credentials(header[:-2] + header[-2:].swapcase())) is UNKNOWN
+
+    run(scenario)

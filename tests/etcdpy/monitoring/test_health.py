@@ -148,11 +148,12 @@ def test_the_metrics_have_the_latest_result_of_a_check_and_count_all_answers() -
             api.node.failure = failure
             await api.ask("GET", "/readyz")
             await api.ask("GET", "/health")
+        await api.ask("GET", "/health?serializable=true")
         api.node.propose(Alarm(True, 1, 1), lambda result: None)
         assert (await api.ask("GET", "/health")).status == 503
         lines = (await api.ask("GET", "/metrics")).body.decode().splitlines()
         assert 'etcd_server_healthcheck{name="linearizable_read",type="readyz"} 1.0' in lines
-        assert {"etcd_server_health_success 1.0", "etcd_server_health_failures 3.0"} <= set(lines)
+        assert {"etcd_server_health_success 2.0", "etcd_server_health_failures 3.0"} <= set(lines)
 
     run(scenario)
 
@@ -194,6 +195,7 @@ def test_an_excluded_alarm_does_not_count() -> None:
         api.node.propose(Alarm(True, 1, AlarmKind.CORRUPT), lambda result: None)
         answer = await api.ask("GET", "/health?exclude=NOSPACE")
         assert answer.body == b'{"health":"false","reason":"ALARM CORRUPT"}\n'
+        assert (await api.ask("GET", "/health?exclude=NOSPACE&exclude=CORRUPT")).status == 200
 
     run(scenario)
 

@@ -54,7 +54,7 @@ def test_all_fsyncs_are_measured_and_a_slow_one_is_logged(caplog: pytest.LogCapt
     sources = Sources()
     for seconds in (0.05, 0.5):
         sources.log_synced(seconds)
-    assert [vars(line)["fields"]["took"] for line in caplog.records] == ["0.500s"]
+    assert [vars(line)["fields"] for line in caplog.records] == [{"took": "0.500s", "expected": "0.1s"}]
     assert values(FakeNode(Store()), sources)["etcd_disk_wal_fsync_duration_seconds_sum"] == pytest.approx(0.55)
 
 

@@ -16,7 +16,7 @@ from tests.support.http_fakes import FakeNode
 
 def test_a_connected_member_and_one_that_never_was() -> None:
     node, stats, probes = FakeNode(Store()), TransportStats(), PeerProbes()
-    node.membership = Membership(1, [*node.membership.members, Member(7, "", ()), Member(8, "", ())])
+    node.membership = Membership(1, [*node.membership.members, Member(7, "", ()), Member(8, "", (), is_learner=True)])
     traffic = stats.follower(7)
     traffic.sent_bytes, traffic.received_bytes, traffic.fail = 100, 20, 4
     node.heartbeats_late, stats.heartbeats_dropped = 5, 6

@@ -49,6 +49,8 @@ def test_a_slow_answer_says_little_about_the_clock(caplog: pytest.LogCaptureFixt
     """The request or the answer may have taken all of the time."""
     PeerProbes().add(1, answer(NOW, seconds=3.0), NOW + 3)
     assert not caplog.records
+    PeerProbes().add(1, answer(NOW - 1.5, seconds=3.0), NOW + 3)
+    assert caplog.records, "this time was before the request"
 
 
 def test_members_tell_each_other_their_time() -> None:

@@ -131,18 +131,23 @@ def test_a_copy_that_is_damaged_is_made_again_from_the_present_files(
     source: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (log,), (snapshot,) = source.glob("member/wal/*.wal"), source.glob("member/snap/*.snap")
-    older = Path(shutil.copy(snapshot, snapshot.with_name(f"{0:016x}-{0:016x}.snap")))
+    removed = [Path(shutil.copy(file, file.with_stem(f"{1:016x}-{3:016x}"))) for file in (log, snapshot)]
 
     def copy_badly(file: Path, target: Path) -> None:
-        is_damaged = file == log and older.exists()
-        target.write_bytes(b"x" * 100 if is_damaged else file.read_bytes())
-        if file == older:
-            older.unlink()
+        target.write_bytes(b"x" * 100 if file in removed else file.read_bytes())
+        if file in removed:
+            file.unlink()
 
     monkeypatch.setattr(shutil, "copyfile", copy_badly)
     backup.back_up(source, None, tmp_path / "copy", None)
     assert files(tmp_path / "copy").keys() == {log.name, snapshot.name}
-    assert files(tmp_path / "copy")[log.name][:100] == log.read_bytes()[:100]
+
+
+def test_a_backup_has_all_snapshots(source: Path, tmp_path: Path) -> None:
+    (snapshot,) = source.glob("member/snap/*.snap")
+    shutil.copy(snapshot, snapshot.with_stem(f"{0:016x}-{0:016x}"))
+    backup.back_up(source, None, tmp_path / "copy", None)
+    assert files(tmp_path / "copy").keys() == files(source).keys()
 
 
 def test_an_interrupted_backup_leaves_nothing_behind(

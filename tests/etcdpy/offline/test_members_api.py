@@ -20,7 +20,7 @@ def test_the_first_endpoint_that_answers_counts_and_no_proxy_is_used(monkeypatch
     monkeypatch.setenv("http_proxy", NOWHERE)
     monkeypatch.setenv("no_proxy", "")
     with canned(Reply({"members": [MEMBER]})) as member:
-        cluster_id, members = MembersApi([NOWHERE, f"{member.url}/"]).members()
+        cluster_id, members = MembersApi([NOWHERE, member.url]).members()
     assert (cluster_id, [one.id for one in members]) == (0xC1, [0xA1])
     assert [(one.line, one.body) for one in member.received] == [("GET /v2/members", b"")]
 
@@ -35,9 +35,9 @@ def test_a_member_that_is_gone_counts_as_removed(status: int) -> None:
 def test_a_rejected_change_is_an_error_and_is_not_sent_again() -> None:
     with canned(Reply(b"\xff unhealthy\n", 500)) as member:
         api = MembersApi([member.url] * 2)
-        with pytest.raises(ApiError, match=r"remove member a1: 500 . unhealthy$"):
+        with pytest.raises(ApiError, match=r"remove member a1: 500 . unhealthy\Z"):
             api.remove(0xA1)
-        with pytest.raises(ApiError, match=r"add the member: 500 . unhealthy$"):
+        with pytest.raises(ApiError, match=r"add the member: 500 . unhealthy\Z"):
             api.add(["http://m1:1"])
     assert len(member.received) == 2
 
@@ -45,7 +45,7 @@ def test_a_rejected_change_is_an_error_and_is_not_sent_again() -> None:
 def test_a_member_is_added_and_removed_over_https() -> None:
     urls = ("https://127.0.0.1:1", "https://127.0.0.1:2")
     with Cluster(1, tls=True) as cluster:
-        api = MembersApi(cluster.endpoints, ssl.create_default_context(cafile=cluster.ca))
+        api = MembersApi([f"{cluster.endpoints[0]}/"], ssl.create_default_context(cafile=cluster.ca))
         before, added = api.members(), api.add(urls)
         assert added.peer_urls == urls
         assert added in api.members().members

@@ -198,8 +198,10 @@ def test_members_with_the_old_id_or_with_one_of_the_urls_are_removed(data_dir: P
     with pytest.raises(Interrupted):
         run(data_dir, api)
     api.known |= {old_id: Member(old_id, "m3", ("http://moved:1",)), 7: Member(7, "", URLS["m3"][1:])}
-    run(data_dir, api)
+    told: list[str] = []
+    run(data_dir, api, tell=told.append)
     assert api.removed == [old_id, 7]
+    assert "member 7 m3 removed from the cluster" in told
 
 
 @pytest.mark.parametrize("plan", ["{", "{}", "[]"])

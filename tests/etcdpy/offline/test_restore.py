@@ -30,7 +30,7 @@ def test_the_log_can_be_anywhere_in_the_data_directory(
     file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    restore(file, INITIAL, tmp_path / "data", Path("data/logs/m1"))
+    restore(file, INITIAL, Path("data"), Path("data/logs/m1"))
     assert {one.parent for one in tmp_path.rglob("0*.wal")} == {tmp_path / "data/logs/m1"}
     DataDir.open("data").close()  # it is not locked
 
@@ -42,9 +42,10 @@ def test_an_existing_log_is_kept_also_while_its_disk_is_missing(file: Path, tmp_
 
 
 def test_the_files_of_a_killed_run_are_not_used(file: Path, tmp_path: Path) -> None:
-    (tmp_path / "data.restoring").mkdir()
-    (tmp_path / "data.restoring" / "left").touch()
-    restore(file, INITIAL, tmp_path / "data")
+    for name in ("data.restoring", "log.restoring"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "left").touch()
+    restore(file, INITIAL, tmp_path / "data", tmp_path / "log")
     assert list(tmp_path.rglob("left")) == []
 
 
@@ -77,8 +78,8 @@ def test_a_failure_removes_only_the_empty_parents_that_it_has_made(
     assert sorted(one.name for one in tmp_path.rglob("*")) == ["backup.db", "new", "of another process", "old"]
 
 
-def test_the_name_of_the_data_directory_is_on_disk(file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_names_of_both_directories_are_on_disk(file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     data, synced = tmp_path / "data", []
     monkeypatch.setattr(os, "fsync", lambda handle: synced.append((os.fstat(handle).st_ino, data.exists())))
-    restore(file, INITIAL, data)
-    assert synced[-1] == (tmp_path.stat().st_ino, True)
+    restore(file, INITIAL, data, tmp_path / "disk" / "log")
+    assert synced[-2:] == [((tmp_path / "disk").stat().st_ino, False), (tmp_path.stat().st_ino, True)]

@@ -28,9 +28,12 @@ def file(tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.Mon
     return tmp_path / "backup.db"
 
 
-def test_the_members_are_asked_until_one_sends_a_whole_snapshot(snapshot: bytes, file: Path) -> None:
+def test_the_members_are_asked_until_one_sends_a_whole_snapshot(
+    snapshot: bytes, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("etcdpy.offline.save.PIECE_BYTES", 100)
     progress = Mock()
-    with canned(Reply(status=503), Reply(snapshot[:-1]), Reply(snapshot)) as member:
+    with canned(Reply(status=404), Reply(snapshot[:-1]), Reply(snapshot)) as member:
         status = save([member.url] * 4, None, ("root", "ä???>>>"), file, progress)
     assert [one.headers["Authorization"] for one in member.received] == [basic("root", "ä???>>>")] * 3
     assert (file.read_bytes(), status.bytes) == (snapshot, len(snapshot))

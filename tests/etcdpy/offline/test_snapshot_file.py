@@ -15,6 +15,7 @@ from etcdpy.offline.snapshot_file import InvalidSnapshot, load_for_new_cluster, 
 from etcdpy.state_machine import StateMachine
 from etcdpy.v2.store.store import Store
 from raft.messages import ConfState, Snapshot
+from tests.support.http_fakes import START_NS
 
 
 def test_a_file_on_a_read_only_disk_can_be_read(
@@ -47,3 +48,13 @@ def test_a_file_with_right_checksums_and_another_content_is_invalid(tmp_path: Pa
     for read in (read_status, load_for_new_cluster):
         with pytest.raises(InvalidSnapshot, match=r"backup\.db: damaged snapshot: "):
             read(file)
+
+
+def test_a_ttl_goes_on_with_the_time_that_was_left_in_the_backup(tmp_path: Path) -> None:
+    machine, second, file = StateMachine(Store()), 10**9, tmp_path / "backup.db"
+    machine.v2.store.set("/a", "", False, 60 * second, False, START_NS)
+    header = pack_value([None, START_NS + 20 * second, "from a newer version"])
+    file.write_bytes(b"".join(encoded(Snapshot(1, 1, ConfState()), header, machine.dump())))
+    store = load_for_new_cluster(file).v2.store
+    store.continue_ttls(2 * START_NS)
+    assert store.next_deadline_ns() == 2 * START_NS + 40 * second

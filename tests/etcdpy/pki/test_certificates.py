@@ -249,6 +249,7 @@ def test_show_marks_expired_certificates(tmp_path: Path, days: int, word: str) -
         (("issue", "client", "ca-key"), 1, "ca-key"),
         (("issue", "server", "x", "--host", "300.1.1.1"), 1, "not an address or host name: '300.1.1.1'"),
         (("issue", "server", "x", "--host", "https://infra1"), 1, "not an address or host name"),
+        (("issue", "server", "x", "--host", "*.*.example"), 1, "not an address or host name"),
         (("issue", "server", "x", "--host", "infra1:2379"), 1, "not an address or host name"),
         (("issue", "server", "x", "--host", "bücher.example"), 1, "not an address or host name"),
         (("issue", "server", "x", "--host", f"{'a' * 64}.example"), 1, "not an address or host name"),
@@ -322,6 +323,7 @@ def test_an_authority_signs_revocation_lists_and_has_no_authorities_below_it() -
 
 def test_a_name_has_up_to_64_characters() -> None:
     make_authority("n" * 64, YEAR)
+    make_authority("Jürgen", YEAR)
     with pytest.raises(PkiError, match="1 to 64"):
         make_authority("n" * 65, YEAR)
 
@@ -350,7 +352,7 @@ def test_names_and_extensions_from_another_tool_stay_as_they_are() -> None:
 
 
 def test_a_certificate_has_each_host_once() -> None:
-    hosts = ("1st.example", "db_1.my_net", f"{'a' * 63}.example")
+    hosts = ("1st.example", "db_1.my_net", "Infra-1", f"{'a' * 63}.example")
     assert describe(self_signed("x", hosts * 2, YEAR).certificate).hosts == hosts
 
 

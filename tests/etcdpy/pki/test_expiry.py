@@ -80,7 +80,7 @@ def test_plain_http_on_loopback_gives_no_warning() -> None:
 @pytest.mark.parametrize(("kind", "field"), [("client", "listen_client_urls"), ("peer", "listen_peer_urls")])
 def test_plain_http_on_other_addresses_gives_a_warning(host: str, kind: str, field: str) -> None:
     open_to_all, closed = Url("http", host, 2381), Url("https", host, 2382)
-    urls: dict[str, Any] = {field: (open_to_all, closed)}
+    urls: dict[str, Any] = {field: (closed, open_to_all)}
     config = dataclasses.replace(PLAIN, **urls)
     assert [warning.split(" and can")[0] for warning in warnings(config)] == [
         f"{kind} url {open_to_all} is NOT ENCRYPTED"

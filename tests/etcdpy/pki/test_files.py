@@ -98,3 +98,12 @@ def test_the_name_of_a_key_has_all_parts_of_the_name_of_its_certificate() -> Non
 def test_the_first_certificate_of_a_chain_is_read(tmp_path: Path) -> None:
     issued = Authority(tmp_path, "intermediate", parent=Authority(tmp_path)).issue("member")
     assert read_certificate(issued.cert_file).serial_number == issued.serial_number
+
+
+def test_the_temporary_file_of_a_killed_run_is_no_obstacle(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    files, pair = PairFiles.of(tmp_path / "ca.pem"), make_authority("x", YEAR)
+    with monkeypatch.context() as killed:
+        killed.setattr(os, "replace", Mock())
+        write_pair(files, pair)
+    write_pair(files, pair)
+    assert read_pair(files).certificate == pair.certificate

@@ -15,9 +15,10 @@ from tests.support.certificates import Authority
 
 
 def test_the_ports_for_metrics_share_the_generated_certificate_of_the_client_port(tmp_path: Path) -> None:
-    tls = make_tls(parse(["--listen-metrics-urls", "https://127.0.0.1:2381", "--auto-tls"], {}), str(tmp_path))
+    clients, metrics = ((Url("https", host, 2379),) for host in ("127.0.0.1", "127.0.0.2"))
+    tls = make_tls(Config(listen_client_urls=clients, listen_metrics_urls=metrics, auto_tls=True), str(tmp_path))
     assert tls.metrics is not None
-    assert "127.0.0.1" in hosts_of(read_certificate(tmp_path / "fixtures" / "client" / "cert.pem"))
+    assert hosts_of(read_certificate(Path(tls.metrics.config.cert_file))) == ("127.0.0.1", "127.0.0.2")
 
 
 @pytest.mark.parametrize("port", ["client", "peer"])
@@ -104,6 +105,7 @@ def test_each_port_has_its_own_files_and_members_verify_each_other(tmp_path: Pat
     clients, peers, _ = (port.config for port in tls if port is not None)
     assert (clients.crl_file, peers.crl_file) == (config.client_crl_file, config.peer_crl_file)
     assert (peers.verify_clients, peers.verify_servers) == (True, True)
+    assert clients.trusted_ca_file is None
     assert tls.expiries().keys() == {server[0], peer[0], str(for_peers.path)}
 
 
@@ -141,3 +143,18 @@ def test_given_certificates_are_used_instead_of_generated_ones(tmp_path: Path) -
 def test_only_the_owner_can_read_the_directories_of_generated_keys(tmp_path: Path) -> None:
     make_tls(Config(auto_tls=True, listen_client_urls=(Url("https", "127.0.0.1", 2379),)), str(tmp_path))
     assert [(tmp_path / path).stat().st_mode & 0o777 for path in ("fixtures", "fixtures/client")] == [0o700] * 2
+
+
+def test_a_generated_certificate_without_its_key_is_replaced(tmp_path: Path) -> None:
+    config = Config(auto_tls=True, listen_client_urls=(Url("https", "127.0.0.1", 2379),))
+    make_tls(config, str(tmp_path))
+    (tmp_path / "fixtures/client/key.pem").unlink()
+    assert make_tls(config, str(tmp_path)).clients is not None
+
+
+def test_the_authority_of_clients_does_not_count_for_members(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ssl.SSLContext, "load_default_certs", lambda *_: None)  # they are slow to read
+    authority = Authority(tmp_path)
+    certificate, key = authority.issue("member").files
+    config = Config(peer_cert_file=certificate, peer_key_file=key, trusted_ca_file=str(authority.path))
+    assert make_tls(config, str(tmp_path)).expiries().keys() == {certificate}

@@ -85,8 +85,10 @@ def test_a_lease_ends_on_time_unless_its_client_could_not_renew_it(
     member.run(seconds_without_leader)
     member.become(Role.LEADER)
     member.run(seconds_left - 1)
+    member.node.time_ns += SECOND // 2
+    member.upkeep.check()
     assert member.store.keys.leases.get(7)
-    member.run(2)
+    member.run(1)
     assert not member.store.keys.leases.get(7)
 
 

@@ -17,7 +17,7 @@ def test_the_page_names_files_that_exist_and_may_be_kept() -> None:
     async def scenario(api: Api) -> None:
         page = await api.ask("GET", "/ui")
         assert page.status == 200
-        assert page.header("Cache-Control") == "no-store"
+        assert (page.header("Cache-Control"), page.header("Content-Type")) == ("no-store", "text/html; charset=utf-8")
         names = re.findall(r'(?:src|href)="([^"]+)"', page.body.decode())
         assert len(names) == 5
         for name in names:
@@ -34,7 +34,7 @@ def test_only_own_files_run_and_no_other_page_shows_it_in_a_frame() -> None:
     async def scenario(api: Api) -> None:
         page = await api.ask("GET", "/ui")
         policy = page.header("Content-Security-Policy") or ""
-        assert policy.startswith("default-src 'none'; script-src 'self'; style-src 'self';")
+        assert policy.startswith("default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self';")
         assert policy.endswith("base-uri 'none'; frame-ancestors 'none'; form-action 'none'")
         assert page.header("Referrer-Policy") == "no-referrer"
         for kind in ("Opener", "Resource"):

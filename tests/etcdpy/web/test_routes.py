@@ -27,9 +27,10 @@ def member() -> Iterator[Member]:
             etcd.set("/skydns/internal/services/mail/a", '{"host": "10.0.0.2", "port": 25}')
             etcd.roles.add("reader")
             etcd.roles.grant("reader", "/services/web/*", read=True)
-            etcd.roles.grant("reader", "/services/db/b", read=True)
+            etcd.roles.grant("reader", "/services/db/b", read=True, write=True)
             etcd.users.add("ann", "secret", roles=["reader"])
             etcd.users.add("root", "secret")
+            etcd.users.add("admin", "secret", roles=["root"])
             etcd.auth.enable()
             etcd.roles.revoke("guest", "/*", read=True, write=True)
         yield cluster.members[0]
@@ -74,9 +75,9 @@ def test_a_wrong_password_gets_nothing(member: Member, target: str) -> None:
 
 def test_the_page_learns_what_its_user_may_do(member: Member) -> None:
     read = ["/services/db/b", "/services/web/*"]
-    login = {"is_enabled": True, "user": "ann", "is_administrator": False, "read": read, "write": []}
+    login = {"is_enabled": True, "user": "ann", "is_administrator": False, "read": read, "write": read[:1]}
     assert ask(member, "/ui/members", ANN)["login"] == login
-    assert ask(member, "/ui/members", ROOT)["login"]["is_administrator"]
+    assert ask(member, "/ui/members", "admin:secret")["login"]["is_administrator"]
 
 
 def test_without_users_a_search_without_options_finds_all_keys() -> None:

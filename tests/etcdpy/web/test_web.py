@@ -68,6 +68,7 @@ def test_only_valid_entries_of_a_service_are_instances() -> None:
     store = store_with({**valid, "/services/web/c": "no address"})
     found = asyncio.run(instances(store, lambda key: True))
     assert [(one["name"], one["id"]) for one in found] == [("db/eu", "c"), ("web", "a"), ("web", "b")]
+    assert (found[0]["address"], found[0]["port"]) == ("10.0.0.1", 80)
 
 
 def test_a_follower_without_a_majority_tells_the_figures_of_its_own_process(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -79,8 +79,10 @@ def test_users_and_roles_are_listed_changed_and_deleted() -> None:
         await result(api, "auth/role/revoke", {"role": "app", "key": "w"}, root)
         assert await result(api, "auth/role/get", {"role": "app"}, root) == {"perm": [wide, {"key": "r"}]}
         await result(api, "auth/role/revoke", {"role": "app", "key": "a", "range_end": "b"}, root)
+        await result(api, "auth/user/grant", {"user": "ann", "role": "a"}, root)
+        assert await result(api, "auth/user/get", {"name": "ann"}, root) == {"roles": ["a", "app"]}
         await result(api, "auth/user/revoke", {"name": "ann", "role": "app"}, root)
-        assert await result(api, "auth/user/get", {"name": "ann"}, root) == {}
+        assert await result(api, "auth/user/get", {"name": "ann"}, root) == {"roles": ["a"]}
         await result(api, "auth/role/delete", {"role": "app"}, root)
         await result(api, "auth/user/delete", {"name": "ann"}, root)
         assert await refusal(api, "auth/role/get", {"role": "app"}, root) == (400, "role name not found")
@@ -102,7 +104,7 @@ def test_users_see_themselves_and_their_roles() -> None:
 def test_switching_authentication_off_ends_all_logins() -> None:
     async def scenario(api: Api) -> None:
         root, _ = await enable_users(api)
-        assert (await result(api, "auth/status", {}, root))["enabled"] is True
+        assert await result(api, "auth/status", {}, root) == {"enabled": True, "authRevision": "8"}
         await result(api, "auth/disable", {}, root)
         assert "enabled" not in await result(api, "auth/status", {})
         login = {"name": "root", "password": "other"}

@@ -20,7 +20,9 @@ def test_a_learner_answers_only_reads() -> None:
         own = api.node.membership.get(api.node.status.member_id)
         assert own is not None
         api.node.membership = Membership(api.node.membership.cluster_id, [own._replace(is_learner=True)])
+        api.node.status = api.node.status._replace(lead=7)
         refused = (400, "rpc not supported for learner")
+        assert await refusal(api, "kv/txn", {}) == refused
         assert await refusal(api, "kv/put", {"key": "a"}) == refused
         assert await refusal(api, "cluster/member/list", {}) == refused
         assert await refusal(api, "kv/range", {"key": "a"}) == refused
@@ -68,6 +70,7 @@ def test_with_users_in_v2_only_their_root_may_use_v3() -> None:
         root = basic("root", "secret")
         assert await result(api, "kv/range", {"key": "a"}, root) == {}
         for path, message in ADMINISTRATOR:
+            assert await refusal(api, "kv/range", {"key": "a"}) == (401, text)
             await result(api, path, message, root)
         token = (await result(api, "auth/authenticate", {"name": "root", "password": "other"}))["token"]
         assert await result(api, "kv/range", {"key": "a"}, token) == {}, "v3's own users count from now on"

@@ -68,6 +68,8 @@ def test_keys_are_written_read_and_deleted() -> None:
             "prev_kvs": [pair],
         }
         assert await result(api, "kv/range", {"key": "a"}) == {}
+        await result(api, "kv/put", {"key": "a"})
+        assert await result(api, "kv/deleterange", {"key": "a"}) == {"deleted": "1"}
 
     run(scenario)
 
@@ -236,11 +238,13 @@ def test_a_put_needs_space_for_its_key_and_its_value() -> None:
 
 
 @pytest.mark.plain
-def test_previous_values_count_for_the_size_of_an_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_keys_and_previous_values_count_for_the_size_of_an_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcdpy.v3.api.keys.MAX_ANSWER_BYTES", 10)
 
     async def scenario(api: Api) -> None:
         await result(api, "kv/put", {"key": "a", "value": "x" * 11})
         assert (await refusal(api, "kv/put", {"key": "a", "prev_kv": True}))[0] == 429
+        await result(api, "kv/put", {"key": "k" * 11})
+        assert (await refusal(api, "kv/range", {"key": "k", "range_end": "l"}))[0] == 429
 
     run(scenario)

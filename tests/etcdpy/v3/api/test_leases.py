@@ -131,13 +131,15 @@ def test_a_user_renews_and_lists_only_leases_whose_keys_it_may_use() -> None:
     run(scenario)
 
 
-def test_a_renewal_needs_the_permission_for_each_key() -> None:
+def test_a_renewal_and_a_revocation_need_the_permission_for_each_key() -> None:
     async def scenario(api: Api) -> None:
         root, ann = await enable_users(api)
         await result(api, "lease/grant", {"TTL": 60, "ID": 7}, root)
         for key, status in (("w", 200), ("x", 403)):
             await result(api, "kv/put", {"key": key, "lease": 7}, root)
             assert (await ask(api, "lease/keepalive", {"ID": 7}, ann)).status == status
+        assert (await ask(api, "kv/lease/revoke", {"ID": 7}, ann)).status == 403
+        await result(api, "kv/lease/revoke", {"ID": 7}, root)
 
     run(scenario)
 

@@ -61,6 +61,8 @@ def test_alarms_can_be_listed_by_their_kind() -> None:
             await result(api, "maintenance/alarm", {"action": "ACTIVATE", **alarm})
         assert await result(api, "maintenance/alarm", {}) == {"alarms": alarms}
         assert await result(api, "maintenance/alarm", {"alarm": "CORRUPT"}) == {"alarms": alarms[1:]}
+        errors = (await result(api, "maintenance/status", {}))["errors"]
+        assert errors == ["memberID:1 alarm:NOSPACE ", "memberID:2 alarm:CORRUPT "]
 
     run(scenario)
 

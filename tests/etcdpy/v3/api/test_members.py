@@ -28,7 +28,8 @@ def test_a_member_is_added_changed_and_removed() -> None:
 def test_a_change_that_fails_says_why() -> None:
     async def scenario(api: Api) -> None:
         for urls in ([], ["nowhere"]):
-            assert await refusal(api, ADD, {"peerURLs": urls}) == (400, "given member URLs are invalid")
+            for path in (ADD, "cluster/member/update"):
+                assert await refusal(api, path, {"peerURLs": urls}) == (400, "given member URLs are invalid")
         assert await refusal(api, ADD, {"peerURLs": [OWN_URL]}) == (400, "Peer URLs already exists")
         unknown = {"ID": 5, "peerURLs": ["http://a:1"]}
         for path in ("cluster/member/update", PROMOTE):
@@ -66,6 +67,7 @@ def test_a_known_url_is_the_reason_even_if_there_is_a_learner_already() -> None:
     async def scenario(api: Api) -> None:
         learner = {"peerURLs": ["http://a:1"], "isLearner": True}
         await result(api, ADD, learner)
+        learner["peerURLs"] = ["http://a:1", "http://b:1"]
         assert await refusal(api, ADD, learner) == (400, "Peer URLs already exists")
 
     run(scenario)

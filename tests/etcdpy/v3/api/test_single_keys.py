@@ -38,6 +38,7 @@ def become_learner(node: FakeNode) -> None:
 
 STATES: dict[str, Callable[[FakeNode], object]] = {
     "normal": lambda node: None,
+    "later term": lambda node: setattr(node, "status", node.status._replace(term=9, lead=7)),
     "no leader": lambda node: setattr(node, "failure", RequestTimeout()),
     "alarm": lambda node: node.state.v3.alarms.add((1, AlarmKind.NOSPACE)),
     "users": lambda node: setattr(node.state.v3.auth, "enabled", True),

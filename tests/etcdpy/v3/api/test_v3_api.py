@@ -81,6 +81,7 @@ def test_only_administrators_may_manage_the_cluster() -> None:
         for path in FOR_ADMINISTRATORS:
             assert (await refusal(api, path, message, ann))[1].endswith("permission denied"), path
             assert (await refusal(api, path, message))[1].endswith("user name is empty"), path
+        assert await refusal(api, "maintenance/hash", {}, ann) == (500, "auth: permission denied"), "as in etcd"
 
     run(scenario)
 

@@ -203,9 +203,10 @@ def test_a_watch_ends_when_the_user_loses_the_permission() -> None:
     run(scenario)
 
 
-def test_a_watch_without_login_ends_when_v2_gets_users() -> None:
+@pytest.mark.parametrize("token", ["", "anything"])
+def test_a_watch_without_login_ends_when_v2_gets_users(token: str) -> None:
     async def scenario(api: Api) -> None:
-        async with watching(api) as stream:
+        async with watching(api, token=token) as stream:
             await stream.next()
             await api.ask("PUT", "/v2/auth/users/root", json.dumps({"user": "root", "password": "secret"}))
             assert (await api.ask("PUT", "/v2/auth/enable")).status == 200
@@ -508,5 +509,15 @@ def test_a_watch_ends_when_the_user_loses_a_part_of_its_range() -> None:
             await result(api, "auth/role/revoke", {"role": "app", **keys}, root)
             await result(api, "kv/put", {"key": "r2"}, root)
             assert (await stream.next())["cancel_reason"] == "etcdserver: permission denied"
+
+    run(scenario)
+
+
+def test_the_permission_for_all_keys_covers_a_watch_without_a_key() -> None:
+    async def scenario(api: Api) -> None:
+        root, ann = await enable_users(api)
+        await result(api, "auth/role/grant", {"name": "app", "perm": {"key": "\0", "range_end": "\0"}}, root)
+        async with watching(api, create("", range_end="\0"), token=ann) as stream:
+            assert "canceled" not in await stream.next()
 
     run(scenario)
