@@ -120,10 +120,10 @@ def test_a_backup_is_synced_and_free_for_a_member(
     (source / "member/snap/0.snap.tmp").touch()
     (copy := tmp_path / "copy").mkdir()
     synced = []
-    monkeypatch.setattr(os, "fsync", lambda handle: synced.append(Path(f"/proc/self/fd/{handle}").readlink().suffix))
+    monkeypatch.setattr(os, "fsync", lambda handle: synced.append(os.fstat(handle).st_ino))
     backup.back_up(source, None, copy, None)
-    assert [suffix for suffix in synced if suffix][:2] == [".wal", ".snap"]
-    assert sorted(Path(name).suffix for name in files(copy)) == [".snap", ".wal"]
+    copied = sorted(copy.glob("member/*/0*"), key=lambda file: synced.index(file.stat().st_ino))
+    assert [file.suffix for file in copied] == [".wal", ".snap"]
     DataDir.open(str(copy)).close()
 
 
