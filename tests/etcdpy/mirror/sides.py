@@ -7,6 +7,7 @@ from typing import Any
 
 from etcdpy.client import AsyncClient, Client, EtcdError, Resync, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, now
+from etcdpy.client.session import Session
 from etcdpy.mirror import record
 from etcdpy.mirror.copying import Copying
 from etcdpy.mirror.destination import Destination
@@ -43,6 +44,10 @@ class Sides:
         copying = Copying(self.source, self.destination(roots=roots), roots, seen=0)
         self.run(copying.accept([present(here, root) for root in roots]))
         return copying
+
+
+def session() -> Session:
+    return Session("http://a:2379", None, None, 5.0, learns=False)
 
 
 def present(here: Client, root: str = "/") -> Arrival:

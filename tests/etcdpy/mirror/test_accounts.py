@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
@@ -48,6 +49,7 @@ def test_a_password_is_written_once(tmp_path: Path) -> None:
     passwords = read_passwords(file)
     assert passwords.keys() == {"ann", "bob"}
     assert len(set(passwords.values())) == 2
+    assert min(map(len, passwords.values())) >= 20
 
 
 def test_an_invalid_line_is_named(tmp_path: Path) -> None:
@@ -57,7 +59,30 @@ def test_an_invalid_line_is_named(tmp_path: Path) -> None:
         read_passwords(file)
 
 
-def test_an_empty_password_in_the_file_is_refused(tmp_path: Path) -> None:
-    (tmp_path / "passwords").write_text("ann:1\nbob:\n")
+@pytest.mark.parametrize("line", ["bob:", ":2"])
+def test_an_empty_password_or_name_in_the_file_is_refused(tmp_path: Path, line: str) -> None:
+    (tmp_path / "passwords").write_text(f"ann:1\n{line}\n")
     with pytest.raises(ValueError, match="line 2: expected NAME:PASSWORD"):
         read_passwords(tmp_path / "passwords")
+
+
+def test_a_file_may_have_empty_lines_and_names_with_colons(tmp_path: Path) -> None:
+    (tmp_path / "passwords").write_text("\nteam:ann:1\n")
+    assert read_passwords(tmp_path / "passwords")["team:ann"] == "1"
+
+
+@pytest.mark.parametrize("before", ["", "bob:1\n"])
+def test_new_passwords_are_on_disk_and_private_also_in_a_file_that_existed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, before: str
+) -> None:
+    file, synced = tmp_path / "passwords", []
+    file.write_text(before)
+    file.chmod(0o644)
+    monkeypatch.setattr(os, "fsync", lambda _: synced.append(file.read_text()))
+    add_passwords(file, ["ann"])
+    assert synced == [f"{before}ann:{read_passwords(file)['ann']}\n"]
+    assert file.stat().st_mode & 0o777 == 0o600
+
+
+def test_an_account_that_is_gone_on_both_sides_needs_no_request() -> None:
+    assert steps(NOBODY, NOBODY, SOURCE, {}) == []

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from etcdpy.client import Event, Node
@@ -49,6 +49,9 @@ def trees(draw: st.DrawFn) -> Tree:
 
 
 @given(trees(), trees())
+@example({"/a": Entry("1"), "/b": Entry("1"), "/c": FOLDER}, {"/a": Entry("2"), "/b": Entry("1", 100.0)})
+@example({"/a": Entry("1", 100.0), "/b": Entry(None, 100.0), "/b/c": Entry("1")}, {"/a": Entry("1")})
+@example({"/a": Entry("1"), "/b": FOLDER}, {"/a": FOLDER, "/a/b": Entry("1"), "/b": Entry("1")})
 def test_the_changes_make_one_tree_the_other(source: Tree, destination: Tree) -> None:
     changes = between(source, destination)
     assert made(destination, changes) == source
@@ -61,7 +64,8 @@ def test_equal_trees_need_no_change() -> None:
 
 
 def test_an_extended_ttl_wakes_no_watch() -> None:
-    assert between({"/a": Entry("1", 100.0)}, {"/a": Entry("1", 50.0)}) == [Renew("/a", Entry("1", 100.0))]
+    for ends in (None, 97.0, 103.0):
+        assert between({"/a": Entry("1", 100.0)}, {"/a": Entry("1", ends)}) == [Renew("/a", Entry("1", 100.0))]
 
 
 def test_a_removed_directory_is_one_change() -> None:
@@ -106,3 +110,24 @@ def test_a_key_that_is_removed_and_written_again_never_vanishes() -> None:
 def test_a_file_that_is_replaced_by_a_directory_is_removed_first() -> None:
     event = Event("set", Node("/a", dir=True), previous=Node("/a", "1"))
     assert of_events([event], 0.0) == [Remove("/a"), Write("/a", FOLDER)]
+
+
+def test_a_directory_without_a_ttl_is_made_by_its_first_key() -> None:
+    assert between({"/a": FOLDER, "/a/b": FOLDER, "/a/b/c": Entry("1")}, {}) == [Write("/a/b/c", Entry("1"))]
+
+
+def test_a_file_that_gets_another_value_is_only_written_and_its_time_counts_from_the_arrival() -> None:
+    event = Event("set", Node("/a", "2", ttl=10), previous=Node("/a", "1"))
+    assert of_events([event], 100.0) == [Write("/a", Entry("2", 110.0))]
+
+
+def test_the_removal_of_a_directory_undoes_only_the_writes_in_it() -> None:
+    events = [Event("set", Node("/a/b", "1")), Event("set", Node("/ab", "1")), Event("delete", Node("/a", dir=True))]
+    assert of_events(events, 0.0) == [Remove("/a"), Write("/ab", Entry("1"))]
+
+
+def test_a_removed_directory_stays_removed_whatever_happens_to_files_of_its_name() -> None:
+    write, removal = Event("set", Node("/a", "1")), Event("delete", Node("/a"))
+    events = [Event("delete", Node("/a", dir=True)), write, removal, write]
+    assert of_events(events, 0.0) == [Remove("/a"), Write("/a", Entry("1"))]
+    assert of_events([write, removal], 0.0) == [Remove("/a")]

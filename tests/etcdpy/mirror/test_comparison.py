@@ -30,3 +30,19 @@ def test_each_difference_is_named() -> None:
         "/short: expires 60 s earlier at the destination",
         "/value: another value at the destination",
     ]
+
+
+def test_keys_that_last_longer_at_the_destination_are_named_too() -> None:
+    source = {
+        "/ending": Entry("1", 1004.0),
+        "/kind": Entry("1"),
+        "/long": Entry("1", 1100.0),
+        "/ttl": Entry("1", 1100.0),
+    }
+    destination = {"/kind": Entry(None), "/long": Entry("1", 1106.0), "/more": Entry("1", 1006.0), "/ttl": Entry("1")}
+    assert [*differences(source, destination, time=1000.0)] == [
+        "/kind: a file at the source, a directory at the destination",
+        "/long: expires 6 s later at the destination",
+        "/more: only at the destination",
+        "/ttl: expires only at the source",
+    ]

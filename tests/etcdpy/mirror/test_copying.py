@@ -6,11 +6,12 @@ from collections.abc import Callable
 
 import pytest
 
-from etcdpy.client import Client, Event, Resync
+from etcdpy.client import Client, EtcdError, Event, PermissionDenied, Resync
 from etcdpy.client.flow import now
 from etcdpy.mirror.copying import HOLD_SECONDS, Copying
 from etcdpy.mirror.following import Arrival
 from etcdpy.mirror.refused import Refused
+from etcdpy.mirror.tree import Entry
 from tests.etcdpy.mirror.sides import AWAY, Sides, fail_next, files, present
 
 Skip = Callable[[float], None]
@@ -103,12 +104,15 @@ def test_the_keys_of_an_earlier_run_are_extended_too(sides: Sides, here: Client,
     assert (there.get("/a").ttl or 0) > 4000
 
 
-def test_nothing_expires_while_the_source_is_away(sides: Sides, here: Client, there: Client, skip: Skip) -> None:
+@pytest.mark.parametrize("error", [AWAY, PermissionDenied("no permission")])
+def test_nothing_expires_while_the_source_is_away(
+    sides: Sides, here: Client, there: Client, skip: Skip, error: EtcdError
+) -> None:
     here.set("/a", "1", ttl=1000)
     copying = sides.copying(here)
     skip(1000)
     there.delete("/a")
-    fail_next(sides.source, AWAY)
+    fail_next(sides.source, error)
     sides.run(copying.keep_alive())
     assert HOLD_SECONDS / 3 < (there.get("/a").ttl or 0) <= HOLD_SECONDS
 
@@ -129,7 +133,10 @@ def test_a_key_in_a_removed_directory_is_forgotten_after_its_time(sides: Sides, 
     here.set("/dir/a", "1", ttl=1000)
     copying = sides.copying(here)
     sides.run(copying.accept([arrived(here.delete("/dir", recursive=True))]))
-    skip(1100)
+    skip(600)
+    sides.run(copying.keep_alive())
+    assert len(copying.destination.lifetimes) == 1
+    skip(500)
     sides.run(copying.keep_alive())
     assert len(copying.destination.lifetimes) == 0
 
@@ -211,3 +218,90 @@ def test_a_removal_in_its_order_needs_no_new_copy(sides: Sides, here: Client, th
     here.set("/later", "1")
     sides.run(copying.accept([arrived(removal)]))
     assert there.ls() == []
+
+
+def test_a_source_that_is_away_shortens_no_ttl(sides: Sides, here: Client, there: Client, skip: Skip) -> None:
+    here.set("/a", "1", ttl=1000)
+    copying = sides.copying(here)
+    skip(600)
+    fail_next(sides.source, AWAY)
+    sides.run(copying.keep_alive())
+    assert (there.get("/a").ttl or 0) > 300
+
+
+def test_a_time_counts_from_the_arrival_of_its_tree_or_event(
+    sides: Sides, here: Client, there: Client, skip: Skip
+) -> None:
+    copying = sides.copying(here)
+    here.set("/tree", "1", ttl=1000)
+    arrivals = [present(here), arrived(here.set("/event", "1", ttl=1000))]
+    skip(400)
+    sides.run(copying.accept(arrivals))
+    assert [500 < (node.ttl or 0) <= 600 for node in there.ls()] == [True, True]
+
+
+def test_a_directory_with_a_foreign_key_is_neither_removed_nor_changed(
+    sides: Sides, here: Client, there: Client
+) -> None:
+    here.set("/dir/ours", "1")
+    copying = sides.copying(here)
+    there.set("/dir/theirs", "1")
+    there.set("/both", "theirs")
+    here.delete("/dir", recursive=True)
+    here.set("/both", "ours")
+    sides.run(copying.accept([present(here)]))
+    assert files(there) == {"/dir/theirs": "1", "/both": "theirs"}
+
+
+def test_a_renewal_wakes_no_watch_and_spares_a_key_that_no_longer_expires(
+    sides: Sides, here: Client, there: Client, skip: Skip
+) -> None:
+    here.mkdir("/dir", ttl=1000)
+    for key in ("/dir/a", "/late", "/permanent"):
+        here.set(key, "1", ttl=None if key == "/dir/a" else 1000)
+    copying = sides.copying(here)
+    here.set("/permanent", "1")
+    before = {node.key: node.created_index for node in there.get("/", recursive=True).files()}
+    for seconds in (600, 10_000):
+        skip(seconds)
+        sides.run(copying.keep_alive())
+        assert there.get("/late").created_index == before["/late"]
+        assert (there.get("/dir/a").created_index == before["/dir/a"]) == (seconds < 1000)
+
+
+def test_the_source_is_asked_only_when_a_key_is_due_and_at_most_twice_in_a_second(
+    sides: Sides, here: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    here.set("/a", "1", ttl=1000)
+    copying = sides.copying(here)
+    assert 400 < copying.seconds_until_look <= 500
+    time = now() + 600
+    monkeypatch.setattr("etcdpy.mirror.copying.now", lambda: time)
+    assert copying.seconds_until_look == 0
+    sides.run(copying.keep_alive())
+    copying.destination.lifetimes.written("/b", Entry("1", 0.0), 1, time=0.0)
+    assert copying.seconds_until_look == pytest.approx(0.5)
+    sides.run(copying.keep_alive())
+    assert "/b" in copying.destination.lifetimes
+
+
+def test_a_long_copy_extends_ttls_in_between(sides: Sides, here: Client, there: Client, skip: Skip) -> None:
+    here.set("/a", "1", ttl=1000)
+    copying = sides.copying(here)
+    skip(600)
+    here.refresh("/a", 5000)
+    sides.run(copying.accept([arrived(here.set("/b", "1"))]))
+    assert (there.get("/a").ttl or 0) > 4000
+
+
+def test_a_late_event_that_removes_nothing_of_another_root_needs_no_new_copy(
+    sides: Sides, here: Client, there: Client
+) -> None:
+    here.mkdir("/dir/_hidden")
+    here.mkdir("/other")
+    copying = sides.copying(here, "/dir/_hidden")
+    late = [here.delete("/other", recursive=True), here.set("/dir/a", "1")]
+    sides.run(copying.accept([arrived(here.set("/dir/_hidden/a", "1"), "/dir/_hidden")]))
+    here.set("/dir/_hidden/later", "1")
+    sides.run(copying.accept([*map(arrived, late)]))
+    assert files(there, "/dir/_hidden") == {"/dir/_hidden/a": "1"}

@@ -9,6 +9,7 @@ from etcdpy.client.flow import now
 from etcdpy.mirror.copying import Copying
 from etcdpy.mirror.cut_over import Outcome, cut_over
 from etcdpy.mirror.logins import Logins
+from etcdpy.mirror.refused import Refused
 from tests.etcdpy.mirror.sides import AWAY, HIDDEN, Sides, fail_next, files
 
 
@@ -109,3 +110,32 @@ def test_the_outcome_has_the_index_of_the_last_reading(sides: Sides, here: Clien
     here.set("/a", "1")
     index = here.delete("/a").index
     assert finish(sides, copying).source_index == index
+
+
+def test_a_write_in_any_root_is_copied_and_compared(sides: Sides, here: Client, there: Client) -> None:
+    here.mkdir(HIDDEN)
+    copying = sides.copying(here, HIDDEN)
+    here.set("/a", "1")
+    assert finish(sides, copying, 0.0).differences == ("clients still write at the source, such as /a",)
+
+
+def test_a_key_of_a_moved_client_is_not_replaced_by_a_newer_one(sides: Sides, here: Client, there: Client) -> None:
+    copying = sides.copying(here)
+    there.set("/a", "theirs")
+    here.set("/a", "ours")
+    assert finish(sides, copying).differences == ("/a: another value at the destination",)
+
+
+def test_a_key_that_has_expired_too_early_returns(sides: Sides, here: Client, there: Client) -> None:
+    here.set("/a", "1", ttl=1000)
+    copying = sides.copying(here)
+    there.delete("/a")
+    finish(sides, copying)
+    assert files(there) == {"/a": "1"}
+
+
+def test_a_mirror_that_another_one_has_replaced_reports_no_result(sides: Sides, here: Client) -> None:
+    copying = sides.copying(here)
+    sides.run(sides.destination("second").save(seen=0))
+    with pytest.raises(Refused, match="another mirror"):
+        finish(sides, copying)

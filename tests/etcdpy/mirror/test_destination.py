@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpy.client import Client, EtcdError, PermissionDenied, Unavailable, UnknownOutcome
+from etcdpy.client import Client, EtcdError, PermissionDenied, UnknownOutcome
 from etcdpy.client.flow import now
 from etcdpy.mirror.changes import Change, Remove, Renew, Write
 from etcdpy.mirror.destination import Destination
+from etcdpy.mirror.record import KEY
 from etcdpy.mirror.refused import Refused
 from etcdpy.mirror.tree import Entry
-from tests.etcdpy.mirror.sides import AWAY, Sides, fail_next, files
+from tests.etcdpy.mirror.sides import AWAY, HIDDEN, Sides, fail_next, files
 
 A, B = Write("/a", Entry("1")), Write("/b", Entry("1"))
 LOST = UnknownOutcome("the write may have happened")
+CAUSES = ("no space left on device", "database space exceeded", "too many requests", "not capable")
 
 
 @pytest.fixture
@@ -60,7 +62,7 @@ def test_a_second_mirror_stops_the_first(sides: Sides, destination: Destination,
     assert files(there) == {"/a": "1"}
 
 
-@pytest.mark.parametrize("error", [AWAY, LOST, EtcdError("Raft Internal Error", 300, "no space left on device")])
+@pytest.mark.parametrize("error", [AWAY, LOST, *(EtcdError("Raft Internal Error", 300, cause) for cause in CAUSES)])
 def test_a_change_arrives_after_failures(
     sides: Sides, destination: Destination, there: Client, error: EtcdError
 ) -> None:
@@ -70,10 +72,11 @@ def test_a_change_arrives_after_failures(
     assert (files(there), destination.written, destination.trouble, sides.log) == ({"/a": "1"}, 1, "", [])
 
 
-def test_the_attempts_end_when_it_is_too_late(sides: Sides, destination: Destination) -> None:
+@pytest.mark.parametrize("error", [AWAY, LOST])
+def test_the_attempts_end_when_it_is_too_late(sides: Sides, destination: Destination, error: EtcdError) -> None:
     sides.is_late = True
-    fail_next(sides.target, None, AWAY)
-    with pytest.raises(Unavailable):
+    fail_next(sides.target, None, error)
+    with pytest.raises(type(error)):
         write(sides, destination, A)
 
 
@@ -137,13 +140,16 @@ def test_the_record_stays_small_beside_a_busy_client(
     sides: Sides, there: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("etcdpy.mirror.destination.MOST_PAIRS", 2)
-    destination = sides.destination()
+    destination = sides.destination(roots=("/", HIDDEN))
+    there.set(HIDDEN, "1")
+    write(sides, destination, A)
     there.set("/old", "1")
     for _ in range(15):
         there.set("/busy", "1")
         write(sides, destination, A)
     assert len(sides.record().others) < 10
     assert foreign(sides, destination) == {"/old", "/busy"}
+    assert destination.foreign(sides.run(destination.read(HIDDEN))) == {HIDDEN}
 
 
 def test_the_record_keeps_the_accounts_and_the_index_of_the_source(sides: Sides, destination: Destination) -> None:
@@ -153,3 +159,27 @@ def test_the_record_keeps_the_accounts_and_the_index_of_the_source(sides: Sides,
     assert restarted.accounts == {"user ann"}
     assert sides.record().seen == 7
     assert not foreign(sides, restarted)
+
+
+def test_a_removed_record_stops_the_mirror(sides: Sides, destination: Destination, there: Client) -> None:
+    write(sides, destination, A)
+    there.delete(KEY)
+    with pytest.raises(Refused, match=KEY):
+        write(sides, destination, B)
+
+
+def test_a_restarted_mirror_does_not_adopt_a_newer_key_of_another_client(
+    sides: Sides, destination: Destination, there: Client
+) -> None:
+    write(sides, destination, A)
+    there.set("/theirs", "1")
+    restarted = sides.destination("second")
+    restarted.adopt(sides.run(restarted.read("/")))
+    sides.run(restarted.save(seen=7))
+    assert foreign(sides, restarted) == {"/theirs"}
+
+
+def test_unchanged_accounts_need_no_write(sides: Sides, destination: Destination, there: Client) -> None:
+    index = there.get("/").index
+    sides.run(destination.save_accounts(frozenset()))
+    assert there.get("/").index == index

@@ -27,3 +27,12 @@ def test_only_files_have_an_index_to_compare() -> None:
     lifetimes.written("/file", Entry("1", 10.0), 5, time=0.0)
     lifetimes.written("/directory", Entry(None, 10.0), 6, time=0.0)
     assert [lifetimes.known_index(key) for key in ("/file", "/directory", "/unknown")] == [5, None, None]
+
+
+def test_only_the_last_write_of_a_key_sets_its_time_and_the_pause_is_at_least_half_a_second() -> None:
+    lifetimes = Lifetimes()
+    lifetimes.written("/extended", Entry("1", 2.0), 5, time=0.0)
+    lifetimes.written("/extended", Entry("1", 100.0), 6, time=0.0)
+    lifetimes.written("/over", Entry("1", 0.0), 7, time=0.0)
+    assert (lifetimes.seconds_left(0.0), lifetimes.seconds_left(2.0)) == (0.5, 0.0)
+    assert lifetimes.due(2.0) == ["/over"]

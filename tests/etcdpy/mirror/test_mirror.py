@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import pytest
 
-from etcdpy.client import Client, KeyNotFound
+from etcdpy.client import Client, KeyNotFound, Unavailable
+from etcdpy.client.flow import now
 from etcdpy.mirror.cut_over import Outcome
+from etcdpy.mirror.logins import Logins
 from etcdpy.mirror.mirror import Mirror
 from etcdpy.mirror.record import KEY
 from etcdpy.mirror.refused import Refused
-from tests.etcdpy.mirror.sides import HIDDEN, Sides, files
+from tests.etcdpy.mirror.sides import AWAY, HIDDEN, Sides, fail_next, files
 from tests.support.waiting import until
 
 
 def at_once(sides: Sides) -> Outcome:
     """Runs a mirror whose cut-over comes directly after the first copy."""
-    mirror = Mirror(sides.source, sides.target, log=sides.log.append)
+    mirror = Mirror(sides.source, sides.target, hidden=(HIDDEN,), log=sides.log.append)
     mirror.cut_over()
     return sides.run(mirror.run())
 
@@ -33,6 +36,8 @@ def following(sides: Sides) -> Iterator[None]:
     yield
     mirror.cut_over()
     assert sides.run(asyncio.wait_for(running, None)).differences == ()
+    assert sides.log[-1].startswith("Cut-over")
+    assert not asyncio.all_tasks(sides.loop)
 
 
 def test_changes_and_extended_ttls_arrive_before_the_cut_over(
@@ -64,10 +69,11 @@ def test_new_roles_arrive_and_progress_is_reported(
     assert sides.log.count(line) == 1
 
 
-def test_a_new_mirror_refuses_all_keys_of_others(sides: Sides, here: Client, there: Client) -> None:
-    here.set("/a", "1")
-    index = there.set("/a", "1").index
-    with pytest.raises(Refused, match="did not write, such as /a"):
+@pytest.mark.parametrize("key", ["/a", HIDDEN])
+def test_a_new_mirror_refuses_all_keys_of_others(sides: Sides, here: Client, there: Client, key: str) -> None:
+    here.set(key, "1")
+    index = there.set(key, "1").index
+    with pytest.raises(Refused, match=f"did not write, such as {key}"):
         at_once(sides)
     assert there.get("/").index == index
 
@@ -105,8 +111,9 @@ def test_a_restarted_mirror_refuses_another_source_and_one_that_has_lost_data(si
     record = sides.record()
     for changed, reason in ((record._replace(source="ff"), "another source"), (record._replace(seen=10**9), "lost")):
         there.set(KEY, changed.encode())
-        with pytest.raises(Refused, match=reason):
-            at_once(sides)
+        for _ in range(2):
+            with pytest.raises(Refused, match=reason):
+                at_once(sides)
 
 
 def test_a_cluster_is_not_its_own_mirror_and_keeps_no_record(sides: Sides, here: Client) -> None:
@@ -120,3 +127,66 @@ def test_the_destination_of_an_earlier_mirror_can_be_a_source(sides: Sides, here
     for text in (sides.record().encode(), "no record"):
         here.set(KEY, text)
         assert at_once(sides).differences == ()
+
+
+def test_each_start_has_its_own_name_in_the_record_and_accepts_the_copied_roles(sides: Sides, here: Client) -> None:
+    here.roles.add("ops")
+    at_once(sides)
+    first = sides.record()
+    here.set(KEY, first.encode())  # as in a source that was restored from a backup of the destination
+    at_once(sides)
+    assert sides.record().process != first.process
+
+
+def test_roles_arrive_at_the_start_and_the_cut_over_does_not_wait_for_a_change(
+    sides: Sides, here: Client, there: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("etcdpy.mirror.mirror.WAIT_SECONDS", 3600.0)
+    here.roles.add("ops")
+    with following(sides):
+        assert there.roles.get("ops")
+
+
+def test_the_mirror_reports_its_lag_while_the_destination_is_away_and_gives_up_after_the_cut_over(
+    sides: Sides, here: Client, monkeypatch: pytest.MonkeyPatch, skip: Callable[[float], None]
+) -> None:
+    for name in ("mirror.REPORT_EVERY_SECONDS", "destination.RETRY_SECONDS"):
+        monkeypatch.setattr(f"etcdpy.mirror.{name}", 0.01)
+    mirror = Mirror(sides.source, sides.target, log=sides.log.append)
+    running = sides.loop.create_task(mirror.run())
+
+    def wait_for(pattern: str) -> None:
+        sides.run(until(lambda: any(re.fullmatch(pattern, line) for line in sides.log), pattern))
+
+    wait_for("All keys are copied.*")
+    fail_next(sides.target, *[AWAY] * 100_000)
+    here.set("/a", "1")
+    wait_for(r"0 changes written, 1 changes and \d+ s behind \(no member answered\)")
+    skip(200)
+    here.set("/b", "1")
+    wait_for(r"0 changes written, 2 changes and 2\d\d s behind \(no member answered\)")
+    mirror.cut_over()
+    skip(31)
+    with pytest.raises(Unavailable):
+        sides.run(asyncio.wait_for(running, None))
+
+
+def test_a_failed_look_at_the_roles_is_repeated_after_half_a_minute(
+    sides: Sides, here: Client, there: Client, monkeypatch: pytest.MonkeyPatch, skip: Callable[[float], None]
+) -> None:
+    monkeypatch.setattr("etcdpy.mirror.mirror.WAIT_SECONDS", 0.01)
+    times: list[float] = []
+
+    async def fail(*_: object) -> None:
+        times.append(now())
+        raise AWAY
+
+    with following(sides), monkeypatch.context() as patch:
+        patch.setattr(Logins, "copy", fail)
+        skip(31)
+        sides.run(until(lambda: times, "first attempt"))
+        here.set("/a", "1")
+        sides.run(until(lambda: files(there), "copy"))
+        skip(31)
+        sides.run(until(lambda: times[1:], "second attempt"))
+    assert times[1] - times[0] > 30

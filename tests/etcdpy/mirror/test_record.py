@@ -2,8 +2,10 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpy.mirror.record import Record, spared
+from etcdpy.mirror.record import Record, load, spared
 from etcdpy.mirror.tree import Entry, Tree
+from tests.etcdpy.client.script import Script, answer
+from tests.etcdpy.mirror.sides import session
 
 
 def tree(**indexes: int) -> Tree:
@@ -39,3 +41,19 @@ def test_changes_spare_the_keys_of_others_and_their_directories() -> None:
 def test_a_key_with_another_text_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="/_etcdpy_mirror at the destination is no record of a mirror"):
         Record.decode(text, 1)
+
+
+def test_a_record_is_the_same_after_a_restart() -> None:
+    record = Record("c1", "p", 3, ("/ä",), 8, ((1, 3),), 9, ("user ann",))
+    assert Record.decode(record.encode(), 9) == record
+
+
+def test_own_indexes_may_come_in_any_order_and_older_ones_do_not_count() -> None:
+    record = Record("c1", "p", seen=0, saved_at=6).next(1, [], [9, 2, 7, 8, 8])
+    assert (record.used, record.others) == (9, ())
+
+
+def test_the_record_comes_from_a_member_in_contact_with_the_majority() -> None:
+    script = Script(lambda _: answer({"errorCode": 100}, 404))
+    assert script.play(load(session())) is None
+    assert "quorum=true" in script.asked[0].request.target

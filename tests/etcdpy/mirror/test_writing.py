@@ -8,21 +8,16 @@ import pytest
 
 from etcdpy.client import Client, UnknownOutcome
 from etcdpy.client.flow import now
-from etcdpy.client.session import Session
 from etcdpy.mirror.changes import Change, Remove, Renew, Write
 from etcdpy.mirror.tree import Entry
-from etcdpy.mirror.writing import AT_ONCE, for_each, make, stages
+from etcdpy.mirror.writing import AT_ONCE, for_each, make, make_again, stages
 from tests.etcdpy.client.script import Script, answer, node
-from tests.etcdpy.mirror.sides import files
+from tests.etcdpy.mirror.sides import files, session
 from tests.support.simulated_time import in_simulated_time
 
 
 def made(there: Client, change: Change, known_index: int | None = None) -> int:
     return there.run(make(there.session, change, known_index))
-
-
-def session() -> Session:
-    return Session("http://a:2379", None, None, 5.0, learns=False)
 
 
 def test_a_file_gets_its_value_and_its_remaining_time(there: Client) -> None:
@@ -113,3 +108,17 @@ def test_the_first_exception_ends_all_work() -> None:
 
     in_simulated_time(scenario())
     assert done == []
+
+
+def test_a_new_directory_has_its_ttl(there: Client) -> None:
+    made(there, Write("/dir", Entry(None, now() + 1000)))
+    assert there.get("/dir").dir
+    assert (there.get("/dir").ttl or 0) > 900
+
+
+def test_a_repeated_change_returns_its_own_index_or_0(there: Client) -> None:
+    known = there.set("/a", "1").index
+    there.set("/a", "theirs")
+    assert there.run(make_again(there.session, Remove("/a"), known)) == 0
+    script = Script(lambda _: answer({"action": "update", "node": node("/a", "1")}))
+    assert script.play(make_again(session(), Renew("/a", Entry("1", 5000.0)), 4)) == 5

@@ -41,6 +41,7 @@ def in_own_network(commands: str) -> str:
         (NETWORKS, "http://[fd00::1]:2379", "fd00::7"),
         (NETWORKS, f"{HERE},http://10.2.0.1:2379", "10.2.0.7"),
         (NETWORKS + "ip route add default via 10.2.0.1", HERE, "10.2.0.7"),
+        (NETWORKS + "ip -6 route add default via fd00::1", HERE, "fd00::7"),
         (NETWORKS, HERE, "10.1.0.7"),
         ("ip link set lo up", HERE, "127.0.0.1"),
         ("", "http://no-such-host.invalid:2379", "127.0.0.1"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from dataclasses import replace
 
 from etcdpy.client import Event, Node
@@ -94,3 +95,33 @@ def test_for_a_reader_of_passing_instances_a_critical_one_is_removed() -> None:
     assert found == [Change("removed", A)]
     changes.add("a", A)
     assert taken(changes) == [Change("added", A)]
+
+
+def test_a_directory_is_replaced_without_a_neighbour_whose_name_begins_like_it() -> None:
+    catalogue = Catalogue("/services/")
+    for name in ("website", "web", "admin"):
+        catalogue.apply(Event("set", file(f"/services/{name}/a", "10.0.0.1:80")))
+    catalogue.replace("/services/web", None)
+    assert catalogue.names == ["admin", "website"]
+    catalogue.replace("/services/", None)
+    assert catalogue.names == []
+
+
+def test_the_removal_of_a_directory_in_a_service_removes_its_instances() -> None:
+    catalogue, _ = two_instances()
+    catalogue.apply(Event("set", file("/services/web/east/c", "10.0.0.3:80")))
+    assert catalogue.names == ["web", "web/east"]
+    catalogue.apply(Event("delete", directory("/services/web/east")))
+    assert catalogue.names == ["web"]
+
+
+def test_a_reader_of_all_instances_sees_one_become_critical() -> None:
+    catalogue, changes = two_instances()
+    catalogue.apply(Event("set", file("/services/web/a", '{"address": "10.0.0.1", "port": 80, "health": "critical"}')))
+    assert taken(changes) == [Change("changed", replace(A, health=CRITICAL))]
+
+
+def test_an_abandoned_reader_needs_no_memory() -> None:
+    catalogue = Catalogue("/services")
+    reader = weakref.ref(catalogue.changes())
+    assert reader() is None

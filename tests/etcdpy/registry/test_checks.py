@@ -17,8 +17,9 @@ import pytest
 
 from etcdpy.registry.checks import CheckFailed, make_check
 from etcdpy.registry.instance import Instance
-from etcdpy.testing import Cluster
 from tests.etcdpy.registry.library import ADDRESS, listening
+from tests.support.canned import Reply, canned
+from tests.support.certificates import Authority
 from tests.support.cluster import eventually
 from tests.support.ports import free_port
 
@@ -85,7 +86,7 @@ def test_the_udp_port_of_a_client_is_no_service() -> None:
             check("udp", client.getsockname()[1])
 
 
-@pytest.mark.parametrize(("status", "passes"), [(200, True), (204, True), (302, True), (404, False), (503, False)])
+@pytest.mark.parametrize(("status", "passes"), [(200, True), (204, True), (302, True), (400, False), (503, False)])
 def test_http_needs_a_good_status(web: http.server.HTTPServer, status: int, passes: bool) -> None:
     text = f"http:/health?status={status}"
     if passes:
@@ -95,10 +96,9 @@ def test_http_needs_a_good_status(web: http.server.HTTPServer, status: int, pass
         check(text, web.server_port)
 
 
-def test_https_accepts_the_certificate_of_another_name(web: http.server.HTTPServer) -> None:
-    with Cluster(tls=True) as cluster:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(cluster.directory / "server.pem", cluster.directory / "server-key.pem")
+def test_https_accepts_the_certificate_of_another_name(web: http.server.HTTPServer, tmp_path: Path) -> None:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*Authority(tmp_path).issue("web", hosts=("web.example.org",)).files)
     web.socket = context.wrap_socket(web.socket, server_side=True)
     check("https:/health?status=200", web.server_port)
 
@@ -114,13 +114,17 @@ def test_a_silent_server_fails_in_time(text: str) -> None:
 def test_a_command_must_succeed() -> None:
     check("exec:test 1 = 1 && true", 80)
     with pytest.raises(CheckFailed, match=r"exit code 3: the disk is full$"):
-        check("exec:echo the disk is full; exit 3", 80)
+        check(r"exec:printf 'result: \377\n'; echo ' the disk is full ' >&2; exit 3", 80)
+    with pytest.raises(CheckFailed, match=r"exit code -9$"):
+        check("exec:kill -9 $$", 80)
+    with pytest.raises(CheckFailed, match=r"exit code 1: 0{1,200}$"):
+        check("exec:printf %05000d 0; false", 80)
 
 
 def test_a_hanging_command_is_killed_with_its_children(tmp_path: Path) -> None:
     pids = tmp_path / "pids"
     with pytest.raises(CheckFailed, match=re.escape("not finished within 0.5 s")):
-        check(f"exec:sleep 60 & echo $! > {pids}; wait", 80, timeout=0.5)
+        check(f"exec:trap '' TERM; sleep 60 & echo $! > {pids}; wait", 80, timeout=0.5)
     eventually(lambda: not _runs(int(pids.read_text())), "end of the child")
 
 
@@ -139,7 +143,10 @@ def _runs(pid: int) -> bool:
         return False
 
 
-@pytest.mark.parametrize("text", ["", "tcp:80", "http", "http:health", "http://127.0.0.1/health", "exec:", "ping"])
+@pytest.mark.parametrize(
+    "text",
+    ["", "tcp:80", "udp:53", "ftp:/", "exec: ", "http", "http:health", "http://127.0.0.1/health", "exec:", "ping"],
+)
 def test_an_unknown_check_is_an_error(text: str) -> None:
     with pytest.raises(ValueError, match=f"^check {text!r}: expected tcp, udp, "):
         check(text, 80)
@@ -158,3 +165,41 @@ def test_another_udp_port_does_not_count() -> None:
         client.connect((ADDRESS, 53))  # no other process can bind its port meanwhile
         with pytest.raises(CheckFailed):
             check("udp", client.getsockname()[1])
+
+
+@pytest.mark.parametrize("text", ["tcp", "http:/health"])
+@pytest.mark.parametrize("address", ["127.0.0.2", "::1"])
+def test_a_check_uses_the_address_of_the_instance(text: str, address: str) -> None:
+    with listening() as port, pytest.raises(CheckFailed, match=re.escape(address)):
+        make_check(text, Instance("web", "1", address, port))(5.0, lambda: False)
+
+
+def test_a_path_gets_only_the_escapes_that_it_lacks() -> None:
+    with canned(Reply()) as server:
+        check("http:/a b/ä%2F?at=1:2&full=1", int(server.url.rpartition(":")[2]))
+    assert [one.line for one in server.received] == ["GET /a%20b/%C3%A4%2F?at=1:2&full=1"]
+
+
+def test_a_command_has_the_environment_but_not_the_input_of_the_program(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLOUR", "red")
+    before = os.dup(0)
+    try:
+        with Path(__file__).open() as text:
+            os.dup2(text.fileno(), 0)
+        check('exec:test "$COLOUR" = red && ! read line', 80)
+    finally:
+        os.dup2(before, 0)
+        os.close(before)
+
+
+def test_a_command_does_not_ignore_a_broken_pipe_as_python_does() -> None:
+    with pytest.raises(CheckFailed, match=f"exit code {-signal.SIGPIPE}$"):
+        check("exec:kill -PIPE $$", 80)
+
+
+def test_a_cancelled_command_is_killed_and_leaves_no_zombie(tmp_path: Path) -> None:
+    file = tmp_path / "pid"
+    run = make_check(f"exec:echo $$ > {file}; sleep 600", Instance("web", "1", ADDRESS, 80))
+    with pytest.raises(CheckFailed):
+        run(600.0, lambda: file.exists() and file.read_text() != "")
+    assert not Path("/proc", file.read_text().strip()).exists()

@@ -9,16 +9,19 @@ import os
 import threading
 from collections.abc import Iterator
 from itertools import islice
+from typing import Any
 
 import pytest
 
 from etcdpy.client import Client, PermissionDenied, Unavailable
 from etcdpy.client.flow import now
-from etcdpy.registry import AsyncDiscovery, Discovery, Instance, freshness
+from etcdpy.registry import AsyncDiscovery, Discovery, Instance, discovery, freshness
+from etcdpy.registry.following import Following
 from etcdpy.testing import Cluster
 from tests.etcdpy.client.relay import Relay
 from tests.etcdpy.registry.library import Library, libraries, listening
 from tests.support.cluster import eventually
+from tests.support.ports import free_port
 from tests.support.waiting import until
 
 A = Instance("web", "a", "10.0.0.1", 80)
@@ -53,11 +56,13 @@ def test_all_formats_and_places_are_read(etcd: Client, library: Library) -> None
     etcd.set("/services/web/b", '{"address": "10.0.0.2", "port": 80}')
     etcd.set("/skydns/internal/services/web/c", '{"host": "10.0.0.3", "port": 80}')
     etcd.set("/services/admin/d", "10.0.0.4:80")
+    etcd.set("/services/web/east/f", "10.0.0.6:80")
     etcd.set("/elsewhere/web/e", "10.0.0.5:80")
     with library.discover("web") as web, library.discover() as everything:
         assert {one.id for one in web.instances()} == {"a", "b", "c"}
-        assert {one.id for one in everything.instances()} == {"a", "b", "c", "d"}
-    with library.discover("web", prefix="/elsewhere") as web:
+        assert {one.id for one in everything.instances()} == {"a", "b", "c", "d", "f"}
+    with library.discover("web", prefix="/elsewhere/") as web:
+        assert web.choose() == Instance("web", "e", "10.0.0.5", 80)
         assert [one.id for one in web.instances()] == ["e"]
 
 
@@ -71,7 +76,7 @@ def test_critical_instances_are_only_returned_when_asked_for(etcd: Client, libra
 
 
 def test_changes_begin_with_the_present_instances(etcd: Client, library: Library) -> None:
-    put(etcd, A)
+    put(etcd, Instance("admin", "a", "10.0.0.3", 80), A)
     with library.discover("web") as web:
         changes = web.changes()
         assert next(changes) == ("added", A)
@@ -83,6 +88,7 @@ def test_changes_begin_with_the_present_instances(etcd: Client, library: Library
         etcd.delete("/services", recursive=True)
         assert next(changes) == ("removed", B)
         assert web.instances(all=True) == []
+    assert list(changes) == []
 
 
 @pytest.mark.parametrize("closes", ["discovery", "client"])
@@ -246,7 +252,7 @@ def test_an_abandoned_copy_ends_its_threads(etcd: Client) -> None:
     before = threads()  # threads of earlier tests may still be ending
     web = Discovery(etcd, "web")
     web.instances()
-    assert threads() - before
+    assert {thread.daemon for thread in threads() - before} == {True}, "they must not delay the end of the program"
     del web
     gc.collect()
     eventually(lambda: threads() <= before, "end of the threads")
@@ -254,9 +260,10 @@ def test_an_abandoned_copy_ends_its_threads(etcd: Client) -> None:
 
 @pytest.mark.filterwarnings("ignore:This process.*fork:DeprecationWarning")  # since Python 3.12
 def test_a_forked_process_has_its_own_copy(etcd: Client) -> None:
-    with Discovery(etcd, "web") as web, listening():
+    with Discovery(etcd, "web", prefix="/elsewhere") as web, listening():
         assert web.instances() == []
-        put(etcd, A)
+        for name in ("web", "admin"):
+            etcd.set(f"/elsewhere/{name}/a", "10.0.0.1:80")
         child = os.fork()
         if child == 0:
             os._exit(0 if web.instances() == [A] else 1)
@@ -273,3 +280,48 @@ def test_an_abandoned_copy_ends_its_tasks(member: Cluster) -> None:
             await until(lambda: len(asyncio.all_tasks()) == 1, "end of the tasks")
 
     asyncio.run(scenario())
+
+
+def test_each_event_loop_gets_a_copy_of_its_own(etcd: Client, member: Cluster) -> None:
+    client = member.async_client()
+    web = AsyncDiscovery(client, "web")
+    assert web.age == float("inf")
+    with asyncio.Runner() as first, asyncio.Runner() as second:
+        first.run(web.close())
+        assert first.run(web.instances()) == []
+        put(etcd, A)
+        assert second.run(web.instances()) == [A]
+        second.run(web.close())
+        second.run(client.close())
+
+
+def test_the_error_names_the_member_that_refuses_connections(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(discovery, "FIRST_COPY_TIMEOUTS", 0.0)
+    url = f"http://127.0.0.1:{free_port()}"
+    with libraries(kind, [url]) as library, library.discover("web") as web:
+
+        def reason() -> str:
+            with pytest.raises(Unavailable) as raised:
+                web.instances()
+            return str(raised.value)
+
+        eventually(lambda: url in reason(), "reason")
+
+
+@pytest.mark.parametrize(("time", "least"), [(-1e12, 1e12), (0.0, float("inf"))])
+def test_a_copy_is_as_old_as_its_oldest_directory(
+    etcd: Client, monkeypatch: pytest.MonkeyPatch, time: float, least: float
+) -> None:
+    """The time 0 means that a directory was never read."""
+    times = iter([now(), time])
+
+    class Stopped(Following):
+        current_at = 0.0
+
+        def __init__(self, *arguments: Any) -> None:
+            super().__init__(*arguments)
+            self.current_at = next(times)
+
+    monkeypatch.setattr(discovery, "Following", Stopped)
+    with Discovery(etcd, "web") as web:
+        assert web.age >= least

@@ -17,7 +17,7 @@ from etcdpy.client.session import Session
 from etcdpy.registry.entry import Entry
 from etcdpy.testing import Cluster
 from tests.etcdpy.client.relay import Relay
-from tests.etcdpy.client.script import REFUSED, Script, answer, node
+from tests.etcdpy.client.script import BROKEN, REFUSED, SILENT, Reply, Script, answer, node
 from tests.support.cluster import eventually
 
 KEY = "/services/web/1"
@@ -129,7 +129,7 @@ def rest(flow: Flow[Any], effect: Effect) -> Flow[None]:
 
 def test_an_entry_without_a_ttl_is_looked_after(etcd: Client) -> None:
     entry = entry_of(etcd, ttl=None)
-    assert etcd.run(entry.update()) > 15
+    assert 15 < etcd.run(entry.update()) <= 20
     assert etcd.get(KEY).ttl is None
 
 
@@ -183,3 +183,161 @@ def test_a_failed_removal_says_how_long_the_entry_stays(
     Script(lambda url: answer({"action": "set", "node": node(KEY, "")})).play(entry.update())
     Script(lambda url: REFUSED).play(entry.remove())
     assert f"{KEY} stays in the registry {end}" in caplog.text
+
+
+class Scripted:
+    """An entry with a TTL of 15 s, and a member without sockets."""
+
+    def __init__(self) -> None:
+        self.entry = Entry(Session(OTHER_URL, None, None, 5.0, learns=False), KEY, ttl=15)
+        self.entry.value = "ours"
+        self.script = Script(lambda url: self._replies.pop(0) if self._replies else SILENT)
+        self.pause = 0.0
+        self._replies: list[Reply] = []
+
+    def update(self, *replies: Reply, after: float = 0.0) -> list[str]:
+        """Returns the requests."""
+        self.script.time += after
+        return self._play(self.entry.update(), replies)
+
+    def remove(self, *replies: Reply) -> list[str]:
+        return self._play(self.entry.remove(), replies)
+
+    def _play(self, flow: Flow[Any], replies: tuple[Reply, ...]) -> list[str]:
+        self._replies = [*replies]
+        self.script.asked.clear()
+        self.pause = self.script.play(flow)
+        return [f"{one.method} {one.body or one.target.partition('?')[2]}" for _, one in self.script.asked]
+
+
+def stored(value: str, created: int = 5, modified: int = 5) -> Reply:
+    fields = {"key": KEY, "value": value, "createdIndex": created, "modifiedIndex": modified}
+    return answer({"action": "set", "node": fields})
+
+
+OURS, THEIRS = stored("ours"), stored("theirs", 8, 8)
+MISSING, CHANGED = answer({"errorCode": 100}, 404), answer({"errorCode": 101}, 412)
+EXISTS, FORBIDDEN = answer({"errorCode": 105}, 412), answer({"errorCode": 110}, 401)
+WRITE, READ = "PUT value=ours&ttl=15", "GET quorum=true"
+CREATE, REFRESH = f"{WRITE}&prevExist=false", "PUT refresh=true&ttl=15&prevIndex=5"
+
+
+@pytest.fixture
+def new() -> Scripted:
+    return Scripted()
+
+
+@pytest.fixture
+def written(new: Scripted) -> Scripted:
+    assert new.update(OURS) == [WRITE], "the first write replaces the entry of an earlier process"
+    return new
+
+
+def test_an_entry_is_written_only_when_it_has_changed_or_is_due(
+    written: Scripted, caplog: pytest.LogCaptureFixture
+) -> None:
+    assert written.update(after=4) == []
+    assert written.pause == pytest.approx(0.999, abs=1e-6), "the time counts from the request"
+    assert written.update(OURS, after=1) == [REFRESH]
+    written.entry.value = "new"
+    assert written.update(stored("new", modified=6)) == ["PUT value=new&ttl=15&prevIndex=5"]
+    assert written.update() == []
+    assert written.remove(OURS) == ["DELETE prevIndex=6"]
+    assert caplog.messages == []
+
+
+def test_an_entry_that_is_wanted_again_returns_at_once(written: Scripted) -> None:
+    written.entry.value = None
+    assert (written.update(OURS), written.pause) == (["DELETE prevIndex=5"], 5)
+    written.entry.value = "ours"
+    assert written.update(OURS) == [CREATE]
+
+
+def test_a_change_that_finds_the_entry_lost_creates_it_at_once(written: Scripted) -> None:
+    written.entry.value = "new"
+    assert written.update(MISSING, OURS)[1:] == ["PUT value=new&ttl=15&prevExist=false"]
+
+
+@pytest.mark.parametrize(
+    ("replies", "requests"), [((CHANGED, THEIRS), [REFRESH, READ]), ((MISSING, EXISTS), [REFRESH, CREATE])]
+)
+def test_the_key_of_a_successor_is_tried_once_in_each_period(
+    written: Scripted, replies: tuple[Reply, ...], requests: list[str]
+) -> None:
+    assert written.update(*replies, after=5) == requests
+    assert written.update(after=4) == []
+    assert written.update(EXISTS, after=2) == [CREATE]
+    assert written.remove() == []
+
+
+def test_a_write_without_an_answer_that_had_an_effect_is_not_repeated(new: Scripted) -> None:
+    new.update(BROKEN)
+    assert new.update(OURS) == [READ]
+    assert new.update(CHANGED, stored("ours", modified=6), MISSING, EXISTS, after=5)[1:] == [
+        READ,
+        "PUT refresh=true&ttl=15&prevIndex=6",
+        CREATE,
+    ]
+
+
+@pytest.mark.parametrize("found", [MISSING, THEIRS])
+def test_a_write_without_an_answer_that_had_no_effect_is_repeated_and_removes_nothing(found: Reply) -> None:
+    going_on, ending = Scripted(), Scripted()
+    for one in (going_on, ending):
+        one.update(BROKEN)
+    assert going_on.update(found, OURS) == [READ, WRITE]
+    assert ending.remove(found) == [READ]
+
+
+def test_a_refused_write_needs_no_removal_but_a_cancelled_one_does(new: Scripted) -> None:
+    new.update(FORBIDDEN)
+    assert not new.entry.may_exist
+    update = new.entry.update()
+    next(update)
+    update.close()
+    assert new.remove(OURS, OURS) == [READ, "DELETE prevIndex=5"]
+
+
+def test_after_a_success_the_pauses_are_short_again_and_differ_between_programs(new: Scripted) -> None:
+    pauses = set()
+    for _ in range(5):
+        for _ in range(5):
+            new.update(FORBIDDEN, after=5)
+        new.update(OURS)
+        new.update(FORBIDDEN, after=5)
+        pauses.add(new.pause)
+    assert max(pauses) < 0.5
+    assert len(pauses) > 1
+
+
+def test_a_refresh_waits_no_longer_than_its_period() -> None:
+    entry = Entry(Session(OTHER_URL, None, None, 60.0, learns=False), KEY, ttl=15)
+    entry.value = "ours"
+    replies = iter([OURS, SILENT])
+    script = Script(lambda url: next(replies))
+    script.play(entry.update())
+    script.time = begin = script.time + 5
+    script.play(entry.update())
+    assert script.time - begin == pytest.approx(5)
+
+
+@pytest.mark.parametrize(("first_write", "replies"), [(OURS, ()), (OURS, (CHANGED,)), (BROKEN, ())])
+def test_a_removal_tries_for_three_seconds_and_each_attempt_for_one(
+    new: Scripted, first_write: Reply, replies: tuple[Reply, ...]
+) -> None:
+    new.update(first_write)
+    new.script.effects.clear()
+    begin = new.script.time
+    new.remove(*replies)
+    assert 3 <= new.script.time - begin < 3.2
+    assert max(effect.seconds for effect in new.script.effects) == pytest.approx(1)
+
+
+def test_a_removal_with_little_time_ends_in_time(written: Scripted) -> None:
+    begin = written.script.time
+    written.script.play(written.entry.remove(0.25))
+    assert written.script.time - begin == pytest.approx(0.25, abs=0.01)
+
+
+def test_a_removal_is_repeated_after_a_lost_answer_but_not_after_a_refusal(written: Scripted) -> None:
+    assert written.remove(BROKEN, FORBIDDEN) == ["DELETE prevIndex=5"] * 2

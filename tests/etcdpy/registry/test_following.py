@@ -39,18 +39,23 @@ class Member:
         self.time = 1000.0
         self.reply: Reply = answer({"errorCode": 100}, 404)
         self.pauses: list[float] = []
-        self.reads = 0
         monkeypatch.setattr(freshness, "now", lambda: self.time)
         monkeypatch.setattr(following, "now", lambda: self.time)
         monkeypatch.setattr(random, "uniform", lambda least, most: most)
         self._session = Session("http://a:2379", None, None, 5.0, learns=False)
-        self._following = Following(self._session, "/services", Catalogue("/services"))
+        self.following = Following(self._session, "/services", Catalogue("/services"))
 
     def read_again(self) -> None:
         """Follows the directory until it was read."""
-        change = self._play(self._following.next())
+        change = self._play(self.following.next())
         assert isinstance(change, Resync)
-        self._following.apply(change)
+        self.following.apply(change)
+
+    def fail(self, error: EtcdError) -> None:
+        flow = self.following.next()
+        next(flow)
+        with pytest.raises(StopIteration):
+            flow.throw(error)
 
     def _play(self, flow: Flow[T]) -> T:
         try:
@@ -104,13 +109,12 @@ def test_an_overloaded_cluster_gets_fewer_and_fewer_reads(member: Member) -> Non
 @pytest.mark.parametrize(
     ("error", "pause"), [(Unavailable("away", reasons={}), RETRY_SECONDS), (PermissionDenied("no"), REFUSED_SECONDS)]
 )
-def test_a_refusal_is_followed_by_a_longer_pause_than_an_outage(error: EtcdError, pause: float) -> None:
-    one = Following(Session("http://a:2379", None, None, 5.0), "/services", Catalogue("/services"))
-    flow = one.next()
-    next(flow)
-    with pytest.raises(StopIteration):
-        flow.throw(error)
-    assert next(one.next()) == Sleep(pause)
+def test_a_refusal_is_followed_by_a_longer_pause_than_an_outage(member: Member, error: EtcdError, pause: float) -> None:
+    assert member.following.stream is not None
+    member.fail(error)
+    assert (member.following.error, member.following.stream) == (error, None)
+    member.read_again()
+    assert (member.following.error, member.pauses) == (None, [pause])
 
 
 def test_a_closed_client_ends_the_following() -> None:
@@ -118,3 +122,13 @@ def test_a_closed_client_ends_the_following() -> None:
     next(flow)
     with pytest.raises(ClientClosed):
         flow.throw(ClientClosed("closed"))
+
+
+def test_readers_of_an_overloaded_cluster_do_not_return_together(
+    member: Member, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(random, "uniform", lambda least, most: (least + most) / 2)
+    member.reply = SILENT
+    for _ in range(3):
+        member.read_again()
+    assert member.pauses == [0, 0.5, 1.5]

@@ -1,9 +1,11 @@
+from dataclasses import replace
+
 import pytest
 
 from etcdpy.registry.formats import Format, read, skydns_directory, write
 from etcdpy.registry.instance import CRITICAL, Instance
 
-WEB = Instance("web", "a", "10.0.0.1", 80, "tcp", ["v2"], {"zone": "east"}, CRITICAL, "host1", 1_700_000_000)
+WEB = Instance("web", "a", "10.0.0.1", 80, "udp", ["v2"], {"zone": "east"}, CRITICAL, "host1", 1_700_000_000)
 
 
 def test_json_keeps_everything() -> None:
@@ -28,7 +30,9 @@ def test_the_ids_of_registrator_tell_host_and_protocol(value: str) -> None:
 
 
 def test_further_fields_of_skydns_become_attributes() -> None:
-    instance = read("web", "a", '{"host": "web.example.org", "port": 80, "priority": 5, "text": "hi"}')
+    instance = read(
+        "web", "a", '{"host": "web.example.org", "port": 80, "priority": 5, "text": "hi", "mail": true, "group": []}'
+    )
     assert instance is not None
     assert instance.attributes == {"priority": "5", "text": "hi"}
 
@@ -59,6 +63,15 @@ def test_only_address_and_port_are_necessary() -> None:
         '{"address": "10.0.0.1", "port": 80, "attributes": {"a": 1}}',
         '{"address": "10.0.0.1", "port": 80, "health": "good"}',
         '{"host": 7}',
+        '{"host": ""}',
+        '{"host": "10.0.0.1", "port": "80"}',
+        "10.0.0.1:²",
+        '{"address": 7, "port": 80}',
+        '{"address": "10.0.0.1", "port": 80, "protocol": 6}',
+        '{"address": "10.0.0.1", "port": 80, "host": null}',
+        '{"address": "10.0.0.1", "port": 80, "tags": [2]}',
+        '{"address": "10.0.0.1", "port": 80, "attributes": ["a"]}',
+        '{"address": "10.0.0.1", "port": 80, "registered": 1.5}',
     ],
 )
 def test_other_values_are_no_instances(value: str) -> None:
@@ -67,3 +80,18 @@ def test_other_values_are_no_instances(value: str) -> None:
 
 def test_the_directory_of_a_domain_is_reversed() -> None:
     assert skydns_directory("Services.internal.") == "/skydns/internal/services"
+
+
+@pytest.mark.parametrize(("id", "host"), [("host1:web:80", "host1"), ("web:80", ""), ("dns-udp", "")])
+def test_only_an_id_with_three_parts_tells_the_host(id: str, host: str) -> None:
+    assert read("web", id, "10.0.0.1:65535") == Instance("web", id, "10.0.0.1", 65_535, "tcp", host=host)
+
+
+def test_a_record_of_skydns_needs_no_port() -> None:
+    assert read("web", "a", '{"host": "10.0.0.1"}') == Instance("web", "a", "10.0.0.1", 0)
+
+
+def test_json_has_readable_text_and_no_unknown_time() -> None:
+    text = write(replace(WEB, tags=["süd"], registered=None), Format.JSON)
+    assert "süd" in text
+    assert "registered" not in text

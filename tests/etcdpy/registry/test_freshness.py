@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any
 
 import pytest
 
-from etcdpy.client.flow import Effect, Exchange, Flow, Receive
-from etcdpy.client.http import Answer, ConnectionFailed
+from etcdpy.client.endpoints import Endpoint
+from etcdpy.client.flow import Effect, Exchange, Flow, Open, Receive
+from etcdpy.client.http import Answer, ConnectionFailed, Request
 from etcdpy.client.session import Session
 from etcdpy.registry import freshness
 from etcdpy.registry.freshness import Freshness
@@ -41,7 +43,7 @@ class Member:
 
     def wait(self, copy: Freshness, stream: Stream, seconds: float = 600.0) -> bytes | None:
         """Returns the next event, or None after this time."""
-        flow = copy.observe(self._watch(stream))
+        flow = copy.observe(self.watch(stream))
         deadline = self.time + seconds
         try:
             effect = next(flow)
@@ -53,9 +55,9 @@ class Member:
         self.time = deadline
         return None
 
-    def _watch(self, stream: Stream) -> Flow[Any]:
+    def watch(self, stream: Stream, seconds: float = 15.0) -> Flow[Any]:
         try:
-            return (yield Receive(stream, 15.0))
+            return (yield Receive(stream, seconds))
         except ConnectionFailed:
             return b"from another stream"
 
@@ -82,6 +84,13 @@ def test_a_silent_watch_is_confirmed_every_two_seconds(member: Member) -> None:
     member.wait(copy, stream, 10.5)
     assert 5 <= len(member.questions) <= 6
     assert copy.current_at == member.questions[-1]
+
+
+def test_the_question_is_a_small_quorum_read_that_needs_only_the_permission_for_the_directory(member: Member) -> None:
+    copy, stream = member.copy()
+    question = next(copy.observe(member.watch(stream)))
+    assert isinstance(question, Exchange)
+    assert (question.request.target, question.seconds) == ("/v2/keys/services/web/_?quorum=true", 5)
 
 
 def test_the_copy_is_not_current_before_the_event_has_arrived(member: Member) -> None:
@@ -146,4 +155,59 @@ def test_without_a_proof_the_watch_ends_after_some_seconds(member: Member, reply
     with pytest.raises(ConnectionFailed):
         member.wait(copy, stream)
     assert 10 < member.time - begin < 12
+    assert len(member.questions) < 25
+    assert stream.endpoint.avoided_until > member.time, "the next watch begins at another member"
     assert copy.current_at == 0
+
+
+def test_a_slow_answer_is_shared_and_counts_from_its_question(member: Member) -> None:
+    """The answer has the status 200, because a client has written the key of the question."""
+    copy, stream = member.copy()
+    flow, asked = copy.observe(member.watch(stream)), member.time
+    next(flow)
+    other = member.copy()
+    member.wait(*other, 3)
+    flow.send(answer({}, 200))
+    flow.send(None)
+    assert (copy.current_at, member.questions) == (asked, [])
+
+
+def test_the_answer_of_one_member_proves_nothing_about_another(member: Member) -> None:
+    copy, stream = member.copy()
+    member.events = [(member.time + 0.01, b"an event")]
+    member.wait(copy, stream)
+    moved = Stream(member.session)
+    moved.endpoint = Endpoint("http://b:2379")
+    member.reply = NOT_SENT
+    member.wait(copy, moved, 0.1)
+    assert (copy.current_at, len(member.questions)) == (0, 2)
+
+
+def test_a_server_with_short_streams_may_end_them(member: Member) -> None:
+    member.session.has_short_streams = True
+    member.events = [(member.time + 1, b"")]
+    assert member.wait(*member.copy()) == b""
+
+
+def test_a_stream_that_fails_to_open_also_ends_the_watch(member: Member) -> None:
+    copy, stream = member.copy()
+
+    def opening() -> Flow[None]:
+        with contextlib.suppress(ConnectionFailed):
+            yield Open(stream.endpoint, Request("GET", "/"), 1.0)
+
+    flow = copy.observe(opening())
+    next(flow)
+    with pytest.raises(ConnectionFailed):
+        flow.throw(BROKEN)
+
+
+def test_a_short_wait_of_the_watch_stays_short(member: Member) -> None:
+    copy, stream = member.copy()
+    assert next(copy.observe(member.watch(stream, 0.1))) == Receive(stream, 0.1)
+
+
+def test_a_confirmed_stream_is_replaced_only_after_five_minutes(member: Member) -> None:
+    begin = member.time
+    member.wait(*member.copy())
+    assert 300 <= member.time - begin < 303

@@ -7,7 +7,10 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
+from types import SimpleNamespace
 
+import psutil
 import pytest
 
 from etcdpy.registry.listening import Listener, Names, listeners
@@ -29,11 +32,11 @@ sys.stdin.read()
 """
 
 
-@pytest.fixture(params=["itself", "a child"])
+@pytest.fixture(params=["itself", "a grandchild"])
 def server(request: pytest.FixtureRequest) -> Iterator[tuple[int, list[int]]]:
-    """A process id, and the ports that the process or its child has opened."""
+    """A process id, and the ports that the process or its grandchild has opened."""
     command = [sys.executable, "-c", SERVER]
-    words = command if request.param == "itself" else ["sh", "-c", '"$@"; exit', "sh", *command]
+    words = command if request.param == "itself" else [*["sh", "-c", '"$@"; exit', "sh"] * 2, *command]
     with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         yield process.pid, [int(process.stdout.readline()) for _ in range(4)]
@@ -71,11 +74,11 @@ def test_both_protocols_of_a_port_belong_to_one_service() -> None:
     assert Names("dns").choose([Listener(53), DNS], 0) == {Listener(53): "dns", DNS: "dns"}
 
 
-@pytest.mark.parametrize("unlikely", [LOCAL, DATAGRAMS])
+@pytest.mark.parametrize("unlikely", [LOCAL, DATAGRAMS, Listener(9229, "tcp", "fe80::1")])
 def test_a_port_that_is_perhaps_not_for_others_counts_only_without_a_better_one(unlikely: Listener) -> None:
     names = Names("web")
     assert names.choose([unlikely], 1) == {}
-    assert names.choose([unlikely], 10) == {unlikely: "web"}
+    assert names.choose([unlikely], 4) == {unlikely: "web"}
     assert names.choose([unlikely, WEB], 11) == {WEB: "web"}
 
 
@@ -102,3 +105,43 @@ def test_a_connected_udp_socket_is_no_listener() -> None:
     with socket.socket(type=socket.SOCK_DGRAM) as client:
         client.connect(("127.0.0.1", 9))
         assert Listener(client.getsockname()[1], "udp", "127.0.0.1") not in listeners(os.getpid())
+
+
+@pytest.mark.parametrize(
+    ("addresses", "best"),
+    [
+        (["127.0.0.1", "192.168.0.1"], "192.168.0.1"),
+        (["192.168.0.1", "127.0.0.1"], "192.168.0.1"),
+        (["192.168.0.1", "::"], ""),
+        (["::ffff:127.0.0.1"], "127.0.0.1"),
+    ],
+)
+def test_a_port_has_the_address_that_suits_most_clients(
+    monkeypatch: pytest.MonkeyPatch, addresses: list[str], best: str
+) -> None:
+    sockets = [
+        SimpleNamespace(type=socket.SOCK_DGRAM, laddr=SimpleNamespace(ip=one, port=53), raddr=()) for one in addresses
+    ]
+    monkeypatch.setattr(psutil.Process, "net_connections", lambda *_: sockets)
+    assert listeners(os.getpid()) == [Listener(53, "udp", best)]
+
+
+def test_a_process_of_another_user_has_no_ports(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise psutil.AccessDenied
+
+    monkeypatch.setattr(psutil.Process, "net_connections", refuse)
+    assert listeners(os.getpid()) == []
+
+
+def test_an_unlikely_port_that_has_got_the_name_keeps_it() -> None:
+    names = Names("web")
+    names.choose([LOCAL], 10)
+    assert names.choose([LOCAL._replace(port=80), LOCAL], 11) == {LOCAL: "web"}
+
+
+def test_only_udp_ports_in_the_range_for_clients_are_left_out(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    (tmp_path / "range").write_text("1000\t2000\n")
+    monkeypatch.setattr("etcdpy.registry.listening.CLIENT_PORTS_FILE", tmp_path / "range")
+    found = [Listener(port, "udp") for port in (999, 1000, 2000, 2001)]
+    assert [*Names("web").choose(found, 0).values()] == ["web", "web-2001"]

@@ -51,6 +51,12 @@ def test_other_tasks_have_turns() -> None:
     assert turns == 10
 
 
+def test_the_directory_comes_from_a_member_in_contact_with_the_majority() -> None:
+    script = Script(lambda _: answer({"action": "get", "node": {"key": "/services", "dir": True}}))
+    assert script.play(read_files(session(), "/services")).dir
+    assert "quorum=true" in script.asked[-1].request.target
+
+
 def test_the_answer_of_another_server_is_no_empty_directory() -> None:
     with pytest.raises(EtcdError, match="this is no answer of etcd"):
         Script(lambda _: answer({"hello": "world"})).play(read_files(session(), "/services"))

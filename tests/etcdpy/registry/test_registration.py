@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
+import inspect
 import json
 import os
+import socket
+import threading
 import time
+from dataclasses import asdict
 from typing import Any
 
 import pytest
 
-from etcdpy.client import Client, KeyNotFound, NotADirectory
-from etcdpy.registry import entry
+from etcdpy.client import Client, EtcdError, KeyNotFound, NotADirectory
+from etcdpy.registry import AsyncRegistration, Registration, entry
+from etcdpy.registry.health import Policy
 from etcdpy.testing import Cluster
 from tests.etcdpy.registry.library import ADDRESS, Library, libraries, listening
+from tests.support.canned import Reply, canned
 from tests.support.cluster import eventually
 from tests.support.ports import free_port
 
@@ -43,6 +50,7 @@ def test_the_entry_describes_the_instance(etcd: Client, library: Library) -> Non
         with library.register("web", port, **details) as registration:
             [node] = etcd.ls("/services/web")
             assert node.key == f"/services/web/host1:web:{port}"
+            assert 0 < (node.ttl or 0) <= 15
             fields = json.loads(node.value or "")
             assert abs(fields.pop("registered") - time.time()) < 10
             assert fields == details | {"port": port, "protocol": "tcp", "health": "passing"}
@@ -81,9 +89,10 @@ def test_after_some_time_a_critical_instance_is_removed(
     etcd: Client, library: Library, caplog: pytest.LogCaptureFixture
 ) -> None:
     port = free_port()
-    with library.register("web", port, id="1", remove_after=1.5):
+    with library.register("web", port, id="1", remove_after=1.5) as registration:
         assert health(etcd) == "critical"
         eventually(lambda: value(etcd) is None, "removal")
+        assert registration.instance.health == "critical"
         assert caplog.messages == ["web 1 is removed, because it is critical for too long"]
         with listening(port):
             eventually(lambda: health(etcd) == "passing", "return")
@@ -177,6 +186,12 @@ def test_a_mistake_is_an_error_at_the_beginning(etcd: Client, library: Library) 
         {"format": "xml"},
         {"check": "ping"},
         {"interval": 0},
+        {"timeout": 0},
+        {"passes": 0},
+        {"failures": 0},
+        {"port": 65_536},
+        {"name": "."},
+        {"id": ".."},
     ],
 )
 def test_errors_name_the_argument_and_the_value(library: Library, wrong: dict[str, Any]) -> None:
@@ -203,3 +218,45 @@ def test_the_program_goes_on_while_the_cluster_is_away(kind: str) -> None:
                 member.kill()
                 ended = time.monotonic()
             assert time.monotonic() < ended + 3
+
+
+def test_the_entry_has_the_given_prefix_and_the_name_of_this_host(etcd: Client, library: Library) -> None:
+    with library.register("web", 80, id="1", prefix="/elsewhere/", tags=iter(["v2"])):
+        fields = json.loads(value(etcd, "/elsewhere/web/1") or "")
+    assert (fields["host"], fields["tags"]) == (socket.gethostname(), ["v2"])
+
+
+def test_the_defaults_for_checks_are_those_of_the_command_line() -> None:
+    parameters, defaults = inspect.signature(Registration).parameters, asdict(Policy())
+    assert {name: parameters[name].default for name in defaults} == defaults
+
+
+def test_no_thread_outlives_the_block_or_delays_the_end_of_the_program(library: Library) -> None:
+    with library.register("short-lived", 80, ttl=600):
+        threads = [thread for thread in threading.enumerate() if "short-lived" in thread.name]
+        assert {thread.daemon for thread in threads} == {True}
+    eventually(lambda: not any(thread.is_alive() for thread in threads), "end of the threads")
+
+
+@pytest.mark.parametrize(("code", "status"), [(102, 403), (110, 401), (202, 400)])
+def test_each_permanent_refusal_is_an_error_at_the_beginning(code: int, status: int) -> None:
+    with (
+        canned(Reply({"errorCode": code}, status)) as server,
+        Client(server.url) as client,
+        pytest.raises(EtcdError, match=f"error {code}"),
+        Registration(client, "web", port=80, address=ADDRESS),
+    ):
+        pass
+
+
+def test_a_forked_child_of_an_asyncio_program_leaves_the_entry_too(
+    etcd: Client, member: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario() -> None:
+        async with member.async_client() as client, AsyncRegistration(client, "web", port=80, id="1") as registration:
+            with monkeypatch.context() as child:
+                child.setattr(os, "getpid", lambda: 0)
+                await registration.__aexit__()
+            assert value(etcd)
+
+    asyncio.run(scenario())

@@ -9,11 +9,14 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
 from types import FrameType
 
 import pytest
 
 from etcdpy.client import Client
+from etcdpy.registry import Registration
 from etcdpy.registry.sigterm import before_sigterm
 from etcdpy.testing import Cluster
 from tests.etcdpy.registry.library import listening
@@ -183,11 +186,12 @@ def test_a_handler_that_the_program_sets_in_between_stays(received: list[str]) -
 
 
 @pytest.mark.usefixtures("received")
-def test_all_work_together_gets_two_seconds() -> None:
+def test_all_work_together_gets_two_seconds(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.registry.sigterm.now", count(100, 0.5).__next__)
     left: list[float] = []
     with before_sigterm(left.append), before_sigterm(left.append):
         os.kill(os.getpid(), signal.SIGTERM)
-    assert 2 >= left[0] > left[1]
+    assert left == [1.5, 1.0]
 
 
 def test_failed_work_stops_nothing(received: list[str], caplog: pytest.LogCaptureFixture) -> None:
@@ -213,3 +217,37 @@ def test_other_threads_change_no_handler(received: list[str]) -> None:
     thread.start()
     thread.join()
     assert received == ["inside"]
+
+
+@pytest.mark.usefixtures("received")
+def test_the_removal_uses_the_login_and_the_certificates_of_the_client(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("sigterm.SECONDS", "entry.ATTEMPT_SECONDS"):
+        monkeypatch.setattr(f"etcdpy.registry.{name}", 60.0)  # the machine may be slow
+    with (
+        Cluster(tls=True, flags=["--unsafe-no-fsync", "--bcrypt-cost=4"]) as cluster,
+        cluster.client(username="root", password="secret") as root,
+    ):
+        root.users.add("root", "secret")
+        root.auth.enable()
+        root.roles.remove("guest")
+        with Registration(root, "web", port=80, ttl=None):
+            assert root.ls("/services/web")
+            signal.raise_signal(signal.SIGTERM)
+            assert root.ls("/services/web") == []
+
+
+def test_a_forked_child_does_its_own_work_only(received: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    with before_sigterm(work(received, "parent")), monkeypatch.context() as child:
+        child.setattr(os, "getpid", lambda: 0)
+        with before_sigterm(work(received, "child")):
+            signal.raise_signal(signal.SIGTERM)
+    assert received == ["child", "the program's handler"]
+
+
+def test_another_thread_may_end_the_block(received: list[str]) -> None:
+    block = before_sigterm(work(received, "work"))
+    block.__enter__()
+    with ThreadPoolExecutor() as other:
+        other.submit(block.__exit__, None, None, None).result()
+    signal.raise_signal(signal.SIGTERM)
+    assert received == ["the program's handler"]
