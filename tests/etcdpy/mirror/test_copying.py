@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from etcdpy.client import Client, EtcdError, Event, PermissionDenied, Resync
+from etcdpy.client import Client, EtcdError, Event, KeyNotFound, PermissionDenied, Resync
 from etcdpy.client.flow import now
 from etcdpy.mirror.copying import HOLD_SECONDS, Copying
 from etcdpy.mirror.following import Arrival
@@ -68,7 +68,7 @@ def test_the_record_names_only_a_part_of_many_keys(
     monkeypatch.setattr(f"etcdpy.mirror.copying.{limit}", value)
     for number in range(6):
         here.set(f"/{number}", "1")
-    sides.copying(here)
+    assert sides.copying(here).left == 0
     assert files(there) == files(here)
     assert len(sides.record().writing) == 2
 
@@ -305,3 +305,55 @@ def test_a_late_event_that_removes_nothing_of_another_root_needs_no_new_copy(
     here.set("/dir/_hidden/later", "1")
     sides.run(copying.accept([*map(arrived, late)]))
     assert files(there, "/dir/_hidden") == {"/dir/_hidden/a": "1"}
+
+
+def test_a_look_without_an_extension_does_not_forget_whose_key_it_is(
+    sides: Sides, here: Client, there: Client, skip: Skip
+) -> None:
+    here.set("/a", "1", ttl=1000)
+    copying = sides.copying(here)
+    skip(600)
+    here.refresh("/a", 100)
+    sides.run(copying.keep_alive())
+    moved = there.set("/a", "moved", ttl=1000).index
+    skip(300)
+    here.refresh("/a", 5000)
+    sides.run(copying.keep_alive())
+    assert there.get("/a").modified_index == moved
+
+
+def test_a_key_that_a_new_tree_has_replaced_is_still_extended(
+    sides: Sides, here: Client, there: Client, skip: Skip
+) -> None:
+    here.set("/a", "old", ttl=1000)
+    copying = sides.copying(here)
+    here.set("/a", "new", ttl=1000)
+    sides.run(copying.accept([present(here)]))
+    skip(600)
+    here.refresh("/a", 5000)
+    sides.run(copying.keep_alive())
+    assert (there.get("/a").ttl or 0) > 4000
+
+
+def test_a_key_that_the_destination_refuses_stops_no_copy(sides: Sides, here: Client, there: Client) -> None:
+    there.set("/dir", "theirs")
+    here.set("/dir/a", "1", ttl=1000)
+    sides.copying(here)
+    assert [line.partition(":")[0] for line in sides.log] == ["The destination refuses /dir/a"]
+
+
+def test_a_new_copy_without_permission_ends_the_mirror(sides: Sides, here: Client) -> None:
+    copying = sides.copying(here)
+    copying.damaged.add("/")
+    fail_next(sides.source, PermissionDenied("no permission"))
+    with pytest.raises(PermissionDenied):
+        sides.run(copying.accept([]))
+
+
+def test_a_new_tree_without_its_root_removes_it(sides: Sides, here: Client, there: Client) -> None:
+    here.set("/dir/_hidden/a", "1")
+    copying = sides.copying(here, "/dir/_hidden")
+    index = here.delete("/dir/_hidden", recursive=True).index
+    sides.run(copying.accept([Arrival("/dir/_hidden", Resync(None, index), now())]))
+    with pytest.raises(KeyNotFound):
+        there.get("/dir/_hidden")

@@ -11,6 +11,7 @@ from etcdpy.client import Client, Event, Node, PermissionDenied, Resync
 from etcdpy.client.flow import Flow, Sleep
 from etcdpy.client.watching import Watching
 from etcdpy.mirror.following import Following
+from etcdpy.testing import Cluster
 from tests.etcdpy.mirror.sides import Sides, fail_next
 from tests.support.waiting import until
 
@@ -69,3 +70,15 @@ def test_hidden_keys_of_the_history_are_left_out_but_a_new_tree_is_not(
     sides.run(following.start())
     sides.run(until(lambda: not changes))
     assert [one.change for one in sides.run(following.take(FOR_EVER))] == [Resync(None, 7), listed]
+
+
+def test_no_watch_stays_open_after_the_end(
+    sides: Sides, following: Following, clusters: tuple[Cluster, Cluster]
+) -> None:
+    def watches() -> int:
+        return int(clusters[0].members[0].ask("/v2/stats/store")["watchers"])
+
+    sides.run(following.start())
+    assert watches()
+    sides.run(following.stop())
+    sides.run(until(lambda: not watches(), "end of the watches"))

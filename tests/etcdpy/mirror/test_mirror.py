@@ -166,7 +166,11 @@ def test_the_mirror_reports_its_lag_while_the_destination_is_away_and_gives_up_a
     here.set("/b", "1")
     wait_for(r"0 changes written, 2 changes and 2\d\d s behind \(no member answered\)")
     mirror.cut_over()
-    skip(31)
+    skip(5)
+    here.set("/c", "1")
+    wait_for("0 changes written, 3 changes .*")
+    mirror.cut_over()  # a second signal gives no more time
+    skip(26)
     with pytest.raises(Unavailable):
         sides.run(asyncio.wait_for(running, None))
 
@@ -187,6 +191,8 @@ def test_a_failed_look_at_the_roles_is_repeated_after_half_a_minute(
         sides.run(until(lambda: times, "first attempt"))
         here.set("/a", "1")
         sides.run(until(lambda: files(there), "copy"))
+        here.delete("/a")
+        sides.run(until(lambda: not files(there), "removal"))
         skip(31)
         sides.run(until(lambda: times[1:], "second attempt"))
     assert times[1] - times[0] > 30

@@ -46,6 +46,7 @@ def test_a_key_with_another_text_is_refused(text: str) -> None:
 def test_a_record_is_the_same_after_a_restart() -> None:
     record = Record("c1", "p", 3, ("/ä",), 8, ((1, 3),), 9, ("user ann",))
     assert Record.decode(record.encode(), 9) == record
+    assert Record.decode(record.encode().replace(', "accounts": ["user ann"]', ""), 9).accounts == ()
 
 
 def test_own_indexes_may_come_in_any_order_and_older_ones_do_not_count() -> None:

@@ -9,11 +9,11 @@ import os
 import threading
 from collections.abc import Iterator
 from itertools import islice
-from typing import Any
+from typing import Any, NoReturn
 
 import pytest
 
-from etcdpy.client import Client, PermissionDenied, Unavailable
+from etcdpy.client import Client, ClientClosed, PermissionDenied, Unavailable
 from etcdpy.client.flow import now
 from etcdpy.registry import AsyncDiscovery, Discovery, Instance, discovery, freshness
 from etcdpy.registry.following import Following
@@ -153,6 +153,7 @@ def test_an_application_may_have_no_permission_for_other_directories(kind: str) 
                 web.instances()
             with pytest.raises(PermissionDenied):
                 next(web.changes())
+            assert web.age == float("inf")
             web.close()
 
 
@@ -286,13 +287,19 @@ def test_each_event_loop_gets_a_copy_of_its_own(etcd: Client, member: Cluster) -
     client = member.async_client()
     web = AsyncDiscovery(client, "web")
     assert web.age == float("inf")
-    with asyncio.Runner() as first, asyncio.Runner() as second:
-        first.run(web.close())
-        assert first.run(web.instances()) == []
-        put(etcd, A)
-        assert second.run(web.instances()) == [A]
-        second.run(web.close())
-        second.run(client.close())
+    put(etcd, A)
+
+    async def first() -> None:
+        await web.close()
+        async with web:
+            pass
+
+    async def second() -> None:
+        async with client, web:
+            assert await web.instances() == [A]
+
+    asyncio.run(first())
+    asyncio.run(second())
 
 
 def test_the_error_names_the_member_that_refuses_connections(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -322,6 +329,19 @@ def test_a_copy_is_as_old_as_its_oldest_directory(
             super().__init__(*arguments)
             self.current_at = next(times)
 
+        def next(self) -> NoReturn:
+            raise ClientClosed("no requests")
+
     monkeypatch.setattr(discovery, "Following", Stopped)
     with Discovery(etcd, "web") as web:
         assert web.age >= least
+
+
+def test_no_watch_stays_open_after_the_end(member: Cluster, library: Library) -> None:
+    def watches() -> int:
+        return int(member.members[0].ask("/v2/stats/store")["watchers"])
+
+    with library.discover("web") as web:
+        web.instances()
+        assert watches()
+    eventually(lambda: not watches(), "end of the watches")

@@ -110,8 +110,9 @@ def test_an_overloaded_cluster_gets_fewer_and_fewer_reads(member: Member) -> Non
     ("error", "pause"), [(Unavailable("away", reasons={}), RETRY_SECONDS), (PermissionDenied("no"), REFUSED_SECONDS)]
 )
 def test_a_refusal_is_followed_by_a_longer_pause_than_an_outage(member: Member, error: EtcdError, pause: float) -> None:
-    assert member.following.stream is not None
+    before = member.following.stream
     member.fail(error)
+    assert before is not None
     assert (member.following.error, member.following.stream) == (error, None)
     member.read_again()
     assert (member.following.error, member.pauses) == (None, [pause])

@@ -19,7 +19,9 @@ from etcdpy.client import Client
 from etcdpy.registry import Registration
 from etcdpy.registry.sigterm import before_sigterm
 from etcdpy.testing import Cluster
+from tests.etcdpy.client.script import node
 from tests.etcdpy.registry.library import listening
+from tests.support.canned import Reply, canned
 
 BEGIN = """
 import asyncio, os, signal, sys, time
@@ -251,3 +253,16 @@ def test_another_thread_may_end_the_block(received: list[str]) -> None:
         other.submit(block.__exit__, None, None, None).result()
     signal.raise_signal(signal.SIGTERM)
     assert received == ["the program's handler"]
+
+
+@pytest.mark.usefixtures("received")
+def test_a_failed_removal_is_not_repeated_when_the_time_is_over(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.registry.sigterm.SECONDS", 0.0)
+    done, failed = Reply({"action": "set", "node": node("/services/web/1", "")}), Reply({}, 500)
+    with (
+        canned(Reply({"members": []}), done, failed, failed, done) as server,
+        Client(server.url) as etcd,
+        Registration(etcd, "web", port=80),
+    ):
+        signal.raise_signal(signal.SIGTERM)
+        assert sum(one.line.startswith("DELETE") for one in server.received) <= 1
