@@ -9,13 +9,13 @@ from etcdpy.client import Role
 from etcdpy.mirror.accounts import NOBODY, Accounts, Step, steps
 from etcdpy.mirror.passwords import add_passwords, read_passwords
 
-SOURCE = Accounts({"ann": frozenset({"ops"}), "root": frozenset({"root"})}, {"ops": Role("ops", ("/a/*",), ())})
+SOURCE = Accounts({"ann": frozenset({"ops"}), "root": frozenset({"root"})}, {"ops": Role("ops", ("/a/*",), ("/c",))})
 PASSWORDS = {"ann": "1", "root": "2"}
 
 
 def test_an_empty_destination_gets_all_roles_and_then_all_users() -> None:
     assert steps(SOURCE, NOBODY, NOBODY, PASSWORDS) == [
-        Step("roles", "ops", {"permissions": {"kv": {"read": ["/a/*"], "write": []}}}),
+        Step("roles", "ops", {"permissions": {"kv": {"read": ["/a/*"], "write": ["/c"]}}}),
         Step("users", "ann", {"password": "1", "roles": ["ops"]}),
         Step("users", "root", {"password": "2", "roles": ["root"]}),
     ]
@@ -26,7 +26,7 @@ def test_changed_permissions_and_roles() -> None:
     now = Accounts({"ann": frozenset({"dev"})}, {"ops": Role("ops", (), ("/b",)), "dev": Role("dev", (), ())})
     assert steps(now, SOURCE, SOURCE, PASSWORDS) == [
         Step("roles", "ops", {"grant": {"kv": {"read": [], "write": ["/b"]}}}),
-        Step("roles", "ops", {"revoke": {"kv": {"read": ["/a/*"], "write": []}}}),
+        Step("roles", "ops", {"revoke": {"kv": {"read": ["/a/*"], "write": ["/c"]}}}),
         Step("roles", "dev", {"permissions": {"kv": {"read": [], "write": []}}}),
         Step("users", "ann", {"grant": ["dev"]}),
         Step("users", "ann", {"revoke": ["ops"]}),

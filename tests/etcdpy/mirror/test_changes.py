@@ -33,7 +33,7 @@ def made(tree: Tree, changes: list[Change]) -> Tree:
         if isinstance(change, Remove):
             remove(tree, change.key)
         else:
-            assert isinstance(change, Write) or change.key in tree
+            assert isinstance(change, Write) or (change.key in tree and change.entry.ends is not None)
             put(tree, change.key, change.entry)
     return tree
 

@@ -226,7 +226,7 @@ def test_the_entry_has_the_given_prefix_and_the_name_of_this_host(etcd: Client, 
     assert (fields["host"], fields["tags"]) == (socket.gethostname(), ["v2"])
 
 
-def test_the_defaults_for_checks_are_those_of_the_command_line() -> None:
+def test_the_defaults_for_checks_are_those_of_a_policy() -> None:
     parameters, defaults = inspect.signature(Registration).parameters, asdict(Policy())
     assert {name: parameters[name].default for name in defaults} == defaults
 
