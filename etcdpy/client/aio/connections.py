@@ -304,6 +304,9 @@ class Connections:
             raise ConnectionFailed(os.strerror(errno.ECONNRESET), sent=False) from None
         except (OSError, ValueError) as error:
             raise ConnectionFailed(getattr(error, "strerror", "") or str(error), sent=False) from None
+        if self._is_closed:  # `close` was called in the meantime
+            connection.close()
+            raise ClientClosed("this client is closed")
         set_options(transport.get_extra_info("socket"))
         self._all.add(connection)
         return connection

@@ -4,22 +4,32 @@ from __future__ import annotations
 
 import asyncio
 import os
+import select
+import socket
 import subprocess
 import sys
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
 import uvloop
 
-from etcdpy.client import AsyncClient, Client, Unavailable
+from etcdpy.client import AsyncClient, Client, ClientClosed, Unavailable
 from etcdpy.client.aio import connections as aio_connections
 from etcdpy.client.aio.connections import REQUESTS_AT_ONCE, AsyncStream, Connection, Connections
 from etcdpy.client.blocking import connections as blocking_connections
 from etcdpy.client.endpoints import Endpoint
-from etcdpy.client.http import Answer, ConnectionFailed
-from tests.etcdpy.client.relay import Relay
+from etcdpy.client.flow import Effect, Exchange, Flow, Open, Receive, Sleep
+from etcdpy.client.http import Answer, ConnectionFailed, Request
+from tests.etcdpy.client.listener import BEGUN, HANG_UP, SILENCE, WHOLE, Listener, chunk
+from tests.support.certificates import Authority
+from tests.support.cluster import eventually
 from tests.support.simulated_time import in_simulated_time
+from tests.support.waiting import until
 
 
 @pytest.mark.filterwarnings("ignore:This process.*fork:DeprecationWarning")  # since Python 3.12
@@ -58,16 +68,6 @@ def test_an_answer_without_an_end_reaches_the_deadline() -> None:
         blocking_connections._receive(Endless(), Answer(), 0.0)  # type: ignore[arg-type]
     with pytest.raises(ConnectionFailed, match="in time"):
         asyncio.run(aio_connections._receive(AsyncEndless(), 0.0))  # type: ignore[arg-type]
-
-
-def test_a_connection_that_ended_while_the_event_loop_was_busy(relay: Relay) -> None:
-    async def work() -> None:
-        async with AsyncClient(relay.url) as etcd:
-            await etcd.set("/a", "1")
-            relay.cut()
-            await etcd.set("/a", "2")
-
-    asyncio.run(work())
 
 
 def test_one_client_in_several_event_loops(etcdpy_url: str) -> None:
@@ -139,7 +139,10 @@ def test_a_member_that_closes_during_the_tls_handshake_is_reported_with_a_reason
 
     async def work() -> None:
         server = await asyncio.start_server(close, "127.0.0.1", 0)
-        async with server, AsyncClient(f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}") as etcd:
+        async with (
+            server,
+            AsyncClient(f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}") as etcd,
+        ):
             await etcd.get("/a")
 
     with pytest.raises(Unavailable, match="Connection reset"):
@@ -193,7 +196,7 @@ def test_events_that_nobody_reads_stay_on_the_server() -> None:
     async def scenario() -> None:
         transport = Mock()
         connection = connected(transport)
-        connection.is_stream = True
+        AsyncStream(Connections("", None), Endpoint("http://a"), connection, Answer())
         connection.data_received(b"HTTP/1.1")
         transport.pause_reading.assert_called_once()
 
@@ -210,3 +213,225 @@ def test_requests_can_wait_for_their_turn_in_one_event_loop_after_another(monkey
 
     for _ in range(2):
         asyncio.run(scenario())
+
+
+Sockets = dict[object, list[socket.socket]]
+NEVER = 1000.0
+"""A timeout that no test reaches."""
+READ = Request("GET", "/v2/keys/a")
+WRITE = Request("PUT", "/v2/keys/a", "1")
+WATCH = Request("GET", "/v2/keys/a?wait=true")
+
+
+@pytest.fixture
+def client(make_client: Callable[..., Client]) -> Client:
+    """It runs flows that name their members themselves."""
+    return make_client("http://a")
+
+
+@pytest.fixture
+def sockets(monkeypatch: pytest.MonkeyPatch) -> Sockets:
+    """The sockets that connect during the test, by the address of their server."""
+    found: Sockets = {}
+    connect = socket.socket.connect
+
+    def record(one: socket.socket, address: Any) -> None:
+        found.setdefault(address, []).append(one)
+        connect(one, address)
+
+    monkeypatch.setattr(socket.socket, "connect", record)
+    return found
+
+
+def ask(member: Listener, request: Request = READ, first_byte: float = NEVER, seconds: float = NEVER) -> Exchange:
+    return Exchange(Endpoint(member.url), request, NEVER, first_byte, seconds)
+
+
+def watch(member: Listener) -> Open:
+    return Open(Endpoint(member.url), WATCH, NEVER)
+
+
+def outcomes(*effects: Effect) -> Flow[list[str]]:
+    """For each effect `fine`, or whether its failure is `sent` or `unsent`, and `silent`."""
+    found = []
+    for effect in effects:
+        try:
+            yield effect
+            found.append("fine")
+        except ConnectionFailed as failure:
+            assert str(failure) not in ("", "None")  # noqa: PT017
+            found.append(("sent" if failure.sent else "unsent") + " silent" * failure.silent)
+    return found
+
+
+def test_a_connection_is_used_again_for_its_kind_of_request_if_the_member_allows_it(client: Client) -> None:
+    last = WHOLE.replace(b"OK", b"OK\r\nConnection: close")
+    with Listener(WHOLE, WHOLE, WHOLE, WHOLE, last, WHOLE) as member, Listener(WHOLE) as other:
+        client.run(outcomes(ask(member), ask(other), *(ask(member, one) for one in (WATCH, WRITE, WATCH, READ, READ))))
+        assert (member.used, other.used) == ([0, 1, 0, 1, 0, 2], [0])
+        eventually(lambda: member.ended == {0}, "end of the first connection")
+
+
+def test_only_a_limited_number_of_connections_stays_open(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    def flow() -> Flow[None]:
+        for stream in [(yield watch(member)), (yield watch(member))]:
+            assert [(yield Receive(stream, NEVER)), (yield Receive(stream, NEVER))] == [b"{}", b""]
+        yield ask(member, WATCH)
+
+    for module in (aio_connections, blocking_connections):
+        monkeypatch.setattr(module, "IDLE_CONNECTIONS", 1)
+    with Listener(WHOLE) as member:
+        client.run(flow())
+        assert member.used == [0, 1, 0]
+        eventually(lambda: member.ended == {1}, "end of the second connection")
+
+
+@pytest.mark.parametrize(
+    ("request_", "reply", "outcome", "used"),
+    [
+        (READ, HANG_UP, "fine", [0, 0, 1]),
+        (WRITE, HANG_UP, "sent", [0, 0]),
+        (WRITE, b"SSH-2.0-OpenSSH\r\n", "sent", [0, 0]),
+    ],
+)
+def test_only_a_read_is_repeated_if_a_used_connection_ends(
+    client: Client, request_: Request, reply: bytes | None, outcome: str, used: list[int]
+) -> None:
+    with Listener(WHOLE, reply, WHOLE) as member:
+        assert client.run(outcomes(ask(member), ask(member, request_))) == ["fine", outcome]
+        assert member.used == used
+
+
+def test_a_read_is_not_repeated_if_a_new_connection_ends(client: Client) -> None:
+    with Listener(HANG_UP, WHOLE) as member:
+        assert client.run(outcomes(ask(member))) == ["sent"]
+
+
+@pytest.mark.parametrize(("reply", "limit"), [(SILENCE, "first_byte"), (BEGUN, "seconds")])
+@pytest.mark.parametrize("seconds", [0, 0.01])
+def test_a_late_answer_ends_its_connection(client: Client, reply: bytes, limit: str, seconds: float) -> None:
+    with Listener(WHOLE, reply) as member:
+        assert client.run(outcomes(ask(member), ask(member, READ, **{limit: seconds}))) == ["fine", "sent silent"]
+        eventually(lambda: member.ended == {0}, "end of the connection")
+        assert member.used == [0, 0]
+
+
+def test_a_write_does_not_go_into_a_connection_that_has_ended(client: Client, sockets: Sockets) -> None:
+    def flow() -> Flow[list[str]]:
+        yield ask(member)
+        member.connections[0].shutdown(socket.SHUT_WR)
+        has_ended = select.poll()
+        has_ended.register(sockets[member.address][0], select.POLLIN)
+        has_ended.poll()
+        return (yield from outcomes(ask(member, WRITE)))
+
+    with Listener(WHOLE) as member:
+        assert client.run(flow()) == ["fine"]
+        assert member.used == [0, 1]
+        eventually(lambda: 0 in member.ended, "end of the connection")
+
+
+def test_a_write_without_a_connection_was_not_sent(make_client: Callable[..., Client], tmp_path: Path) -> None:
+    client = make_client("https://a", ca=Authority(tmp_path).path)
+    with socket.create_server(("127.0.0.1", 0)) as deaf, Listener(WHOLE) as plain:
+        limits = {f"https://127.0.0.1:{deaf.getsockname()[1]}": 0.01, "http://127.0.0.1:1": NEVER, "http://a..b": NEVER}
+        writes = [Exchange(Endpoint(url), WRITE, seconds, NEVER, NEVER) for url, seconds in limits.items()]
+        assert client.run(outcomes(*writes, ask(plain, WRITE))) == ["unsent silent", "unsent", "unsent", "fine"]
+
+
+def test_a_write_that_is_larger_than_the_buffers_arrives_whole(client: Client) -> None:
+    body = "0123456" * 1_000_000
+    with Listener(WHOLE) as member:
+        client.run(outcomes(ask(member, Request("PUT", "/", body))))
+        is_whole = member.bodies == [body.encode()]
+        assert is_whole
+
+
+def test_a_write_counts_as_sent_from_its_first_byte_on() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as deaf:
+        connection = blocking_connections.Connection(Endpoint(f"http://127.0.0.1:{deaf.getsockname()[1]}"), None, NEVER)
+        with pytest.raises(ConnectionFailed, match="no answer in time") as partly:
+            connection.send(bytes(40_000_000), 0.01)
+        connection.close()
+        with pytest.raises(ConnectionFailed) as not_at_all:
+            connection.send(b"PUT", NEVER)
+    assert (partly.value.sent, not_at_all.value.sent) == (True, False)
+
+
+def test_a_stream_tells_silence_from_lines_and_from_a_lost_connection(client: Client) -> None:
+    def flow() -> Flow[list[str]]:
+        stream = yield watch(member)
+        assert (yield Receive(stream, 0.01)) is None
+        for line in (b"one", b"two"):
+            member.connections[0].sendall(chunk(line + b"\n"))
+            assert (yield Receive(stream, NEVER)) == line
+        member.connections[0].shutdown(socket.SHUT_WR)
+        lost = yield from outcomes(Receive(stream, NEVER))
+        stream.close()
+        stream.close()
+        return lost + (yield from outcomes(Receive(stream, NEVER)))
+
+    with Listener(BEGUN) as member:
+        assert client.run(flow()) == ["sent", "sent"]
+
+
+def test_the_kernel_sends_at_once_and_detects_a_vanished_member(client: Client, sockets: Sockets) -> None:
+    with Listener(WHOLE) as member:
+        client.run(outcomes(ask(member)))
+        idle, interval, count, no_delay = (
+            sockets[member.address][0].getsockopt(socket.IPPROTO_TCP, option)
+            for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT, socket.TCP_NODELAY)
+        )
+        assert sockets[member.address][0].getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        assert no_delay
+        assert idle + interval * count < 15
+
+
+def test_a_pause_takes_its_time(client: Client) -> None:
+    begin = time.monotonic()
+    client.run(outcomes(Sleep(0.02)))
+    assert time.monotonic() - begin > 0.015
+
+
+def test_a_closed_client_ends_its_requests_and_opens_no_connection(client: Client, sockets: Sockets) -> None:
+    with ThreadPoolExecutor() as pool, Listener(SILENCE) as member:
+        running = pool.submit(client.run, outcomes(ask(member, WRITE)))
+        eventually(lambda: member.used, "request")
+        client.close()
+        assert running.result(20) == ["sent"]
+        with pytest.raises(ClientClosed):
+            client.run(outcomes(ask(member)))
+        assert len(sockets[member.address]) == 1
+
+
+def test_a_client_that_is_closed_while_it_connects_sends_nothing() -> None:
+    async def work() -> None:
+        etcd = AsyncClient(member.url)
+        connecting = asyncio.create_task(etcd.run(outcomes(ask(member, WRITE))))
+        await asyncio.sleep(0)
+        await etcd.close()
+        with pytest.raises(ClientClosed):
+            await connecting
+        await until(lambda: member.ended)
+
+    with Listener(WHOLE) as member:
+        asyncio.run(work())
+    assert member.used == []
+
+
+def test_a_request_above_the_limit_is_not_sent_until_a_cancelled_one_has_left(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(aio_connections, "REQUESTS_AT_ONCE", 1)
+
+    async def work() -> None:
+        async with AsyncClient(member.url) as etcd:
+            running = asyncio.create_task(etcd.run(outcomes(ask(member))))
+            for number in range(2):
+                await until(lambda number=number: len(member.used) > number)  # type: ignore[misc]
+                assert await etcd.run(outcomes(ask(member, WRITE, seconds=0.01))) == ["unsent silent"]
+                running.cancel()
+                running = asyncio.create_task(etcd.run(outcomes(ask(member))))
+                await until(lambda number=number: number in member.ended)  # type: ignore[misc]
+            assert await running == ["fine"]
+
+    with Listener(SILENCE, SILENCE, WHOLE) as member:
+        asyncio.run(work())

@@ -5,19 +5,15 @@ from __future__ import annotations
 import pytest
 
 from etcdpy.client.http import FORM, Answer, ConnectionFailed, Request
+from tests.etcdpy.client.listener import BEGUN, chunk
 
 LOGIN = "Authorization: Basic eA==\r\n"
-CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 
 def fed(data: bytes) -> Answer:
     answer = Answer()
     answer.feed(data)
     return answer
-
-
-def chunk(data: bytes) -> bytes:
-    return b"%x\r\n%s\r\n" % (len(data), data)
 
 
 def test_a_write_has_the_length_of_its_body_in_bytes() -> None:
@@ -55,13 +51,13 @@ def test_another_kind_of_server_has_no_index_and_no_json() -> None:
 
 
 def test_a_connection_is_kept_only_after_a_whole_answer_that_allows_it() -> None:
-    assert fed(CHUNKED + chunk(b"")).keeps_connection
-    assert not fed(CHUNKED).keeps_connection
+    assert fed(BEGUN + chunk(b"")).keeps_connection
+    assert not fed(BEGUN).keeps_connection
     assert not fed(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n").keeps_connection
 
 
 def test_each_line_is_taken_once_and_only_when_it_is_whole() -> None:
-    answer = fed(CHUNKED + chunk(b"one\n\ntw"))
+    answer = fed(BEGUN + chunk(b"one\n\ntw"))
     assert (answer.take_lines(), answer.take_lines()) == ([b"one"], [])
     answer.feed(chunk(b"o\nlast") + chunk(b""))
     assert (answer.take_lines(), answer.take_lines()) == ([b"two", b"last"], [])
