@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from etcdpy.client.flow import Exchange, Flow, Sleep
+from etcdpy.client.flow import Effect, Exchange, Flow, Sleep
 from etcdpy.client.http import Answer, ConnectionFailed, Request
 
 CLUSTER = "cdf818194e3a8c32"
@@ -66,17 +66,20 @@ class Script:
         try:
             effect = next(flow)
             while True:
-                if isinstance(effect, Sleep):
-                    self.time += effect.seconds
-                    effect = flow.send(None)
-                    continue
-                assert isinstance(effect, Exchange)
-                self.effects.append(effect)
-                reply = self._answer(effect)
-                self.time += effect.first_byte if reply is SILENT else 0.001
+                reply = self._perform(effect)
                 effect = flow.throw(reply) if isinstance(reply, ConnectionFailed) else flow.send(reply)
         except StopIteration as end:
             return end.value
+
+    def _perform(self, effect: Effect) -> object:
+        if isinstance(effect, Sleep):
+            self.time += effect.seconds
+            return None
+        assert isinstance(effect, Exchange)
+        self.effects.append(effect)
+        reply = self._answer(effect)
+        self.time += effect.first_byte if reply is SILENT else 0.001
+        return reply
 
     def _answer(self, effect: Exchange) -> Reply:
         url, request = effect.endpoint.url, effect.request

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 
 import pytest
@@ -49,6 +50,8 @@ def test_users_and_roles(etcd: Client) -> None:
     etcd.roles.remove("reader")
     with pytest.raises(EtcdError, match="ann"):
         etcd.users.get("ann")
+    with pytest.raises(EtcdError, match="reader"):
+        etcd.roles.get("reader")
 
 
 def session() -> Session:
@@ -58,6 +61,15 @@ def session() -> Session:
 @pytest.mark.parametrize("reply", [answer({"health": "false"}), answer({"health": "false"}, 503), REFUSED])
 def test_a_cluster_without_a_quorum_is_not_healthy(reply: Reply) -> None:
     assert Script(lambda url: reply).play(cluster.is_healthy(session())) is False
+
+
+@pytest.mark.parametrize("health", ["true", True])
+def test_health_is_a_text_or_a_boolean(health: object) -> None:
+    assert Script(lambda url: answer({"health": health})).play(cluster.is_healthy(session())) is True
+
+
+def test_a_cluster_may_have_no_roles() -> None:
+    assert Script(lambda url: answer({"roles": None})).play(cluster.roles(session())) == []
 
 
 def test_a_name_is_one_part_of_the_path() -> None:
@@ -83,3 +95,21 @@ def test_authentication_is_enabled_and_disabled(make_client: Callable[..., Clien
         "PUT /v2/auth/enable",
         "DELETE /v2/auth/enable",
     ]
+
+
+def test_a_change_of_a_user_has_the_password_and_all_roles(make_client: Callable[..., Client]) -> None:
+    with canned.canned(canned.Reply({"members": [], "users": None, "user": "ann"})) as member:
+        client = make_client(member.url)
+        client.users.add("ann", "first", roles=iter("ab"))
+        client.users.set_password("ann", "second")
+        client.users.grant("ann", "c", "d")
+        client.users.revoke("ann", "a", "d")
+        client.close()
+    changes = [one for one in member.received if one.line == "PUT /v2/auth/users/ann"]
+    assert [json.loads(one.body) for one in changes] == [
+        {"user": "ann", "password": "first", "roles": ["a", "b"]},
+        {"user": "ann", "password": "second"},
+        {"user": "ann", "grant": ["c", "d"]},
+        {"user": "ann", "revoke": ["a", "d"]},
+    ]
+    assert {one.headers["Content-Type"] for one in changes} == {"application/json"}

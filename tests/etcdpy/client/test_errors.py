@@ -38,6 +38,7 @@ def test_the_code_or_else_the_status_tells_the_kind(status: int, body: Any, kind
 
 def test_without_an_answer_the_error_has_the_reason_of_each_member() -> None:
     assert str(AWAY) == "no member answered: http://a: refused; http://b: reset"
+    assert AWAY.reasons == {"http://a": "refused", "http://b": "reset"}
 
 
 @pytest.mark.parametrize("error", [MISSING, AWAY])

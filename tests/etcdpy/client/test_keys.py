@@ -10,12 +10,20 @@ from etcdpy.client import (
     Client,
     CompareFailed,
     DirectoryNotEmpty,
+    EtcdError,
     KeyExists,
     KeyNotFound,
     NotADirectory,
     NotAFile,
     RootIsReadOnly,
+    keys,
 )
+from tests.etcdpy.client.dialogue import (
+    Dialogue,
+    Slow,
+    found,
+)
+from tests.etcdpy.client.script import answer
 
 
 def test_a_value_comes_back_as_it_was_written(etcd: Client) -> None:
@@ -141,6 +149,27 @@ def test_keys_that_the_server_would_rewrite_are_refused(etcd: Client, key: str) 
 def test_wrong_types_are_named(etcd: Client) -> None:
     with pytest.raises(TypeError, match="value 5"):
         etcd.set("/a", 5)  # type: ignore[arg-type]
+    with pytest.raises(TypeError, match="value 5"):
+        etcd.create_in_order("/a", 5)  # type: ignore[arg-type]
+    with pytest.raises(TypeError, match="previous_value 5"):
+        etcd.compare_and_delete("/a", previous_value=5)  # type: ignore[arg-type]
+    for index in (1.5, True):
+        with pytest.raises(ValueError, match="previous_index"):
+            etcd.compare_and_delete("/a", previous_index=index)  # type: ignore[arg-type]
     for ttl in (0, -1, 1.5, True):
         with pytest.raises(ValueError, match="ttl"):
             etcd.set("/a", "1", ttl=ttl)  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("body", [None, "node", {"message": ""}])
+def test_an_answer_without_a_node_is_an_error(body: object) -> None:
+    member = Dialogue(answer(body))
+    with pytest.raises(EtcdError, match="no answer of etcd"):
+        member.play(keys.delete(member.session, "/a"))
+
+
+def test_a_write_can_have_its_own_timeout() -> None:
+    member = Dialogue(*[Slow(found({}), 60)] * 2)
+    member.play(keys.put(member.session, "/a", "1", None, 1.0))
+    member.play(keys.delete(member.session, "/a", 2.0))
+    assert member.seconds == 3

@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import pytest
 
 from etcdpy.client import Client, EtcdError, Unavailable, UnknownOutcome, cluster
 from etcdpy.client.http import Request
 from etcdpy.client.session import Session
+from tests.etcdpy.client.dialogue import (
+    Dialogue,
+    Slow,
+    stream,
+)
 from tests.etcdpy.client.relay import Relay
 from tests.etcdpy.client.script import BROKEN, REFUSED, SILENT, Reply, Script, answer, members
 
@@ -51,11 +58,32 @@ def test_a_write_that_may_have_happened_is_never_sent_again(failure: Reply) -> N
     assert len(script.urls) == 1
 
 
-def test_a_write_that_the_server_refused_did_not_happen() -> None:
-    refusal = answer({"errorCode": 300, "message": "Raft", "cause": "etcdserver: too many requests"}, 500)
-    with pytest.raises(EtcdError, match="too many requests") as caught:
-        Script(lambda url: refusal).play(session(A).ask(PUT))
+@pytest.mark.parametrize("field", ["message", "cause"])
+@pytest.mark.parametrize(
+    "text", ["too many requests", "no space left on device", "request is too large", "space exceeded", "not capable"]
+)
+def test_a_write_that_the_server_refused_did_not_happen_and_a_read_is_repeated(field: str, text: str) -> None:
+    refused = answer({"errorCode": 300, "message": "Raft", field: f"etcdserver: {text}"}, 500)
+    replies = iter([refused, refused, FINE])
+    script = Script(lambda url: next(replies))
+    with pytest.raises(EtcdError, match=text) as caught:
+        script.play(session(A).ask(PUT))
     assert not isinstance(caught.value, UnknownOutcome)
+    assert script.play(session(A).ask(GET)) is FINE
+
+
+@pytest.mark.parametrize(
+    ("failure", "fields"),
+    [
+        (BROKEN, (0, f"{A}: connection reset", 0)),
+        (answer({"errorCode": 300, "message": "Raft", "cause": "timed out", "index": 7}, 500), (300, "timed out", 7)),
+        (answer({"message": "stopped"}, 503), (0, "stopped", 0)),
+    ],
+)
+def test_an_unknown_outcome_has_its_reason(failure: Reply, fields: tuple[int, str, int]) -> None:
+    with pytest.raises(UnknownOutcome) as caught:
+        Script(lambda url: failure).play(session(A).ask(PUT))
+    assert (caught.value.code, caught.value.cause, caught.value.index) == fields
 
 
 @pytest.mark.parametrize("request_", [GET, PUT])
@@ -142,12 +170,19 @@ def test_another_kind_of_server_is_asked_last() -> None:
         assert script.play(session(A, B).ask(GET)) is FINE
 
 
-def test_a_slow_member_gets_more_time_after_each_round() -> None:
+def test_a_silent_member_gets_more_time_after_each_round_until_the_timeout_ends() -> None:
     script = Script(lambda url: SILENT)
     with pytest.raises(Unavailable):
-        script.play(session(A, timeout=1.0).ask(GET))
-    timeouts = [effect.first_byte for effect in script.effects if effect.request is GET]
-    assert timeouts[1] > 1.5 * timeouts[0]
+        script.play(Session(A, None, None, 10.0, learns=False).ask(GET))
+    assert [effect.first_byte for effect in script.effects] == pytest.approx([2, 4, 3.8])
+    assert [effect.seconds for effect in script.effects] == pytest.approx([10, 7.9, 3.8]), "for a large answer"
+
+
+def test_a_write_waits_briefly_for_its_connection_and_the_whole_timeout_for_its_answer() -> None:
+    script = Script(lambda url: FINE)
+    script.play(session(A, timeout=3.0).ask(PUT))
+    learning, write = script.effects
+    assert (learning.seconds, write.attempt, write.first_byte) == pytest.approx((1, 1, 3), abs=0.01)
 
 
 def test_a_plain_write_after_a_lost_answer_says_so(etcd: Client, unreliable: Client, relay: Relay) -> None:
@@ -164,9 +199,10 @@ def test_a_cluster_without_a_leader_is_not_asked_without_a_pause() -> None:
     assert 1 < len(script.urls) < 100
 
 
-def test_a_timeout_must_be_above_zero() -> None:
-    with pytest.raises(ValueError, match="timeout 0: expected"):
-        session(A, timeout=0)
+@pytest.mark.parametrize("timeout", [0, float("nan")])
+def test_a_timeout_must_be_above_zero(timeout: float) -> None:
+    with pytest.raises(ValueError, match=f"timeout {timeout}: expected"):
+        session(A, timeout=timeout)
 
 
 def test_a_learned_url_that_has_not_shown_its_cluster_is_not_asked_for_the_members() -> None:
@@ -176,3 +212,87 @@ def test_a_learned_url_that_has_not_shown_its_cluster_is_not_asked_for_the_membe
     script = Script(lambda url: FINE, {B: members(C)})
     script.play(known.learn_members(1.0))
     assert script.asked == []
+
+
+def test_the_members_are_learned_again_after_30_seconds_and_sooner_after_a_failure() -> None:
+    def times_of_learning(reply: Reply, seconds: int) -> list[int]:
+        one, script, times = session(A), Script(lambda url: FINE, {A: reply}), []
+        for second in range(seconds):
+            script.time = 1000 + 1.01 * second
+            script.asked.clear()
+            script.play(one.ask(GET))
+            times += [second] * (len(script.asked) - 1)
+        return times
+
+    assert times_of_learning(answer({"members": [{"clientURLs": None}]}), 70) == [0, 30, 60]
+    for failure in (REFUSED, answer("<html>"), answer({"members": []}, cluster=""), answer({"members": []}, 503)):
+        assert times_of_learning(failure, 5) == [0, 2, 4]
+
+
+def test_a_member_that_gives_no_list_does_not_get_the_request() -> None:
+    script = Script(lambda url: FINE, {A: SILENT, B: SILENT})
+    script.play(session(A, B).ask(PUT))
+    assert sorted(url for url, _ in script.asked) == [A, B]
+
+
+@pytest.mark.parametrize(
+    ("proof", "stays"), [(SILENT, True), (answer({}, cluster="ffff"), False), (answer({}, 404), False)]
+)
+def test_a_learned_url_without_a_proof_gets_no_request_and_stays_only_if_it_gave_no_answer(
+    proof: Reply, stays: bool
+) -> None:
+    one = session(A, timeout=3.0)
+    script = Script(lambda url: REFUSED, {A: members(A, B), B: proof})
+    with pytest.raises(Unavailable):
+        script.play(one.ask(PUT))
+    assert script.urls == [A]
+    assert script.time < 1002, "time is left for other members"
+    assert [(known.url, known.failures) for known in one.endpoints.known] == [(A, 1), (B, 1)][: 1 + stays]
+
+
+def test_after_a_write_without_an_answer_the_next_member_is_asked_as_long_as_it_answers() -> None:
+    one = Session([A, B], None, None, 5.0, learns=False)
+    replies: Iterator[Reply] = iter([BROKEN])
+    script = Script(lambda url: next(replies, FINE))
+    with pytest.raises(UnknownOutcome):
+        script.play(one.ask(PUT))
+    for _ in range(2):
+        script.play(one.ask(PUT))
+        script.time += 60
+    first, second, third = script.urls
+    assert first != second == third
+
+
+def test_a_member_that_may_recover_is_asked_again_although_another_one_refuses() -> None:
+    replies: Iterator[Reply] = iter([SILENT, REFUSED, FINE])
+    assert Script(lambda url: next(replies)).play(session(A, B, timeout=5.0).ask(GET)) is FINE
+
+
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_a_stream_comes_from_the_first_member_that_starts_one(is_silent: bool) -> None:
+    one = Session([A, B], None, None, 5.0, learns=False)
+    unable, fine = stream(status=500), stream(status=400)
+    member = Dialogue(Slow(SILENT, 60) if is_silent else unable, REFUSED, REFUSED, fine, fine)
+    assert member.play(one.open(GET)) is fine
+    assert unable.is_open == is_silent
+    member.time += 60
+    member.play(one.open(GET))
+    assert member.urls[-1] == member.urls[-2]
+
+
+def test_the_search_for_a_stream_ends_with_the_timeout() -> None:
+    member = Dialogue(*[Slow(SILENT, 60)] * 2)
+    with pytest.raises(Unavailable, match="no answer in time"):
+        member.play(member.session.open(GET))
+    assert member.seconds == 5
+
+
+def test_a_user_may_have_no_password() -> None:
+    assert Session(A, "root", None, 1.0).credentials == "Authorization: Basic cm9vdDo=\r\n"
+    assert Session(A, None, "secret", 1.0).credentials == ""
+
+
+def test_a_refused_change_is_an_error_and_a_successful_one_needs_no_body() -> None:
+    with pytest.raises(EtcdError, match="invalid"):
+        Script(lambda url: answer({"message": "invalid"}, 400)).play(session(A).ask_json(PUT))
+    assert Script(lambda url: answer(None)).play(session(A).ask_json(PUT)) is None

@@ -37,6 +37,8 @@ def test_a_watch_after_any_node_of_an_event_begins_after_the_event() -> None:
 def test_null_is_an_empty_list() -> None:
     member = read_member({"id": "1", "name": "", "peerURLs": ["http://a"], "clientURLs": None})
     assert member == Member("1", "", ("http://a",), ())
+    assert read_member({"id": "1", "name": "", "peerURLs": None, "clientURLs": None}).peer_urls == ()
+    assert read_role({"role": "r", "permissions": {"kv": {"read": None, "write": None}}}).write == ()
     assert read_user({"user": "ann", "roles": None}) == User("ann", ())
     assert read_role({"role": "r", "permissions": {"kv": {"read": None, "write": ["/a"]}}}) == Role("r", (), ("/a",))
 

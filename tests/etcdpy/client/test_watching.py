@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import threading
 from collections.abc import Callable, Iterator
@@ -15,7 +16,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from etcdpy.client import Client, Event, Node, PermissionDenied, Resync, watching
+from etcdpy.client import Client, Event, Node, PermissionDenied, Resync, keys, watching
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.flow import Effect, Exchange, Flow, Open, Receive
 from etcdpy.client.http import Answer
@@ -23,8 +24,22 @@ from etcdpy.client.session import Session
 from etcdpy.client.watching import Watching
 from etcdpy.testing import Cluster
 from tests.conformance.wire import Wire
+from tests.etcdpy.client.dialogue import (
+    DENIED,
+    END,
+    GONE,
+    Dialogue,
+    Fields,
+    Lines,
+    Step,
+    directory,
+    file,
+    found,
+    refusal,
+    stream,
+)
 from tests.etcdpy.client.relay import Relay
-from tests.etcdpy.client.script import answer, node
+from tests.etcdpy.client.script import BROKEN, REFUSED, answer
 from tests.support.cluster import HOST, eventually
 
 T = TypeVar("T")
@@ -282,46 +297,191 @@ def test_an_invalid_index_is_refused(etcd: Client, after: Any) -> None:
         etcd.watch("/a", after=after)
 
 
-def after_refusal(code: int, *states: Answer) -> Event | Resync | None:
-    """A member refuses to begin a stream in the past. `states` are its answers to reads. None means no result."""
-    reads = iter(states)
-    flow = Watching(Session("http://a:2379", None, None, 5.0, learns=False), "/a", recursive=False, after=None).next()
-    refusal = Mock(answer=answer({}, 400))
-    lines = iter([json.dumps({"errorCode": code}).encode(), b""])
-    effect = next(flow)
-    try:
-        while not isinstance(effect, Receive) or effect.stream is refusal:
-            if isinstance(effect, Open):
-                effect = flow.send(refusal if "waitIndex" in effect.request.target else Mock(answer=answer({})))
-            else:
-                effect = flow.send(next(lines if isinstance(effect, Receive) else reads))
-    except StopIteration as end:
-        result: Event | Resync = end.value
-        return result
-    return None
+class Watched(Dialogue):
+    def __init__(self, *steps: Step, key: str = "/a", recursive: bool = False, after: int | None = None) -> None:
+        super().__init__(*steps)
+        self.watch = Watching(self.session, key, recursive=recursive, after=after)
+        self._streams = [step for step in steps if isinstance(step, Lines)]
+
+    def take(self, count: int = 1) -> list[int | str]:
+        """The index of each event, or a text for a Resync. All steps must be used, and no connection may be left."""
+        results = [self.play(self.watch.next()) for _ in range(count)]
+        self.watch.close()
+        assert not self.steps
+        assert not any(one.is_open for one in self._streams)
+        return [one.index if isinstance(one, Event) else f"resync {one.index}" for one in results]
+
+    @property
+    def beginnings(self) -> list[int]:
+        return [int(index) for line in self.requests for index in re.findall(r"waitIndex=(\d+)", line)]
 
 
-def state(value: str = "1", **fields: int) -> Answer:
-    return answer({"action": "get", "node": node("/a", value) | fields})
+def change(index: int, key: str = "/a", action: str = "set") -> Fields:
+    return {"action": action, "node": file(key, "1", modified=index)}
+
+
+def state(value: str = "1", index: int = 7, **fields: int) -> Answer:
+    return found(file("/a", value, **fields), index)
+
+
+def tree(value: str, index: int) -> Answer:
+    return found(directory("/a", directory("/a/b", file("/a/b/c", value))), index)
+
+
+def forgotten(present: Answer, *later: Fields | bytes | None) -> tuple[Step, ...]:
+    """The member refuses to begin a stream in the past. It starts one in the present, and answers a read."""
+    return stream(b'{"errorCode":', b"401}", END, status=400), stream(*later, index=present.store_index), present
 
 
 @pytest.mark.parametrize(
     ("before", "after", "has_changed"),
     [
         (state(), state(), False),
-        (state(ttl=9), state(ttl=9, modifiedIndex=6), False),
-        (state(), state(modifiedIndex=6), True),
+        (state(ttl=9), state(ttl=9, modified=6), False),
+        (state(), state(modified=6), True),
         (state(ttl=9), state("2", ttl=9), True),
-        (state(ttl=9), state(ttl=9, createdIndex=6), True),
-        (state(), answer({"errorCode": 100}, 404), True),
+        (state(ttl=9), state(ttl=9, created=6), True),
+        (state(), GONE, True),
+        (tree("1", 7), tree("2", 7), False),
     ],
 )
 def test_a_forgotten_history_is_a_resync_only_if_the_key_has_changed(
     before: Answer, after: Answer, has_changed: bool
 ) -> None:
-    assert isinstance(after_refusal(401, before, after), Resync) == has_changed
+    assert Watched(before, *forgotten(after, change(8))).take() == ["resync 7" if has_changed else 8]
 
 
-def test_another_refusal_ends_the_watch() -> None:
+@pytest.mark.parametrize("action", ["set", "delete", "expire", "compareAndDelete"])
+def test_a_forgotten_history_is_no_resync_if_the_key_is_as_the_last_event_left_it(action: str) -> None:
+    present = state(modified=8, index=2000) if action == "set" else refusal(100, index=2000)
+    member = Watched(stream(change(8, action=action), END), *forgotten(present, change(2001)), after=7)
+    assert member.take(2) == [8, 2001]
+
+
+def test_a_watch_of_a_directory_knows_its_keys_only_from_a_resync_until_the_next_event() -> None:
+    member = Watched(
+        GONE,
+        *forgotten(refusal(100, 1000), END),
+        *forgotten(tree("1", 2000), END),
+        *forgotten(tree("1", 3000), END),
+        *forgotten(tree("2", 4000), change(4001, "/a/b", "delete"), END),
+        *forgotten(refusal(100, 5000)),
+        recursive=True,
+    )
+    assert member.take(5) == ["resync 1000", "resync 2000", "resync 4000", 4001, "resync 5000"]
+    assert ["recursive=true" in line for line in member.requests] == [False] + [True] * 15
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        lambda: [stream({"errorCode": 110}, END, status=401)],
+        lambda: [stream({"errorCode": 110})],
+        lambda: [forgotten(GONE)[0], stream({"errorCode": 110}, END, status=401)],
+        lambda: [*forgotten(DENIED)],
+        lambda: [stream(None), DENIED],
+    ],
+)
+def test_another_refusal_ends_the_watch(steps: Callable[[], list[Step]]) -> None:
+    member = Watched(*steps(), after=7)
     with pytest.raises(PermissionDenied):
-        after_refusal(110, state(), state())
+        member.take()
+    member.take(0)
+
+
+def test_a_watch_asks_again_after_a_pause_and_begins_after_the_last_event_that_it_saw() -> None:
+    first, second = stream(change(1), change(2, "/ab"), BROKEN, index=0), stream(change(1), change(2), change(9))
+    member = Watched(REFUSED, first, second, key="a/", after=0)
+    assert member.take(2) == [1, 9]
+    assert (member.beginnings, member.seconds) == ([1, 1, 3], 0.5)
+
+
+@pytest.mark.parametrize("key", ["/", "/a/"])
+def test_a_slash_at_the_end_hides_no_events(key: str) -> None:
+    assert Watched(stream(change(8, "/a/b")), key=key, recursive=True, after=7).take() == [8]
+
+
+@pytest.mark.parametrize(("end", "second", "has_bug"), [(None, 7, True), (None, 8, False), (END, 7, False)])
+def test_a_server_that_stalls_after_an_old_event_gets_a_request_for_each_event(
+    end: bytes | None, second: int, has_bug: bool
+) -> None:
+    member = Watched(
+        stream(change(6), end),
+        stream(change(second), END),
+        stream(change(9), END, index=9),
+        stream(change(10), index=9),
+        after=5,
+    )
+    assert member.take(4) == [6, second, 9, 10]
+    assert ["stream=true" in line for line in member.requests] == [True, True, not has_bug, not has_bug]
+    assert member.seconds <= 0.1
+
+
+def test_a_member_that_lags_behind_is_no_resync() -> None:
+    assert Watched(state(index=20), stream(change(21), index=10), state(index=20)).take() == [21]
+
+
+@pytest.mark.parametrize(
+    ("before", "results"),
+    [
+        (lambda: [state(index=20)], []),
+        (lambda: [state(), stream(change(20), END)], [20]),
+        (lambda: [state(), *forgotten(state(index=20), END)], ["resync 20"]),
+    ],
+)
+def test_a_watch_counts_from_the_beginning_again_with_a_cluster_that_has_lost_its_data(
+    before: Callable[[], list[Step]], results: list[int | str]
+) -> None:
+    member = Watched(*before(), stream(index=10), tree("1", 10), stream(change(11), index=10), recursive=True)
+    assert member.take(len(results) + 2) == [*results, "resync 10", 11]
+    assert "recursive=true" in member.requests[-2]
+
+
+def test_a_silent_stream_is_replaced_at_the_same_index() -> None:
+    member = Watched(stream(None), state(index=9), stream(None, index=9), REFUSED, stream(change(8), index=9), after=7)
+    assert member.take() == [8]
+    assert member.beginnings == [8, 8, 8]
+
+
+def test_a_silent_stream_that_still_works_stays_if_the_history_is_too_short_for_a_new_one() -> None:
+    old = stream(None, change(8), change(9))
+    assert Watched(state(), old, state(index=2000), *forgotten(state("2", 2000))).take(2) == [8, 9]
+
+
+def test_a_dead_stream_and_a_forgotten_history_are_one_resync() -> None:
+    present = state("2", 2000)
+    steps = state(), stream(None, None), present, *forgotten(present, END), *forgotten(state("2", 4000), change(4001))
+    assert Watched(*steps).take(2) == ["resync 2000", 4001]
+
+
+def test_a_quiet_watch_reads_its_whole_directory_once_before_the_history_is_too_short() -> None:
+    member = Watched(
+        stream(None),
+        *(tree("1", 100), stream(None, index=100)),
+        *(tree("1", 500), tree("1", 500), stream(None, index=500)),
+        *(tree("1", 900), stream(END, index=900)),
+        *forgotten(tree("1", 2000), change(2001)),
+        recursive=True,
+        after=7,
+    )
+    assert member.take() == [2001]
+    reads = ["recursive=true" in line for line in member.requests if "quorum" in line]
+    assert reads == [False, False, True, False, True]
+
+
+def test_a_restart_with_the_read_of_the_caller_forgets_the_stream_and_the_keys() -> None:
+    member = Watched(stream(change(8)), stream(END), state("2", 9), *forgotten(state(modified=8, index=2000)), after=7)
+    member.play(member.watch.next())
+    member.play(member.watch.restart(keys.get(member.session, "/other", quorum=True)))
+    assert member.take() == ["resync 2000"]
+    assert (member.requests[2], member.beginnings) == ("GET /other?quorum=true", [8, 10])
+
+
+@pytest.mark.parametrize("steps", [lambda: [stream(None)], lambda: forgotten(GONE)[:2]])
+def test_a_watch_that_is_interrupted_during_a_read_closes_its_stream(steps: Callable[[], list[Step]]) -> None:
+    member = Watched(*steps(), Mock(side_effect=KeyboardInterrupt), after=7)
+    flow = member.watch.next()
+    with pytest.raises(KeyboardInterrupt):
+        member.play(flow)
+    flow.close()
+    member.take(0)

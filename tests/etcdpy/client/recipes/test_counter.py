@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from contextlib import nullcontext
 
 import pytest
 
-from etcdpy.client import Client, UnknownOutcome
+from etcdpy.client import Client, Unavailable, UnknownOutcome
 from etcdpy.client.recipes import counter
 from etcdpy.client.session import Session
+from tests.etcdpy.client.dialogue import (
+    CHANGED,
+    EXISTS,
+    GONE,
+    Dialogue,
+    file,
+    found,
+)
 from tests.etcdpy.client.relay import Relay
-from tests.etcdpy.client.script import BROKEN, REFUSED, Reply, Script, answer, node
+from tests.etcdpy.client.script import BROKEN, REFUSED, Reply
 from tests.etcdpy.client.threads import at_once
 
 
@@ -35,19 +42,13 @@ def test_an_addition_after_a_lost_answer(etcd: Client, unreliable: Client, relay
     assert etcd.counter("/sum").value() == 4
 
 
-def test_an_addition_in_doubt_is_never_said_to_have_no_effect() -> None:
-    present = answer({"action": "get", "node": node("/sum", "1")})
-    replies: Iterator[Reply] = iter([present, BROKEN, present])
-    flow = counter.Counter(Session(["http://a:2379"], None, None, 0.1), "/sum").add(1)
-    with pytest.raises(UnknownOutcome):
-        Script(lambda url: next(replies, REFUSED)).play(flow)
-
-
 def test_an_invalid_counter_is_named_in_the_error(etcd: Client) -> None:
     etcd.set("/text", "hello")
     with pytest.raises(ValueError, match="hello"):
         etcd.counter("/text").add()
     assert etcd.get("/text").value == "hello"
+    with pytest.raises(ValueError, match="no counter"):
+        etcd.counter("/").add()
 
 
 @pytest.mark.parametrize("n", [True, 1.5])
@@ -56,13 +57,47 @@ def test_only_whole_numbers_are_added(n: int) -> None:
         next(counter.Counter(Session(["http://a:2379"], None, None, 5.0), "/sum").add(n))
 
 
+def holds(*words: str) -> Reply:
+    return found(file("/sum", " ".join(words)))
+
+
+def add_one(member: Dialogue) -> object:
+    return member.play(counter.Counter(member.session, "/sum").add(1))
+
+
+@pytest.mark.parametrize("earlier", [[], ["older=0", "old=1"]])
 @pytest.mark.parametrize(("others", "is_known"), [(counter.MARKS - 1, True), (counter.MARKS, False)])
-def test_an_addition_in_doubt_is_repeated_only_if_it_surely_had_no_effect(others: int, is_known: bool) -> None:
-    marks = ["old=1", *(f"other{n}=1" for n in range(others))][-counter.MARKS :]
-    before, after = (
-        answer({"action": "get", "node": node("/sum", text)}) for text in ("1 old=1", "7 " + " ".join(marks))
-    )
-    replies: Iterator[Reply] = iter([before, BROKEN, after, after])
-    flow = counter.Counter(Session(["http://a:2379"], None, None, 5.0), "/sum").add(1)
+def test_an_addition_in_doubt_is_repeated_only_if_it_surely_had_no_effect(
+    earlier: list[str], others: int, is_known: bool
+) -> None:
+    after = holds("7", *[*earlier, *(f"other{n}=1" for n in range(others))][-counter.MARKS :])
     with nullcontext() if is_known else pytest.raises(UnknownOutcome, match="too many others"):
-        assert Script(lambda url: next(replies)).play(flow) == 8
+        assert add_one(Dialogue(holds("1", *earlier), BROKEN, after, after)) == 8
+
+
+@pytest.mark.parametrize("reads", [0, 1])
+def test_without_a_member_an_addition_had_no_effect_unless_an_answer_was_lost(reads: int) -> None:
+    away = [holds("1")] * reads + [REFUSED]
+    with pytest.raises(Unavailable):
+        add_one(Dialogue(*away))
+    with pytest.raises(UnknownOutcome, match="refused"):
+        add_one(Dialogue(holds("1"), BROKEN, *away))
+
+
+def test_after_a_lost_answer_the_result_is_the_sum_after_the_own_addition() -> None:
+    member: Dialogue = Dialogue(holds("1"), BROKEN, lambda: holds("9", member.written[0].split()[1], "later=9"))
+    assert add_one(member) == 2
+
+
+def test_an_addition_begins_again_if_another_client_was_faster() -> None:
+    member = Dialogue(GONE, EXISTS, holds("1"), GONE, holds("2"), CHANGED, holds("3"), holds("4"))
+    assert add_one(member) == 4
+    assert [line.rpartition("&")[2] for line in member.requests[1::2]] == ["prevExist=false", *["prevIndex=5"] * 3]
+
+
+def test_the_key_keeps_the_newest_marks() -> None:
+    marks = [f"mark{n}={n}" for n in range(counter.MARKS)]
+    member = Dialogue(holds("70", *marks), holds("71"))
+    add_one(member)
+    total, *kept, own = member.written[0].split()
+    assert (total, kept, own[-3:]) == ("71", marks[1:], "=71")

@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+
 import pytest
 
 from etcdpy.client import Client, LeaseLost
 from etcdpy.client.flow import Flow, Sleep
 from etcdpy.client.recipes.lease import Lease
 from etcdpy.client.session import Session
+from tests.etcdpy.client.dialogue import (
+    CHANGED,
+    DENIED,
+    GONE,
+    Dialogue,
+    Slow,
+)
 from tests.etcdpy.client.script import BROKEN, REFUSED, Reply, Script, answer, node
 
 WRITTEN = answer({"action": "set", "node": node("/a", "1")})
-GONE = answer({"errorCode": 100}, 404)
 
 
 def test_a_lock_that_was_deleted_is_lost_at_once(etcd: Client) -> None:
@@ -74,15 +82,61 @@ def test_a_failed_refresh_is_repeated_soon() -> None:
     assert 10.3 < Owner().keep(REFUSED, BROKEN) < 11
 
 
-def test_a_key_that_is_gone_after_a_lost_answer_to_its_removal_was_not_lost() -> None:
+@pytest.mark.parametrize(
+    ("replies", "was_lost"),
+    [
+        ([WRITTEN, BROKEN, GONE], False),
+        ([WRITTEN, BROKEN, REFUSED, GONE], False),
+        ([REFUSED, GONE], True),
+        ([WRITTEN, CHANGED, WRITTEN, WRITTEN], False),
+        ([DENIED], False),
+    ],
+)
+def test_a_key_that_is_gone_at_the_end_was_lost_unless_the_own_removal_got_no_answer(
+    replies: list[Reply], was_lost: bool
+) -> None:
     owner = Owner()
-    owner.replies = [WRITTEN, BROKEN, GONE]
-    owner.script.play(owner.lease.end())
+    owner.replies = [*replies]
+    with pytest.raises(LeaseLost, match="/a") if was_lost else nullcontext():
+        owner.script.play(owner.lease.end())
+    assert len(owner.script.asked) == 1 + len(replies)
     assert (owner.replies, owner.is_held_after(0)) == ([], False)
 
 
-def test_the_end_waits_for_no_absent_cluster() -> None:
-    script = Script(lambda url: REFUSED)
-    begin = script.time
-    script.play(Owner().lease.end())
-    assert script.time - begin == pytest.approx(5, abs=0.5)
+@pytest.mark.parametrize(("ttl", "seconds"), [(30, 5), (2, 2)])
+def test_the_end_waits_for_an_absent_cluster_until_the_timeout_or_the_ttl_ends(ttl: int, seconds: int) -> None:
+    member = Dialogue(WRITTEN, *[REFUSED] * 30)
+    lease = Lease(member.session, "/a", "1", ttl)
+    member.play(lease.begin())
+    member.play(lease.end())
+    assert member.seconds == pytest.approx(seconds, abs=0.5)
+
+
+def test_the_ttl_begins_when_a_refresh_is_sent_and_not_when_it_is_answered() -> None:
+    def ask_at_the_end() -> Reply:
+        for seconds in (19.9, 0.2):  # the refresh before this one was sent 10 s ago
+            member.time += seconds
+            held.append(lease.held)
+        return GONE
+
+    held: list[bool] = []
+    member = Dialogue(WRITTEN, Slow(WRITTEN, 4), ask_at_the_end)
+    lease = Lease(member.session, "/a", "1", ttl=30)
+    member.play(lease.begin())
+    member.play(lease.keep())
+    assert held == [True, False]
+
+
+def test_a_key_that_is_known_to_be_lost_is_left_alone() -> None:
+    member = Dialogue(WRITTEN, DENIED)
+    lease = Lease(member.session, "/a", "1", ttl=30)
+    member.play(lease.begin())
+    assert member.at(11, lambda: lease.held)
+    member.play(lease.keep())
+    with pytest.raises(LeaseLost):
+        member.play(lease.end())
+
+
+def test_an_invalid_ttl_is_refused_before_the_first_request() -> None:
+    with pytest.raises(ValueError, match="ttl 0"):
+        Lease(Dialogue().session, "/a", "1", ttl=0)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import signal
+import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -16,8 +18,19 @@ from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.flow import Exchange
 from etcdpy.client.recipes.lock import Lock
 from etcdpy.client.session import Session
+from tests.etcdpy.client.dialogue import (
+    END,
+    GONE,
+    Dialogue,
+    Slow,
+    Step,
+    directory,
+    file,
+    found,
+    stream,
+)
 from tests.etcdpy.client.relay import Relay
-from tests.etcdpy.client.script import REFUSED, SILENT, Reply, Script, answer
+from tests.etcdpy.client.script import BROKEN, REFUSED, SILENT, Reply, Script, answer
 from tests.etcdpy.client.threads import at_once
 from tests.support.cluster import eventually
 
@@ -48,7 +61,9 @@ def test_waiting_has_an_end(etcd: Client) -> None:
         for wait in (0, 0.3):
             with pytest.raises(TimeoutError, match="/locks/a"), etcd.lock("/locks/a", ttl=10, wait=wait):
                 pass
-        assert [node.created_index for node in etcd.ls("/locks/a")] == [lock.token]
+        (entry,) = etcd.ls("/locks/a")
+        assert entry.created_index == lock.token
+        assert (entry.value or "").startswith(f"{socket.gethostname()}/{os.getpid()} ")
 
 
 def test_waiting_has_an_end_while_no_member_answers() -> None:
@@ -150,3 +165,106 @@ def test_a_waiting_client_without_its_entry_queues_again_and_holds_the_lock(etcd
             etcd.delete(removed.key)
             eventually(lambda: len(etcd.ls("/locks/again")) == 2, "new second entry")
         assert waiting.result(20)
+
+
+class Contender(Dialogue):
+    """A lock with a TTL of 6 s, in simulated time."""
+
+    def __init__(self, wait: float | None = None) -> None:
+        super().__init__()
+        self.lock = Lock(self.session, "/l", "name", 6, wait)
+
+    def line(self, *others: int, own: tuple[int, ...] = ()) -> Callable[[], Reply]:
+        """A listing of these entries. The oldest ones were refreshed last."""
+
+        def listing() -> Reply:
+            entries = [file(f"/l/{n}", self.written[0] if n in own else "name other", n, 99 - n) for n in others + own]
+            return found(directory("/l", directory("/l/inner"), *entries), index=100)
+
+        return listing
+
+    def begin(self, *steps: Step) -> None:
+        self.steps += steps
+        self.play(self.lock.begin())
+        assert not self.steps
+
+    def end(self, *steps: Step) -> list[str]:
+        """Returns the removals."""
+        self.steps += steps
+        self.play(self.lock.end())
+        assert not self.steps
+        return [line for line in self.requests if line.startswith("DELETE")]
+
+
+def entry(number: int) -> Reply:
+    return found(file(f"/l/{number}", ""))
+
+
+def test_a_waiting_client_watches_the_entry_before_its_own_and_refreshes_its_own() -> None:
+    client = Contender()
+    line, watches = client.line(1, 2, 4, own=(3,)), [stream(END), stream(None)]
+    client.begin(entry(3), line, watches[0], line, watches[1], entry(3), client.line(4, own=(3,)))
+    assert client.requests[0].endswith("&ttl=6")
+    assert client.requests[2] == "GET /l/2?wait=true&waitIndex=101"
+    assert client.requests[5] == "PUT /l/3 refresh=true&ttl=6&prevExist=true"
+    assert (client.seconds, client.lock.token, client.lock.key) == (2, 3, "/l/3")
+    assert not any(watch.is_open for watch in watches)
+    assert client.end(entry(3)) == ["DELETE /l/3"]
+
+
+def test_an_entry_that_arrives_after_its_repetition_is_removed_too() -> None:
+    client = Contender()
+    client.begin(BROKEN, GONE, entry(2), client.line(own=(2,)))
+    assert client.end(client.line(3, own=(2, 4, 5)), GONE, entry(5), entry(2)) == [f"DELETE /l/{n}" for n in (4, 5, 2)]
+
+
+def test_of_two_own_entries_the_older_one_counts() -> None:
+    client = Contender()
+    line = client.line(2, own=(3, 1))
+    client.begin(BROKEN, GONE, entry(3), line)
+    assert client.lock.token == 1
+    assert client.end(line, entry(3), entry(1)) == ["DELETE /l/3", "DELETE /l/1"]
+
+
+def test_the_ttl_of_an_entry_begins_when_it_is_sent() -> None:
+    client = Contender()
+    client.begin(Slow(entry(1), 4), client.line(own=(1,)))
+    assert [client.at(seconds, lambda: client.lock.held) for seconds in (5.9, 6.1)] == [True, False]
+
+
+def test_an_entry_that_may_have_expired_is_refreshed_before_the_lock_is_held() -> None:
+    client = Contender()
+    line = client.line(own=(1,))
+
+    def slow() -> Slow:
+        return Slow(line(), 3)
+
+    client.begin(Slow(entry(1), 4), slow, Slow(SILENT, 60), slow, entry(1), line)
+    assert client.seconds == 12, "a refresh waits for a third of the TTL"
+    assert client.at(17.9, lambda: client.lock.held)
+
+
+def test_a_waiting_client_asks_an_absent_cluster_again_after_a_pause() -> None:
+    client = Contender(wait=1)
+    client.begin(entry(1), REFUSED, REFUSED, client.line(own=(1,)))
+    assert client.seconds == 0.4
+
+
+def test_waiting_ends_in_time_even_if_the_entry_can_not_be_removed() -> None:
+    client = Contender(wait=1)
+    line = client.line(1, own=(2,))
+    with pytest.raises(TimeoutError, match="held by 'name other'"):
+        client.begin(entry(2), line, stream(None), line, REFUSED)
+    assert client.seconds == 1
+
+
+def test_waiting_has_an_end_while_no_entry_arrives() -> None:
+    with pytest.raises(TimeoutError, match="accepted no entry"):
+        Contender(wait=0).begin(BROKEN, GONE)
+
+
+def test_a_short_wait_leaves_a_request_one_second_and_a_long_one_the_timeout() -> None:
+    for wait, seconds in ((0, 1), (3, 3), (None, 5)):
+        client = Contender(wait)
+        client.begin(Slow(BROKEN, 60), client.line(own=(1,)))
+        assert client.seconds == seconds

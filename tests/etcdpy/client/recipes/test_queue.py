@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import threading
 from collections.abc import Iterator
 
@@ -10,6 +11,18 @@ import pytest
 from etcdpy.client import Client, Unavailable, UnknownOutcome
 from etcdpy.client.recipes import queue
 from etcdpy.client.session import Session
+from tests.etcdpy.client.dialogue import (
+    CHANGED,
+    END,
+    GONE,
+    Dialogue,
+    Step,
+    directory,
+    file,
+    found,
+    refusal,
+    stream,
+)
 from tests.etcdpy.client.relay import Relay
 from tests.etcdpy.client.script import BROKEN, REFUSED, Reply, Script, answer, node
 from tests.etcdpy.client.threads import at_once
@@ -44,14 +57,6 @@ def test_a_queue_after_lost_answers(etcd: Client, unreliable: Client, relay: Rel
         queue.get(wait=0)
 
 
-def test_a_taken_value_in_doubt_is_never_said_to_be_there() -> None:
-    entries = answer({"action": "get", "node": {"key": "/jobs", "dir": True, "nodes": [node("/jobs/1", "mark a")]}})
-    replies: Iterator[Reply] = iter([entries, BROKEN])
-    flow = queue.Queue(Session(["http://a:2379"], None, None, 0.1), "/jobs").get(None)
-    with pytest.raises(UnknownOutcome):
-        Script(lambda url: next(replies, REFUSED)).play(flow)
-
-
 @pytest.mark.parametrize("to_the_read", [REFUSED, answer({"errorCode": 110, "message": "denied"}, status=401)])
 def test_a_put_value_in_doubt_is_never_said_to_have_no_effect(to_the_read: Reply) -> None:
     replies: Iterator[Reply] = iter([BROKEN])
@@ -68,3 +73,62 @@ def test_a_value_that_surely_was_not_taken_is_still_the_next_one() -> None:
     with pytest.raises(Unavailable):
         Script(lambda url: next(replies, REFUSED)).play(jobs.get(None))
     assert Script(lambda url: entries).play(jobs.get(None)) == "a"
+
+
+JOBS = found(directory("/jobs", file("/jobs/1", "mark a b")))
+TAKEN = found(file("/jobs/1", "mark taken by another"))
+
+
+def take(member: Dialogue, wait: float | None = 0) -> object:
+    return member.play(queue.Queue(member.session, "/jobs").get(wait))
+
+
+def test_the_oldest_free_entry_is_taken_and_keeps_its_mark_for_a_while() -> None:
+    entries = [file("/jobs/10", "new c", 10), file("/jobs/9", "old a b", 9, 11), file("/jobs/8", "taken", 8, ttl=0)]
+    member = Dialogue(found(directory("/jobs", directory("/jobs/inner"), *entries)), TAKEN)
+    assert take(member) == "a b"
+    assert re.fullmatch(r"PUT /jobs/9 value=old\+taken\+by\+\w+&ttl=30&prevIndex=11", member.requests[1])
+
+
+@pytest.mark.parametrize("taking", [(CHANGED, TAKEN), (GONE, GONE), (BROKEN, CHANGED, TAKEN)])
+def test_a_value_that_another_client_has_taken_is_not_returned(taking: tuple[Reply, ...]) -> None:
+    with pytest.raises(TimeoutError):
+        take(Dialogue(JOBS, *taking, GONE))
+
+
+def test_a_reader_without_an_answer_recognizes_its_own_mark_when_the_cluster_is_back() -> None:
+    member: Dialogue = Dialogue(JOBS, BROKEN, REFUSED, CHANGED, lambda: found(file("/jobs/1", member.written[0])))
+    assert take(member) == "a b"
+
+
+def test_a_reader_in_doubt_gives_up_before_its_mark_expires() -> None:
+    member = Dialogue(JOBS, BROKEN, *[REFUSED] * 100)
+    with pytest.raises(UnknownOutcome, match="/jobs/1"):
+        take(member)
+    assert 10 < member.seconds < queue.TAKEN_SECONDS - member.session.timeout
+
+
+def test_a_reader_waits_for_the_first_change_after_its_listing() -> None:
+    member = Dialogue(refusal(100, index=20), stream(END), found(directory("/jobs"), index=30), stream(None), GONE)
+    with pytest.raises(TimeoutError):
+        take(member, wait=3)
+    assert member.requests[1::2] == [f"GET /jobs?wait=true&waitIndex={index}&recursive=true" for index in (21, 31)]
+    assert member.seconds == 3
+
+
+@pytest.mark.parametrize("failure", [REFUSED, stream(BROKEN), stream(None)])
+def test_a_reader_whose_watch_fails_reads_again_after_a_pause(failure: Step) -> None:
+    member = Dialogue(GONE, failure, JOBS, TAKEN)
+    assert take(member, wait=None) == "a b"
+    assert 0 < member.seconds <= 15
+
+
+def test_a_writer_without_an_answer_looks_for_its_mark_and_not_for_its_value() -> None:
+    member = Dialogue(BROKEN, JOBS)
+    with pytest.raises(UnknownOutcome):
+        member.play(queue.Queue(member.session, "/jobs").put("a b"))
+
+
+def test_only_text_is_put() -> None:
+    with pytest.raises(TypeError, match="value 5"):
+        next(queue.Queue(Dialogue().session, "/jobs").put(5))  # type: ignore[arg-type]
