@@ -38,6 +38,7 @@ class Process:
         """Starts the program unless it is running, and returns at once."""
         if self.is_running:
             return
+        self.kill()  # if it has ended by itself, the reaper must forget its id
         with self.log.open("ab") as log:
             self._process = self._launch(log)
         reaper().process_began(self.pid)
@@ -57,7 +58,7 @@ class Process:
             process.send_signal(number)
             process.send_signal(signal.SIGCONT)  # a paused process would not hear of SIGTERM
             process.wait()
-            reaper().process_ended(process.pid)
+        reaper().process_ended(process.pid)
         return process.returncode
 
     @property

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
 
 import pytest
 
 from etcdpy.client import Client, Unavailable
 from etcdpy.testing import Cluster
-from etcdpy.testing.cluster import logs_of_failures
+from etcdpy.testing.cluster import Member, eventually, logs_of_failures, running
+from tests.etcdpy.client.listener import SILENCE, Listener
+from tests.support.canned import Reply, canned
 
 
 @pytest.fixture(scope="module")
@@ -40,15 +45,24 @@ def test_a_paused_member_does_not_answer_until_it_goes_on(cluster: Cluster) -> N
 
 
 def test_a_cluster_with_tls() -> None:
+    async def read(cluster: Cluster) -> None:
+        async with cluster.async_client(timeout=60) as etcd:
+            assert ((await etcd.get("/a")).value, etcd.session.timeout) == ("1", 60)
+
     with Cluster(tls=True) as cluster, cluster.client() as etcd:
         assert cluster.endpoints[0].startswith("https://")
         assert cluster.ca is not None
         etcd.set("/a", "1")
+        asyncio.run(read(cluster))
+        peer = Member("peer", cluster.directory, cluster.members[0].peer_url, "", cluster.ca)
+        assert peer.ask("/version") is None, "only members have a certificate for this port"
 
 
 def test_a_member_that_can_not_start_shows_why() -> None:
-    with pytest.raises(RuntimeError, match="nonsense"), Cluster(flags=["--nonsense=1"]):
+    cluster = Cluster(flags=["--nonsense=1"])
+    with pytest.raises(RuntimeError, match="nonsense"), cluster:
         pass
+    assert not cluster.directory.exists()
     name, log = logs_of_failures.pop()  # pytest would show it if this test failed
     assert name == "m1"
     assert "nonsense" in log
@@ -60,13 +74,84 @@ def test_a_cluster_without_members(members: int) -> None:
         Cluster(members)
 
 
-def test_a_paused_member_can_be_stopped_cleanly() -> None:
+def test_a_paused_member_can_be_stopped_cleanly_and_a_running_one_restarted() -> None:
     with Cluster() as cluster:
-        cluster.members[0].pause()
-        assert cluster.members[0].stop() == 0
+        (member,) = cluster.members
+        first = member.pid
+        member.restart()
+        assert member.pid != first
+        member.pause()
+        assert member.stop() == 0
 
 
 def test_nothing_is_left_after_the_block() -> None:
     with Cluster() as cluster:
-        pass
+        assert cluster in running
+    assert cluster not in running
     assert (cluster.members[0].is_running, cluster.directory.exists()) == (False, False)
+
+
+def test_a_client_knows_all_members_and_takes_options(cluster: Cluster) -> None:
+    with cluster.client(timeout=7) as etcd:
+        assert {one.url for one in etcd.session.endpoints.known} == {member.endpoint for member in cluster.members}
+        assert etcd.session.timeout == 7
+
+
+def test_own_flags_come_after_the_short_times_so_that_they_count() -> None:
+    cluster = Cluster(flags=["--election-timeout=900"])
+    cluster.__exit__()
+    timeouts = [flag for flag in cluster.members[0].command if flag.startswith("--election-timeout")]
+    assert timeouts == ["--election-timeout=500", "--election-timeout=900"]
+
+
+class Voter(Member):
+    """It has no process. `leaders` are its next answers, and it has ended if they are None."""
+
+    leaders: Iterator[str] | None = None
+
+    @property
+    def is_running(self) -> bool:
+        return self.leaders is not None
+
+    def ask(self, path: str) -> Any:
+        assert self.leaders is not None
+        return (name := next(self.leaders).strip("-")) and {"name": name}
+
+
+@pytest.mark.parametrize(
+    "answers",
+    [
+        ["m1 m2", "m1 m2", "m3 m2", "- m1"],  # half of the members are no majority
+        ["m4 m2", "m4 m2", "m4 m2", None],  # the others don't know yet that their leader has ended
+    ],
+)
+def test_the_leader_is_a_running_member_that_a_majority_names(answers: list[str | None]) -> None:
+    cluster = Cluster(len(answers))
+    cluster.__exit__()
+    voters = [Voter(member.name, cluster.directory, "", "", None) for member in cluster.members]
+    for voter, names in zip(voters, answers, strict=True):
+        voter.leaders = None if names is None else iter(names.split())
+    cluster.members = tuple(voters)
+    assert cluster.leader.name == "m2"
+
+
+def test_a_member_is_healthy_only_when_it_answers_its_health_check(tmp_path: Path) -> None:
+    with canned(Reply({"health": "false"}, 503), Reply({"health": "true"})) as server:
+        member = Member("m1", tmp_path, server.url, "", None)
+        member.command = ["sleep", "1000"]
+        member.start()
+        member.wait_until_healthy()
+        member.kill()
+    assert [one.line for one in server.received[:2]] == ["GET /health"] * 2
+
+
+@pytest.mark.parametrize("reply", [SILENCE, b"SSH-2.0-OpenSSH\r\n"])
+def test_silence_and_nonsense_are_no_answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, reply: bytes) -> None:
+    monkeypatch.setattr("etcdpy.testing.cluster.ANSWER_SECONDS", 0.05)
+    with Listener(reply) as server:
+        assert Member("m1", tmp_path, server.url, "", None).ask("/health") is None
+
+
+def test_waiting_has_an_end() -> None:
+    with pytest.raises(TimeoutError, match="no leader within 0 s"):
+        eventually(lambda: None, "leader", 0)

@@ -17,7 +17,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from etcdpy.testing.network import Link, between, bridge, ring
+from etcdpy.testing.network import Link, between, bridge, open_network, ring
 from etcdpy.testing.toxiproxy import Proxy, Toxiproxy
 from tests.support.cluster import DEADLINE_SECONDS, HOST, Cluster, Member, eventually
 
@@ -208,8 +208,10 @@ def test_own_toxics_stay_until_the_cluster_heals(cluster: Cluster) -> None:
         async with Toxiproxy(cluster.network.url) as toxiproxy:
             link = (await toxiproxy.proxies())["m1-m2"]
             own = await link.add("latency", latency=1)
+            cluster.slow(20)
             cluster.slow(10)
-            assert len(await link.toxics()) == 3
+            assert sorted(toxic.attributes["latency"] for toxic in await link.toxics()) == [1, 10, 10]
+            cluster.slow(0)
             cluster.partition()
             assert await link.toxics() == [own]
             cluster.heal()
@@ -232,6 +234,8 @@ def test_a_ring_with_tls(needs_toxiproxy: None) -> None:
 
 def test_which_links_are_cut() -> None:
     assert between(["a"], ["b", "c"]) == {("a", "b"), ("b", "a"), ("a", "c"), ("c", "a")}
+    with pytest.raises(ValueError, match="a bridge of 2"):
+        bridge("ab")
     assert bridge("abc") == between("a", "c")
     assert bridge("abcd") == between("ab", "d")
     assert bridge("abcde") == between("ab", "de")
@@ -267,6 +271,13 @@ def test_without_toxiproxy_the_error_says_how_to_get_it(monkeypatch: pytest.Monk
     with pytest.raises(FileNotFoundError, match=r"go install github\.com/Shopify/toxiproxy"):
         Cluster(toxiproxy=True)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_toxiproxy_that_can_not_start_shows_why(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    (tmp_path / "toxiproxy-server").symlink_to("/bin/sleep")
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    with pytest.raises(RuntimeError, match=r"toxiproxy has ended:\n."), open_network(tmp_path, {}):
+        pass
 
 
 SCRIPT = """

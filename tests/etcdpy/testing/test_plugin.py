@@ -10,6 +10,12 @@ import pytest
 TESTS = """
 from etcdpy.testing import Cluster
 
+def test_fails_with_a_cluster():
+    with Cluster() as cluster:
+        cluster.members[0].kill()
+        cluster.members[0].log.write_text(" ".join(f"line{n}" for n in range(10_000)))
+        raise AssertionError("on purpose")
+
 def test_fails_with_the_fixture(etcd):
     assert etcd.ls() == []
     etcd.set("/_hidden", "1")
@@ -24,10 +30,6 @@ def test_second_has_an_empty_store(etcd):
         assert type(error).__name__ == "KeyNotFound"
     else:
         assert False
-
-def test_fails_with_a_cluster():
-    with Cluster():
-        raise AssertionError("on purpose")
 """
 
 
@@ -40,7 +42,7 @@ def report(tmp_path_factory: pytest.TempPathFactory) -> str:
         (directory / name / "__init__.py").write_text("raise RuntimeError('this is the user\\'s')")
     (directory / "test_mine.py").write_text(TESTS)
     unused = [f"-pno:{plugin}" for plugin in ("cacheprovider", "hypothesispytest", "xdist")]
-    command = [sys.executable, "-P", "-m", "pytest", "-rp", "--tb=short", *unused]
+    command = [sys.executable, "-P", "-m", "pytest", "-rpP", "--tb=short", *unused]
     return subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, text=True, timeout=100).stdout
 
 
@@ -51,4 +53,5 @@ def test_each_test_has_an_empty_store(report: str) -> None:
 
 def test_a_failed_test_shows_the_members_logs(report: str) -> None:
     assert "2 failed, 1 passed" in report
-    assert report.count("member started") == 2
+    assert report.count("member started") == 1
+    assert (report.count("line0"), report.count("line9999")) == (0, 1), "only the end of a long log"

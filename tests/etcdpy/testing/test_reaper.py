@@ -7,11 +7,14 @@ import signal
 import subprocess
 import sys
 import threading
+from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from etcdpy.testing.cluster import eventually
+from etcdpy.testing.cluster import Cluster, eventually
+from etcdpy.testing.process import Process
 from etcdpy.testing.reaper import Reaper
 
 HANGING = """
@@ -62,3 +65,47 @@ def test_threads_can_start_and_end_members_at_the_same_time() -> None:
     sys.setswitchinterval(before)
     reaper._end()
     assert reaper._process.returncode == 0
+
+
+@pytest.fixture
+def own_reaper(monkeypatch: pytest.MonkeyPatch) -> Reaper:
+    """The test ends it."""
+    reaper = Reaper()
+    for module in ("cluster", "process"):
+        monkeypatch.setattr(f"etcdpy.testing.{module}.reaper", lambda: reaper)
+    return reaper
+
+
+@pytest.mark.plain
+def test_a_new_folder_with_the_name_of_a_removed_one_stays(own_reaper: Reaper, tmp_path: Path) -> None:
+    cluster = Cluster()
+    cluster.__exit__()
+    cluster.directory.mkdir()
+    (left := tmp_path / "left behind").mkdir()
+    own_reaper.process_began(2**22 + 1)  # no process has this id
+    own_reaper.folder_made(tmp_path / "never made")
+    own_reaper.folder_made(left)
+    own_reaper._end()
+    cluster.directory.rmdir()
+    assert not left.exists()
+
+
+@pytest.mark.plain
+@pytest.mark.parametrize(("exit_code", "then"), [(None, Process.kill), (1, Process.kill), (1, Process.start)])
+def test_another_program_that_got_the_id_of_an_ended_member_is_not_killed(
+    own_reaper: Reaper,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    exit_code: int | None,
+    then: Callable[[Process], None],
+) -> None:
+    """With an exit code, the member has ended by itself."""
+    with subprocess.Popen(["sleep", "1000"]) as other:
+        launches = [Mock(pid=other.pid, returncode=exit_code, poll=lambda: exit_code), Mock(pid=2**22 + 1)]
+        member = Process("m1", tmp_path)
+        monkeypatch.setattr(member, "_launch", Mock(side_effect=launches))
+        member.start()
+        then(member)
+        own_reaper._end()
+        other.terminate()
+    assert other.returncode == -signal.SIGTERM

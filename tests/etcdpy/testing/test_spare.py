@@ -27,7 +27,11 @@ def test_a_member_that_fails_to_start_fails_only_one_test(monkeypatch: pytest.Mo
             assert cluster.members
 
 
-def test_a_failed_test_does_not_show_the_log_of_the_next_member() -> None:
-    with spare.Spares() as spares, spares.take() as cluster:
-        assert cluster in running
-        assert spares._next.result() not in running
+def test_a_failed_test_does_not_show_the_log_of_the_next_member_and_both_members_end() -> None:
+    with spare.Spares() as spares:
+        with spares.take() as cluster:
+            unused = spares._next.result()
+            assert cluster in running
+            assert unused not in running
+        assert (cluster.members[0].is_running, unused.members[0].is_running) == (False, True)
+    assert not unused.members[0].is_running

@@ -25,12 +25,27 @@ def test_a_process_does_not_get_the_variables_of_the_users_etcd(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("ETCD_DATA_DIR", "/var/lib/etcd")
+    monkeypatch.setenv("ETCDCTL_ENDPOINTS", "http://production")
     monkeypatch.setenv("OTHER", "kept")
     process = Process("echo", tmp_path)
-    process.command = ["sh", "-c", "echo $ETCD_DATA_DIR $OTHER"]
+    process.command = ["sh", "-c", "echo $ETCD_DATA_DIR $ETCDCTL_ENDPOINTS $OTHER"]
     process.start()
     eventually(lambda: not process.is_running, "end of the process")
     assert process.log_text == "kept\n"
+
+
+def test_a_process_starts_once_and_is_killed_without_a_warning(tmp_path: Path) -> None:
+    process = Process("stubborn", tmp_path)
+    process.command = ["sh", "-c", r"trap '' TERM; printf '\377' >&2; exec sleep 1000"]
+    assert process.log_text == ""
+    for starts in (1, 2):
+        process.start()
+        first = process.pid
+        process.start()
+        assert process.pid == first
+        eventually(lambda starts=starts: process.log_text == "\ufffd" * starts, "log of each start")  # type: ignore[misc]
+        process.kill()
+        assert not process.is_running
 
 
 def test_a_member_uses_only_its_own_proxies(tmp_path: Path) -> None:

@@ -8,12 +8,15 @@ import re
 import socket
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from functools import partial
 from typing import Any
 
 import pytest
 
 from etcdpy.testing.network import open_network
+from etcdpy.testing.ports import reserved_ports
 from etcdpy.testing.toxiproxy import Entered, Proxy, Toxiproxy, ToxiproxyError, version_in
+from tests.support.canned import Reply, canned
 
 SILENT_SECONDS = 0.5
 """Data that has not arrived by then is lost."""
@@ -102,17 +105,14 @@ async def test_two_of_one_kind_add_up(toxiproxy: Toxiproxy, link: Proxy) -> None
         assert len(await link.toxics()) == 1
 
 
-TOXICS: dict[str, tuple[Callable[[Proxy], Entered], dict[str, int]]] = {
-    "latency": (lambda link: link.latency(3), {"latency": 3, "jitter": 0}),
-    "bandwidth": (lambda link: link.bandwidth(3), {"rate": 3}),
-    "slow_close": (lambda link: link.slow_close(3), {"delay": 3}),
-    "timeout": (lambda link: link.timeout(3), {"timeout": 3}),
-    "reset_peer": (lambda link: link.reset_peer(), {"timeout": 0}),
-    "slicer": (
-        lambda link: link.slicer(80, size_variation=40, delay=5),
-        {"average_size": 80, "size_variation": 40, "delay": 5},
-    ),
-    "limit_data": (lambda link: link.limit_data(3), {"bytes": 3}),
+TOXICS: dict[str, tuple[Callable[..., Entered], dict[str, int]]] = {
+    "latency": (partial(Proxy.latency, jitter=2), {"latency": 3, "jitter": 2}),
+    "bandwidth": (Proxy.bandwidth, {"rate": 3}),
+    "slow_close": (Proxy.slow_close, {"delay": 3}),
+    "timeout": (Proxy.timeout, {"timeout": 3}),
+    "reset_peer": (Proxy.reset_peer, {"timeout": 3}),
+    "slicer": (partial(Proxy.slicer, size_variation=1, delay=5), {"average_size": 3, "size_variation": 1, "delay": 5}),
+    "limit_data": (Proxy.limit_data, {"bytes": 3}),
 }
 
 
@@ -122,7 +122,8 @@ def test_each_toxic_has_its_attributes(url: str, type_: str) -> None:
 
     @with_link
     async def scenario(toxiproxy: Toxiproxy, link: Proxy) -> None:
-        async with enter(link) as toxic:
+        async with enter(link, 3) as toxic, enter(link, 3, stream="upstream", toxicity=0.5) as other:
+            assert (other.stream, other.toxicity) == ("upstream", 0.5)
             assert (toxic.type, toxic.stream, toxic.toxicity) == (type_, "downstream", 1.0)
             assert toxic.attributes == attributes
 
@@ -143,19 +144,22 @@ async def test_a_toxic_can_change_while_it_is_in_force(toxiproxy: Toxiproxy, lin
     async with link.latency(1, jitter=1) as toxic:
         await toxic.update(latency=200)
         assert toxic.attributes == {"latency": 200, "jitter": 1}
-        await toxic.update(toxicity=0.5)
+        await toxic.update(toxicity=0)
         assert await link.toxics() == [toxic]
-        assert toxic.toxicity == 0.5
+        assert toxic.toxicity == 0
         with pytest.raises(TypeError, match="no attribute 'ms', only latency, jitter"):
             await toxic.update(ms=3)
         with pytest.raises(ValueError, match="toxicity 7"):
             await toxic.update(toxicity=7)
+        with pytest.raises(ValueError, match="toxicity -1"):
+            await link.add("latency", toxicity=-1)
 
 
 @with_link
 async def test_a_toxic_without_a_block_stays_until_it_is_deleted(toxiproxy: Toxiproxy, link: Proxy) -> None:
-    toxic = await link.add("latency", latency=5)
+    toxic = await link.add("latency", name="odd name?", latency=5)
     assert await link.toxics() == [toxic]
+    assert (toxic.name, toxic.stream, toxic.toxicity) == ("odd name?", "downstream", 1.0)
     await toxic.delete()
 
 
@@ -238,13 +242,16 @@ async def test_a_proxy_that_was_disabled_before_stays_disabled(toxiproxy: Toxipr
 
 @with_link
 async def test_a_proxy_gets_its_port_when_it_is_enabled(toxiproxy: Toxiproxy, link: Proxy) -> None:
-    late = await toxiproxy.create("late", upstream="127.0.0.1:1", enabled=False)
+    late = await toxiproxy.create("late one?", upstream="127.0.0.1:1", enabled=False)
     assert not late.enabled
     await late.update(enabled=True, upstream=link.upstream)
     assert (late.enabled, late.upstream) == (True, link.upstream)
     async with connected(late) as echo:
         assert await echo(b"hello") == b"hello"
-    await late.delete()
+    with reserved_ports(1) as (port,):
+        await late.update(listen=f"127.0.0.1:{port}")
+        assert late.listen == f"127.0.0.1:{port}"
+        await late.delete()
 
 
 @with_link
@@ -302,3 +309,31 @@ async def test_the_version_of_the_server(toxiproxy: Toxiproxy, link: Proxy) -> N
 @pytest.mark.parametrize("text", ["2.1.4", '{"version": "2.1.4"}\\n', '{"version": "2.1.4"}\n'])
 def test_old_and_new_servers_tell_their_version_differently(text: str) -> None:
     assert version_in(text) == "2.1.4"
+
+
+@pytest.mark.parametrize(
+    ("reply", "text"),
+    [(Reply(b"<html>"), "is no toxiproxy server"), (Reply(b"", 405), "status 405"), (Reply({"a": 1}, 400), '"a": 1')],
+)
+def test_an_unusual_answer_is_an_error(reply: Reply, text: str) -> None:
+    with canned(reply) as server, pytest.raises(ToxiproxyError, match=text) as caught:
+        asyncio.run(Toxiproxy(server.url, timeout=60).proxies())
+    assert caught.value.status == reply.status
+
+
+def test_a_change_that_seems_to_fail_is_undone_and_a_failure_of_this_is_raised() -> None:
+    async def work(url: str) -> None:
+        async with Proxy("a-b", "", "", True, Toxiproxy(url, timeout=60)).latency(5):
+            pass
+
+    with canned(Reply(b"not added", 500), Reply(b"not removed", 500)) as server:
+        with pytest.raises(ToxiproxyError, match="not removed"):
+            asyncio.run(work(server.url))
+        assert [one.line.split()[0] for one in server.received] == ["POST", "DELETE"]
+
+
+@with_link
+async def test_a_cancelled_block_does_not_begin(toxiproxy: Toxiproxy, link: Proxy) -> None:
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0), link.latency(5):
+            pytest.fail("the block has begun")
