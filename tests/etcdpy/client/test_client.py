@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from etcdpy import client as package
 from etcdpy.client import AsyncClient, Client, ClientClosed, flow
 from tests.support.canned import Reply, canned
 
@@ -69,3 +70,7 @@ def test_the_arguments_of_a_call_and_the_password_reach_the_member(make_client: 
 def test_the_clock_of_the_ttls_goes_on_while_the_machine_is_suspended(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(flow, "time", SimpleNamespace(clock_gettime={time.CLOCK_BOOTTIME: 3600.0}.get))
     assert flow.now() == 3600.0
+
+
+def test_the_package_has_its_public_names_and_no_others() -> None:
+    assert [name for name in [*package.__all__, "Nothing"] if not hasattr(package, name)] == ["Nothing"]

@@ -68,6 +68,11 @@ def test_health_is_a_text_or_a_boolean(health: object) -> None:
     assert Script(lambda url: answer({"health": health})).play(cluster.is_healthy(session())) is True
 
 
+def test_the_version_is_that_of_the_member() -> None:
+    versions = answer({"etcdserver": "3.5.36", "etcdcluster": "3.5.0"})
+    assert Script(lambda url: versions).play(cluster.version(session())) == "3.5.36"
+
+
 def test_a_cluster_may_have_no_roles() -> None:
     assert Script(lambda url: answer({"roles": None})).play(cluster.roles(session())) == []
 

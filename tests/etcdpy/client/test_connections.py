@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import os
 import select
 import socket
@@ -37,6 +38,7 @@ def test_a_forked_process_has_its_own_connections(etcdpy_url: str) -> None:
     with Client(etcdpy_url) as etcd:
         etcd.set("/a", "1")
         watch = etcd.watch("/a")
+        etcd._connections._all_lock.acquire()  # as if another thread were connecting
         child = os.fork()
         if child == 0:
             code = 1
@@ -45,6 +47,7 @@ def test_a_forked_process_has_its_own_connections(etcdpy_url: str) -> None:
                 etcd.close()
             finally:
                 os._exit(code)
+        etcd._connections._all_lock.release()
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
         assert len([one for one in etcd._connections._all if one.is_usable()]) > 0
         etcd.set("/a", "2")
@@ -316,6 +319,30 @@ def test_a_late_answer_ends_its_connection(client: Client, reply: bytes, limit: 
         assert member.used == [0, 0]
 
 
+@pytest.mark.plain
+def test_parts_of_an_answer_do_not_move_its_deadline(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    def flow() -> Flow[list[str]]:
+        stream = yield watch(member)
+        assert (yield Receive(stream, NEVER)) is None
+        stream.close()
+        return (yield from outcomes(ask(member), watch(member)))
+
+    for module in (aio_connections, blocking_connections):
+        monkeypatch.setattr(module, "now", itertools.count(step=2 * NEVER).__next__)
+    with Listener(BEGUN, BEGUN, b"HTTP/1.1 200") as member:
+        assert client.run(flow()) == ["sent silent"] * 2
+
+
+@pytest.mark.plain
+def test_ctrl_c_during_a_request_closes_its_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Listener(WHOLE) as member, Client(member.url) as etcd:
+        etcd.run(outcomes(ask(member)))
+        monkeypatch.setattr(Answer, "feed", Mock(side_effect=KeyboardInterrupt))
+        with pytest.raises(KeyboardInterrupt):
+            etcd.run(outcomes(ask(member)))
+        eventually(lambda: member.ended, "end of the connection")
+
+
 def test_a_write_does_not_go_into_a_connection_that_has_ended(client: Client, sockets: Sockets) -> None:
     def flow() -> Flow[list[str]]:
         yield ask(member)
@@ -404,7 +431,17 @@ def test_a_closed_client_ends_its_requests_and_opens_no_connection(client: Clien
         assert len(sockets[member.address]) == 1
 
 
-def test_a_client_that_is_closed_while_it_connects_sends_nothing() -> None:
+@pytest.mark.plain
+def test_a_blocking_client_that_is_closed_while_it_connects_sends_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Listener(WHOLE) as member, Client(member.url) as etcd:
+        monkeypatch.setattr(blocking_connections, "set_options", lambda _: etcd.close())
+        with pytest.raises(ClientClosed):
+            etcd.run(outcomes(ask(member, WRITE)))
+        eventually(lambda: member.ended, "end of the connection")
+    assert member.used == []
+
+
+def test_an_asyncio_client_that_is_closed_while_it_connects_sends_nothing() -> None:
     async def work() -> None:
         etcd = AsyncClient(member.url)
         connecting = asyncio.create_task(etcd.run(outcomes(ask(member, WRITE))))
@@ -433,5 +470,5 @@ def test_a_request_above_the_limit_is_not_sent_until_a_cancelled_one_has_left(mo
                 await until(lambda number=number: number in member.ended)  # type: ignore[misc]
             assert await running == ["fine"]
 
-    with Listener(SILENCE, SILENCE, WHOLE) as member:
+    with Listener(SILENCE, BEGUN, WHOLE) as member:
         asyncio.run(work())

@@ -28,7 +28,7 @@ def test_a_url_has_a_host_and_a_port() -> None:
 
 
 def test_urls_may_be_one_text_but_have_no_password() -> None:
-    assert urls(Endpoints("http://a, http://b")) == {"http://a", "http://b"}
+    assert urls(Endpoints("http://a , http://b")) == {"http://a", "http://b"}
     for wrong in ([], ["http://root:secret@a"]):
         with pytest.raises(ValueError, match="endpoint"):
             Endpoints(wrong)

@@ -80,3 +80,7 @@ def test_the_exception_of_a_signal_handler_is_not_mistaken_for_a_bad_answer(inte
     with pytest.raises(type(interruption)) as raised:
         Interrupted().feed(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
     assert raised.value is interruption
+
+
+def test_a_write_that_found_its_connection_closed_had_no_effect() -> None:
+    assert ConnectionFailed("closed", sent=False).had_no_effect(Request("PUT", "/a"))

@@ -54,7 +54,7 @@ def test_a_lock_object_can_be_used_again(etcd: Client) -> None:
             assert lock.held
 
 
-def test_a_cancelled_task_leaves_the_queue_at_once(etcdpy_url: str) -> None:
+def test_a_cancelled_task_leaves_the_queue_at_once(etcdpy_url: str, caplog: pytest.LogCaptureFixture) -> None:
     async def work() -> None:
         async with AsyncClient(etcdpy_url) as etcd, etcd.lock("/locks/cancelled", ttl=30) as lock:
             with pytest.raises(TimeoutError):
@@ -63,6 +63,7 @@ def test_a_cancelled_task_leaves_the_queue_at_once(etcdpy_url: str) -> None:
             assert [node.created_index for node in await etcd.ls("/locks/cancelled")] == [lock.token]
 
     asyncio.run(work())
+    assert "LeaseLost" not in caplog.text
 
 
 def test_an_error_inside_is_not_hidden_by_a_lost_lock(etcd: Client) -> None:
@@ -137,12 +138,18 @@ def test_the_refreshing_thread_ends_quietly_with_its_client(etcdpy_url: str) -> 
     eventually(lambda: not thread.is_alive(), "end of the thread")
 
 
-def test_the_refreshing_task_ends_with_the_block(etcdpy_url: str) -> None:
+def test_the_refreshing_task_ends_with_the_block_and_quietly_with_its_client(
+    etcdpy_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def work() -> None:
         async with AsyncClient(etcdpy_url) as etcd:
             async with etcd.lease("/kept", "1", ttl=3000):
                 pass
             await until(lambda: len(asyncio.all_tasks()) == 1)
+            monkeypatch.setattr("etcdpy.client.recipes.keeping.REFRESHES_PER_TTL", 3000)
+            await etcd.lease("/abandoned", "1", ttl=60).__aenter__()
+            (task,) = asyncio.all_tasks() - {asyncio.current_task()}
+        await task
 
     asyncio.run(work())
 

@@ -10,6 +10,9 @@ from typing import Any
 import pytest
 
 from etcdpy.client import Client, Unavailable
+from etcdpy.client.blocking.connections import Connection
+from etcdpy.client.endpoints import Endpoint
+from etcdpy.client.http import ConnectionFailed
 from tests.etcdpy.client.listener import WHOLE, Listener
 from tests.support.certificates import Authority
 
@@ -29,6 +32,16 @@ def test_a_client_shows_its_certificate(make_client: Callable[..., Client], tmp_
         make_client(strict.url, ca=authority.path, cert=cert, key=key, timeout=60).auth.enable()
         with pytest.raises(Unavailable):
             make_client(strict.url, ca=authority.path, timeout=60).auth.enable()
+
+
+def test_a_failed_write_counts_as_sent_because_tls_does_not_tell_how_much_has_left(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    with member(authority) as server:
+        connection = Connection(Endpoint(server.url), authority.client(), 60)
+        connection.close()
+        with pytest.raises(ConnectionFailed) as caught:
+            connection.send(b"PUT", 60)
+    assert caught.value.sent
 
 
 def test_a_member_with_the_certificate_of_another_host_gets_no_request(

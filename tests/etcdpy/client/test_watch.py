@@ -11,12 +11,13 @@ from collections.abc import Callable
 import pytest
 
 from etcdpy.client import AsyncClient, Client, Event, Unavailable, session, watching
+from etcdpy.client.aio.connections import beginning_watches
 from tests.etcdpy.client.dialogue import file
 from tests.etcdpy.client.listener import BEGUN, HANG_UP, WHOLE, Listener, chunk
 from tests.support.cluster import eventually
 from tests.support.waiting import until
 
-ONE_EVENT = BEGUN + chunk(json.dumps({"action": "set", "node": file("/a", "1")}).encode() + b"\n")
+EVENTS = [chunk(json.dumps({"action": "set", "node": file("/a", "1", 1, index)}).encode() + b"\n") for index in (1, 2)]
 NOWHERE = "http://127.0.0.1:1"
 
 
@@ -29,9 +30,9 @@ def _endless_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_the_end_of_the_block_closes_the_connection_for_good(make_client: Callable[..., Client]) -> None:
-    with Listener(WHOLE, ONE_EVENT) as member:
+    with Listener(WHOLE, BEGUN + b"".join(EVENTS)) as member:
         with make_client(member.url, timeout=3000).watch("/a", after=0) as watch:
-            assert isinstance(next(watch), Event)
+            assert [next(watch).index, next(watch).index] == [1, 2]
         eventually(lambda: member.used[1] in member.ended, "end of the stream")
         assert list(watch) == list(watch) == []
         assert len(member.used) == 2
@@ -51,6 +52,7 @@ def test_another_thread_ends_a_watch_that_waits_for_an_event_or_for_a_member(
         eventually(lambda: not thread.is_alive(), "end of the iteration")
         eventually(lambda: member.used[1] in member.ended, "end of the stream")
         assert events == []
+        assert len(member.used) <= 3, "a pause follows the failure of a new connection"
 
 
 def test_the_watch_of_a_closed_client_is_empty(make_client: Callable[..., Client]) -> None:
@@ -68,6 +70,7 @@ def test_a_watch_that_can_not_begin_raises_in_its_iteration_and_logs_nothing(cap
             await until(lambda: len(asyncio.all_tasks()) == 1)
             with pytest.raises(Unavailable):
                 await anext(watch)
+            await until(lambda: not beginning_watches[asyncio.get_running_loop()])
 
     asyncio.run(work())
     gc.collect(1)
@@ -84,3 +87,17 @@ def test_a_watch_goes_on_after_a_cancelled_call(etcdpy_url: str) -> None:
             assert isinstance(await anext(watch), Event)
 
     asyncio.run(work())
+
+
+def test_another_thread_than_that_of_the_event_loop_can_close_a_watch() -> None:
+    async def work() -> None:
+        watch = AsyncClient(NOWHERE).watch("/a", after=0)
+        await asyncio.to_thread(watch.close)
+        assert [event async for event in watch] == []
+
+    asyncio.run(work(), debug=True)  # it refuses calls that are not thread-safe
+
+
+def test_a_watch_needs_a_running_event_loop() -> None:
+    with pytest.raises(RuntimeError, match="no running event loop"):
+        AsyncClient(NOWHERE).watch("/a")

@@ -390,10 +390,10 @@ def test_another_refusal_ends_the_watch(steps: Callable[[], list[Step]]) -> None
 
 
 def test_a_watch_asks_again_after_a_pause_and_begins_after_the_last_event_that_it_saw() -> None:
-    first, second = stream(change(1), change(2, "/ab"), BROKEN, index=0), stream(change(1), change(2), change(9))
-    member = Watched(REFUSED, first, second, key="a/", after=0)
+    first = stream(change(1, "/ab"), change(2, "/a", "delete"), change(3, "/abc"), BROKEN, index=0)
+    member = Watched(REFUSED, first, stream(*(change(index, "/ab") for index in (1, 3, 9))), key="ab/", after=0)
     assert member.take(2) == [1, 9]
-    assert (member.beginnings, member.seconds) == ([1, 1, 3], 0.5)
+    assert (member.beginnings, member.seconds) == ([1, 1, 4], 0.5)
 
 
 @pytest.mark.parametrize("key", ["/", "/a/"])
@@ -441,6 +441,17 @@ def test_a_silent_stream_is_replaced_at_the_same_index() -> None:
     member = Watched(stream(None), state(index=9), stream(None, index=9), REFUSED, stream(change(8), index=9), after=7)
     assert member.take() == [8]
     assert member.beginnings == [8, 8, 8]
+    assert member.requests[1] == "GET /a?sorted=true&quorum=true"
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_only_the_stream_of_an_old_event_is_replaced_soon(restarts: bool) -> None:
+    member = Watched(stream(change(6), END), stream(None), *[state()] * (1 + restarts), stream(change(8)), after=5)
+    member.play(member.watch.next())
+    if restarts:
+        member.play(member.watch.restart())
+    assert member.take() == [8]
+    assert member.seconds == watching.SILENCE_SECONDS
 
 
 def test_a_silent_stream_that_still_works_stays_if_the_history_is_too_short_for_a_new_one() -> None:

@@ -114,8 +114,8 @@ def test_the_end_waits_for_an_absent_cluster_until_the_timeout_or_the_ttl_ends(t
 
 def test_the_ttl_begins_when_a_refresh_is_sent_and_not_when_it_is_answered() -> None:
     def ask_at_the_end() -> Reply:
-        for seconds in (19.9, 0.2):  # the refresh before this one was sent 10 s ago
-            member.time += seconds
+        for seconds in (39.9, 40.1):  # the refresh before this one was sent after 10 s
+            member.time += seconds - member.seconds
             held.append(lease.held)
         return GONE
 

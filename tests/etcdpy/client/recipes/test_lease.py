@@ -44,6 +44,8 @@ def test_a_lease_that_somebody_else_has_taken_stays_theirs(etcd: Client) -> None
     with pytest.raises(LeaseLost):
         lease.__exit__(None, None, None)
     assert etcd.get("/instance").value == "theirs"
+    with lease:
+        assert lease.held
 
 
 @pytest.mark.usefixtures("frequent_refreshes")

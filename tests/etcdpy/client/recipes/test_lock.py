@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
 import pytest
 
@@ -268,3 +269,13 @@ def test_a_short_wait_leaves_a_request_one_second_and_a_long_one_the_timeout() -
         client = Contender(wait)
         client.begin(Slow(BROKEN, 60), client.line(own=(1,)))
         assert client.seconds == seconds
+
+
+@pytest.mark.parametrize(("before", "request_"), [([], "GET /l?quorum=true"), ([entry(1)], "DELETE /l/1")])
+def test_an_interrupted_client_removes_its_entry_or_looks_for_it(before: list[Step], request_: str) -> None:
+    client = Contender()
+    with pytest.raises(KeyboardInterrupt):
+        client.begin(*before, Mock(side_effect=KeyboardInterrupt))
+    with pytest.raises(LeaseLost, match="/l"):
+        client.end(GONE)
+    assert client.requests[-1] == request_
