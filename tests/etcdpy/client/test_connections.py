@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import os
 import select
+import signal
 import socket
 import subprocess
 import sys
@@ -41,6 +42,8 @@ def test_a_forked_process_has_its_own_connections(etcdpy_url: str) -> None:
         etcd._connections._all_lock.acquire()  # as if another thread were connecting
         child = os.fork()
         if child == 0:
+            signal.signal(signal.SIGALRM, signal.SIG_DFL)
+            signal.alarm(60)  # a blocked child must not outlive the test
             code = 1
             try:
                 code = 0 if etcd.get("/a").value == "1" else 2
@@ -146,7 +149,7 @@ def test_a_member_that_closes_during_the_tls_handshake_is_reported_with_a_reason
             server,
             AsyncClient(f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}") as etcd,
         ):
-            await etcd.get("/a")
+            await etcd.set("/a", "1")
 
     with pytest.raises(Unavailable, match="Connection reset"):
         asyncio.run(work())
@@ -418,6 +421,17 @@ def test_a_pause_takes_its_time(client: Client) -> None:
     begin = time.monotonic()
     client.run(outcomes(Sleep(0.02)))
     assert time.monotonic() - begin > 0.015
+
+
+def test_a_pause_that_can_be_interrupted_takes_its_time_until_then() -> None:
+    async def scenario() -> None:
+        loop, interrupted = asyncio.get_running_loop(), asyncio.Event()
+        loop.call_later(7, interrupted.set)
+        with pytest.raises(aio_connections.Interrupted):
+            await Connections("", None).run(outcomes(*[Sleep(5)] * 3), interrupted)
+        assert loop.time() == 7
+
+    in_simulated_time(scenario())
 
 
 def test_a_closed_client_ends_its_requests_and_opens_no_connection(client: Client, sockets: Sockets) -> None:

@@ -38,21 +38,20 @@ def test_the_end_of_the_block_closes_the_connection_for_good(make_client: Callab
         assert len(member.used) == 2
 
 
-@pytest.mark.parametrize("reply", [BEGUN, HANG_UP])
+@pytest.mark.parametrize(("reply", "requests", "count"), [(BEGUN + EVENTS[0], 2, 1), (HANG_UP, 3, 0)])
 def test_another_thread_ends_a_watch_that_waits_for_an_event_or_for_a_member(
-    make_client: Callable[..., Client], reply: bytes | None
+    make_client: Callable[..., Client], reply: bytes | None, requests: int, count: int
 ) -> None:
     with Listener(WHOLE, reply) as member:
         watch = make_client(member.url, timeout=3000).watch("/a", after=0)
         events: list[object] = []
         thread = threading.Thread(target=events.extend, args=(watch,), daemon=True)
         thread.start()
-        eventually(lambda: len(member.used) > 1, "request of the watch")
+        eventually(lambda: len(member.used) >= requests and len(events) == count, "waiting watch")
         watch.close()
         eventually(lambda: not thread.is_alive(), "end of the iteration")
         eventually(lambda: member.used[1] in member.ended, "end of the stream")
-        assert events == []
-        assert len(member.used) <= 3, "a pause follows the failure of a new connection"
+        assert (len(member.used), len(events)) == (requests, count)
 
 
 def test_the_watch_of_a_closed_client_is_empty(make_client: Callable[..., Client]) -> None:

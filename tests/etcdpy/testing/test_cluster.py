@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -85,10 +86,20 @@ def test_a_paused_member_can_be_stopped_cleanly_and_a_running_one_restarted() ->
 
 
 def test_nothing_is_left_after_the_block() -> None:
+    logs = len(logs_of_failures)
     with Cluster() as cluster:
         assert cluster in running
-    assert cluster not in running
+    assert (cluster in running, len(logs_of_failures)) == (False, logs)
     assert (cluster.members[0].is_running, cluster.directory.exists()) == (False, False)
+
+
+def test_nothing_is_left_after_ctrl_c_during_the_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster()
+    monkeypatch.setattr(cluster, "start", Mock(side_effect=KeyboardInterrupt))
+    with pytest.raises(KeyboardInterrupt), cluster:
+        pass
+    logs_of_failures.pop()
+    assert not cluster.directory.exists()
 
 
 def test_a_client_knows_all_members_and_takes_options(cluster: Cluster) -> None:

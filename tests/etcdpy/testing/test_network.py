@@ -17,7 +17,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from etcdpy.testing.network import Link, between, bridge, open_network, ring
+from etcdpy.testing.network import Link, between, bridge, find_server, open_network, ring
 from etcdpy.testing.toxiproxy import Proxy, Toxiproxy
 from tests.support.cluster import DEADLINE_SECONDS, HOST, Cluster, Member, eventually
 
@@ -271,6 +271,16 @@ def test_without_toxiproxy_the_error_says_how_to_get_it(monkeypatch: pytest.Monk
     with pytest.raises(FileNotFoundError, match=r"go install github\.com/Shopify/toxiproxy"):
         Cluster(toxiproxy=True)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_toxiproxy_is_found_where_go_installs_it(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/server").symlink_to("/bin/sh")
+    (tmp_path / "go").symlink_to("/bin/sh")
+    (tmp_path / "env").write_text(f"echo {tmp_path}")  # the script of `go env`
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    assert find_server() == f"{tmp_path}/bin/server"
 
 
 def test_a_toxiproxy_that_can_not_start_shows_why(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

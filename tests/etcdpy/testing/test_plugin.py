@@ -8,9 +8,15 @@ import sys
 import pytest
 
 TESTS = """
-from etcdpy.testing import Cluster
+import sys
+
+def test_fails_without_members():
+    assert "etcdpy.testing.cluster" not in sys.modules
+    raise AssertionError("on purpose")
 
 def test_fails_with_a_cluster():
+    from etcdpy.testing import Cluster
+
     with Cluster() as cluster:
         cluster.members[0].kill()
         cluster.members[0].log.write_text(" ".join(f"line{n}" for n in range(10_000)))
@@ -47,11 +53,11 @@ def report(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 
 def test_each_test_has_an_empty_store(report: str) -> None:
-    assert report.count("AssertionError: on purpose") == 2, report
+    assert report.count("AssertionError: on purpose") == 3, report
     assert "PASSED test_mine.py::test_second_has_an_empty_store" in report
 
 
 def test_a_failed_test_shows_the_members_logs(report: str) -> None:
-    assert "2 failed, 1 passed" in report
+    assert "3 failed, 1 passed" in report
     assert report.count("member started") == 1
     assert (report.count("line0"), report.count("line9999")) == (0, 1), "only the end of a long log"

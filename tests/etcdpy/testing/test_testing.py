@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from etcdpy import testing
 from etcdpy.testing.launcher import route
 from etcdpy.testing.ports import reserved_ports
 from etcdpy.testing.process import Process
@@ -53,3 +54,7 @@ def test_a_member_uses_only_its_own_proxies(tmp_path: Path) -> None:
     (file := tmp_path / "proxies.json").write_text(json.dumps(proxies))
     assert route(file, "m1", "m2:1") == "of-m1:1"
     assert route(file, "m1", "added:1") == "added:1"
+
+
+def test_the_package_has_its_public_names_and_no_others() -> None:
+    assert [name for name in [*testing.__all__, "eventually"] if not hasattr(testing, name)] == ["eventually"]

@@ -6,9 +6,11 @@ import asyncio
 import contextlib
 import re
 import socket
+import ssl
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -16,7 +18,9 @@ import pytest
 from etcdpy.testing.network import open_network
 from etcdpy.testing.ports import reserved_ports
 from etcdpy.testing.toxiproxy import Entered, Proxy, Toxiproxy, ToxiproxyError, version_in
+from tests.etcdpy.client.listener import WHOLE, Listener
 from tests.support.canned import Reply, canned
+from tests.support.certificates import Authority
 
 SILENT_SECONDS = 0.5
 """Data that has not arrived by then is lost."""
@@ -323,13 +327,23 @@ def test_an_unusual_answer_is_an_error(reply: Reply, text: str) -> None:
 
 def test_a_change_that_seems_to_fail_is_undone_and_a_failure_of_this_is_raised() -> None:
     async def work(url: str) -> None:
-        async with Proxy("a-b", "", "", True, Toxiproxy(url, timeout=60)).latency(5):
+        async with Proxy("a/b", "", "", True, Toxiproxy(url, timeout=60)).latency(5):
             pass
 
-    with canned(Reply(b"not added", 500), Reply(b"not removed", 500)) as server:
-        with pytest.raises(ToxiproxyError, match="not removed"):
-            asyncio.run(work(server.url))
-        assert [one.line.split()[0] for one in server.received] == ["POST", "DELETE"]
+    with (
+        canned(Reply(b"not added", 500), Reply(b"not removed", 500)) as server,
+        pytest.raises(ToxiproxyError, match="not removed"),
+    ):
+        asyncio.run(work(server.url))
+    lines = [one.line.partition("/toxics")[0] for one in server.received]
+    assert lines == ["POST /proxies/a%2Fb", "DELETE /proxies/a%2Fb"]
+
+
+def test_a_server_with_tls_needs_a_known_certificate(tmp_path: Path) -> None:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*Authority(tmp_path).issue("server").files)
+    with Listener(WHOLE, tls=context) as server, pytest.raises(ToxiproxyError, match="certificate verify failed"):
+        asyncio.run(Toxiproxy(server.url, timeout=60).proxies())
 
 
 @with_link
