@@ -67,13 +67,14 @@ def top(target: Target, once: bool, interval: float) -> None:
 def _show(tables: Iterator[list[Row]]) -> None:
     from rich.live import Live
     from rich.table import Table
+    from rich.text import Text
 
     with Live(screen=True, auto_refresh=False) as live:
         for rows in tables:
             table = Table(*COLUMNS, title="etcdpy", caption="Press Ctrl-C to stop")
             for row in rows:
                 style = "bold green" if row.role == "leader" else "red" if row.role == "down" else ""
-                table.add_row(*row, style=style)
+                table.add_row(*map(Text, row), style=style)  # in a plain string, `[fd00::1]` would be markup
             live.update(table, refresh=True)
 
 
@@ -126,7 +127,7 @@ def _look(target: Target, url: str) -> Sample | None:
 def _row(name: str, url: str, before: Sample | None, now: Sample | None) -> Row:
     if now is None:
         return Row(name, "down", url=url)
-    if before is None:
+    if before is None or now.reads < before.reads or now.writes < before.writes:  # a restart resets the counters
         return Row(name, now.role, watchers=str(now.watchers), url=url)
     seconds = now.time - before.time
     requests = now.reads + now.writes - before.reads - before.writes

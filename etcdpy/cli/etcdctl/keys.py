@@ -36,8 +36,8 @@ def get(etcd: Connection, options: Options) -> None:
 def ls(etcd: Connection, options: Options) -> None:
     key = options.key() if options.arguments else "/"
     answer = etcd.get(key, sorted=options["sort"], recursive=options["recursive"], quorum=options["quorum"])
-    if etcd.output == "json":
-        print_answer(answer, "json")
+    if etcd.output != "simple":
+        print_answer(answer, etcd.output)
         return
     node = answer.json()["node"]
     if not node.get("dir"):

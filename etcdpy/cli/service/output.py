@@ -69,7 +69,7 @@ def _time(registered: int | None) -> str:
         return ""
     try:
         return datetime.fromtimestamp(registered, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    except (ValueError, OverflowError):  # any client may write any number
+    except (ValueError, OverflowError, OSError):  # any client may write any number
         return str(registered)
 
 

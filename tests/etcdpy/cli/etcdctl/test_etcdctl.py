@@ -78,6 +78,14 @@ ls /nope
 -o extended set /json 2
 -o extended rm /json
 -o odd get /a
+-o json ls /timed
+-o extended ls /n
+-o extended ls /dir
+-o odd ls
+set '/b c?d#%41' 1
+get '/b c?d#%41'
+setdir /a
+mkdir /a
 rmdir /a
 rmdir /dir
 rmdir /queue
@@ -98,6 +106,9 @@ exec-watch /a
 member list
 member list more
 member add one
+member add one two three
+member remove one two
+member update one two three
 member add one http://127.0.0.1:1
 member list
 member update nope http://127.0.0.1:2
@@ -112,6 +123,7 @@ user add ann:secret
 user get ann
 user get nobody
 user grant ann
+user add ann bob
 role add reader
 role add reader
 role get reader
@@ -123,8 +135,13 @@ role grant reader --path /a/* --read
 role grant reader --path /a/* --read
 role grant reader -path /b -rw
 role revoke reader --path /b --write
+role revoke reader --path /b --write
+role grant nobody --path /a --read
+role grant reader --path /a
 role get reader
 role list
+user grant nobody --roles reader
+user revoke nobody --roles reader
 user grant ann --roles reader
 user grant ann --roles reader
 user get ann

@@ -1,7 +1,12 @@
 from __future__ import annotations
 
+import os
+import time
 from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import patch
 
+import click
 import pytest
 
 from etcdpy.cli.service.output import print_change, print_instances
@@ -24,3 +29,36 @@ def test_on_a_terminal_only_critical_instances_are_red(
     assert [line.startswith("\x1b[31m") for line in capsys.readouterr().out.splitlines()] == [False, False, True]
     print_instances([], as_json=False)
     assert capsys.readouterr().out == "No services are registered.\n"
+
+
+def test_a_table_is_sorted_and_has_the_age_in_its_largest_unit(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    monkeypatch.setattr("etcdpy.cli.service.output.time", SimpleNamespace(time=lambda: 1_000_000.5))
+    ages = {"f": 86_400, "e": 86_399, "d": 3599, "c": 60, "b": 59, "a": -5}
+    instances = [replace(WELL, id=id, registered=1_000_000 - age) for id, age in ages.items()]
+    print_instances([*instances, Instance("database", "z", "::1", 5, "udp", ["x"], host="here")], as_json=False)
+    assert click.unstyle(capsys.readouterr().out).splitlines() == [
+        "Service   Address      Health   Age  Host  Tags  Id",
+        "database  [::1]:5/udp  passing       here  x     z",
+        "web       10.0.0.1:80  passing  0s               a",
+        "web       10.0.0.1:80  passing  59s              b",
+        "web       10.0.0.1:80  passing  1m               c",
+        "web       10.0.0.1:80  passing  59m              d",
+        "web       10.0.0.1:80  passing  23h              e",
+        "web       10.0.0.1:80  passing  1d               f",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("registered", "text"), [(3723, "1970-01-01T01:02:03Z"), (10**13, "10000000000000"), (10**18, str(10**18))]
+)
+def test_a_time_is_in_utc_or_stays_a_number(capsys: pytest.CaptureFixture[str], registered: int, text: str) -> None:
+    try:
+        with patch.dict(os.environ, TZ="EAST-9"):
+            time.tzset()
+            print_change(Change("added", replace(WELL, registered=registered)), as_json=False)
+    finally:
+        time.tzset()
+    assert capsys.readouterr().out.split("\t")[4] == text
