@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import ssl
 import threading
 from collections.abc import Iterator
 from email.message import Message
@@ -31,7 +32,7 @@ class Canned(NamedTuple):
 
 
 @contextlib.contextmanager
-def canned(*replies: Reply) -> Iterator[Canned]:
+def canned(*replies: Reply, tls: ssl.SSLContext | None = None) -> Iterator[Canned]:
     """Gives these answers in their order, and then repeats the last one. Its cluster id is 0xc1."""
     received: list[Received] = []
 
@@ -53,8 +54,10 @@ def canned(*replies: Reply) -> Iterator[Canned]:
     for method in ("GET", "PUT", "POST", "DELETE"):
         setattr(Handler, f"do_{method}", Handler.answer)
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         try:
-            yield Canned(f"http://127.0.0.1:{server.server_port}", received)
+            yield Canned(f"{'https' if tls else 'http'}://127.0.0.1:{server.server_port}", received)
         finally:
             server.shutdown()

@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import click
 import pytest
@@ -99,9 +100,9 @@ def test_the_command_ends_when_its_terminal_is_closed() -> None:
 
 
 def test_the_command_and_its_children_end_when_the_program_is_killed() -> None:
-    """Here, the command kills the program as early as possible."""
-    words = [*RUN, "sh", "-c", "trap '' TERM; kill -9 $PPID; sh -c 'sleep 60; exit'; exit"]
-    with subprocess.Popen(words, stdout=subprocess.PIPE) as process:
+    """Here, the command kills the program's whole group as early as possible."""
+    words = [*RUN, "sh", "-c", "trap '' TERM; kill -9 -$PPID; sh -c 'sleep 60; exit'; exit"]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, start_new_session=True) as process:
         process.communicate(timeout=20)  # until all processes have closed the pipe
     assert process.returncode == -signal.SIGKILL
 
@@ -109,6 +110,42 @@ def test_the_command_and_its_children_end_when_the_program_is_killed() -> None:
 def test_the_command_has_the_standard_streams() -> None:
     ended = subprocess.run([*RUN, "sh", "-c", "cat; echo oops >&2"], input="hello", capture_output=True, text=True)
     assert (ended.stdout, ended.stderr, ended.returncode) == ("hello", "oops\n", 0)
+
+
+def test_the_command_inherits_other_descriptors(tmp_path: Path) -> None:
+    """systemd passes sockets in this way."""
+    subprocess.run(["sh", "-c", 'exec "$@" 3>file', "sh", *RUN, "sh", "-c", "echo hello >&3"], cwd=tmp_path)
+    assert (tmp_path / "file").read_text() == "hello\n"
+
+
+STOPPING = """
+import os, signal, sys
+from etcdpy.cli import child
+child.GRACE_SECONDS = 0.01
+command = child.Child(sys.argv[1:])
+input()
+os.kill(os.getpid(), signal.SIGHUP)
+print(command.wait(0), command.leaves.is_set())
+command.stop()
+print(command.wait(), command.leaves.is_set())
+"""
+STUBBORN = """
+import os, signal, threading
+for number in (signal.SIGHUP, signal.SIGTERM):
+    signal.signal(number, signal.SIG_IGN)
+threading.Thread(target=os.system, args=["echo ready; sleep 60; exit"]).start()
+"""
+"""Its child belongs to a second thread, as in most programs in Go or Java."""
+
+
+def test_a_command_that_ignores_signals_stays_until_it_is_killed_with_its_descendants() -> None:
+    """SIGHUP tells many servers to read their settings again, so it doesn't mean that the command leaves."""
+    words = [sys.executable, "-c", STOPPING, sys.executable, "-S", "-c", STUBBORN]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == "ready\n"
+        shown, _ = process.communicate("\n", timeout=30)  # until all processes have closed the pipe
+    assert shown == "None False\n137 True\n"
 
 
 def test_only_signals_that_the_user_ignores_are_ignored() -> None:

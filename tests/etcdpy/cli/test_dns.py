@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import itertools
+import resource
 import signal
 import socket
 import subprocess
+import time
 from collections.abc import Iterator, Sequence
 from unittest.mock import AsyncMock, Mock
 
@@ -16,7 +19,10 @@ import dns.rcode
 import pytest
 from click.testing import CliRunner
 
+from etcdpy.cli.dns import _collect_garbage
 from etcdpy.cli.more import commands
+from etcdpy.client import Client
+from etcdpy.registry.addresses import own_address
 from etcdpy.testing import Cluster
 from etcdpy.testing.ports import reserved_ports
 from tests.support.cluster import eventually
@@ -44,9 +50,9 @@ class DnsServer:
     def wait_for(self, name: str, answer: set[str] | int, kind: str = "A") -> None:
         eventually(lambda: self.ask(name, kind) == answer, f"{name} = {answer}")
 
-    def stop(self) -> str:
+    def stop(self, number: int = signal.SIGTERM) -> str:
         """Returns its output."""
-        self.process.send_signal(signal.SIGTERM)
+        self.process.send_signal(number)
         output: str = self.process.communicate(timeout=SECONDS)[1]
         assert self.process.returncode == 0
         return output
@@ -90,7 +96,7 @@ def test_nothing_is_known_if_the_cluster_is_away_at_the_start() -> None:
             server.wait_for("web.example.org", dns.rcode.SERVFAIL)
             cluster.members[0].start()
             server.wait_for("web.example.org", {"10.0.0.1"})
-            assert "can't follow /other, trying again" in server.stop()
+            assert "etcdpyctl: can't follow /other, trying again" in server.stop(signal.SIGINT)
 
 
 def test_a_user_who_may_read_only_one_directory() -> None:
@@ -119,6 +125,76 @@ def test_a_port_that_is_in_use() -> None:
         assert ended.stderr == f"Error: can't listen on 127.0.0.1:{port}: Address already in use\n"
 
 
+def test_the_flags_decide_the_answers(cluster: Cluster, etcd: Client) -> None:
+    etcd.set("/services/web/1", '{"address": "10.0.0.1", "port": 80, "health": "critical"}')
+    begun = int(time.time())
+    with (
+        reserved_ports(1) as (port,),
+        dns_server(cluster.endpoints, "--domain=up", "--all", "--ttl=2", f"--listen=0.0.0.0:{port}") as upper,
+        dns_server(cluster.endpoints, f"--forward=127.0.0.1:{port}") as server,
+    ):
+        upper.wait_for("web.up", {"10.0.0.1"})
+        server.wait_for("web.up", {"10.0.0.1"})
+        eventually(lambda: server.ask("web.services.internal") in (set(), dns.rcode.NXDOMAIN), "empty answer")
+        assert server.ask("ns.services.internal") == {"127.0.0.1"}
+        assert upper.ask("ns.up") == {"127.0.0.1", own_address(etcd.session)}
+        assert upper.ask("example.org") == dns.rcode.REFUSED
+        web, zone = (
+            dns.query.tcp(dns.message.make_query(*question), "127.0.0.1", SECONDS, port).answer[0]
+            for question in (("web.up", "A"), ("up", "SOA"))
+        )
+        assert (web.ttl, zone.ttl, zone[0].serial >= begun) == (2, 2, True)
+
+
+def test_a_client_over_its_limit_gets_fewer_answers(cluster: Cluster) -> None:
+    query = dns.message.make_query("marked.example", "A").to_wire(prepend_length=True)
+    with dns_server(cluster.endpoints, "--client-limit=1") as server:
+        assert server.process.stderr is not None
+        ready = f"etcdpyctl: answering queries for services.internal at 127.0.0.1:{server.port}\n"
+        assert server.process.stderr.readline() == ready
+        with socket.create_connection(("127.0.0.1", server.port)) as client, client.makefile("rb") as answers:
+            client.sendall(200 * query)
+            client.shutdown(socket.SHUT_WR)
+            assert 0 < answers.read().count(b"marked") < 200
+
+
+@pytest.mark.parametrize("flag", ["--domain=a..b", f"--domain={'a.' * 124}", "--listen=localhost:53", "--ttl=-1"])
+@pytest.mark.usefixtures("_no_server")
+def test_an_invalid_value_is_named(flag: str) -> None:
+    done = CliRunner().invoke(commands, ["dns", flag])
+    assert (done.exit_code, flag.partition("=")[2] in done.stderr) == (2, True)
+
+
+@pytest.fixture
+def _no_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """The command ends before it listens. It begins with a soft limit for descriptors below the hard one."""
+    monkeypatch.setattr("etcdpy.cli.dns._run", AsyncMock())
+    monkeypatch.setattr("etcdpy.cli.dns.logging", Mock())  # it would change the test's process
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard - 1, hard))
+    yield
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+@pytest.mark.usefixtures("_no_server")
+def test_it_may_use_all_descriptors_for_its_clients() -> None:
+    assert CliRunner().invoke(commands, ["dns"]).exit_code == 0
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    assert soft == hard
+
+
+def test_the_loaded_zone_is_excluded_from_the_regular_garbage_collections(monkeypatch: pytest.MonkeyPatch) -> None:
+    steps = Mock()
+    steps.completed.wait = AsyncMock()
+    steps.check.side_effect = [None, InterruptedError]
+    monkeypatch.setattr("etcdpy.cli.dns.GarbageCollection", lambda _: steps)
+    monkeypatch.setattr("etcdpy.cli.dns.GARBAGE_SECONDS", 0)
+    with pytest.raises(InterruptedError):
+        asyncio.run(_collect_garbage(steps))
+    assert [name for name, *_ in steps.mock_calls] == ["completed.wait", "exclude_present_objects", "check", "check"]
+
+
+@pytest.mark.usefixtures("_no_server")
 @pytest.mark.parametrize(
     ("listen", "forward", "is_refused"),
     [
@@ -126,13 +202,11 @@ def test_a_port_that_is_in_use() -> None:
         ("0.0.0.0:53", "127.0.0.2", True),
         ("127.0.0.1:53", "127.0.0.2", False),
         ("127.0.0.1:8600", "127.0.0.1", False),
+        ("0.0.0.0:53", "192.0.2.1", False),
+        ("[::]:53", "127.0.0.1", False),
+        ("127.0.0.1:1 --listen 127.0.0.1:53", "127.0.0.2 --forward 127.0.0.1", True),
     ],
 )
-def test_it_does_not_forward_to_itself(
-    monkeypatch: pytest.MonkeyPatch, listen: str, forward: str, is_refused: bool
-) -> None:
-    monkeypatch.setattr("etcdpy.cli.dns._run", AsyncMock())
-    for name in ("descriptors", "logging"):  # they would change the test's process
-        monkeypatch.setattr(f"etcdpy.cli.dns.{name}", Mock())
+def test_it_does_not_forward_to_itself(listen: str, forward: str, is_refused: bool) -> None:
     done = CliRunner().invoke(commands, f"dns --listen {listen} --forward {forward}", catch_exceptions=False)
     assert (done.exit_code, "address of this server itself" in done.stderr) == (int(is_refused), is_refused)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import subprocess
 from pathlib import Path
@@ -28,8 +29,9 @@ def test_lock_leaves_the_queue_when_it_is_stopped(etcd: Client, number: int) -> 
     with etcd.lock("/locks/queue", ttl=60):
         waiting = Forked([ETCDPYCTL, "lock", "queue", "--ttl", "600", "--", "true"])
         eventually(lambda: len(etcd.ls("/locks/queue")) == 2, "second entry in the queue")
+        assert max(entry.ttl or 0 for entry in etcd.ls("/locks/queue")) > 400
         waiting.send_signal(number)
-        assert waiting.wait(20) != 0
+        assert waiting.wait(20) == (1 if number == signal.SIGINT else 128 + number)
         assert len(etcd.ls("/locks/queue")) == 1
 
 
@@ -42,7 +44,8 @@ def test_lock_keeps_waiting_under_nohup(etcd: Client) -> None:
 
 
 def test_a_command_ends_with_its_children_when_its_lock_is_lost(etcd: Client) -> None:
-    command = "trap 'echo bye; exit' TERM; echo ready; sleep 60 & wait"
+    """It gets some time for its last work."""
+    command = "trap 'sleep 0.2; echo bye; exit' TERM; echo ready; sleep 60 & wait"
     words = [ETCDPYCTL, "lock", "lost", "--ttl", "3", "--", "sh", "-c", command]
     with Forked(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
@@ -68,3 +71,13 @@ def test_the_command_does_not_run_if_the_lock_stays_taken(etcd: Client) -> None:
 def test_a_name_with_a_slash_is_a_key(etcd: Client) -> None:
     ended = run(ETCDPYCTL, "lock", "/own/place", "--", ETCDPYCTL, "ls", "/own/place")
     assert ended.stdout.startswith("/own/place/")
+
+
+def test_a_command_has_the_variables_of_the_user_and_the_token_of_its_own_lock(etcd: Client) -> None:
+    """`lock` may run inside another `lock`."""
+    inherited = {**os.environ, "MINE": "kept", "ETCDPY_LOCK_TOKEN": "0"}
+    with etcd.lock("/locks/a", ttl=60) as earlier:
+        least = earlier.token
+    mine, token = run(ETCDPYCTL, "lock", "a", "printenv", "MINE", "ETCDPY_LOCK_TOKEN", env=inherited).stdout.split()
+    with etcd.lock("/locks/a", ttl=60) as later:
+        assert (mine, least < int(token) < later.token) == ("kept", True)

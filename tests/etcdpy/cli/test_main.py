@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 
 import pytest
 
-from etcdpy.cli.main import MORE_COMMANDS
+from etcdpy import __version__
+from etcdpy.cli.main import MORE_COMMANDS, main
 from etcdpy.client import Client
 from tests.support.forking import ETCDPYCTL, run
 
@@ -54,3 +56,36 @@ def test_a_full_disk_is_an_error(etcd: Client, command: str) -> None:
     with open("/dev/full", "w") as full:
         ended = run(ETCDPYCTL, *command.split(), stdout=full)
     assert (ended.returncode, ended.stderr) == (1, "etcdpyctl: No space left on device\n")
+
+
+def test_a_reader_that_leaves_early_causes_no_message() -> None:
+    """As in `etcdpyctl --help | head -1`."""
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "w") as pipe:
+        assert run(ETCDPYCTL, "--help", stdout=pipe).stderr == ""
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "text"),
+    [
+        ("/bin/etcdctl --version", 0, "etcdctl version: 3.4"),
+        ("etcdctl-3.4 tree", 3, "No help topic for 'tree'"),
+        ("etcdpyctl --version", 0, f"etcdpyctl, version {__version__}\n"),
+        ("etcdpyctl", 0, "  --endpoints "),
+        ("etcdpyctl help", 0, "Usage: etcdpyctl [FLAGS]"),
+        ("etcdpyctl help tree", 0, "Usage: etcdpyctl tree"),
+        ("etcdpyctl tree -h", 0, "Usage: etcdpyctl tree"),
+        ("etcdpyctl service nonsense", 2, "No such command 'nonsense'"),
+    ],
+)
+def test_the_name_of_the_program_decides_which_commands_it_has(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], line: str, code: int, text: str
+) -> None:
+    monkeypatch.setattr("sys.argv", line.split())
+    monkeypatch.delenv("ETCDCTL_API", raising=False)
+    with pytest.raises(SystemExit) as ended:
+        main()
+    shown = capsys.readouterr()
+    assert (ended.value.code, text in (shown.err if code else shown.out)) == (code, True)
+    assert "DEPRECATED" not in shown.out

@@ -21,3 +21,11 @@ def test_a_missing_package_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     ended = run("run", "web", "--port", "80", "true")
     assert (ended.exit_code, ended.stderr) == (1, "Error: `run` needs the package psutil: pip install '.[registry]'\n")
     assert run("--help").exit_code == 0
+
+
+@pytest.mark.parametrize(
+    ("name", "extra"), [("dns", "registry"), ("registrar", "registry"), ("pki", "server"), ("top", "server")]
+)
+def test_the_advice_names_the_extra_of_the_command(monkeypatch: pytest.MonkeyPatch, name: str, extra: str) -> None:
+    monkeypatch.setitem(sys.modules, f"etcdpy.cli.{name}", None)
+    assert CliRunner().invoke(commands, [name]).stderr.endswith(f"pip install '.[{extra}]'\n")

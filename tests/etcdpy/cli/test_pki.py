@@ -48,6 +48,8 @@ def test_a_certificate_that_is_not_valid_now_is_marked(monkeypatch: pytest.Monke
         ("issue client .a", "can't be used in a file name"),
         ("issue client a/b", "can't be used in a file name"),
         ("issue client a-key", "can't be used in a file name"),
+        ("init --days 36501", "not in the range"),
+        ("init --dir pki/ca.pem/below", "Error: "),
         ("show --dir other", "no certificates in other"),
         ("show missing.pem", "Error: cannot read missing.pem"),
         ("renew pki/ca.pem --days 7", "(7 days left)"),

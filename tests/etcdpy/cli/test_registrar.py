@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+import signal
+import socket
+from pathlib import Path
 from typing import Any
 from unittest.mock import ANY, Mock, create_autospec
 
@@ -11,8 +15,11 @@ from click.testing import CliRunner
 from etcdpy.cli.registrar import Registry, read_uri, registrar
 from etcdpy.registry.containers.entries import Layout
 from etcdpy.registry.containers.registrar import Registrar
+from etcdpy.registry.containers.services import Rules
 from etcdpy.registry.formats import Format
+from tests.support.certificates import Authority
 
+HOST = socket.gethostname()
 URI = "etcd://127.0.0.1:2379/services"
 
 
@@ -29,6 +36,9 @@ def values(*arguments: str) -> dict[str, Any]:
         ("etcd://[::1]:1/x", None, Registry(("[::1]:1",), "/x", Format.REGISTRATOR)),
         ("etcd://[::1]/x", None, Registry(("[::1]:2379",), "/x", Format.REGISTRATOR)),
         ("etcd://a:1", "json", Registry(("a:1",), "/services", Format.JSON)),
+        ("etcd://a:1/my%20services", None, Registry(("a:1",), "/my services", Format.REGISTRATOR)),
+        ("etcd://a:1", "skydns", Registry(("a:1",), "/skydns/internal/services", Format.SKYDNS)),
+        ("skydns2://a:1/b.c/", "skydns", Registry(("a:1",), "/skydns/c/b", Format.SKYDNS)),
         ("etcd:///services", None, Registry((), "/services", Format.REGISTRATOR)),
         ("etcd://a:1/x", "skydns", Registry(("a:1",), "/x", Format.SKYDNS)),
         ("skydns2://a:1/cluster.local", None, Registry(("a:1",), "/skydns/local/cluster", Format.SKYDNS)),
@@ -50,6 +60,8 @@ def test_registry_uris(uri: str, format: str | None, expected: Registry) -> None
         (["-internal=perhaps", URI], "'perhaps' is not a valid boolean"),
         (["-ttl", "10", "-ttl-refresh", "10", URI], "-ttl-refresh 10 must be between 0 and -ttl 10"),
         (["-ttl", "0", "-ttl-refresh", "10", URI], "-ttl-refresh 10 must be between 0 and -ttl 0"),
+        (["-ttl-refresh", "0", URI], "-ttl-refresh 0 must be between 0 and -ttl 60"),
+        (["-retry-attempts=-2", URI], "-2 is not in the range"),
         (["-ttl=-1", URI], "-1 is not in the range"),
         (["-deregister", "never", URI], "'never' is not one of 'always', 'on-success'"),
         (["-retry-interval", "0", URI], "0 is not in the range"),
@@ -87,14 +99,62 @@ def test_defaults() -> None:
     )
 
 
-def test_the_flags_reach_the_registrar_and_its_entries_go_at_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture
+def made(monkeypatch: pytest.MonkeyPatch) -> Any:
+    """Replaces the work of the command."""
     made = create_autospec(Registrar)
     made.return_value.run.side_effect = ConnectionError("no daemon")
     monkeypatch.setattr("etcdpy.cli.registrar.Registrar", made)
     monkeypatch.setattr("etcdpy.cli.registrar.logging", Mock())  # it would change the test's process
+    return made
+
+
+def test_the_flags_reach_the_registrar_and_its_entries_go_at_the_end(made: Any) -> None:
     flags = "-ttl 8 -ttl-refresh 1 -deregister on-success -resync 3 -retry-attempts 4 -retry-interval 500"
-    ended = CliRunner().invoke(registrar, f"{flags} {URI}")
+    ended = CliRunner().invoke(registrar, f"{flags} {URI}", env={"DOCKER_HOST": "tcp://daemon"})
     assert (ended.exit_code, ended.stderr) == (1, "Error: no daemon\n")
     made.assert_called_once_with(ANY, ANY, Layout("/services", Format.REGISTRATOR, 8, 1), leaves_failed=True)
-    made.return_value.run.assert_awaited_once_with(ANY, resync=3, attempts=4, pause=0.5)
+    made.return_value.run.assert_awaited_once_with("tcp://daemon", resync=3, attempts=4, pause=0.5)
+    made.return_value.close.assert_awaited_once()
+
+
+@pytest.mark.parametrize(
+    ("flags", "rules"),
+    [
+        ("", Rules(HOST, "")),
+        ("-ip 10.0.0.1 -internal -tags a,b", Rules(HOST, "10.0.0.1", is_forced=True, internal=True, tags="a,b")),
+        ("-explicit -useIpFromLabel ip", Rules(HOST, "", explicit=True, address_label="ip")),
+    ],
+)
+def test_only_the_given_flags_change_the_rules(made: Any, flags: str, rules: Rules) -> None:
+    CliRunner().invoke(registrar, f"{flags} -ttl 0 -ttl-refresh 0 -format json {URI}", env={"DOCKER_HOST": ""})
+    made.assert_called_once_with(ANY, rules, Layout("/services", Format.JSON, None, 0), leaves_failed=False)
+    made.return_value.run.assert_awaited_once_with("unix:///var/run/docker.sock", resync=0, attempts=0, pause=2)
+
+
+@pytest.mark.parametrize(
+    ("line", "urls"),
+    [
+        ("etcd://a:1,b:2/x", "http://a:1 http://b:2"),
+        ("-endpoints c:3 etcd://a:1/x", "http://c:3"),
+        ("etcd:///x", "http://variable:1"),
+        ("-ca-file {cert} etcd://a:1,b:2/x", "https://a:1 https://b:2"),
+        ("-cert-file {cert} -key-file {key} etcd://a:1/x", "https://a:1"),
+    ],
+)
+def test_the_uri_names_the_cluster_and_certificates_mean_https(made: Any, tmp_path: Path, line: str, urls: str) -> None:
+    cert, key = Authority(tmp_path).issue("ann").files
+    CliRunner().invoke(registrar, line.format(cert=cert, key=key), env={"ETCDCTL_ENDPOINTS": "variable:1"})
+    assert sorted(one.url for one in made.call_args.args[0].session.endpoints.known) == urls.split()
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_a_signal_ends_it_without_an_error_and_its_entries_go(made: Any, number: int) -> None:
+    async def run(*_: object, **__: object) -> None:
+        assert signal.getsignal(number) != signal.SIG_DFL
+        signal.raise_signal(number)
+        await asyncio.Event().wait()
+
+    made.return_value.run.side_effect = run
+    assert CliRunner().invoke(registrar, [URI]).exit_code == 0
     made.return_value.close.assert_awaited_once()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ from click.testing import CliRunner
 
 from etcdpy.cli.more import commands
 from etcdpy.client import Client
+from tests.support.canned import Reply, canned
 from tests.support.forking import ETCDPYCTL, run
 
 
@@ -33,8 +35,42 @@ def test_a_key_keeps_its_ttl(etcd: Client) -> None:
     assert 800 < (etcd.get("/a").ttl or 0) <= 1000
 
 
-@pytest.mark.parametrize("line", ["[]", '{"key": "/b"}', '{"key": 1, "value": ""}', '{"key": "/b", "dir": "no"}'])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "[]",
+        '{"key": "/b"}',
+        '{"key": 1, "value": ""}',
+        '{"key": "/b", "dir": "no"}',
+        "no JSON",
+        '{"value": ""}',
+        '{"key": "/b", "value": 1}',
+        '{"key": "/b", "value": "", "ttl": "1"}',
+    ],
+)
 def test_a_file_with_an_invalid_line_changes_nothing(etcd: Client, line: str) -> None:
-    done = CliRunner().invoke(commands, ["import"], input=f'{{"key": "/a", "value": "1"}}\n{line}\n')
-    assert (done.exit_code, done.stderr) == (1, f"Error: line 2 is not an exported key: {line}\n")
+    done = CliRunner().invoke(commands, ["import"], input=f'{{"key": "/a", "value": "1"}}\n\n{line}\n')
+    assert (done.exit_code, done.stderr) == (1, f"Error: line 3 is not an exported key: {line}\n")
     assert etcd.ls("/") == []
+
+
+def test_an_export_has_all_acknowledged_writes_and_their_indexes() -> None:
+    """Only a quorum read is sure to have them, because the member may be behind the others."""
+    file = {"key": "/d/ü", "value": "", "createdIndex": 2, "modifiedIndex": 3}
+    directory = {"key": "/d", "dir": True, "ttl": 9, "createdIndex": 1, "modifiedIndex": 4}
+    root = Reply({"action": "get", "node": {"dir": True, "nodes": [{**directory, "nodes": [file]}]}})
+    with canned(Reply({"members": []}), root) as member:
+        exported = CliRunner().invoke(commands, ["export", "--endpoints", member.url]).stdout
+    assert {*member.received[-1].line.partition("?")[2].split("&")} == {"recursive=true", "sorted=true", "quorum=true"}
+    assert exported.splitlines() == [json.dumps(one, ensure_ascii=False) for one in (directory, file)]
+
+
+def test_an_import_makes_directories_first_and_changes_only_its_own_keys(etcd: Client) -> None:
+    """etcd 3.5 can't give a TTL to a directory that exists."""
+    etcd.set("/old", "1")
+    etcd.set("/other", "1")
+    lines = '{"key": "/d/a", "value": ""}\n{"key": "/d", "dir": true, "ttl": 999}\n{"key": "/old", "value": "2"}'
+    assert CliRunner().invoke(commands, ["import"], input=lines).output == "Imported 3 keys\n"
+    assert etcd.get("/d").modified_index < etcd.get("/d/a").created_index
+    assert [etcd.get(key).value for key in ("/d/a", "/old", "/other")] == ["", "2", "1"]
+    assert [etcd.get(key).ttl is None for key in ("/d", "/d/a")] == [False, True]

@@ -26,6 +26,8 @@ def read(line: str, *, anywhere: bool = True) -> Options:
         ("-r", "recursive", True),
         ("-r=T", "recursive", True),
         ("-r --recursive=0", "recursive", False),
+        *((f"-r={text}", "recursive", True) for text in ("1", "t", "TRUE", "true", "True")),
+        *((f"-r -r={text}", "recursive", False) for text in ("f", "F", "FALSE", "false", "False")),
         ("--ttl 1 --ttl 2", "ttl", 2),
         ("--dial-timeout 1m30s", "timeout", 90),
         ("--roles a --roles b", "roles", ["a", "b"]),

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
+import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -49,7 +52,8 @@ def test_a_member_is_removed_only_by_its_id() -> None:
 
 def test_a_member_can_get_several_peer_urls() -> None:
     with canned(Reply(status=204)) as member:
-        assert etcdctl(f"--no-sync --endpoints {member.url} member update a1 http://a:1,http://b:1").code == 0
+        done = etcdctl(f"--no-sync --endpoints {member.url} member update a1 http://a:1,http://b:1")
+    assert done == Outcome(0, "Updated member with ID a1 in cluster\n")
     (request,) = member.received
     assert request.line == "PUT /v2/members/a1"
     assert json.loads(request.body) == {"peerURLs": ["http://a:1", "http://b:1"]}
@@ -82,3 +86,51 @@ def test_a_refused_removal_is_an_error() -> None:
     with canned(listing([NOWHERE]), Reply({"message": "not now"}, 409)) as member:
         done = etcdctl(f"--no-sync --endpoints {member.url} member remove a1")
     assert done == Outcome(1, "", "Received an error trying to remove member a1: not now\n")
+
+
+def test_all_urls_of_a_member_are_shown() -> None:
+    members = Reply({"members": [{"id": "a1", "name": "m", "peerURLs": ["p", "q"], "clientURLs": ["c", "d"]}]})
+    with canned(members, Reply({"id": "a1"}), Reply({"id": "a2"}, 201), members) as member:
+        listed, added = (etcdctl(f"--no-sync --endpoints {member.url} member {one}") for one in ("list", "add n u"))
+    assert "peerURLs=p,q clientURLs=c,d " in listed.output
+    assert 'ETCD_INITIAL_CLUSTER="m=p,m=q"' in added.output
+
+
+def test_a_list_without_a_leader_is_an_error() -> None:
+    with canned(listing([NOWHERE]), Reply({"message": "during election"}, 404)) as member:
+        done = etcdctl(f"--no-sync --endpoints {member.url} member list")
+    assert done == Outcome(1, "", "Failed to get leader:  during election\n")
+
+
+def test_each_member_answers_for_its_own_health() -> None:
+    """The command must not ask another member instead."""
+    with (
+        canned(Reply({"health": True}), Reply(b"<html>", 404)) as asked,
+        canned(listing([asked.url], [asked.url, NOWHERE], [NOWHERE], [])) as member,
+    ):
+        done = etcdctl(f"--debug --endpoints {member.url} cluster-health")
+    assert [one.line for one in asked.received] == ["GET /health"] * 2
+    assert done.output.splitlines() == [
+        f"member a1 is healthy: got healthy result from {asked.url}",
+        f"member a2 is unhealthy: got unhealthy result from {asked.url}",
+        f"failed to check the health of member a3 on {NOWHERE}: {NOWHERE}: Connection refused",
+        f"member a3 is unreachable: [{NOWHERE}] are all unreachable",
+        "member a4 is unreachable: no available published client urls",
+        "cluster is degraded",
+    ]
+    assert done.errors.count("Cluster-Endpoints") == 1
+
+
+def test_for_ever_it_reports_the_health_every_ten_seconds_until_ctrl_c(monkeypatch: pytest.MonkeyPatch) -> None:
+    pauses: list[tuple[float, int]] = []
+
+    def sleep(seconds: float) -> None:
+        pauses.append((seconds, sys.stdout.buffer.getvalue().count(b"next check")))  # type: ignore[union-attr]
+        if len(pauses) == 2:
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr("etcdpy.cli.etcdctl.members.time", SimpleNamespace(sleep=sleep))
+    with canned(UNHEALTHY, HEALTHY) as asked, canned(listing([asked.url])) as member:
+        done = etcdctl(f"--no-sync --endpoints {member.url} cluster-health -f")
+    assert (done.code, re.findall(r"cluster is (\w+)", done.output)) == (0, ["unavailable", "healthy"])
+    assert pauses == [(10, 1), (10, 2)], "a reader of a pipe gets each report before the pause"

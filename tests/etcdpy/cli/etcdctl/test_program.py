@@ -10,7 +10,7 @@ import pytest
 
 from etcdpy.cli.etcdctl.command import read_options
 from etcdpy.cli.etcdctl.connection import Target
-from etcdpy.cli.etcdctl.program import CHECKOUT_ENDPOINTS, DEFAULT_ENDPOINTS, GLOBAL_FLAGS, main, target_of
+from etcdpy.cli.etcdctl.program import GLOBAL_FLAGS, main, target_of
 from tests.support.etcdctl import etcdctl
 
 
@@ -28,7 +28,7 @@ def target(*arguments: str, in_checkout: bool = True, **variables: str) -> Targe
 
 def test_without_flags_it_is_the_cluster_of_make_run() -> None:
     found = target()
-    assert ",".join(found.endpoints) == CHECKOUT_ENDPOINTS
+    assert found.endpoints == tuple(f"https://127.0.0.1:{port}" for port in (2379, 22379, 32379))
     assert found.ca == "pki/ca.pem"
 
 
@@ -51,8 +51,30 @@ def test_if_somebody_names_endpoints_the_checkouts_ca_does_not_count(
 
 
 def test_called_as_etcdctl_the_checkout_does_not_count() -> None:
-    found = target(in_checkout=False)
-    assert (",".join(found.endpoints), found.ca) == (DEFAULT_ENDPOINTS, None)
+    errors = etcdctl("--debug get", environment={}).errors
+    assert errors.startswith("Cluster-Endpoints: http://127.0.0.1:2379, http://127.0.0.1:4001\n")
+
+
+def test_in_another_directory_it_is_the_usual_cluster_of_etcd(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir("pki")
+    assert target() == Target(("http://127.0.0.1:2379", "http://127.0.0.1:4001"), password="")
+
+
+def test_as_in_etcdctl_newer_names_have_priority_over_older_ones() -> None:
+    assert target("--endpoint", "a:1", ETCDCTL_ENDPOINTS="b:1").endpoints == ("http://b:1",)
+    assert target("--peers", "a:1", ETCDCTL_ENDPOINT="b:1").endpoints == ("http://b:1",)
+
+
+def test_variables_can_have_the_names_of_api_3() -> None:
+    variables = {"ETCDCTL_CERT": "other.pem", "ETCDCTL_KEY": "pki/ca.pem", "ETCDCTL_USER": "a", "ETCDCTL_PASSWORD": "b"}
+    found = target("--command-timeout=1m", "--dial-timeout=1s", in_checkout=True, **variables)
+    assert (found.cert, found.key, found.user, found.password, found.timeout) == (
+        "other.pem",
+        "pki/ca.pem",
+        "a",
+        "b",
+        60,
+    )
 
 
 def test_flags_have_priority() -> None:
@@ -79,15 +101,17 @@ def test_another_kind_of_server_is_an_error(command: str, capsys: pytest.Capture
     assert "etcd" in capsys.readouterr().err
 
 
-def test_a_file_that_is_missing_is_named() -> None:
+@pytest.mark.parametrize("flag", ["--cert-file", "--key-file", "--ca-file"])
+def test_a_file_that_is_missing_is_named(flag: str) -> None:
     with pytest.raises(ValueError, match="open nope: no such file"):
-        target("--cert-file", "nope")
+        target(flag, "nope")
 
 
 def test_snapshots_are_taken_over_tls_if_there_are_certificates() -> None:
     """As in etcdctl's v3 API. Its v2 API uses HTTP for an endpoint without a scheme."""
     for command, scheme in (("snapshot", "https"), ("get", "http")):
         assert target("--ca-file", "other.pem", "--endpoints", "a:1", command).endpoints == (f"{scheme}://a:1",)
+    assert target("--cert", "other.pem", "--endpoints", "a:1", "snapshot").endpoints == ("https://a:1",)
     assert target("--endpoints", "a:1", "snapshot").endpoints == ("http://a:1",)
 
 
@@ -99,6 +123,14 @@ def test_snapshots_are_taken_over_tls_if_there_are_certificates() -> None:
         ("--help", 0, "GLOBAL OPTIONS:"),
         ("--nonsense", 1, "Incorrect Usage."),
         ("get --nonsense", 1, "Incorrect Usage:"),
+        ("h get", 0, "etcdctl get [command options] <key>\n\nOPTIONS:\n   --sort  "),
+        ("help member add", 0, "etcdctl member add <name> <peerURL>\n"),
+        ("set -h", 0, "   --ttl value  "),
+        ("ls -h", 0, "   --recursive, -r  "),
+        ("user --help", 0, "   passwd   change password"),
+        ("backup --backup-dir a", 1, "--data-dir is needed"),
+        ("backup --data-dir a", 1, "--backup-dir is needed"),
+        ("exec-watch /a -- --", 1, "key and command to exec required"),
         ("member", 0, "etcdctl member command"),
         ("member -h", 0, "etcdctl member command"),
         ("member list a", 1, "No arguments accepted"),
@@ -116,3 +148,4 @@ def test_an_incomplete_or_wrong_command_line_gets_help(line: str, code: int, tex
 def test_the_commands_of_api_3_are_refused() -> None:
     done = etcdctl("get /a", environment={"ETCDCTL_API": "3", "ETCDCTL_ENDPOINTS": "http://127.0.0.1:1"})
     assert (done.code, "speaks API 2 only" in done.errors) == (1, True)
+    assert etcdctl("help snapshot", environment={"ETCDCTL_API": "3"}).code == 0

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+import os
+import re
+import signal
 import socket
 from pathlib import Path
 
 import pytest
 
+from cluster.members.membership import Membership
+from cluster.storage.disk import RealDisk
+from cluster.storage.wal.identity import read_metadata
 from etcdpy.cli.etcdctl.snapshot import size
 from etcdpy.client import Client
+from etcdpy.testing import Cluster
 from tests.support.etcdctl import etcdctl
 from tests.support.forking import ETCDPYCTL, Forked, run
 
@@ -58,11 +65,52 @@ def test_a_wrong_checksum_is_ignored_only_on_request(etcd: Client, tmp_path: Pat
     assert (tmp_path / "m1.etcd" / "member").is_dir()
 
 
-def test_sigterm_interrupts_a_save_as_ctrl_c_does(tmp_path: Path) -> None:
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+def test_a_signal_interrupts_a_save_as_ctrl_c_does(tmp_path: Path, number: int) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         words = [ETCDPYCTL, f"--endpoints=127.0.0.1:{silent.getsockname()[1]}", "snapshot", "save", "file"]
         with Forked(words, cwd=tmp_path) as process, silent.accept()[0] as connection:
             connection.recv(1000)
-            process.terminate()
+            process.send_signal(number)
             assert process.wait() == 130
     assert list(tmp_path.iterdir()) == []
+
+
+def test_under_nohup_it_still_ignores_sighup() -> None:
+    before = {
+        signal.SIGHUP: signal.signal(signal.SIGHUP, signal.SIG_IGN),
+        signal.SIGTERM: signal.getsignal(signal.SIGTERM),
+    }
+    try:
+        assert etcdctl("snapshot status missing").code == 1
+        assert signal.getsignal(signal.SIGHUP) == signal.SIG_IGN
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+def test_only_a_terminal_shows_the_progress(cluster: Cluster, etcd: Client, tmp_path: Path) -> None:
+    words, begin = (ETCDPYCTL, "snapshot", "save", tmp_path / "file"), f"Saving a snapshot of {cluster.endpoints[0]}"
+    assert re.fullmatch(rf"{begin}\n\d+ keys, [\d.]+ k?B, index \d+\n", run(*words).stderr)
+    screen, terminal = os.openpty()
+    with open(screen, newline="\n") as shown, open(terminal, "w") as errors:
+        assert run(*words, stderr=errors).stdout == f"Snapshot saved at {tmp_path}/file\n"
+        assert shown.readline().startswith(f"\r\033[K{begin}: 0 B \r\033[K{begin}: ")
+
+
+@pytest.mark.parametrize(
+    ("flags", "url", "token"),
+    [
+        ("", "http://localhost:2380", "etcd-cluster"),
+        ("--initial-advertise-peer-urls http://a:1 --initial-cluster-token new", "http://a:1", "new"),
+    ],
+)
+def test_the_flags_decide_the_id_of_the_new_cluster(
+    etcd: Client, tmp_path: Path, flags: str, url: str, token: str
+) -> None:
+    run(ETCDPYCTL, "snapshot", "save", "file", cwd=tmp_path)
+    done = run(ETCDPYCTL, "snapshot", "restore", "file", "--wal-dir=log", *flags.split(), cwd=tmp_path)
+    assert (done.stdout, done.stderr.startswith("Restored file to default.etcd. ")) == ("", True)
+    found = read_metadata(RealDisk(), f"{tmp_path}/log")
+    assert found is not None
+    assert found.cluster_id == Membership.bootstrap({"default": (url,)}, token).cluster_id

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from etcdpy.client import Client
+from tests.support.canned import Reply, canned
 from tests.support.etcdctl import etcdctl
 
 
@@ -43,6 +46,12 @@ def test_a_new_password_replaces_the_old_one(etcd: Client) -> None:
 def test_a_new_password_creates_no_user(etcd: Client) -> None:
     assert etcdctl("user passwd nobody", input=b"new\n").code == 1
     assert "nobody" not in etcdctl("user list").output
+
+
+def test_a_new_user_gets_the_password_from_the_input() -> None:
+    with canned(Reply({})) as member:
+        assert etcdctl(f"--no-sync --endpoints {member.url} user add ann", input=b" a b \n").code == 0
+    assert json.loads(member.received[0].body) == {"user": "ann", "password": " a b "}
 
 
 def test_a_name_can_have_characters_that_are_special_in_urls(etcd: Client) -> None:

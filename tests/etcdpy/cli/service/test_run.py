@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
+import inspect
+import math
+import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Sequence
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Self
 
 import pytest
 from click.testing import CliRunner, Result
 
 from etcdpy.cli.more import commands
+from etcdpy.cli.service.run import run as run_command
 from etcdpy.client import Client
-from etcdpy.registry import Discovery, Instance
+from etcdpy.registry import Discovery, Instance, Registration
+from etcdpy.registry.listening import Listener
 from etcdpy.testing.ports import reserved_ports
 from tests.support.cluster import eventually
 from tests.support.forking import ETCDPYCTL, Forked
@@ -183,3 +191,138 @@ def test_a_mistake_is_found_before_the_process_starts(etcd: Client, tmp_path: Pa
 def test_exit_codes(etcd: Client) -> None:
     for command, code in (["no-such-program"], 127), (["sh", "-c", "kill -9 $$"], 137):
         assert Forked([ETCDPYCTL, "service", "run", "a", *command]).wait(30) == code
+
+
+class Simulated:
+    """A process with a simulated clock, and a registry that only notes its changes."""
+
+    pid = 0
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.now = 0.0
+        self.looks = 0
+        self.changes: list[tuple[str, str, Instance]] = []
+        self.leaves = SimpleNamespace(wait=self._pass)
+        self.may_remove = threading.Event()
+        self.may_remove.set()
+        self._ended = threading.Event()
+        simulated = self
+
+        class Noted(Registration):
+            def __enter__(self) -> Self:
+                simulated.changes.append(("+", self.instance.name, self.instance))
+                return self
+
+            def __exit__(self, *_: object) -> None:
+                simulated.may_remove.wait()
+                simulated.changes.append(("-", self.instance.name, self.instance))
+
+        for name, replacement in {
+            "Child": lambda _: self,
+            "listeners": self._listeners,
+            "Registration": Noted,
+            "time": SimpleNamespace(monotonic=lambda: 1000 + self.now),
+            "LEAVING_SECONDS": 60,
+        }.items():
+            monkeypatch.setattr(f"etcdpy.cli.service.run.{name}", replacement)
+
+    def run(self, seconds: float, ports: Mapping[Listener, tuple[float, float]], *flags: str) -> str:
+        """Each port is open between its two times. Returns the changes, such as `+web -web`."""
+        self._seconds, self._ports = seconds, ports
+        assert run("run", "web", "--endpoints=127.0.0.1:1", *flags, "program").exit_code == 0
+        return " ".join(sign + name for sign, name, _ in self.changes)
+
+    def wait(self) -> int:
+        assert self._ended.wait(60)
+        return 0
+
+    def _pass(self, seconds: float) -> bool:
+        self.now += seconds
+        if self.now > self._seconds:
+            self._ended.set()
+        return self._ended.is_set()
+
+    def _listeners(self, _: int) -> list[Listener]:
+        self.looks += 1
+        return [one for one, (begin, end) in self._ports.items() if begin <= self.now < end]
+
+
+@pytest.fixture
+def simulated(monkeypatch: pytest.MonkeyPatch) -> Simulated:
+    return Simulated(monkeypatch)
+
+
+ALWAYS = (0, math.inf)
+
+
+def test_a_further_port_is_registered_only_while_it_is_open(simulated: Simulated) -> None:
+    ports = {Listener(80): ALWAYS, Listener(81): (1, 2), Listener(82): (3, 9)}
+    assert simulated.run(20, ports) == "+web +web-81 -web-81 +web-82 -web-82 -web"
+
+
+def test_the_smallest_port_gets_the_name_even_if_it_opens_a_moment_later(simulated: Simulated) -> None:
+    simulated.run(1, {Listener(9090): ALWAYS, Listener(80): (0.15, 9)})
+    assert {name: one.port for _, name, one in simulated.changes} == {"web": 80, "web-9090": 9090}
+
+
+def test_after_a_day_it_looks_once_a_minute(simulated: Simulated) -> None:
+    assert simulated.run(86_500, {Listener(80): (86_400, 86_461)}) == "+web -web"
+    assert simulated.looks < 1600
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ("", ("10.0.0.7", 53, "tcp")),
+        ("--address 10.0.0.8", ("10.0.0.8", 53, "tcp")),
+        ("--check tcp", ("10.0.0.7", 53, "tcp")),
+        ("--address a --check udp --port 54", ("a", 54, "udp")),
+    ],
+)
+def test_an_entry_has_the_place_of_the_port_unless_the_user_gives_another(
+    simulated: Simulated, flags: str, expected: tuple[str, int, str]
+) -> None:
+    ports = {Listener(53, "tcp", "10.0.0.7"): ALWAYS} | ({Listener(52, "udp"): ALWAYS} if "check" in flags else {})
+    simulated.run(1, ports, *flags.split())
+    assert {(one.address, one.port, one.protocol) for *_, one in simulated.changes} == {expected}
+
+
+def test_the_first_given_port_gets_the_name(simulated: Simulated) -> None:
+    simulated.run(1, {}, "--port=81", "--port=80")
+    assert {name: one.port for _, name, one in simulated.changes} == {"web": 81, "web-80": 80}
+
+
+@pytest.mark.parametrize(
+    ("seconds", "port", "warnings"), [(9, (99, 99), 0), (13, (99, 99), 1), (99, (99, 99), 1), (99, (1, 2), 0)]
+)
+def test_a_process_that_had_no_port_for_ten_seconds_gets_one_warning(
+    simulated: Simulated, caplog: pytest.LogCaptureFixture, seconds: int, port: tuple[int, int], warnings: int
+) -> None:
+    simulated.run(seconds, {Listener(80): port})
+    assert caplog.text.count("web listens on no port yet") == warnings
+
+
+def test_it_ends_even_if_the_cluster_never_confirms_the_removal(
+    simulated: Simulated, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("etcdpy.cli.service.run.LEAVING_SECONDS", 0.01)
+    simulated.may_remove.clear()
+    earlier = {*threading.enumerate()}
+    try:
+        assert simulated.run(1, {Listener(80): ALWAYS}) == "+web"
+        assert all(thread.daemon for thread in {*threading.enumerate()} - earlier)
+    finally:
+        simulated.may_remove.set()
+
+
+def test_the_defaults_are_those_of_the_python_library() -> None:
+    defaults = run_command.make_context("run", ["web", "program"]).params
+    for name in ("interval", "timeout", "passes", "failures", "remove_after", "ttl", "format"):
+        assert defaults[name] == inspect.signature(Registration).parameters[name].default
+
+
+def test_on_a_terminal_it_tells_what_it_registers(etcd: Client) -> None:
+    words = [ETCDPYCTL, "service", "run", "web", "--port=1", "--address=127.0.0.1", "cat"]
+    screen, terminal = os.openpty()
+    with open(screen) as shown, open(terminal, "w") as errors, Forked(words, stdin=subprocess.PIPE, stderr=errors):
+        assert shown.readline() == "etcdpyctl: registering 127.0.0.1:1 as web\n"

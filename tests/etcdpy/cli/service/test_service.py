@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import signal
 import subprocess
+import time
 
 import pytest
 from click.testing import CliRunner, Result
@@ -51,7 +52,20 @@ def test_removing_needs_permission_for_one_of_the_usual_directories() -> None:
 
 
 @pytest.mark.parametrize(
-    "place", ["10.0.0.1", "10.0.0.1:0", "10.0.0.1:65536", "10.0.0.1:http", "::1:80", ":80", "300.1.1.1:80"]
+    "place",
+    [
+        "10.0.0.1",
+        "10.0.0.1:0",
+        "10.0.0.1:65536",
+        "10.0.0.1:http",
+        "::1:80",
+        ":80",
+        "300.1.1.1:80",
+        "[::1:80",
+        "a:80/sctp",
+        "a:٨٠",
+        "bücher:80",
+    ],
 )
 def test_an_invalid_address_is_named(etcd: Client, place: str) -> None:
     refused = run("register", "db", place)
@@ -88,8 +102,11 @@ def test_people_get_a_table(etcd: Client) -> None:
 
 
 def test_watching(etcd: Client) -> None:
-    etcd.set("/services/web/a", "10.0.0.1:80")
-    with Forked([ETCDPYCTL, "service", "watch", "--json"], stdout=subprocess.PIPE, text=True) as process:
+    etcd.set("/east/db/a", "10.0.0.1:79")
+    etcd.set("/east/web/a", '{"address": "10.0.0.1", "port": 80, "health": "critical"}')
+    with Forked(
+        [ETCDPYCTL, "service", "watch", "web", "--json", "--prefix=/east"], stdout=subprocess.PIPE, text=True
+    ) as process:
         assert process.stdout is not None
 
         def change() -> tuple[str, str, int]:
@@ -97,9 +114,9 @@ def test_watching(etcd: Client) -> None:
             return fields["action"], fields["name"], fields["port"]
 
         assert change() == ("added", "web", 80)
-        etcd.set("/services/web/a", "10.0.0.1:81")
+        etcd.set("/east/web/a", "10.0.0.1:81")
         assert change() == ("changed", "web", 81)
-        etcd.delete("/services/web/a")
+        etcd.delete("/east/web/a")
         assert change() == ("removed", "web", 81)
         process.send_signal(signal.SIGINT)
     assert process.returncode == 0
@@ -110,6 +127,7 @@ def test_an_entry_can_have_its_own_directory_and_a_datagram_port(etcd: Client) -
     assert run("list").stdout == ""
     (dns,) = json.loads(run("list", "--json", "--prefix", "/east").stdout)
     assert (dns["id"], dns["protocol"], dns["tags"]) == ("ns.example:dns:53:udp", "udp", ["main"])
+    assert json.loads(run("show", "dns", "--json", "--prefix", "/east").stdout) == [dns]
     assert run("deregister", "dns", dns["id"], "--prefix", "/east").exit_code == 0
 
 
@@ -123,3 +141,29 @@ def test_removing_an_entry_with_a_ttl_warns_that_it_may_come_back(etcd: Client) 
 def test_an_entry_cannot_change_the_terminal(etcd: Client) -> None:
     etcd.set("/services/web/a", json.dumps({"address": "10.0.0.1", "port": 80, "tags": ["a\nb\x1b[2J"]}))
     assert r"a\nb\x1b[2J" in run("list").stdout
+
+
+@pytest.mark.parametrize("words", [["list"], ["show", "web"]])
+def test_critical_instances_are_shown(etcd: Client, words: list[str]) -> None:
+    etcd.set("/services/web/a", '{"address": "10.0.0.1", "port": 80, "health": "critical"}')
+    assert "critical" in run(*words).stdout
+
+
+def test_a_reader_does_not_wait_for_a_cluster_that_is_away() -> None:
+    done = run("list", "--endpoints", "http://127.0.0.1:1")
+    assert (done.exit_code, "no member answered" in done.stderr) == (1, True)
+
+
+def test_an_entry_has_its_format_and_its_time_and_stays_until_it_is_removed_everywhere(etcd: Client) -> None:
+    begun = int(time.time())
+    words = ["register", "db", "[2001:DB8:0::1]:65535", "--id", "a"]
+    assert run(*words).stdout == "Registered [2001:db8::1]:65535 as db with the id a\n"
+    entry = etcd.get("/services/db/a")
+    fields = json.loads(entry.value or "")
+    assert (entry.ttl, fields["host"], fields["registered"] >= begun) == (None, "2001:db8::1", True)
+    run(*words, "--format", "registrator")
+    assert etcd.get("/services/db/a").value == "[2001:db8::1]:65535"
+    run(*words, "--format", "skydns")
+    assert len(etcd.ls("/skydns/internal/services/db")) == 1
+    run("deregister", "db", "a")
+    assert run("list").stdout == ""
