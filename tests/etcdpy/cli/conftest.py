@@ -1,6 +1,9 @@
 from __future__ import annotations
 
+import os
+import time
 from collections.abc import Iterator
+from unittest.mock import patch
 
 import pytest
 
@@ -22,3 +25,12 @@ def etcd(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
         yield client
         for directory in client.ls("/"):
             client.delete(directory.key, recursive=True)
+
+
+@pytest.fixture
+def far_east() -> Iterator[None]:
+    """The local time is nine hours ahead of UTC."""
+    with patch.dict(os.environ, TZ="EAST-9"):
+        time.tzset()
+        yield
+    time.tzset()

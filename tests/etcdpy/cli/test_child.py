@@ -59,12 +59,16 @@ def test_a_signal_for_the_whole_group_reaches_the_command_once() -> None:
         assert process.stdout.read() == "all 15\n"
 
 
-@pytest.mark.parametrize(("key", "number"), [("\x03", 2), ("\x1c", 3)])
-def test_a_key_for_a_signal_reaches_the_command_once(key: str, number: int) -> None:
+@pytest.mark.parametrize(("key", "number"), [("\x03", 2), ("\x1c", 3), ("", int(signal.SIGWINCH))])
+def test_a_signal_of_the_terminal_reaches_the_command_once(key: str, number: int) -> None:
+    """Without a key, the size of the window changes."""
     with Terminal([*RUN, sys.executable, "-S", "-c", COUNTING]) as terminal:
         terminal.wait_for("ready")
         terminal.process.send_signal(signal.SIGSTOP)  # so that a second signal would arrive after the first
-        terminal.press(key)
+        if key:
+            terminal.press(key)
+        else:
+            subprocess.run(["stty", "-F", f"/proc/{terminal.process.pid}/fd/0", "rows", "7"], check=True)
         terminal.wait_for(f"got {number}\r\n")
         terminal.process.send_signal(signal.SIGCONT)
         terminal.process.send_signal(signal.SIGRTMAX)
@@ -153,6 +157,11 @@ def test_only_signals_that_the_user_ignores_are_ignored() -> None:
     words = ["nohup", *RUN, "grep", "SigIgn", "/proc/self/status"]
     ignored = int(subprocess.run(words, capture_output=True, text=True).stdout.split()[1], 16)
     assert [number for number in range(1, 32) if ignored >> (number - 1) & 1] == [signal.SIGHUP]
+
+
+def test_signals_that_the_user_blocks_stay_blocked() -> None:
+    words = ["env", "--block-signal=INT", *RUN, "grep", "SigBlk", "/proc/self/status"]
+    assert int(subprocess.run(words, capture_output=True, text=True).stdout.split()[1], 16) == 1 << (signal.SIGINT - 1)
 
 
 def test_the_exit_code_is_known_if_the_parent_ignores_sigchld() -> None:

@@ -1,4 +1,4 @@
-"""The small commands that have no file of their own: `completion`, `member rebuild` and `mirror`."""
+"""The small commands that have no file of their own: `completion`, `member rebuild` and `mirror`. Also `guard.py`."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import os
 import re
 import subprocess
 from pathlib import Path
+from signal import SIGCONT, SIGSTOP, SIGTERM
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import create_autospec
 
@@ -13,6 +15,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from cluster.storage.data_dir import DataDir
+from etcdpy.cli.guard import signal_tree
 from etcdpy.cli.more import commands
 from etcdpy.client import Client
 from etcdpy.mirror.cut_over import Outcome
@@ -103,24 +106,26 @@ def test_a_rebuild_tells_its_steps_and_leaves_the_files_to_their_owner(
             "added as new member a3; start it as usual, and it copies the data from the other members",
         ]
     assert [owners[str(file)] for file in log.glob("*.wal")] == [data.stat().st_uid]
-    DataDir.open(str(data)).close()  # it is not locked any more
+    DataDir.open(str(data), str(log)).close()  # it is not locked any more
 
 
 @pytest.mark.parametrize(
     ("flags", "code", "text"),
     [
-        ("--cert FILE", 2, "--cert and --key must both be given"),
-        ("--cacert FILE", 2, "Error: ca '"),
-        ("--data-dir FILE.missing", 2, "does not exist"),
-        ("--wal-dir FILE.missing", 2, "does not exist"),
-        ("", 1, "Error: the member's log is lost"),
+        ("--cert {file}", 2, "--cert and --key must both be given"),
+        ("--cacert {file}", 2, "Error: ca '"),
+        ("--data-dir {folder}/missing", 2, "does not exist"),
+        ("--wal-dir {folder}/missing", 2, "does not exist"),
+        ("--data-dir {folder}/odd", 1, "/odd/member"),
+        ("--user root:", 1, "Error: the member's log is lost"),
     ],
 )
 def test_a_rebuild_that_is_impossible_says_why(tmp_path: Path, flags: str, code: int, text: str) -> None:
+    (tmp_path / "odd").mkdir()
+    (tmp_path / "odd" / "member").touch()
+    flags = flags.format(file=__file__, folder=tmp_path)
     with canned(Reply({"members": []})) as member:
-        done = invoke(
-            f"member rebuild --data-dir {tmp_path} --endpoints {member.url} {flags}".replace("FILE", __file__)
-        )
+        done = invoke(f"member rebuild --data-dir {tmp_path} --endpoints {member.url} {flags}")
     assert (done.exit_code, text in done.stderr) == (code, True)
 
 
@@ -170,3 +175,18 @@ def test_a_mirror_uses_the_new_password_of_root_only_at_a_protected_destination(
 def test_a_mirror_takes_only_hidden_keys_as_hidden(key: str) -> None:
     done = invoke(f"mirror 127.0.0.1:1 127.0.0.1:1 --hidden {key}")
     assert (done.exit_code, "is no hidden key" in done.stderr) == (2, True)
+
+
+def test_a_process_cannot_start_others_while_its_tree_gets_a_signal(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Here, one of its children has just ended."""
+    sent: list[tuple[int, int]] = []
+
+    def kill(pid: int, number: int) -> None:
+        if pid == 11:
+            raise ProcessLookupError
+        sent.append((pid, number))
+
+    monkeypatch.setattr("etcdpy.cli.guard.os", SimpleNamespace(kill=kill))
+    monkeypatch.setattr("etcdpy.cli.guard._children", lambda pid: [11, 12] if pid == 10 else [])
+    signal_tree(10, SIGTERM)
+    assert sent == [(10, SIGSTOP), (12, SIGSTOP), (12, SIGTERM), (12, SIGCONT), (10, SIGTERM), (10, SIGCONT)]

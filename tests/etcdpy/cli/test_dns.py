@@ -20,6 +20,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpy.cli.dns import _collect_garbage
+from etcdpy.cli.dns import dns as dns_command
 from etcdpy.cli.more import commands
 from etcdpy.client import Client
 from etcdpy.registry.addresses import own_address
@@ -91,11 +92,13 @@ def test_services_are_found_while_the_cluster_is_away() -> None:
 def test_nothing_is_known_if_the_cluster_is_away_at_the_start() -> None:
     with Cluster() as cluster, cluster.client() as etcd:
         etcd.set("/other/web/1", "10.0.0.1:80")
+        etcd.set("/skydns/org/example/db", '{"host": "10.0.0.2"}')
         cluster.members[0].kill()
         with dns_server(cluster.endpoints, "--domain", "Example.ORG.", "--prefix", "other") as server:
             server.wait_for("web.example.org", dns.rcode.SERVFAIL)
             cluster.members[0].start()
             server.wait_for("web.example.org", {"10.0.0.1"})
+            server.wait_for("db.example.org", {"10.0.0.2"})
             assert "etcdpyctl: can't follow /other, trying again" in server.stop(signal.SIGINT)
 
 
@@ -131,7 +134,7 @@ def test_the_flags_decide_the_answers(cluster: Cluster, etcd: Client) -> None:
     with (
         reserved_ports(1) as (port,),
         dns_server(cluster.endpoints, "--domain=up", "--all", "--ttl=2", f"--listen=0.0.0.0:{port}") as upper,
-        dns_server(cluster.endpoints, f"--forward=127.0.0.1:{port}") as server,
+        dns_server(cluster.endpoints, "--forward=127.0.0.1:1", f"--forward=127.0.0.1:{port}") as server,
     ):
         upper.wait_for("web.up", {"10.0.0.1"})
         server.wait_for("web.up", {"10.0.0.1"})
@@ -144,6 +147,11 @@ def test_the_flags_decide_the_answers(cluster: Cluster, etcd: Client) -> None:
             for question in (("web.up", "A"), ("up", "SOA"))
         )
         assert (web.ttl, zone.ttl, zone[0].serial >= begun) == (2, 2, True)
+
+
+def test_by_default_only_this_host_gets_answers_and_keeps_them_for_five_seconds() -> None:
+    defaults = dns_command.make_context("dns", []).params
+    assert ([*map(str, defaults["listen"])], defaults["ttl"], defaults["client_limit"]) == (["127.0.0.1:8600"], 5, 0)
 
 
 def test_a_client_over_its_limit_gets_fewer_answers(cluster: Cluster) -> None:

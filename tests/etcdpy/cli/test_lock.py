@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import subprocess
@@ -62,15 +63,17 @@ def test_a_command_gets_the_input_after_the_password(etcd: Client) -> None:
     assert ended.stdout == "Password: \nfor cat"
 
 
-def test_the_command_does_not_run_if_the_lock_stays_taken(etcd: Client) -> None:
-    with etcd.lock("/locks/taken", ttl=60):
-        ended = run(ETCDPYCTL, "lock", "taken", "--wait", "0.05", "--", "echo", "started")
+@pytest.mark.parametrize("seconds", ["0", "0.05"])
+def test_the_command_does_not_run_if_the_lock_stays_taken(etcd: Client, seconds: str) -> None:
+    with etcd.lock("/locks/a/taken", ttl=60):
+        ended = run(ETCDPYCTL, "lock", "a/taken", "--wait", seconds, "--", "echo", "started")
     assert (ended.returncode, ended.stdout, ended.stderr.count("\n")) == (1, "", 1)
 
 
 def test_a_name_with_a_slash_is_a_key(etcd: Client) -> None:
-    ended = run(ETCDPYCTL, "lock", "/own/place", "--", ETCDPYCTL, "ls", "/own/place")
-    assert ended.stdout.startswith("/own/place/")
+    ended = run(ETCDPYCTL, "lock", "/own/place", "--", ETCDPYCTL, "-o", "json", "ls", "/own/place")
+    (entry,) = json.loads(ended.stdout)["node"]["nodes"]
+    assert (entry["key"].startswith("/own/place/"), entry["ttl"] <= 15) == (True, True)
 
 
 def test_a_command_has_the_variables_of_the_user_and_the_token_of_its_own_lock(etcd: Client) -> None:

@@ -75,6 +75,8 @@ def test_a_reader_that_leaves_early_causes_no_message() -> None:
         ("etcdpyctl", 0, "  --endpoints "),
         ("etcdpyctl help", 0, "Usage: etcdpyctl [FLAGS]"),
         ("etcdpyctl help tree", 0, "Usage: etcdpyctl tree"),
+        ("etcdpyctl help get", 0, "retrieve the value of a key"),
+        ("etcdpyctl registrar -h", 0, "This command replaces registrator"),
         ("etcdpyctl tree -h", 0, "Usage: etcdpyctl tree"),
         ("etcdpyctl service nonsense", 2, "No such command 'nonsense'"),
     ],

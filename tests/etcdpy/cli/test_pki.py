@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import datetime
 import re
+import shutil
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
 from etcdpy.cli.more import commands
+from etcdpy.pki.files import read_certificate
 
 
 @pytest.fixture(autouse=True)
@@ -58,3 +60,15 @@ def test_a_certificate_that_is_not_valid_now_is_marked(monkeypatch: pytest.Monke
 def test_a_command_says_what_it_did_or_why_it_cannot(line: str, text: str) -> None:
     pki("init")
     assert text in pki(line)
+
+
+@pytest.mark.usefixtures("far_east")
+def test_a_new_certificate_is_valid_at_once_in_any_time_zone() -> None:
+    pki("init")
+    assert read_certificate(Path("pki/ca.pem")).not_valid_before_utc <= datetime.datetime.now(datetime.UTC)
+
+
+def test_a_copy_of_the_authority_is_renewed_as_an_authority() -> None:
+    pki("init --days 5")
+    shutil.copy("pki/ca.pem", "trusted.pem")
+    assert re.fullmatch(r"trusted.pem: ca .*\(70 days left\)\n", pki("renew trusted.pem --days 70"))

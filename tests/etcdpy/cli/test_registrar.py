@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import logging
+import re
 import signal
 import socket
 from pathlib import Path
 from typing import Any
-from unittest.mock import ANY, Mock, create_autospec
+from unittest.mock import ANY, Mock, create_autospec, patch
 
 import pytest
 from click.testing import CliRunner
@@ -156,5 +158,9 @@ def test_a_signal_ends_it_without_an_error_and_its_entries_go(made: Any, number:
         await asyncio.Event().wait()
 
     made.return_value.run.side_effect = run
-    assert CliRunner().invoke(registrar, [URI]).exit_code == 0
+    level = logging.root.level
+    with patch("etcdpy.cli.registrar.logging", logging), patch.object(logging.root, "handlers", []):
+        ended = CliRunner().invoke(registrar, [URI])
+    logging.root.setLevel(level)
+    assert (ended.exit_code, bool(re.fullmatch(r"[-\d]+ [\d:,]+ stopping\n", ended.stderr))) == (0, True)
     made.return_value.close.assert_awaited_once()

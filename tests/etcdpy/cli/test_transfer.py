@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from click.testing import CliRunner
 
 from etcdpy.cli.more import commands
 from etcdpy.client import Client
+from etcdpy.mirror.writing import AT_ONCE
 from tests.support.canned import Reply, canned
 from tests.support.forking import ETCDPYCTL, run
 
@@ -69,8 +71,16 @@ def test_an_import_makes_directories_first_and_changes_only_its_own_keys(etcd: C
     """etcd 3.5 can't give a TTL to a directory that exists."""
     etcd.set("/old", "1")
     etcd.set("/other", "1")
-    lines = '{"key": "/d/a", "value": ""}\n{"key": "/d", "dir": true, "ttl": 999}\n{"key": "/old", "value": "2"}'
-    assert CliRunner().invoke(commands, ["import"], input=lines).output == "Imported 3 keys\n"
-    assert etcd.get("/d").modified_index < etcd.get("/d/a").created_index
-    assert [etcd.get(key).value for key in ("/d/a", "/old", "/other")] == ["", "2", "1"]
-    assert [etcd.get(key).ttl is None for key in ("/d", "/d/a")] == [False, True]
+    files = [{"key": f"/d/{number}", "value": ""} for number in range(AT_ONCE + 1)]
+    lines = "\n".join(map(json.dumps, [*files, {"key": "/d", "dir": True, "ttl": 999}, {"key": "/old", "value": "2"}]))
+    assert CliRunner().invoke(commands, ["import"], input=lines).output == f"Imported {len(files) + 2} keys\n"
+    assert etcd.get("/d").modified_index < min(node.created_index for node in etcd.ls("/d"))
+    assert [etcd.get(key).value for key in ("/d/0", "/old", "/other")] == ["", "2", "1"]
+    assert [etcd.get(key).ttl is None for key in ("/d", "/d/0")] == [False, True]
+
+
+def test_a_terminal_shows_the_progress_of_an_import(etcd: Client) -> None:
+    screen, terminal = os.openpty()
+    with open(screen, newline="\n") as shown, open(terminal, "w") as errors:
+        assert run(ETCDPYCTL, "import", input='{"key": "/a", "value": ""}', stderr=errors).stdout == "Imported 1 keys\n"
+        assert "100%" in shown.readline()

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import re
 
+import click
+from click.testing import CliRunner
+
+from etcdpy.cli.more import commands
 from etcdpy.client import Client
 from tests.support.forking import ETCDPYCTL, run
 
@@ -44,3 +48,9 @@ def test_keys_and_directories_show_their_ttl(etcd: Client) -> None:
         "│       └── d =   (N s)",
         "└── e = ",
     ]
+
+
+def test_on_a_terminal_directories_and_ttls_have_colours(etcd: Client) -> None:
+    etcd.set("/a/b", "1", ttl=999)
+    directory, file = CliRunner().invoke(commands, ["tree", "/a"], color=True).stdout.splitlines()
+    assert (directory, file.startswith("└── b = 1\x1b[33m")) == (click.style("/a", fg="blue", bold=True), True)

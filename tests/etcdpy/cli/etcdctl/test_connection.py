@@ -78,3 +78,8 @@ def test_bytes_that_are_not_utf_8_stay_unchanged() -> None:
     with canned(Reply(b'{"action": "set", "node": {"value": "\\udcff"}}')) as member:
         assert etcdctl(f"--no-sync --endpoints {member.url} set /a", input=b"\xff").output == "\udcff\n"
     assert member.received[0].body == b"value=%FF"
+
+
+def test_the_extended_output_has_the_ttl() -> None:
+    with canned(Reply({"action": "get", "node": {"key": "/a", "ttl": 7}})) as member:
+        assert "\nTTL: 7\n" in etcdctl(f"--no-sync --endpoints {member.url} -o extended get /a").output

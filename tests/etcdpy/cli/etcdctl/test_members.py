@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.canned import Reply, canned
 from tests.support.etcdctl import Outcome, etcdctl
+from tests.support.passwords import basic
 
 HEALTHY, UNHEALTHY = Reply({"health": "true"}), Reply({"health": "false"})
 NOWHERE = "http://127.0.0.1:1"
@@ -108,8 +109,10 @@ def test_each_member_answers_for_its_own_health() -> None:
         canned(Reply({"health": True}), Reply(b"<html>", 404)) as asked,
         canned(listing([asked.url], [asked.url, NOWHERE], [NOWHERE], [])) as member,
     ):
-        done = etcdctl(f"--debug --endpoints {member.url} cluster-health")
-    assert [one.line for one in asked.received] == ["GET /health"] * 2
+        done = etcdctl(f"--debug -u ann:x --endpoints {member.url} cluster-health")
+    assert [(one.line, one.headers["Authorization"]) for one in asked.received] == [
+        ("GET /health", basic("ann", "x"))
+    ] * 2
     assert done.output.splitlines() == [
         f"member a1 is healthy: got healthy result from {asked.url}",
         f"member a2 is unhealthy: got unhealthy result from {asked.url}",

@@ -8,7 +8,7 @@ import pytest
 
 from etcdpy.client import Client
 from tests.support.canned import Reply, canned
-from tests.support.etcdctl import etcdctl
+from tests.support.etcdctl import Outcome, etcdctl
 
 
 def succeed(*lines: str) -> None:
@@ -38,7 +38,7 @@ def test_a_user_gets_and_loses_roles(etcd: Client) -> None:
 
 def test_a_new_password_replaces_the_old_one(etcd: Client) -> None:
     succeed("user add root:a:b", "auth enable")
-    assert etcdctl("-u root:a:b user passwd root", input=b"new\n").code == 0
+    assert etcdctl("-u root:a:b user passwd root", input=b"new\n") == Outcome(0, "New password: \nPassword updated\n")
     assert etcdctl("-u root:a:b auth disable").code == 1
     succeed("-u root:new auth disable")
 
@@ -57,3 +57,10 @@ def test_a_new_user_gets_the_password_from_the_input() -> None:
 def test_a_name_can_have_characters_that_are_special_in_urls(etcd: Client) -> None:
     succeed("user add a?b#c:x")
     assert "a?b#c\n" in etcdctl("user list").output
+
+
+@pytest.mark.parametrize(("verb", "done"), [("grant", "granted"), ("revoke", "revoked")])
+def test_a_role_that_stays_as_it_was_is_reported_as_in_etcdctl(verb: str, done: str) -> None:
+    with canned(Reply({"role": "a"})) as member:
+        output = etcdctl(f"--no-sync --endpoints {member.url} role {verb} a --path /a --read").output
+    assert output == f"Role unchanged; already {done}Role a updated\n"

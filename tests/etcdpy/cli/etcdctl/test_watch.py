@@ -37,6 +37,18 @@ def test_a_watch_ends_with_the_first_change_of_a_key_after_the_index(etcd: Clien
     assert etcdctl(f"watch /dir/a --after-index {after}") == Outcome(0, "second\n")
 
 
+def test_without_an_index_a_watch_ignores_earlier_changes(etcd: Client, after: int) -> None:
+    with Forked([ETCDPYCTL, "watch", "/dir/a"], stdout=PIPE, text=True) as process:
+        eventually(lambda: etcd.set("/dir/a", "new") and process.poll() is not None, "end of the watch")
+        assert process.communicate()[0] == "new\n"
+
+
+def test_a_removal_shows_the_previous_value_and_no_new_one(etcd: Client, after: int) -> None:
+    etcd.delete("/dir/a")
+    assert etcdctl(f"watch /dir/a --after-index {after}").output == "PrevNode.Value: old\n"
+    assert json.loads(etcdctl(f"-o json watch /dir/a --after-index {after}").output)["node"]["value"] == ""
+
+
 def test_an_event_has_the_previous_value_and_the_expiry(etcd: Client, after: int) -> None:
     etcd.set("/dir/a", "new", ttl=1000)
     event = json.loads(etcdctl(f"-o json watch /dir/a --after-index {after}").output)
@@ -102,7 +114,7 @@ def test_a_watch_waits_for_its_index_and_tells_of_lost_changes(monkeypatch: pyte
     def change(index: int) -> Event:
         return read_event({"action": "set", "node": {"key": "/a", "value": f"v{index}", "modifiedIndex": index}})
 
-    found = [Resync(None, 5), change(7), change(8), Resync(None, 2000), change(2001)]
+    found: list[Event | Resync] = [Resync(None, 5), change(7), change(8), Resync(None, 2000), change(2001)]
 
     def next_event(_: Watching) -> Flow[Event | Resync]:
         yield from ()

@@ -1,10 +1,7 @@
 from __future__ import annotations
 
-import os
-import time
 from dataclasses import replace
 from types import SimpleNamespace
-from unittest.mock import patch
 
 import click
 import pytest
@@ -54,11 +51,7 @@ def test_a_table_is_sorted_and_has_the_age_in_its_largest_unit(
 @pytest.mark.parametrize(
     ("registered", "text"), [(3723, "1970-01-01T01:02:03Z"), (10**13, "10000000000000"), (10**18, str(10**18))]
 )
+@pytest.mark.usefixtures("far_east")
 def test_a_time_is_in_utc_or_stays_a_number(capsys: pytest.CaptureFixture[str], registered: int, text: str) -> None:
-    try:
-        with patch.dict(os.environ, TZ="EAST-9"):
-            time.tzset()
-            print_change(Change("added", replace(WELL, registered=registered)), as_json=False)
-    finally:
-        time.tzset()
+    print_change(Change("added", replace(WELL, registered=registered)), as_json=False)
     assert capsys.readouterr().out.split("\t")[4] == text

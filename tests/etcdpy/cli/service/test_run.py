@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import inspect
-import math
 import os
 import signal
 import subprocess
 import sys
 import threading
+from bisect import bisect
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from types import SimpleNamespace
@@ -226,8 +226,8 @@ class Simulated:
         }.items():
             monkeypatch.setattr(f"etcdpy.cli.service.run.{name}", replacement)
 
-    def run(self, seconds: float, ports: Mapping[Listener, tuple[float, float]], *flags: str) -> str:
-        """Each port is open between its two times. Returns the changes, such as `+web -web`."""
+    def run(self, seconds: float, ports: Mapping[Listener, Sequence[float]], *flags: str) -> str:
+        """Each port opens and closes at its times. Returns the changes, such as `+web -web`."""
         self._seconds, self._ports = seconds, ports
         assert run("run", "web", "--endpoints=127.0.0.1:1", *flags, "program").exit_code == 0
         return " ".join(sign + name for sign, name, _ in self.changes)
@@ -244,7 +244,7 @@ class Simulated:
 
     def _listeners(self, _: int) -> list[Listener]:
         self.looks += 1
-        return [one for one, (begin, end) in self._ports.items() if begin <= self.now < end]
+        return [one for one, times in self._ports.items() if bisect(times, self.now) % 2]
 
 
 @pytest.fixture
@@ -252,16 +252,16 @@ def simulated(monkeypatch: pytest.MonkeyPatch) -> Simulated:
     return Simulated(monkeypatch)
 
 
-ALWAYS = (0, math.inf)
+ALWAYS = (0,)
 
 
 def test_a_further_port_is_registered_only_while_it_is_open(simulated: Simulated) -> None:
-    ports = {Listener(80): ALWAYS, Listener(81): (1, 2), Listener(82): (3, 9)}
-    assert simulated.run(20, ports) == "+web +web-81 -web-81 +web-82 -web-82 -web"
+    ports = {Listener(80): ALWAYS, Listener(81): (1, 2, 3, 9)}
+    assert simulated.run(20, ports) == "+web +web-81 -web-81 +web-81 -web-81 -web"
 
 
 def test_the_smallest_port_gets_the_name_even_if_it_opens_a_moment_later(simulated: Simulated) -> None:
-    simulated.run(1, {Listener(9090): ALWAYS, Listener(80): (0.15, 9)})
+    simulated.run(1, {Listener(9090): ALWAYS, Listener(80): (0.15,)})
     assert {name: one.port for _, name, one in simulated.changes} == {"web": 80, "web-9090": 9090}
 
 
@@ -292,11 +292,9 @@ def test_the_first_given_port_gets_the_name(simulated: Simulated) -> None:
     assert {name: one.port for _, name, one in simulated.changes} == {"web": 81, "web-80": 80}
 
 
-@pytest.mark.parametrize(
-    ("seconds", "port", "warnings"), [(9, (99, 99), 0), (13, (99, 99), 1), (99, (99, 99), 1), (99, (1, 2), 0)]
-)
+@pytest.mark.parametrize(("seconds", "port", "warnings"), [(9, (), 0), (13, (), 1), (99, (), 1), (99, (1, 2), 0)])
 def test_a_process_that_had_no_port_for_ten_seconds_gets_one_warning(
-    simulated: Simulated, caplog: pytest.LogCaptureFixture, seconds: int, port: tuple[int, int], warnings: int
+    simulated: Simulated, caplog: pytest.LogCaptureFixture, seconds: int, port: tuple[int, ...], warnings: int
 ) -> None:
     simulated.run(seconds, {Listener(80): port})
     assert caplog.text.count("web listens on no port yet") == warnings
