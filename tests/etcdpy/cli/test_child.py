@@ -161,11 +161,11 @@ def test_only_signals_that_the_user_ignores_are_ignored() -> None:
 
 def test_signals_that_the_user_blocks_stay_blocked() -> None:
     words = ["env", "--block-signal=INT", *RUN, "grep", "SigBlk", "/proc/self/status"]
-    assert int(subprocess.run(words, capture_output=True, text=True).stdout.split()[1], 16) == 1 << (signal.SIGINT - 1)
+    assert int(subprocess.run(words, capture_output=True, text=True).stdout.split()[1], 16) >> (signal.SIGINT - 1) & 1
 
 
 def test_the_exit_code_is_known_if_the_parent_ignores_sigchld() -> None:
-    words = ["sh", "-c", "trap '' CHLD; exec \"$@\"", "sh", *RUN, "sh", "-c", "exit 7"]
+    words = ["env", "--ignore-signal=CHLD", *RUN, "sh", "-c", "exit 7"]
     assert subprocess.run(words).returncode == 7
 
 

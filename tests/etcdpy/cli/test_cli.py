@@ -85,12 +85,14 @@ def test_a_rebuild_asks_for_the_password_and_tells_a_refusal(tmp_path: Path) -> 
     assert (done.exit_code, done.stderr) == (1, "Error: the cluster rejected the request to list the members: 401 no\n")
 
 
+@pytest.mark.parametrize("has_wal_dir", [False, True])
 def test_a_rebuild_tells_its_steps_and_leaves_the_files_to_their_owner(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_wal_dir: bool
 ) -> None:
-    data, log = tmp_path / "data", tmp_path / "log"
+    data = tmp_path / "data"
+    log = tmp_path / "log" if has_wal_dir else data / "member" / "wal"
     data.mkdir()
-    log.mkdir()
+    log.mkdir(parents=True)
     os.chown(data, os.getuid() or 1, -1)
     owners: dict[str, int] = {}
     monkeypatch.setattr("os.geteuid", lambda: 0)
@@ -98,11 +100,11 @@ def test_a_rebuild_tells_its_steps_and_leaves_the_files_to_their_owner(
     other, old, new = ({"id": f"a{n}", "name": f"m{n}", "peerURLs": [f"http://m:{min(n, 2)}"]} for n in (1, 2, 3))
     before, after = (Reply({"members": [other, one]}) for one in (old, new))
     with canned(before, before, Reply(status=204), Reply(new, 201), after) as member:
-        line = f"member rebuild --data-dir {data} --wal-dir {log} --endpoints {member.url}"
-        assert invoke(f"{line} --name m2").stdout.splitlines() == [
+        line = f"member rebuild --data-dir {data} --endpoints {member.url} --name m2"
+        assert invoke(f"{line} --wal-dir {log}" if has_wal_dir else line).stdout.splitlines() == [
             "member a2 m2 removed from the cluster",
             f"old files moved to {data}/member.aside-1",
-            f"old files moved to {log}/aside-1",
+            *([f"old files moved to {log}/aside-1"] if has_wal_dir else []),
             "added as new member a3; start it as usual, and it copies the data from the other members",
         ]
     assert [owners[str(file)] for file in log.glob("*.wal")] == [data.stat().st_uid]

@@ -13,6 +13,7 @@ from click.testing import CliRunner, Result
 from etcdpy.cli.more import commands
 from etcdpy.client import Client
 from etcdpy.testing import Cluster
+from tests.support import forking
 from tests.support.forking import ETCDPYCTL, Forked
 from tests.support.terminal import Terminal
 
@@ -150,8 +151,8 @@ def test_critical_instances_are_shown(etcd: Client, words: list[str]) -> None:
 
 
 def test_a_reader_does_not_wait_for_a_cluster_that_is_away() -> None:
-    done = run("list", "--endpoints", "http://127.0.0.1:1")
-    assert (done.exit_code, "no member answered" in done.stderr) == (1, True)
+    done = forking.run(ETCDPYCTL, "--total-timeout=1h", "--endpoints=127.0.0.1:1", "service", "list")
+    assert (done.returncode, "no member answered" in done.stderr) == (1, True)
 
 
 def test_an_entry_has_its_format_and_its_time_and_stays_until_it_is_removed_everywhere(etcd: Client) -> None:
