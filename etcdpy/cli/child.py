@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Final
 
 import click
@@ -17,6 +18,7 @@ import click
 from etcdpy.cli import guard
 
 GRACE_SECONDS: Final = 5.0
+LOOK_EVERY_SECONDS: Final = 0.02
 FOREVER: Final = 1e9
 
 _OF_THIS_PROCESS: Final = {
@@ -99,10 +101,17 @@ class Child:
         return self._code
 
     def stop(self) -> None:
-        """Ends the command and its descendants."""
-        guard.signal_tree(self.pid, signal.SIGTERM)
+        """Ends the command and its descendants, also those that outlive it."""
+        deadline = time.monotonic() + GRACE_SECONDS
+        descendants = {pid: _start_time(pid) for pid in guard.signal_tree(self.pid, signal.SIGTERM)}
         if self.wait(GRACE_SECONDS) is None:
             guard.signal_tree(self.pid, signal.SIGKILL)
+        for pid, started in descendants.items():
+            while started and _start_time(pid) == started:  # else it has ended, and another process may have its id
+                if time.monotonic() >= deadline:
+                    guard.signal_tree(pid, signal.SIGKILL)
+                    break
+                time.sleep(LOOK_EVERY_SECONDS)
 
     def _collect_exit_code(self) -> bool:
         """Returns False if the command still runs."""
@@ -135,6 +144,15 @@ class _Guard:
         """Ends the guard, and leaves the command alone."""
         self._process.kill()
         self._process.communicate()
+
+
+def _start_time(pid: int) -> bytes | None:
+    """The field `starttime` of proc_pid_stat(5), or None if the process has ended."""
+    try:
+        state, *fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    except OSError:
+        return None
+    return None if state == b"Z" else fields[18]
 
 
 def _has_terminal() -> bool:

@@ -11,14 +11,17 @@ import signal
 import sys
 
 
-def signal_tree(pid: int, number: int) -> None:
-    """Sends a signal to a process and its descendants. They are stopped meanwhile, so that they start no new ones."""
+def signal_tree(pid: int, number: int) -> list[int]:
+    """Sends a signal to a process and its descendants. They are stopped meanwhile, so that they start no new ones.
+    Returns the descendants."""
+    descendants: list[int] = []
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.kill(pid, signal.SIGSTOP)
         for child in _children(pid):
-            signal_tree(child, number)
+            descendants += [child, *signal_tree(child, number)]
         os.kill(pid, number)
         os.kill(pid, signal.SIGCONT)
+    return descendants
 
 
 def _children(pid: int) -> list[int]:

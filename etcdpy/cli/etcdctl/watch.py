@@ -59,6 +59,9 @@ def exec_watch(etcd: Connection, options: Options) -> None:
             running.append(subprocess.Popen(command, env={**os.environ, **about}))
         except OSError as error:
             raise Failure(1, f"fork/exec {command[0]}: {(error.strerror or '').lower()}") from None
+        except ValueError:
+            reason = f"the change of {event.node.key!r} has a NUL, which no variable can hold"
+            raise Failure(1, f"fork/exec {command[0]}: {reason}") from None
 
 
 def _events(etcd: Connection, key: str, options: Options) -> Iterator[tuple[Event, int]]:

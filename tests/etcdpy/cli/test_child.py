@@ -133,6 +133,15 @@ print(command.wait(0), command.leaves.is_set())
 command.stop()
 print(command.wait(), command.leaves.is_set())
 """
+STOPPING_SOON = """
+import signal, sys
+from etcdpy.cli import child
+child.GRACE_SECONDS = float(sys.argv[1])
+command = child.Child(sys.argv[2:])
+signal.sigwait([signal.SIGUSR1])
+command.stop()
+print(command.wait())
+"""
 STUBBORN = """
 import os, signal, threading
 for number in (signal.SIGHUP, signal.SIGTERM):
@@ -150,6 +159,22 @@ def test_a_command_that_ignores_signals_stays_until_it_is_killed_with_its_descen
         assert process.stdout.readline() == "ready\n"
         shown, _ = process.communicate("\n", timeout=30)  # until all processes have closed the pipe
     assert shown == "None False\n137 True\n"
+
+
+@pytest.mark.parametrize(
+    ("grace", "trap", "last_words"), [("0.01", "", ""), ("60", "sleep 0.2; echo bye; exit", "bye\n")]
+)
+def test_a_descendant_that_outlives_a_stopped_command_gets_the_same_time_to_end(
+    grace: str, trap: str, last_words: str
+) -> None:
+    """A shell script ends at SIGTERM, but its program may go on without the lock."""
+    worker = f"trap '{trap}' TERM; echo ready; read line"
+    words = [sys.executable, "-c", STOPPING_SOON, grace, "sh", "-c", 'sh -c "$0"; exit', worker]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == "ready\n"
+        process.send_signal(signal.SIGUSR1)
+        assert process.stdout.read() == f"{last_words}143\n"  # until all processes have closed the pipe
 
 
 def test_only_signals_that_the_user_ignores_are_ignored() -> None:

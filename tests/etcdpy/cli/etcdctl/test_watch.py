@@ -110,6 +110,12 @@ def test_a_command_that_cannot_start_is_an_error(etcd: Client, after: int) -> No
     assert done == Outcome(1, "", "fork/exec nonsense: no such file or directory\n")
 
 
+def test_a_value_that_no_variable_can_hold_is_an_error(etcd: Client, after: int) -> None:
+    etcd.set("/dir/a", "a\0b")
+    done = etcdctl(f"exec-watch --after-index {after} /dir/a true")
+    assert done == Outcome(1, "", "fork/exec true: the change of '/dir/a' has a NUL, which no variable can hold\n")
+
+
 def test_a_watch_waits_for_its_index_and_tells_of_lost_changes(monkeypatch: pytest.MonkeyPatch) -> None:
     def change(index: int) -> Event:
         return read_event({"action": "set", "node": {"key": "/a", "value": f"v{index}", "modifiedIndex": index}})
