@@ -675,6 +675,18 @@ def test_a_new_file_is_noticed_even_with_the_size_and_the_time_of_the_old_one(in
     assert tls.expiries[str(trusted)] > before
 
 
+def test_a_new_file_behind_an_unchanged_link_is_noticed(tmp_path: Path) -> None:
+    """Kubernetes replaces the files of a secret in this way."""
+    link, target = tmp_path / "link.pem", tmp_path / "target.pem"
+    old, renewed = Authority(tmp_path, "old", days=10), Authority(tmp_path, "renewed", days=20)
+    target.write_bytes(old.pem)
+    link.symlink_to(target)
+    tls = Tls(old.tls_config(old.issue("server"), trusted_ca_file=str(link)))
+    before = tls.expiries[str(link)]
+    target.write_bytes(renewed.pem)
+    assert tls.expiries[str(link)] > before
+
+
 @pytest.mark.parametrize(("verify_servers", "admitted"), [(True, [True, False]), (False, [True, True])])
 def test_without_a_file_of_authorities_those_of_the_system_verify_servers(
     loop: str, verify_servers: bool, admitted: list[bool], tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpy.cli.more import commands
-from etcdpy.client import Client
+from etcdpy.client import Client, Event
 from etcdpy.mirror.writing import AT_ONCE
 from tests.support.canned import Reply, canned
 from tests.support.forking import ETCDPYCTL, run
@@ -77,6 +77,14 @@ def test_an_import_makes_directories_first_and_changes_only_its_own_keys(etcd: C
     assert etcd.get("/d").modified_index < min(node.created_index for node in etcd.ls("/d"))
     assert [etcd.get(key).value for key in ("/d/0", "/old", "/other")] == ["", "2", "1"]
     assert [etcd.get(key).ttl is None for key in ("/d", "/d/0")] == [False, True]
+
+
+def test_a_key_that_was_about_to_expire_does_not_become_permanent(etcd: Client) -> None:
+    with etcd.watch("/dying", after=etcd.set("/start", "").index) as watch:
+        CliRunner().invoke(commands, ["import"], input='{"key": "/dying", "value": "", "ttl": 0}')
+        event = next(iter(watch))
+    assert isinstance(event, Event)
+    assert event.node.expiration is not None
 
 
 def test_a_terminal_shows_the_progress_of_an_import(etcd: Client) -> None:

@@ -60,6 +60,8 @@ def test_a_list_of_hosts_allows_exactly_its_names() -> None:
         ("http://a.example", "http://b.example", "", "GET"),
         ("http://a.example", "http://a.example", "cross-site", "GET PUT DELETE POST"),
         ("http://a.example", "http://etcd:2379", "same-origin", "GET PUT DELETE POST"),
+        ("http://a.example", "http://evil-etcd:2379", "", "GET"),
+        ("http://a.example", "http://etcd:23790", "", "GET"),
         ("http://a.example", "", "", "GET PUT DELETE POST"),
     ],
 )

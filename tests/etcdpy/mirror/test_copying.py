@@ -357,3 +357,12 @@ def test_a_new_tree_without_its_root_removes_it(sides: Sides, here: Client, ther
     sides.run(copying.accept([Arrival("/dir/_hidden", Resync(None, index), now())]))
     with pytest.raises(KeyNotFound):
         there.get("/dir/_hidden")
+
+
+def test_a_new_copy_of_one_root_keeps_the_events_of_the_others(sides: Sides, here: Client, there: Client) -> None:
+    here.set("/_hidden", "1")
+    copying = sides.copying(here, "/_hidden")
+    here.delete("/_hidden")
+    event = here.set("/key", "1")
+    sides.run(copying.accept([arrived(event), Arrival("/_hidden", Resync(None, event.index), now())]))
+    assert files(there) == {"/key": "1"}
