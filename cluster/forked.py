@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any
 
 _PR_SET_PDEATHSIG = 1
-_FIRST_DESCRIPTOR, _LAST_DESCRIPTOR = 3, 1 << 20
+_FIRST_DESCRIPTOR, _MOST_DESCRIPTORS = 3, 1 << 20
 _NICENESS = 19
 """The child uses only processor time that no other process needs."""
 
@@ -108,7 +108,7 @@ def _run_child(work: Callable[[], None], parent: int, keeps_open: int) -> None:
     try:
         gc.disable()  # a garbage collection would write to all pages, and so copy them
         os.closerange(_FIRST_DESCRIPTOR, keeps_open)
-        os.closerange(keeps_open + 1, _LAST_DESCRIPTOR)
+        os.closerange(keeps_open + 1, _descriptor_slots())
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
         if os.getppid() == parent:
             take_lowest_priority()
@@ -118,6 +118,15 @@ def _run_child(work: Callable[[], None], parent: int, keeps_open: int) -> None:
         status = error.errno or 1
     finally:
         os._exit(status)
+
+
+def _descriptor_slots() -> int:
+    """A number above all open descriptors. Some builds of Python close a range with one system call for each number,
+    which takes a second for a million."""
+    try:
+        return int(Path("/proc/self/status").read_bytes().partition(b"\nFDSize:")[2].split()[0])
+    except (OSError, IndexError):
+        return _MOST_DESCRIPTORS
 
 
 def take_lowest_priority() -> None:

@@ -204,6 +204,27 @@ def test_the_child_process_keeps_only_the_given_descriptor_and_collects_no_garba
     assert (tmp_path / "told").read_text() == "[False, False] False\n"
 
 
+def test_the_child_process_closes_high_descriptors_without_trying_a_million_numbers(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Some builds of Python, such as that of conda, make a system call for each number."""
+    tried: list[int] = []
+    close_range = os.closerange
+
+    def counted(first: int, end: int) -> None:
+        tried.append(end - first)
+        close_range(first, end)
+
+    def check() -> None:
+        assert sum(tried) < 100_000
+        with pytest.raises(OSError, match="Bad file descriptor"):
+            os.fstat(high)
+
+    monkeypatch.setattr(os, "closerange", counted)
+    with open(os.devnull) as file, open(high := fcntl.fcntl(file, fcntl.F_DUPFD, 1000)):
+        asyncio.run(run_in_child(check))
+
+
 def test_the_child_process_ends_with_its_parent() -> None:
     ours, theirs = socket.socketpair()
     ours.settimeout(DEADLINE_SECONDS)
