@@ -23,9 +23,9 @@ class WaitingBytes:
 
     def update(self, connection: Closable, size: int) -> None:
         self._total += size - self._sizes.get(connection, 0)
-        if size:
-            self._sizes[connection] = size
-        else:
+        if not size:  # `force_close` comes here, and must not close others: thousands would overflow the stack
             self._sizes.pop(connection, None)
+            return
+        self._sizes[connection] = size
         while self._total > MAX_WAITING_BYTES:
             next(iter(self._sizes)).force_close()

@@ -33,3 +33,12 @@ def test_the_connections_that_have_waited_longest_make_room() -> None:
     waiting.update(served, 0)
     waiting.update(large, 3 * QUARTER)
     assert [connection.is_closed for connection in connections] == [False, True, True, False, False]
+
+
+def test_thousands_of_small_connections_make_room_for_a_large_one() -> None:
+    waiting = WaitingBytes()
+    *small, large = (Connection(waiting) for _ in range(5000))
+    for connection in small:
+        waiting.update(connection, 1)
+    waiting.update(large, MAX_WAITING_BYTES - 1)
+    assert [connection for connection in (*small, large) if not connection.is_closed] == [small[-1], large]
