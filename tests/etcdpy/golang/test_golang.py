@@ -67,6 +67,9 @@ def test_invalid_flags(argument: str, message: str) -> None:
 
 def test_a_duration_is_the_sum_of_its_parts_and_only_zero_needs_no_unit() -> None:
     assert [parse_duration(text) for text in ("0", "1h1m.5s", "-250ms")] == [0, 3660.5, -0.25]
+    micro, mu = "\N{MICRO SIGN}", "\N{GREEK SMALL LETTER MU}"
+    same = ("2000000ns", "2000us", f"2000{micro}s", f"2000{mu}s", "2ms")
+    assert [parse_duration(text) for text in same] == pytest.approx([0.002] * len(same))
     for text in ("", "5", "1s2", "1d"):
         with pytest.raises(ValueError, match="invalid duration"):
             parse_duration(text)

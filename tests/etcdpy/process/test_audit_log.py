@@ -5,7 +5,10 @@ from __future__ import annotations
 import contextlib
 import json
 import re
+import shutil
 from pathlib import Path
+
+import pytest
 
 from etcdpy.process.audit_log import AuditLog
 
@@ -22,3 +25,17 @@ def test_the_time_of_a_line_has_the_form_of_rfc_3339(tmp_path: Path) -> None:
     with contextlib.closing(AuditLog(str(tmp_path / "audit"))) as audit:
         audit.add("ann", "127.0.0.1", "set", "/a", 1)
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", json.loads((tmp_path / "audit").read_text())["time"])
+
+
+def test_a_removed_directory_costs_only_the_lines_until_it_is_back(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    path = tmp_path / "logs" / "audit"
+    path.parent.mkdir()
+    with contextlib.closing(AuditLog(str(path))) as audit:
+        shutil.rmtree(path.parent)
+        audit.add("root", "1.1.1.1", "set", "/a", 1)
+        path.parent.mkdir()
+        audit.add("root", "1.1.1.1", "set", "/a", 2)
+    assert json.loads(path.read_text())["index"] == 2
+    assert caplog.messages == ["a line is missing in the audit log"]
