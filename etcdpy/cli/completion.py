@@ -8,10 +8,9 @@ BASH = r"""
 _etcdpyctl() {
     local word=${COMP_WORDS[COMP_CWORD]} command=("${COMP_WORDS[@]:1:COMP_CWORD-1}") IFS=$'\n' key
     case $word in
-        /*) COMPREPLY=()
+        /*) COMPREPLY=() word=${word//\\/}  # an earlier completion may have added backslashes
             while read -r key; do  # compgen would run a command in the name of a key
-                printf -v key %q "$key"
-                [[ $key == "$word"* ]] && COMPREPLY+=("$key")
+                [[ $key == "$word"* ]] && printf -v key %q "$key" && COMPREPLY+=("$key")
             done < <("${COMP_WORDS[0]}" ls -p "${word%/*}/" 2>/dev/null) ;;
         -*) COMPREPLY=($(compgen -W "$("${COMP_WORDS[0]}" "${command[@]}" --help 2>/dev/null |
                 grep -oE -- '(^|[ ,])--?[a-z][a-z-]*' | tr -d ' ,')" -- "$word")) ;;

@@ -124,10 +124,15 @@ def _look(target: Target, url: str) -> Sample | None:
     return Sample(time.monotonic(), role, reads, writes, seconds, store["watchers"], store["expireCount"])
 
 
+def _has_restarted(before: Sample, now: Sample) -> bool:
+    """A restart resets the counters."""
+    return any(getattr(now, name) < getattr(before, name) for name in ("reads", "writes", "seconds", "expired"))
+
+
 def _row(name: str, url: str, before: Sample | None, now: Sample | None) -> Row:
     if now is None:
         return Row(name, "down", url=url)
-    if before is None or now.reads < before.reads or now.writes < before.writes:  # a restart resets the counters
+    if before is None or _has_restarted(before, now):
         return Row(name, now.role, watchers=str(now.watchers), url=url)
     seconds = now.time - before.time
     requests = now.reads + now.writes - before.reads - before.writes

@@ -23,7 +23,7 @@ class WaitingBytes:
 
     def update(self, connection: Closable, size: int) -> None:
         self._total += size - self._sizes.get(connection, 0)
-        if not size:  # `force_close` comes here, and must not close others: thousands would overflow the stack
+        if not size:  # `force_close` calls this with size 0, and thousands of nested calls would overflow the stack
             self._sizes.pop(connection, None)
             return
         self._sizes[connection] = size

@@ -32,7 +32,7 @@ def back_up(data_dir: Path, wal_dir: Path | None, backup_dir: Path, backup_wal_d
         raise CannotBackUp(f"{log} has no log of a member")
     for target in filter(None, (backup_dir, backup_wal_dir)):
         if target.exists() and any(target.iterdir()):
-            raise CannotBackUp(f"{target} is not empty")
+            raise CannotBackUp(f"{target} is not empty; choose a new or empty directory")
     copy = DataDir.open(str(backup_dir), None if backup_wal_dir is None else str(backup_wal_dir))
     try:
         for attempt in range(1, ATTEMPTS + 1):

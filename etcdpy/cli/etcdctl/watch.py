@@ -59,8 +59,8 @@ def exec_watch(etcd: Connection, options: Options) -> None:
             running.append(subprocess.Popen(command, env={**os.environ, **about}))
         except OSError as error:
             raise Failure(1, f"fork/exec {command[0]}: {(error.strerror or '').lower()}") from None
-        except ValueError:
-            reason = f"the change of {event.node.key!r} has a NUL, which no variable can hold"
+        except ValueError as error:  # a NUL, or a character that the locale lacks
+            reason = f"no variable can hold the change of {event.node.key!r}: {error}"
             raise Failure(1, f"fork/exec {command[0]}: {reason}") from None
 
 

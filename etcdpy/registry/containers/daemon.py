@@ -174,5 +174,5 @@ class Daemon:
 
 
 def _reason(error: Exception) -> str:
-    """A timeout has no text."""
+    """The error's text. A `TimeoutError` has none, so it gets a default."""
     return str(error) or "no answer in time"

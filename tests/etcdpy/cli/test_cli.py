@@ -41,11 +41,13 @@ def invoke(line: str, **options: Any) -> Result:
         ("get /dir/a", ["/dir/a1", "/dir/a2/"]),
         ("get /dir/a2", ["/dir/a2/", "nospace"]),
         ("get /dir/c", [r"/dir/c\$\(echo\ ran\)\*"]),
+        ("get /dir/d,", [r"/dir/d\,e/", "nospace"]),
+        (r"get '/dir/d\,e/'", [r"/dir/d\,e/f"]),
     ],
 )
 def test_bash_completes_commands_flags_and_keys(etcd: Client, line: str, expected: list[str]) -> None:
     """Any client may choose the name of a key, so the shell must not run it."""
-    for key in ("/dir/a1", "/dir/a2/x", "/dir/b", "/dir/c$(echo ran)*"):
+    for key in ("/dir/a1", "/dir/a2/x", "/dir/b", "/dir/c$(echo ran)*", "/dir/d,e/f"):
         etcd.set(key, "")
     typed = f"COMP_WORDS=({ETCDPYCTL} {line}) COMP_CWORD={len(line.split())}"
     completing = 'compopt() { echo $2; }; _etcdpyctl; for one in "${COMPREPLY[@]}"; do echo "$one"; done'

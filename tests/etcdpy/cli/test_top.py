@@ -26,6 +26,7 @@ NOWHERE = "http://127.0.0.1:1"
 @pytest.fixture(autouse=True)
 def _slow_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcdpy.cli.top.ANSWER_SECONDS", 30.0)
+    monkeypatch.setattr("etcdpy.client.session.FIRST_ATTEMPT_SECONDS", 30.0)
 
 
 @pytest.fixture(autouse=True)
@@ -134,10 +135,11 @@ def test_on_request_a_terminal_gets_one_plain_table(screen: io.StringIO, pauses:
     assert (screen.getvalue(), pauses) == ("", [1])
 
 
-@pytest.mark.parametrize("method", ["GET", "PUT"])
-def test_a_member_that_has_restarted_has_no_rates_yet(method: str) -> None:
-    """Its counters begin at 0 again."""
-    with canned(*counters("", 0, 9.0, **{method: 900}), *counters("", 0, 0.1, **{method: 1})) as member:
+@pytest.mark.parametrize("smaller", ["GET", "PUT", "expired", "seconds"])
+def test_a_member_that_has_restarted_has_no_rates_yet(smaller: str) -> None:
+    """Its counters begin at 0 again. Some of them may already be as large as before."""
+    before = {"GET": 900, "PUT": 900, "expired": 900, "seconds": 900}
+    with canned(*counters("", **before), *counters("", **before | {smaller: 1})) as member:
         assert top("", member.url).splitlines()[1] == f"m1\tfollower\t\t\t\t7\t\t{member.url}"
 
 

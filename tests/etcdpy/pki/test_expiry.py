@@ -45,7 +45,7 @@ def test_a_warning_appears_every_day_from_thirty_days_before_expiry(caplog: pyte
 
 
 def test_each_expired_certificate_is_logged_as_an_error(caplog: pytest.LogCaptureFixture) -> None:
-    CertificateExpiry(lambda: {"a.pem": DAY, "b.pem": DAY}, Clock()).check()
+    CertificateExpiry(lambda: {"a.pem": DAY, "b.pem": DAY}, lambda: DAY + 1).check()
     assert [(record.levelno, record.message, vars(record)["fields"]) for record in caplog.records] == [
         (logging.ERROR, "certificate has expired", {"file": file, "expires": "1970-01-02T00:00:00+00:00"})
         for file in ("a.pem", "b.pem")

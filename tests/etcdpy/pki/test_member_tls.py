@@ -14,6 +14,12 @@ from etcdpy.pki.member_tls import AUTO_TLS_DAYS_LEFT, make_tls
 from tests.support.certificates import Authority
 
 
+def test_a_certificate_is_generated_if_only_the_ports_for_metrics_use_https(tmp_path: Path) -> None:
+    tls = make_tls(parse(["--listen-metrics-urls", "https://127.0.0.1:2381", "--auto-tls"], {}), str(tmp_path))
+    assert tls.metrics is not None
+    assert "127.0.0.1" in hosts_of(read_certificate(tmp_path / "fixtures" / "client" / "cert.pem"))
+
+
 def test_the_ports_for_metrics_share_the_generated_certificate_of_the_client_port(tmp_path: Path) -> None:
     clients, metrics = ((Url("https", host, 2379),) for host in ("127.0.0.1", "127.0.0.2"))
     tls = make_tls(Config(listen_client_urls=clients, listen_metrics_urls=metrics, auto_tls=True), str(tmp_path))

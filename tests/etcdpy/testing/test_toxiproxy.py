@@ -144,6 +144,12 @@ async def test_data_is_lost_or_cut_off(toxiproxy: Toxiproxy, link: Proxy) -> Non
 
 
 @with_link
+async def test_by_default_a_reset_comes_at_once_and_a_latency_is_constant(toxiproxy: Toxiproxy, link: Proxy) -> None:
+    async with link.reset_peer() as reset, link.latency(3) as latency:
+        assert (reset.attributes, latency.attributes) == ({"timeout": 0}, {"latency": 3, "jitter": 0})
+
+
+@with_link
 async def test_a_toxic_can_change_while_it_is_in_force(toxiproxy: Toxiproxy, link: Proxy) -> None:
     async with link.latency(1, jitter=1) as toxic:
         await toxic.update(latency=200)

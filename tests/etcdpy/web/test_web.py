@@ -34,8 +34,10 @@ def test_a_member_tells_the_others_its_figures() -> None:
         for method, body in (("PUT", "value=1"), ("PUT", "value=2"), ("GET", None), ("HEAD", None)):
             await api.ask(method, "/v2/keys/a", body)
         await api.ask("GET", "/v2/keys/a?quorum=true")
+        await api.ask("PUT", "/v2/keys/b", "value=1")
+        await api.ask("DELETE", "/v2/keys/a")
         told = json.loads((await api.ask_peer("GET", figures.PATH)).body)
-        assert (told["reads"][-1], told["writes"][-1]) == (["+Inf", 3], ["+Inf", 2])
+        assert (told["reads"][-1], told["writes"][-1]) == (["+Inf", 3], ["+Inf", 4])
         assert (told["healthy"], told["leads"], told["term"], told["lags"]) == (True, True, 2, {"7": 3})
         assert (told["index"], told["quota"]) == (api.store.index, 12_345)
         assert 0 < told["bytes"] < told["quota"]

@@ -53,6 +53,7 @@ def test_if_somebody_names_endpoints_the_checkouts_ca_does_not_count(
 def test_called_as_etcdctl_the_checkout_does_not_count() -> None:
     errors = etcdctl("--debug get", environment={}).errors
     assert errors.startswith("Cluster-Endpoints: http://127.0.0.1:2379, http://127.0.0.1:4001\n")
+    assert target(in_checkout=False).ca is None
 
 
 def test_in_another_directory_it_is_the_usual_cluster_of_etcd(monkeypatch: pytest.MonkeyPatch) -> None:

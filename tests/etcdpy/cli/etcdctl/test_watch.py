@@ -113,7 +113,7 @@ def test_a_command_that_cannot_start_is_an_error(etcd: Client, after: int) -> No
 def test_a_value_that_no_variable_can_hold_is_an_error(etcd: Client, after: int) -> None:
     etcd.set("/dir/a", "a\0b")
     done = etcdctl(f"exec-watch --after-index {after} /dir/a true")
-    assert done == Outcome(1, "", "fork/exec true: the change of '/dir/a' has a NUL, which no variable can hold\n")
+    assert done == Outcome(1, "", "fork/exec true: no variable can hold the change of '/dir/a': embedded null byte\n")
 
 
 def test_a_watch_waits_for_its_index_and_tells_of_lost_changes(monkeypatch: pytest.MonkeyPatch) -> None:

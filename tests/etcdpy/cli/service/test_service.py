@@ -102,12 +102,11 @@ def test_people_get_a_table(etcd: Client) -> None:
     assert "critical" in terminal.shown
 
 
-def test_watching(etcd: Client) -> None:
+@pytest.mark.parametrize(("words", "key"), [([], "/services/web/a"), (["web", "--prefix=/east"], "/east/web/a")])
+def test_watching(etcd: Client, words: list[str], key: str) -> None:
     etcd.set("/east/db/a", "10.0.0.1:79")
-    etcd.set("/east/web/a", '{"address": "10.0.0.1", "port": 80, "health": "critical"}')
-    with Forked(
-        [ETCDPYCTL, "service", "watch", "web", "--json", "--prefix=/east"], stdout=subprocess.PIPE, text=True
-    ) as process:
+    etcd.set(key, '{"address": "10.0.0.1", "port": 80, "health": "critical"}')
+    with Forked([ETCDPYCTL, "service", "watch", "--json", *words], stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
 
         def change() -> tuple[str, str, int]:
@@ -115,9 +114,9 @@ def test_watching(etcd: Client) -> None:
             return fields["action"], fields["name"], fields["port"]
 
         assert change() == ("added", "web", 80)
-        etcd.set("/east/web/a", "10.0.0.1:81")
+        etcd.set(key, "10.0.0.1:81")
         assert change() == ("changed", "web", 81)
-        etcd.delete("/east/web/a")
+        etcd.delete(key)
         assert change() == ("removed", "web", 81)
         process.send_signal(signal.SIGINT)
     assert process.returncode == 0
