@@ -15,15 +15,15 @@ if TYPE_CHECKING:
 
 
 def main(argv: Sequence[str] | None = None, connect: Connect | None = None) -> int:
-    """The arguments are those of `command_line.main`."""
+    """The arguments are those of `member.main.main`."""
     gc.disable()  # almost all objects of the start stay in memory; `GarbageCollection` enables the collector
     compiled.prefer()
     # Compiled coroutines cause this warning since Python 3.12. With `-W error`, it would replace their exceptions.
     warnings.filterwarnings("ignore", r"the \(type, exc, tb\) signature of throw")
-    from etcdpy import command_line
+    from etcdpy.member import main as member
 
     try:
-        return command_line.main(argv, connect)
+        return member.main(argv, connect)
     except ModuleNotFoundError as missing:
         if str(missing.name).partition(".")[0] in compiled.PACKAGES:
             raise

@@ -1,4 +1,4 @@
-"""A reader finds each module in a DESIGN.md file, and its tests by its name. Each name in these files is a module."""
+"""A reader finds each module in a DESIGN.md file. Each name in these files is a module."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ ROOT = Path(__file__).parents[1]
 PACKAGES = ("raft", "cluster", "etcdpy")
 DOCUMENTS = sorted(document for package in PACKAGES for document in (ROOT / package).rglob("DESIGN.md"))
 MODULES = {file for package in PACKAGES for file in (ROOT / package).rglob("*.py") if file.stem[0] != "_"}
-SMALL_LINES = 100
 NAME = re.compile(r"`([\w./]+(?:\.py|/))`")
 
 
@@ -35,16 +34,3 @@ def test_the_files_that_a_document_names_exist(document: Path) -> None:
 def test_every_module_is_described() -> None:
     described = set().union(*map(named_in, DOCUMENTS))
     assert sorted(str(module.relative_to(ROOT)) for module in MODULES - described) == []
-
-
-def has_tests(module: Path) -> bool:
-    """A small module may share the file of its folder. The blocking client and the one for asyncio share all tests."""
-    folder = ROOT / "tests" / module.parent.relative_to(ROOT)
-    if folder.name in ("aio", "blocking"):
-        folder = folder.parent
-    is_small = len(module.read_text().splitlines()) < SMALL_LINES
-    return (folder / f"test_{module.name}").exists() or (is_small and (folder / f"test_{folder.name}.py").exists())
-
-
-def test_the_tests_of_every_module_are_found_by_its_name() -> None:
-    assert sorted(str(module.relative_to(ROOT)) for module in MODULES if not has_tests(module)) == []

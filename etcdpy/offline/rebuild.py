@@ -22,8 +22,8 @@ from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import Disk, opened, replace_file
 from cluster.storage.wal.identity import read_metadata
 from cluster.storage.wal.repair import Metadata
+from etcdpy.member.state_machine import StateMachine
 from etcdpy.offline.members_api import ClusterMembers, MembersApi
-from etcdpy.state_machine import StateMachine
 from etcdpy.v2.store.store import Store
 
 _PLAN = "rebuild.json"

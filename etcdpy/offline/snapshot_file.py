@@ -10,7 +10,7 @@ from cluster.codec import unpack_value
 from cluster.storage.disk import RealDisk
 from cluster.storage.failures import DataCorrupt
 from cluster.storage.snapshot_format import SnapshotReader
-from etcdpy.state_machine import StateMachine, summarize
+from etcdpy.member.state_machine import StateMachine, summarize
 from etcdpy.v2.store.store import Store
 
 

@@ -105,7 +105,7 @@ def imported() -> set[str]:
 
 def test_the_server_imports_no_command_line_tool_and_no_client(imported: set[str]) -> None:
     """So changes there don't make compiled modules stale."""
-    assert "etcdpy/server.py" in imported
+    assert "etcdpy/member/server.py" in imported
     others = ("etcdpy/cli/", "etcdpy/client/", "etcdpy/offline/", "etcdpy/registry/", "etcdpy/testing/")
     assert [file for file in imported if file.startswith(others)] == []
 

@@ -81,9 +81,10 @@ def test_compiled_modules_are_not_used_once_a_plain_one_is_imported(
 
 IDENTITY = """
 import sys
-from etcdpy import __main__, command_line, compiled
-with command_line._without_system_certificates():
-    import etcdpy.server
+from etcdpy import __main__, compiled
+from etcdpy.member import main
+with main._without_system_certificates():
+    import etcdpy.member.server
 ours = {name: module for name, module in sys.modules.items() if name.split(".")[0] in compiled.PACKAGES}
 files = [module.__file__ for name, module in ours.items() if module.__file__]
 assert len(files) == len(set(files))

@@ -24,7 +24,7 @@ RECEIVED = "snapshot received"
 @pytest.fixture
 def _short_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     """Members keep only ten entries from before a snapshot."""
-    monkeypatch.setattr("etcdpy.server.StorageConfig", partial(StorageConfig, catch_up_entries=10))
+    monkeypatch.setattr("etcdpy.member.server.StorageConfig", partial(StorageConfig, catch_up_entries=10))
 
 
 async def write_at_once(member: MemberProcess, count: int, below: str) -> None:

@@ -76,7 +76,7 @@ def test_acknowledged_writes_of_a_stopping_leader_are_not_lost(tmp_path: Path) -
 
 
 def test_without_a_majority_only_normal_reads_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.server.REQUEST_GRACE_SECONDS", 1.0)
+    monkeypatch.setattr("etcdpy.member.server.REQUEST_GRACE_SECONDS", 1.0)
 
     async def scenario(cluster: Cluster) -> None:
         written = await cluster.leader.put("/a", value="1")

@@ -26,7 +26,7 @@ from cluster.storage.durable import OpenedStorage, StorageConfig, open_storage
 from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
 from cluster.storage.syncer import InlineSyncer
 from cluster.transport.transport import TransportListener
-from etcdpy.regular_work import add_regular_work
+from etcdpy.member.ticks import add_regular_work
 from etcdpy.v2.service import Service
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store.store import Store

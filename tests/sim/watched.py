@@ -15,7 +15,7 @@ from cluster.promotion import Promotion
 from cluster.state_machine import Position, UnknownCommand
 from cluster.storage.clock_file import ClockFile
 from cluster.storage.syncer import InlineSyncer
-from etcdpy.state_machine import StateMachine
+from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import FIRST_OP
 from raft.config import Config

@@ -15,9 +15,9 @@ from cluster.transport.dial import DialError
 from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
 from etcdpy.config.config import Config
+from etcdpy.member.ports import Peers, open_ports
+from etcdpy.member.state_machine import StateMachine
 from etcdpy.monitoring.sources import Sources
-from etcdpy.ports import Peers, open_ports
-from etcdpy.state_machine import StateMachine
 from etcdpy.v2.store.store import Store
 from raft.messages import ConfChange, ConfChangeType, Role
 

@@ -22,7 +22,7 @@ import yarl
 from cluster.storage.data_dir import DataDir
 from etcdpy.config.config import Config
 from etcdpy.golang.url import Url
-from etcdpy.server import Server, open_server
+from etcdpy.member.server import Server, open_server
 from etcdpy.v2.store import snapshot
 from tests.support.cluster import Answer
 from tests.support.ports import free_ports

@@ -8,8 +8,8 @@ from pathlib import Path
 from cluster.bootstrap import InitialCluster
 from cluster.codec import pack_value
 from cluster.storage.snapshot_format import encoded
+from etcdpy.member.state_machine import StateMachine
 from etcdpy.offline.restore import restore
-from etcdpy.state_machine import StateMachine
 from etcdpy.v2.store.store import Store
 from raft.messages import ConfState, Snapshot
 from tests.support.cluster import Cluster

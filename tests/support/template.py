@@ -21,7 +21,7 @@ from etcdpy import compiled
 
 MESSAGE_BYTES = 1 << 20
 MODULES = {
-    "member": ("etcdpy.command_line", "etcdpy.server", "uvloop"),
+    "member": ("etcdpy.member.main", "etcdpy.member.server", "uvloop"),
     "etcdpyctl": (
         "etcdpy.cli.main",
         "etcdpy.cli.more",

@@ -20,7 +20,7 @@ HEAVY = (
     "cryptography",
     "etcdpy.offline",
     "etcdpy.pki",
-    "etcdpy.server",
+    "etcdpy.member.server",
     "raft",
     "rich",
 )

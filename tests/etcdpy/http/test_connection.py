@@ -31,7 +31,7 @@ from etcdpy.http.request import BodyTooLarge, Request
 from etcdpy.http.responses import Response
 from etcdpy.http.stream import Client
 from etcdpy.http.wire import Framing
-from etcdpy.ports import AiohttpHandler
+from etcdpy.member.ports import AiohttpHandler
 from tests.support.http_fakes import Api, request_bytes, run
 from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until

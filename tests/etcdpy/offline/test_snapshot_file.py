@@ -11,8 +11,8 @@ import pytest
 from cluster.codec import pack_value
 from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_format import SnapshotReader, encoded
+from etcdpy.member.state_machine import StateMachine
 from etcdpy.offline.snapshot_file import InvalidSnapshot, load_for_new_cluster, read_status
-from etcdpy.state_machine import StateMachine
 from etcdpy.v2.store.store import Store
 from raft.messages import ConfState, Snapshot
 from tests.support.http_fakes import START_NS

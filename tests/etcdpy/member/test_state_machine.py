@@ -8,8 +8,8 @@ import msgpack
 import pytest
 
 from cluster.state_machine import Position, UnknownCommand
+from etcdpy.member.state_machine import SEVERAL, StateMachine, summarize
 from etcdpy.snapshot_rows import SnapshotFormatError
-from etcdpy.state_machine import SEVERAL, StateMachine, summarize
 from etcdpy.v2.commands import Set
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store

@@ -26,7 +26,7 @@ from etcdpy.http.request import Request
 from etcdpy.http.responses import Headers, Response, http_error
 from etcdpy.http.stream import Client
 from etcdpy.http.wire import Framing, chunk, last_chunk
-from etcdpy.snapshot_access import SnapshotAccess
+from etcdpy.member.snapshot_access import SnapshotAccess
 from raft.messages import ConfState, Snapshot
 
 log = logging.getLogger(__name__)

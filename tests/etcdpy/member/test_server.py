@@ -16,17 +16,17 @@ import raft.rawnode
 from cluster import Replica, open_storage
 from cluster.bootstrap import CannotJoin
 from etcdpy import __version__
-from etcdpy.command_versions import since
 from etcdpy.compiled import is_compiled
 from etcdpy.config.config import Config
 from etcdpy.golang.url import Url
+from etcdpy.member.command_versions import since
+from etcdpy.member.server import Server, serve
 from etcdpy.monitoring.disk_usage import DiskUsage
 from etcdpy.monitoring.probing import PeerProbes
 from etcdpy.monitoring.sources import Sources
 from etcdpy.pki.expiry import CertificateExpiry
 from etcdpy.process.acceptor import Acceptor
 from etcdpy.process.descriptors import limit_for_clients, limit_for_peers
-from etcdpy.server import Server, serve
 from tests.support import in_process
 from tests.support.cluster import Cluster
 from tests.support.http_fakes import request_bytes
@@ -41,7 +41,7 @@ def stop(record):
         signal.raise_signal(signal.SIGTERM)
     return True
 
-logging.getLogger("etcdpy.server").addFilter(stop)
+logging.getLogger("etcdpy.member.server").addFilter(stop)
 runpy.run_module("etcdpy", run_name="__main__")
 """
 
@@ -75,8 +75,8 @@ def test_a_member_that_has_ended_has_released_its_port_and_its_directory(
 
 @pytest.mark.plain
 def test_the_flags_reach_the_replica_and_its_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.server.Replica", replica := Mock(wraps=Replica))
-    monkeypatch.setattr("etcdpy.server.open_storage", storage := Mock(wraps=open_storage))
+    monkeypatch.setattr("etcdpy.member.server.Replica", replica := Mock(wraps=Replica))
+    monkeypatch.setattr("etcdpy.member.server.open_storage", storage := Mock(wraps=open_storage))
     flags = {"election_timeout_ms": 500, "max_wals": 2, "max_snapshots": 3, "snapshot_count": 77}
     in_process.run(tmp_path, in_process.Cluster.settle, 1, **flags)
     config, files = replica.call_args.args[-1], storage.call_args.kwargs["config"]
@@ -90,7 +90,7 @@ def test_the_flags_reach_the_replica_and_its_files(tmp_path: Path, monkeypatch: 
 def test_a_member_watches_itself_until_it_stops(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("etcdpy.server.GarbageCollection", garbage := Mock())
+    monkeypatch.setattr("etcdpy.member.server.GarbageCollection", garbage := Mock())
 
     async def scenario(cluster: in_process.Cluster) -> None:
         (member,) = cluster.members
@@ -119,13 +119,13 @@ def test_clients_and_metrics_leave_descriptors_for_peers(tmp_path: Path, monkeyp
         urls = (*config.listen_peer_urls, *config.listen_client_urls, *config.listen_metrics_urls)
         assert [limits[url.port] for url in urls] == [limit_for_peers(), limit_for_clients(), limit_for_clients()]
 
-    monkeypatch.setattr("etcdpy.server.Acceptor", NotingAcceptor)
+    monkeypatch.setattr("etcdpy.member.server.Acceptor", NotingAcceptor)
     in_process.run(tmp_path, scenario, size=1, listen_metrics_urls=(Url("http", "127.0.0.1", free_port()),))
 
 
 @pytest.mark.plain
 def test_a_member_measures_its_own_folders_and_its_own_ticks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.server.Sources", sources := Mock(wraps=Sources))
+    monkeypatch.setattr("etcdpy.member.server.Sources", sources := Mock(wraps=Sources))
     in_process.run(tmp_path, in_process.Cluster.settle, size=1, wal_dir=str(tmp_path / "log"))
     _, log_directory, snapshot_directory, tick_seconds = sources.call_args.args
     assert Path(log_directory).is_relative_to(tmp_path / "log")
@@ -135,7 +135,7 @@ def test_a_member_measures_its_own_folders_and_its_own_ticks(tmp_path: Path, mon
 def test_a_member_that_stops_closes_the_connections_of_all_its_ports(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("etcdpy.ports.CLOSE_SECONDS", 0.01)
+    monkeypatch.setattr("etcdpy.member.ports.CLOSE_SECONDS", 0.01)
 
     async def scenario(cluster: in_process.Cluster) -> None:
         (member,) = cluster.members
@@ -161,7 +161,7 @@ def test_a_member_that_stops_closes_the_connections_of_all_its_ports(
 def test_a_new_member_asks_only_the_others_and_fails_without_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("etcdpy.server.fetch_membership", fetch := AsyncMock(side_effect=CannotJoin("refused")))
+    monkeypatch.setattr("etcdpy.member.server.fetch_membership", fetch := AsyncMock(side_effect=CannotJoin("refused")))
     members: dict[str, tuple[str, ...]] = {"default": ("http://own:1",), "other": ("http://a:1", "http://b:1")}
     config = Config(data_dir=str(tmp_path), initial_cluster=members, initial_cluster_state="existing")
     assert asyncio.run(serve(config)) == 1

@@ -19,7 +19,13 @@ from cluster.members.membership import Member, Membership
 from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy.http.wire import Framing, last_chunk
-from etcdpy.snapshot_download import READ_BYTES, SLOWEST_BYTES_PER_SECOND, STALL_SECONDS, SnapshotStream, _pass_on
+from etcdpy.member.snapshot_download import (
+    READ_BYTES,
+    SLOWEST_BYTES_PER_SECOND,
+    STALL_SECONDS,
+    SnapshotStream,
+    _pass_on,
+)
 from raft.messages import ConfState, Snapshot
 from tests.support.http_fakes import Api, run
 from tests.support.simulated_time import in_simulated_time
@@ -44,7 +50,7 @@ def test_a_member_without_a_majority_gives_no_snapshot() -> None:
 
 def test_a_client_that_keeps_reading_too_slowly_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     allowed_seconds = READ_BYTES / SLOWEST_BYTES_PER_SECOND
-    monkeypatch.setattr("etcdpy.snapshot_download.STALL_SECONDS", 3.5 * allowed_seconds)
+    monkeypatch.setattr("etcdpy.member.snapshot_download.STALL_SECONDS", 3.5 * allowed_seconds)
 
     async def download(seconds_per_piece: float) -> None:
         pieces = asyncio.StreamReader()

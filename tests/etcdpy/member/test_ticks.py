@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from etcdpy.config.config import parse
-from etcdpy.regular_work import add_regular_work
+from etcdpy.member.ticks import add_regular_work
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put
 from etcdpy.v3.upkeep import COMPACTION_TICKS

@@ -32,19 +32,19 @@ from cluster.transport.handshake import Identity
 from cluster.transport.transport import Transport
 from etcdpy import __version__
 from etcdpy.cluster_service import ClusterService
-from etcdpy.command_versions import since
 from etcdpy.compiled import is_compiled
 from etcdpy.config.config import Config
+from etcdpy.member.command_versions import since
+from etcdpy.member.ports import Peers, Ports, open_ports
+from etcdpy.member.state_machine import StateMachine
+from etcdpy.member.ticks import add_regular_work
 from etcdpy.monitoring.sources import Sources
 from etcdpy.pki.expiry import CertificateExpiry
 from etcdpy.pki.member_tls import MemberTls, make_tls, warnings
-from etcdpy.ports import Peers, Ports, open_ports
 from etcdpy.process.acceptor import Acceptor
 from etcdpy.process.descriptors import limit_for_clients, limit_for_peers
 from etcdpy.process.garbage import GarbageCollection
 from etcdpy.process.systemd import notify, notify_when_ready
-from etcdpy.regular_work import add_regular_work
-from etcdpy.state_machine import StateMachine
 from etcdpy.v2.store.store import Store
 
 log = logging.getLogger(__name__)

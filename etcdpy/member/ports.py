@@ -19,6 +19,9 @@ from etcdpy.http.fast_lane import Answer, Lane
 from etcdpy.http.guard import Guard, own_host_names
 from etcdpy.http.request import Handler
 from etcdpy.http.waiting_bytes import WaitingBytes
+from etcdpy.member.snapshot_access import SnapshotAccess
+from etcdpy.member.snapshot_download import SnapshotDownload
+from etcdpy.member.state_machine import StateMachine
 from etcdpy.monitoring import probing
 from etcdpy.monitoring.health import Health
 from etcdpy.monitoring.info import Info, set_log_level
@@ -27,9 +30,6 @@ from etcdpy.monitoring.peer_metrics import PeerMetrics
 from etcdpy.monitoring.sources import Sources
 from etcdpy.process.audit_log import AuditLog
 from etcdpy.quota import Quota
-from etcdpy.snapshot_access import SnapshotAccess
-from etcdpy.snapshot_download import SnapshotDownload
-from etcdpy.state_machine import StateMachine
 from etcdpy.v2.api.access import administrators_only, users_only
 from etcdpy.v2.api.v2_api import V2Api
 from etcdpy.v3.api.v3_api import V3Api

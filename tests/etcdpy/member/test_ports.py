@@ -15,8 +15,8 @@ from cluster.errors import RequestTimeout
 from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
 from etcdpy.config.config import Config
+from etcdpy.member.ports import Peers, open_ports
 from etcdpy.monitoring.sources import Sources
-from etcdpy.ports import Peers, open_ports
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put
 from etcdpy.web import figures

@@ -8,7 +8,7 @@ import bcrypt
 import pytest
 
 from etcdpy.login.credentials import Credentials
-from etcdpy.snapshot_access import SnapshotAccess
+from etcdpy.member.snapshot_access import SnapshotAccess
 from etcdpy.v3.auth.model import AuthState, User
 from tests.support.http_fakes import Api, run
 from tests.support.passwords import basic

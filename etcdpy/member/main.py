@@ -83,7 +83,7 @@ def _run(config: Config, connect: Connect | None) -> int:
     import uvloop
 
     with _without_system_certificates():
-        from etcdpy.server import serve
+        from etcdpy.member.server import serve
 
     try:
         return uvloop.run(serve(config, connect or asyncio.open_connection))

@@ -8,7 +8,7 @@ from __future__ import annotations
 from cluster.replica import Replica
 from cluster.runtime import Runtime
 from etcdpy.config.config import Config
-from etcdpy.state_machine import StateMachine
+from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2.expiry import Expiry
 from etcdpy.v3.upkeep import PERIODIC, Upkeep
 

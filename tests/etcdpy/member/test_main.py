@@ -19,7 +19,7 @@ import psutil
 import pytest
 from dns.resolver import NoNameservers
 
-import etcdpy.server
+import etcdpy.member.server
 from cluster.members.cluster_version import ProgramTooOld
 from cluster.storage.data_dir import DataDir, DataDirInUse
 from cluster.storage.disk import RealDisk
@@ -27,8 +27,8 @@ from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
 from cluster.storage.wal.repair import Metadata
 from cluster.storage.wal.wal import WAL
 from etcdpy import __version__
-from etcdpy import command_line as command
 from etcdpy.config.config import Config
+from etcdpy.member import main as command
 from etcdpy.testing.cluster import PROGRAM
 from tests.support import forking
 
@@ -62,7 +62,7 @@ def serve_instead(monkeypatch: pytest.MonkeyPatch, outcome: int | BaseException)
             raise outcome
         return outcome
 
-    monkeypatch.setattr(etcdpy.server, "serve", serve)
+    monkeypatch.setattr(etcdpy.member.server, "serve", serve)
     return served
 
 
@@ -261,7 +261,7 @@ def test_a_host_name_that_cannot_be_resolved_stays_unchanged() -> None:
 
 
 def test_a_configuration_file_made_for_etcd_starts_a_member(tmp_path: Path) -> None:
-    sample = (Path(__file__).parents[1] / "fixtures" / "etcd-3.4.conf.yml").read_text()
+    sample = (Path(__file__).parents[2] / "fixtures" / "etcd-3.4.conf.yml").read_text()
     (tmp_path / "etcd.yml").write_text(re.sub(r"(listen-\w+-urls: http://localhost):\d+", r"\1:0", sample))
     lines = stop_once_started(start("--config-file=etcd.yml", "--name=x"), signal.SIGTERM)
     assert any(line.endswith("  --name is ignored: there is a configuration file\n") for line in lines)
@@ -316,7 +316,7 @@ def test_the_arguments_come_from_the_process_and_an_answer_has_no_empty_last_lin
 
 @pytest.mark.plain
 def test_the_caller_chooses_how_members_connect(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(etcdpy.server, "serve", serve := AsyncMock(return_value=0))
+    monkeypatch.setattr(etcdpy.member.server, "serve", serve := AsyncMock(return_value=0))
     assert command.main([], connect := Mock()) == 0
     assert serve.call_args.args[1] is connect
 

@@ -4,7 +4,7 @@ import pytest
 
 from cluster.members.cluster_version import Version
 from etcdpy import __version__
-from etcdpy.command_versions import SINCE, since
+from etcdpy.member.command_versions import SINCE, since
 from etcdpy.v2.commands import Access, Delete, OnBehalf, Op
 from etcdpy.v3.commands import Op as Op3
 
