@@ -44,7 +44,7 @@ class TlsError(Exception):
 class TlsConfig(NamedTuple):
     """The PEM files, and the rules for the other side's certificate. `verify_clients` applies to incoming connections,
     `verify_servers` to outgoing ones. Certificates are verified with `trusted_ca_file`, or with the system's
-    authorities.
+    authorities. `alpn` has the protocols of incoming connections, the preferred one first.
     """
 
     cert_file: str
@@ -58,6 +58,7 @@ class TlsConfig(NamedTuple):
     min_version: str = "TLS1.2"
     max_version: str = ""
     cipher_suites: tuple[str, ...] = ()
+    alpn: tuple[str, ...] = ()
 
     @property
     def files(self) -> tuple[str, ...]:
@@ -79,6 +80,8 @@ def load(config: TlsConfig) -> Loaded:
     """Raises TlsError."""
     server = _context(config, ssl.PROTOCOL_TLS_SERVER, config.verify_clients)
     client = _context(config, ssl.PROTOCOL_TLS_CLIENT, config.verify_servers)
+    if config.alpn:
+        server.set_alpn_protocols(config.alpn)
     if config.verify_clients:
         server.options |= ssl.OP_NO_TICKET
         server.num_tickets = 0

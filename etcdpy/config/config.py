@@ -18,6 +18,7 @@ from etcdpy.config.flag_values import (
     boolean,
     choice,
     comma_separated,
+    duration,
     initial_cluster,
     integer,
     level,
@@ -28,8 +29,11 @@ from etcdpy.config.flag_values import (
     progress_interval,
     quota,
     retention,
+    stream_limit,
     switch,
     text,
+    token_max_age,
+    token_ttl,
 )
 from etcdpy.config.flags import ConfigError, Flag, Given, Setting, read_flags
 from etcdpy.config.foreign_flags import FOREIGN
@@ -78,6 +82,7 @@ class Section:
 _member = Section("Member")
 _clustering = Section("Clustering")
 _api = Section("API")
+_grpc = Section("gRPC")
 _client_tls = Section("TLS for clients")
 _peer_tls = Section("TLS between members")
 _tls = Section("TLS for both")
@@ -154,6 +159,7 @@ class Config:
     v2_quirks: bool = _api(
         "fixed", switch("fixed", "etcd"), "'fixed' corrects bugs of etcd's v2 API, 'etcd' reproduces them."
     )
+    enable_v2: bool = _api("true", boolean, "Serve the v2 API.")
     enable_grpc_gateway: bool = _api("true", boolean, "Serve the v3 API as JSON.")
     max_txn_ops: int = _api("128", integer(1), "Maximum number of operations in a transaction of the v3 API.")
     auto_compaction_mode: str = _api(
@@ -163,9 +169,21 @@ class Config:
         "0", retention, "Delete older versions of keys in the v3 API: 30m, 5 (hours), or revisions (0: never)."
     )
     experimental_watch_progress_notify_interval: float = _api(
-        "10m", progress_interval, "Time without events after which a v3 watch with progress_notify gets a report."
+        "10m",
+        progress_interval,
+        "Time without events after which a v3 watch with progress_notify gets a report.",
+        "watch-progress-notify-interval",
     )
     fast_lane: bool = _api("on", switch("off", "on"), "Serve simple key requests by a faster code path: 'on' or 'off'.")
+
+    max_concurrent_streams: int = _grpc(
+        "4294967295", stream_limit, "Maximum number of open streams on one client connection."
+    )
+    grpc_keepalive_min_time: float = _grpc("5s", duration, "Minimum time between a client's pings.")
+    grpc_keepalive_interval: float = _grpc("2h", duration, "Idle time after which a client is pinged (0: never).")
+    grpc_keepalive_timeout: float = _grpc(
+        "20s", duration, "Close a connection if a ping has no response within this time (0: send no pings)."
+    )
 
     cert_file: str | None = _client_tls("", optional, "Certificate that this member shows to clients.")
     key_file: str | None = _client_tls("", optional, "Private key for --cert-file.")
@@ -203,6 +221,12 @@ class Config:
     auth_guest: str = _auth(
         "etcd", choice("etcd", "none"), "Access for clients that don't log in: 'etcd' (as in etcd) or 'none'."
     )
+    auth_token_ttl: int | None = _auth(
+        "", token_ttl, "A v3 token expires if it is unused for this many seconds (0: 300; default: never)."
+    )
+    auth_token_max_age: float | None = _auth(
+        "simple", token_max_age, "With 'jwt,ttl=10m', a v3 token expires this long after its login.", "auth-token"
+    )
     bcrypt_cost: int = _auth("10", integer(4, 31), "Work factor of new password hashes (4 to 31).")
 
     log_level: str = _logging("info", level, "Lowest level to log: debug, info, warn, error, panic or fatal.")
@@ -215,6 +239,10 @@ class Config:
 
     warnings: tuple[str, ...] = ()
 
+    @property
+    def watch_progress_notify_interval(self) -> float:
+        return self.experimental_watch_progress_notify_interval
+
 
 def _flag(field: dataclasses.Field[Any]) -> Flag:
     declared = field.metadata
@@ -224,7 +252,12 @@ def _flag(field: dataclasses.Field[Any]) -> Flag:
 
 _FIELDS = {_flag(field): field.name for field in dataclasses.fields(Config) if field.metadata}
 
+_OLD_PROGRESS_INTERVAL = Flag(
+    *("experimental-watch-progress-notify-interval", progress_interval, "10m", "Deprecated"),
+    "The same as --watch-progress-notify-interval.",
+)
 _OTHER_NAMES = (
+    _OLD_PROGRESS_INTERVAL,
     Flag("debug", boolean, "false", "Deprecated", "The same as --log-level=debug."),
     Flag("ca-file", optional, "", "Deprecated", "The same as --trusted-ca-file and --client-cert-auth."),
     Flag("peer-ca-file", optional, "", "Deprecated", "The same as --peer-trusted-ca-file and --peer-client-cert-auth."),
@@ -328,6 +361,8 @@ def _complete(config: Config, given: Mapping[str, Any]) -> Config:
     }
     if not config.initial_cluster or "initial-cluster" not in given:
         changes["initial_cluster"] = {config.name: tuple(map(str, config.initial_advertise_peer_urls))}
+    if _OLD_PROGRESS_INTERVAL.name in given and "watch-progress-notify-interval" not in given:
+        changes["experimental_watch_progress_notify_interval"] = given[_OLD_PROGRESS_INTERVAL.name]
     if given.get("debug"):
         changes["log_level"] = "debug"
     for prefix in ("", "peer-"):

@@ -19,6 +19,8 @@ _FALSE = frozenset(("0", "f", "F", "FALSE", "false", "False"))
 _DIGITS = re.compile(r"[0-9][0-9a-zA-Z_]{0,99}")
 _OLD_OCTAL = re.compile(r"0[0-7_]+")
 _MAX_UINT = (1 << 64) - 1
+_MAX_UINT32 = (1 << 32) - 1
+_ETCD_TOKEN_SECONDS = 300
 DEFAULT_QUOTA_BYTES = 2 << 30
 
 
@@ -76,11 +78,35 @@ def retention(value: str) -> tuple[int, float]:
     return 0, seconds
 
 
+def duration(value: str) -> float:
+    """In seconds. A negative time counts as 0. Configuration files have a number of nanoseconds."""
+    return max(0.0, parse_duration(f"{value}ns" if value.removeprefix("-").isdecimal() else value))
+
+
 def progress_interval(value: str) -> float:
-    """In seconds. As in etcd, 0 means ten minutes, and the shortest interval is 100 ms. Configuration files have a
-    number of nanoseconds."""
-    seconds = parse_duration(f"{value}ns" if value.isdecimal() else value)
-    return max(seconds, 0.1) if seconds > 0 else 600.0
+    """In seconds. As in etcd, 0 means ten minutes, and the shortest interval is 100 ms."""
+    seconds = duration(value)
+    return max(seconds, 0.1) if seconds else 600.0
+
+
+def stream_limit(value: str) -> int:
+    """As in gRPC, 0 means the largest number that HTTP/2 can announce."""
+    return integer(0, _MAX_UINT32)(value) or _MAX_UINT32
+
+
+def token_ttl(value: str) -> int | None:
+    """In seconds. As in etcd, 0 means five minutes."""
+    return (integer(0)(value) or _ETCD_TOKEN_SECONDS) if value else None
+
+
+def token_max_age(value: str) -> float | None:
+    """The option `ttl` of `jwt,pub-key=FILE,ttl=10m`, in seconds. As in etcd, 0 means five minutes."""
+    kind, *options = value.split(",")
+    choice("simple", "jwt")(kind or "simple")
+    ttl = dict(option.partition("=")[::2] for option in options).get("ttl")
+    if kind != "jwt" or not ttl:
+        return None
+    return max(0.0, parse_duration(ttl) or _ETCD_TOKEN_SECONDS)
 
 
 def quota(value: str) -> int:

@@ -17,15 +17,10 @@ _USE_SRV = f"{_DISCOVERY}, use --initial-cluster or --discovery-srv"
 _PROXY = "proxy mode is not supported"
 _STDERR = "the log goes to stderr"
 _V3 = "it belongs to etcd's v3 engine"
-_V2 = "the v2 API is always served"
+_V2 = "see --enable-v2"
 
 _IGNORED: dict[str, tuple[Callable[[str], Any], str]] = {
-    "enable-v2": (boolean, _V2),
     "backend-*": (text, _V3),
-    "max-concurrent-streams": (text, _V3),
-    "grpc-*": (text, _V3),
-    "auth-token": (text, "tokens are signed, and valid on all members"),
-    "auth-token-ttl": (text, "a token is valid until the password changes"),
     "experimental-initial-corrupt-check": (boolean, _V3),
     "experimental-enable-lease-checkpoint": (boolean, _V3),
     "experimental-peer-skip-client-san-verification": (boolean, "it is not supported"),
@@ -69,7 +64,6 @@ _IGNORED: dict[str, tuple[Callable[[str], Any], str]] = {
     "corrupt-check-time": (text, _V3),
     "downgrade-check-time": (text, _V3),
     "warning-*": (text, _V3),
-    "watch-progress-notify-interval": (text, "see --experimental-watch-progress-notify-interval"),
 }
 
 _REFUSED: dict[str, tuple[Callable[[str], Any], str]] = {
@@ -113,4 +107,4 @@ FOREIGN = (
     *(Flag(name, text, removed=f"use --{new}") for name, new in _RENAMED.items()),
     *(Flag(name, text, removed="leave it out") for name in _DROPPED),
 )
-"""Exact names come first, because patterns such as `grpc-*` would also match them."""
+"""Exact names come first, because patterns such as `proxy-*` would also match them."""

@@ -23,6 +23,9 @@ AUTO_TLS_DAYS = 3650
 AUTO_TLS_DAYS_LEFT = 30
 """At the start, a generated certificate is replaced if it expires within this time."""
 
+CLIENT_PROTOCOLS = ("http/1.1", "h2")
+"""For ALPN. A client that offers both gets HTTP/1.1, because only gRPC is served over HTTP/2."""
+
 ALL_ADDRESSES = ("", "0.0.0.0", "::")
 LOCALHOST = ("localhost", "127.0.0.1", "::1")
 
@@ -112,6 +115,7 @@ def _client_config(config: Config, data_dir: str) -> TlsConfig | None:
         verify_clients=bool(config.client_cert_auth or config.trusted_ca_file),
         verify_servers=False,  # this port opens no connections, and reading the system's authorities is slow
         allowed_hostname=config.client_cert_allowed_hostname,
+        alpn=CLIENT_PROTOCOLS,
         min_version=config.tls_min_version,
         max_version=config.tls_max_version,
         cipher_suites=config.cipher_suites,

@@ -136,10 +136,7 @@ def test_a_three_member_cluster_from_the_environment() -> None:
     assert config.name == "b"
     assert config.initial_cluster == {"a": ("http://10.0.0.1:2380",), "b": ("http://10.0.0.2:2380",)}
     assert config.heartbeat_interval_ms == 50
-    assert config.warnings == (
-        "--enable-v2 is ignored: the v2 API is always served",
-        "unrecognized environment variable ETCD_VERSION",
-    )
+    assert config.warnings == ("unrecognized environment variable ETCD_VERSION",)
 
 
 @pytest.mark.parametrize(

@@ -50,7 +50,7 @@ def test_the_sample_of_etcd_gives_the_defaults() -> None:
     )
     assert without_warnings(config) == expected
     warned = [re.sub(r"etcd.yml, line \d+: (\S+) is ignored: .+", r"\1", warning) for warning in config.warnings]
-    assert {"enable-v2", "enable-pprof", "proxy-failure-wait", "logger"} <= set(warned)
+    assert {"enable-pprof", "proxy-failure-wait", "logger"} <= set(warned)
 
 
 @pytest.mark.parametrize("empty", ["", "null", "~", "''", '""', "[]", "# nothing"])

@@ -11,14 +11,10 @@ from etcdpy.config.foreign_flags import FOREIGN
 @pytest.mark.parametrize(
     "flag",
     [
-        "--enable-v2",
-        "--enable-v2=false",
-        "--grpc-keepalive-min-time 5s",
         "--backend-batch-limit 1",
         "--experimental-initial-corrupt-check",
         "--experimental-compact-hash-check-enabled",
         "--experimental-corrupt-check-time 10m",
-        "--auth-token simple",
         "--initial-election-tick-advance=false",
         "--logger zap",
         "--log-outputs stderr",

@@ -226,9 +226,9 @@ def stop_once_started(process: subprocess.Popen[str], number: int) -> list[str]:
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_warnings_are_logged_and_a_signal_stops_the_member_cleanly(number: int, tmp_path: Path) -> None:
-    process = start(*SINGLE_MEMBER, "--data-dir", str(tmp_path / "data"), "--enable-v2")
+    process = start(*SINGLE_MEMBER, "--data-dir", str(tmp_path / "data"), "--enable-pprof")
     lines = stop_once_started(process, number)
-    assert "  --enable-v2 is ignored: the v2 API is always served\n" in lines[0]
+    assert "  --enable-pprof is ignored: this server is not written in Go\n" in lines[0]
     assert process.returncode == 0
     assert "Traceback" not in "".join(lines)
 
@@ -270,8 +270,11 @@ def test_a_configuration_file_made_for_etcd_starts_a_member(tmp_path: Path) -> N
 
 
 def test_a_printed_configuration_is_a_file_that_can_be_used(tmp_path: Path) -> None:
-    done = run("--print-config", "--max-wals=7", "--enable-v2")
-    assert (done.returncode, done.stderr) == (0, "etcdpy: --enable-v2 is ignored: the v2 API is always served\n")
+    done = run("--print-config", "--max-wals=7", "--enable-pprof")
+    assert (done.returncode, done.stderr) == (
+        0,
+        "etcdpy: --enable-pprof is ignored: this server is not written in Go\n",
+    )
     (tmp_path / "etcd.yml").write_text(done.stdout)
     again = run("--print-config", env={**os.environ, "ETCD_CONFIG_FILE": "etcd.yml"})
     assert (again.returncode, again.stderr) == (0, "")

@@ -6,12 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from cluster.tls.contexts import Tls
 from etcdpy.config.config import Config, parse
 from etcdpy.golang.url import Url
 from etcdpy.pki.certificates import Period, hosts_of, self_signed
 from etcdpy.pki.files import PairFiles, read_certificate, write_pair
 from etcdpy.pki.member_tls import AUTO_TLS_DAYS_LEFT, make_tls
 from tests.support.certificates import Authority
+from tests.support.handshake import handshake
 
 
 def test_a_certificate_is_generated_if_only_the_ports_for_metrics_use_https(tmp_path: Path) -> None:
@@ -164,3 +166,28 @@ def test_the_authority_of_clients_does_not_count_for_members(tmp_path: Path, mon
     certificate, key = authority.issue("member").files
     config = Config(peer_cert_file=certificate, peer_key_file=key, trusted_ca_file=str(authority.path))
     assert make_tls(config, str(tmp_path)).expiries().keys() == {certificate}
+
+
+def test_only_the_client_port_offers_http_2_also_after_new_certificates(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    cert, key = authority.issue("member").files
+    tls = make_tls(
+        Config(
+            cert_file=cert,
+            key_file=key,
+            peer_cert_file=cert,
+            peer_key_file=key,
+            peer_trusted_ca_file=str(authority.path),
+        ),
+        str(tmp_path),
+    )
+
+    def chosen(port: Tls, *offered: str) -> str | None:
+        client = authority.client(authority.issue("client"))
+        client.set_alpn_protocols(offered)
+        return handshake(client, port.listening).client.selected_alpn_protocol()
+
+    for _ in range(2):
+        assert (chosen(tls.clients, "h2"), chosen(tls.clients, "h2", "http/1.1")) == ("h2", "http/1.1")
+        assert (chosen(tls.peers, "h2"), chosen(tls.metrics, "h2")) == (None, None)
+        authority.issue("member")
