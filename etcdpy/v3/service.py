@@ -14,7 +14,6 @@ from cluster.errors import NotCapable, RequestTooLarge
 from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import ClusterService, awaited
 from etcdpy.quota import Quota
-from etcdpy.v3.api.kinds import Fields
 from etcdpy.v3.auth.tokens import caller_of
 from etcdpy.v3.commands import Alarm, AlarmKind, Caller, Command, LeaseRenew, OnBehalf
 from etcdpy.v3.errors import (
@@ -27,6 +26,7 @@ from etcdpy.v3.errors import (
     ErrorKind,
     RequestError,
 )
+from etcdpy.v3.gateway.json_codec import Fields
 from etcdpy.v3.state_machine import VersionedStateMachine
 from etcdpy.v3.upkeep import TRIMMED_AT_ONCE
 

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from etcdpy.v3 import errors
-from etcdpy.v3.api.answers import error
+from etcdpy.v3.gateway.responses import error
 
 
 @pytest.mark.parametrize(

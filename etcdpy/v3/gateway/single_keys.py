@@ -13,11 +13,11 @@ from typing import Any, Final
 
 from etcdpy.http.fast_lane import Reply
 from etcdpy.http.responses import Response
-from etcdpy.v3.api import answers
-from etcdpy.v3.api.key_values import key_value
-from etcdpy.v3.api.keys import PUT_BYTES
 from etcdpy.v3.commands import Put
 from etcdpy.v3.errors import EMPTY_USER
+from etcdpy.v3.gateway import responses
+from etcdpy.v3.gateway.key_values import key_value
+from etcdpy.v3.rpc.kv import PUT_BYTES
 from etcdpy.v3.service import Service, as_request_error
 from etcdpy.v3.store.transaction import PutResult
 
@@ -60,21 +60,21 @@ class SingleKeys:
     def _put_answer(self, result: Any) -> Response:
         if isinstance(result, PutResult):
             return self._answer(result.revision, "")
-        return answers.error(as_request_error(result).kind)
+        return responses.error(as_request_error(result).kind)
 
     def _range_answer(self, key: bytes, failure: Exception | None) -> Response:
         machine = self._service.machine
         if failure is not None:
-            return answers.error(as_request_error(failure).kind)
+            return responses.error(as_request_error(failure).kind)
         if machine.auth.enabled:  # since the request came
-            return answers.error(EMPTY_USER)
+            return responses.error(EMPTY_USER)
         record = machine.store.keys.living.get(key)
         found = "" if record is None else f',"kvs":[{key_value(record, has_value=True)}],"count":"1"'
         return self._answer(machine.store.revision, found)
 
     def _answer(self, revision: int, fields: str) -> Response:
         body = f'{{"header":{{{self._ids},"revision":"{revision}","raft_term":"{self._node.term}"}}{fields}}}'
-        return Response(200, answers.STREAM_HEADERS, body.encode())
+        return Response(200, responses.STREAM_HEADERS, body.encode())
 
 
 def _decoded(text: bytes) -> bytes:

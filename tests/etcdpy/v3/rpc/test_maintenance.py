@@ -13,8 +13,8 @@ from cluster.members.membership import Member, Membership
 from etcdpy.cluster_service import ClusterService
 from etcdpy.quota import Quota
 from etcdpy.v2.store.store import Store
-from etcdpy.v3.api.maintenance import HASHED_AT_ONCE, Maintenance
 from etcdpy.v3.commands import Put, Txn
+from etcdpy.v3.rpc.maintenance import HASHED_AT_ONCE, Maintenance
 from etcdpy.v3.service import Service
 from raft.messages import Role
 from tests.support.http_fakes import Api, FakeNode, run

@@ -10,9 +10,9 @@ from typing import Final
 
 from etcdpy.golang import json_values
 from etcdpy.http.responses import JSON_TYPE, Headers, Response
-from etcdpy.v3.api.key_values import key_value
-from etcdpy.v3.api.kinds import Fields, Message
 from etcdpy.v3.errors import TOO_MANY_REQUESTS, ErrorKind, RequestError
+from etcdpy.v3.gateway.json_codec import Fields, Message
+from etcdpy.v3.gateway.key_values import key_value
 
 STREAM_HEADERS: Final[Headers] = f"{JSON_TYPE}Grpc-Metadata-Content-Type: application/grpc\r\n"
 

@@ -15,9 +15,6 @@ from etcdpy.http.responses import Response, http_error
 from etcdpy.http.stream import Client, Stream
 from etcdpy.http.wire import Framing, chunk, last_chunk
 from etcdpy.login.credentials import Credentials
-from etcdpy.v3.api import answers, messages
-from etcdpy.v3.api.audit import Audit
-from etcdpy.v3.api.kinds import Fields, Message
 from etcdpy.v3.checks import MAX_NESTED_OPERATIONS
 from etcdpy.v3.errors import (
     INVALID_ARGUMENT,
@@ -30,6 +27,9 @@ from etcdpy.v3.errors import (
     ErrorKind,
     RequestError,
 )
+from etcdpy.v3.gateway import messages, responses
+from etcdpy.v3.gateway.json_codec import Fields, Message
+from etcdpy.v3.rpc.audit import Audit
 from etcdpy.v3.service import Service
 
 PREFIXES: Final = ("/v3/", "/v3beta/")
@@ -116,7 +116,7 @@ class Gateway:
         self._watch = watch
         self._keep_alive = keep_alive
         self._audit = audit
-        self._responder = answers.Responder()
+        self._responder = responses.Responder()
         self._direct: dict[str, Answer] = {}
 
     def routes(self, methods: Mapping[str, Method]) -> dict[str, Route]:
@@ -157,7 +157,7 @@ class Gateway:
                 token = credentials.authorization.decode("utf-8", "surrogateescape") or None
                 function(fields, token, lambda result: self._responder.respond(method.answer, result, reply))
             except RequestError as refusal:
-                reply(answers.error(refusal.kind))
+                reply(responses.error(refusal.kind))
 
         return answer
 
@@ -184,7 +184,7 @@ class Gateway:
                 response: Response = await awaited(lambda done: self._responder.respond(method.answer, result, done))
                 return response
             except RequestError as refusal:
-                return answers.error(refusal.kind)
+                return responses.error(refusal.kind)
 
         return handle
 
@@ -208,7 +208,7 @@ class Gateway:
         try:
             requests = await self._stream_requests(request, messages.WATCH)
         except RequestError as refusal:
-            return answers.stream_error(refusal.kind)
+            return responses.stream_error(refusal.kind)
         if isinstance(requests, Response):
             return requests
         is_administrator = self._is_restricted  # otherwise, it would not be admitted
@@ -223,7 +223,7 @@ class Gateway:
                 return requests
             first = [await self._keep_alive(one, request.authorization) for one in requests[:1]]
         except RequestError as refusal:
-            return answers.stream_error(refusal.kind)
+            return responses.stream_error(refusal.kind)
         return _KeepAliveStream(first, requests[1:], lambda fields: self._keep_alive(fields, request.authorization))
 
     async def _stream_requests(self, request: Request, message: Message) -> list[Fields] | Response:
@@ -241,12 +241,12 @@ class Gateway:
                 found.append(message.decode(value))
         except (JsonError, RecursionError) as error:
             if not found:
-                return answers.error(ErrorKind(UNKNOWN, str(error)))
+                return responses.error(ErrorKind(UNKNOWN, str(error)))
         return found
 
 
 class _KeepAliveStream:
-    headers = answers.STREAM_HEADERS
+    headers = responses.STREAM_HEADERS
 
     def __init__(
         self, first: Sequence[Fields], requests: Sequence[Fields], keep_alive: Callable[[Fields], Awaitable[Fields]]
@@ -257,7 +257,7 @@ class _KeepAliveStream:
 
     async def send(self, client: Client, framing: Framing) -> bool:
         def write(answer: Fields) -> None:
-            client.write(chunk(answers.result_line(messages.KEEP_ALIVE_ANSWER, answer), framing))
+            client.write(chunk(responses.result_line(messages.KEEP_ALIVE_ANSWER, answer), framing))
 
         for answer in self._first:
             write(answer)

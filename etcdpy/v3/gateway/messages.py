@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from etcdpy.v3.api.key_values import KeyValue, RangeAnswer
-from etcdpy.v3.api.kinds import (
+from etcdpy.v3.gateway.json_codec import (
     BOOLEAN,
     BYTES,
     INT64,
@@ -17,6 +16,7 @@ from etcdpy.v3.api.kinds import (
     Nested,
     Repeated,
 )
+from etcdpy.v3.gateway.key_values import KeyValue, RangeAnswer
 
 LEVELS: Final = 200
 """The limit for the levels of nested transactions. Valid ones have fewer."""

@@ -16,8 +16,8 @@ from etcdpy.http.responses import Response
 from etcdpy.http.wire import Framing
 from etcdpy.quota import Quota
 from etcdpy.v2.store.store import Store
-from etcdpy.v3.api.v3_api import V3Api
 from etcdpy.v3.commands import Put
+from etcdpy.v3.v3_api import V3Api
 from tests.support.http_fakes import Api, FakeNode, request_bytes, run
 from tests.support.simulated_time import in_simulated_time
 from tests.support.v3 import ask, enable_users, refusal, result

@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from etcdpy.http.responses import Response
-from etcdpy.v3.api.answers import MAX_LARGE_ANSWERS, Responder
-from etcdpy.v3.api.messages import RANGE_ANSWER
+from etcdpy.v3.gateway.messages import RANGE_ANSWER
+from etcdpy.v3.gateway.responses import MAX_LARGE_ANSWERS, Responder
 from etcdpy.v3.store.record import Record
 from tests.support.simulated_time import in_simulated_time
 

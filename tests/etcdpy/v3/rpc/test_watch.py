@@ -14,8 +14,8 @@ from etcdpy.cluster_service import ClusterService
 from etcdpy.http.wire import Framing
 from etcdpy.quota import Quota
 from etcdpy.v2.store.store import Store
-from etcdpy.v3.api import watch
 from etcdpy.v3.commands import DeleteRange, Put
+from etcdpy.v3.rpc import watch
 from etcdpy.v3.service import Service
 from etcdpy.v3.store.watches import REVISIONS_AT_ONCE
 from tests.support.http_fakes import Api, FakeNode, Watching, request_bytes, run, running_api

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from etcdpy.v3.api.keys import MAX_DEPTH
 from etcdpy.v3.commands import Put, Txn
+from etcdpy.v3.rpc.kv import MAX_DEPTH
 from etcdpy.v3.upkeep import TRIMMED_AT_ONCE
 from tests.support.http_fakes import Api, run
 from tests.support.v3 import ask, refusal, result
@@ -239,7 +239,7 @@ def test_a_put_needs_space_for_its_key_and_its_value() -> None:
 
 @pytest.mark.plain
 def test_keys_and_previous_values_count_for_the_size_of_an_answer(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.v3.api.keys.MAX_ANSWER_BYTES", 10)
+    monkeypatch.setattr("etcdpy.v3.rpc.kv.MAX_ANSWER_BYTES", 10)
 
     async def scenario(api: Api) -> None:
         await result(api, "kv/put", {"key": "a", "value": "x" * 11})

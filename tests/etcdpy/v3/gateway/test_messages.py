@@ -7,9 +7,9 @@ from enum import IntEnum
 import pytest
 
 from etcdpy.golang.json_values import loads
-from etcdpy.v3.api import messages
-from etcdpy.v3.api.kinds import Message
 from etcdpy.v3.commands import AlarmKind, CompareResult, CompareTarget, PermissionKind, SortOrder, SortTarget
+from etcdpy.v3.gateway import messages
+from etcdpy.v3.gateway.json_codec import Message
 
 
 @pytest.mark.parametrize(

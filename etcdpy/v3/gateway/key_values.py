@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from etcdpy.v3.api.kinds import Message, base64
+from etcdpy.v3.gateway.json_codec import Message, base64
 from etcdpy.v3.store.record import Record
 
 

@@ -9,7 +9,6 @@ from typing import Final
 from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import BadPassword, Busy, Passwords
 from etcdpy.login.verifier import Verifier
-from etcdpy.v3.api.kinds import Fields, base64
 from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.auth.tokens import make_token
 from etcdpy.v3.commands import (
@@ -37,6 +36,7 @@ from etcdpy.v3.errors import (
     ErrorKind,
     RequestError,
 )
+from etcdpy.v3.gateway.json_codec import Fields, base64
 from etcdpy.v3.service import Service
 
 SECRET_BYTES: Final = 32

@@ -7,9 +7,9 @@ import secrets
 from typing import Final
 
 from etcdpy.cluster_service import awaited
-from etcdpy.v3.api.kinds import Fields
 from etcdpy.v3.checks import check
 from etcdpy.v3.commands import LeaseGrant, LeaseRevoke, PermissionKind
+from etcdpy.v3.gateway.json_codec import Fields
 from etcdpy.v3.service import Service
 
 _ELECTION_TIMEOUTS: Final = 1.5

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from etcdpy.golang.json_values import JsonError, loads
-from etcdpy.v3.api.kinds import (
+from etcdpy.v3.gateway.json_codec import (
     BOOLEAN,
     BYTES,
     INT64,

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
-from etcdpy.v3.api.kinds import Fields
 from etcdpy.v3.checks import check
 from etcdpy.v3.commands import (
     Caller,
@@ -19,6 +18,7 @@ from etcdpy.v3.commands import (
     Txn,
 )
 from etcdpy.v3.errors import RESOURCE_EXHAUSTED, TOO_MANY_OPERATIONS, ErrorKind, RequestError
+from etcdpy.v3.gateway.json_codec import Fields
 from etcdpy.v3.service import Service
 from etcdpy.v3.state_machine import check as check_permission
 from etcdpy.v3.store.ranges import RangeResult

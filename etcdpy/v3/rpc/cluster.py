@@ -15,7 +15,6 @@ from cluster.members.membership import (
     PeerUrlExists,
 )
 from etcdpy.golang.url import UrlError, parse_urls
-from etcdpy.v3.api.kinds import Fields
 from etcdpy.v3.errors import (
     INVALID_MEMBER_URLS,
     LEARNER_NOT_READY,
@@ -27,6 +26,7 @@ from etcdpy.v3.errors import (
     ErrorKind,
     RequestError,
 )
+from etcdpy.v3.gateway.json_codec import Fields
 from etcdpy.v3.service import Service, as_request_error
 
 _REFUSALS: Final[dict[type[MembershipError], ErrorKind]] = {

@@ -6,9 +6,9 @@ from typing import Final
 
 from cluster.errors import ClusterError
 from etcdpy.etcd_version import ETCD_VERSION
-from etcdpy.v3.api.kinds import Fields
 from etcdpy.v3.commands import Alarm
 from etcdpy.v3.errors import BAD_TRANSFEREE, INVALID_ARGUMENT, NO_LEADER, NOT_LEADER, UNKNOWN, ErrorKind, RequestError
+from etcdpy.v3.gateway.json_codec import Fields
 from etcdpy.v3.service import Service, as_request_error, in_portions
 from etcdpy.v3.state_machine import alarm_name
 

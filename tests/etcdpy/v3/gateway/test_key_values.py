@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from etcdpy.v3.api.messages import RANGE_ANSWER
+from etcdpy.v3.gateway.messages import RANGE_ANSWER
 from etcdpy.v3.store.record import Record
 
 

@@ -14,9 +14,6 @@ from typing import Final
 
 from etcdpy.http.stream import Client
 from etcdpy.http.wire import Framing, chunk
-from etcdpy.v3.api.answers import STREAM_HEADERS, result_line
-from etcdpy.v3.api.kinds import Fields
-from etcdpy.v3.api.messages import WATCH_ANSWER
 from etcdpy.v3.commands import PermissionKind
 from etcdpy.v3.errors import (
     COMPACTED,
@@ -27,6 +24,9 @@ from etcdpy.v3.errors import (
     UNAUTHENTICATED,
     RequestError,
 )
+from etcdpy.v3.gateway.json_codec import Fields
+from etcdpy.v3.gateway.messages import WATCH_ANSWER
+from etcdpy.v3.gateway.responses import STREAM_HEADERS, result_line
 from etcdpy.v3.service import Service
 from etcdpy.v3.store.watcher import Event, Watcher
 

@@ -9,8 +9,8 @@ from typing import Final
 from etcdpy.http.request import Request
 from etcdpy.login.credentials import Credentials
 from etcdpy.process.audit_log import REFUSED, AuditLog
-from etcdpy.v3.api.kinds import Fields
 from etcdpy.v3.errors import DENIED, EMPTY_USER, INVALID_TOKEN, RESOURCE_EXHAUSTED, UNAVAILABLE, RequestError
+from etcdpy.v3.gateway.json_codec import Fields
 from etcdpy.v3.service import Service
 
 _READS: Final = frozenset(

@@ -1,0 +1,1 @@
+"""The JSON gateway of the v3 API."""
