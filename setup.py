@@ -36,8 +36,9 @@ HOT = {
     "etcdpy/v2/auth": "access_control check model",
     "etcdpy/v2/store": "event event_history key_node snapshot stats store ttl_heap watcher watcher_hub",
     "etcdpy/v3": "checks service state_machine",
-    "etcdpy/v3/api": "answers gateway key_values keys kinds single_keys",
     "etcdpy/v3/auth": "model permissions tokens",
+    "etcdpy/v3/gateway": "gateway json_codec key_values responses single_keys",
+    "etcdpy/v3/rpc": "kv",
     "etcdpy/v3/store": "compaction history keyspace leases ranges record snapshot sorted_records store transaction"
     " watcher watches",
 }

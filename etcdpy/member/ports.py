@@ -19,8 +19,10 @@ from etcdpy.http.fast_lane import Answer, Lane
 from etcdpy.http.guard import Guard, own_host_names
 from etcdpy.http.request import Handler
 from etcdpy.http.waiting_bytes import WaitingBytes
+from etcdpy.login.credentials import Credentials
 from etcdpy.member.snapshot_access import SnapshotAccess
 from etcdpy.member.snapshot_download import SnapshotDownload
+from etcdpy.member.snapshot_stream import SnapshotSender
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.monitoring import probing
 from etcdpy.monitoring.health import Health
@@ -30,9 +32,9 @@ from etcdpy.monitoring.peer_metrics import PeerMetrics
 from etcdpy.monitoring.sources import Sources
 from etcdpy.process.audit_log import AuditLog
 from etcdpy.quota import Quota
-from etcdpy.v2.api.access import administrators_only, users_only
+from etcdpy.v2.api.gate import Gate, OtherUsers
 from etcdpy.v2.api.v2_api import V2Api
-from etcdpy.v3.api.v3_api import V3Api
+from etcdpy.v3.v3_api import V3Api
 from etcdpy.web.figures import Figures
 from etcdpy.web.overview import Overview
 from etcdpy.web.routes import Page
@@ -75,14 +77,26 @@ def open_ports(
     store, health = machine.v2.store, Health(cluster, machine.v3.alarm_names)
     quota = Quota(machine.used_bytes, config.quota_backend_bytes)
     audit = AuditLog(config.audit_log) if config.audit_log else None
-    v2 = V2Api(config, cluster, machine.v2, peers.stats, quota, audit)
+    access = SnapshotAccess(machine.v3.auth, config.bcrypt_cost)
+
+    async def v3_administrator(credentials: Credentials) -> str | None:
+        return "root" if await access.allows(credentials) else None
+
+    v3_users = OtherUsers(lambda: machine.v3.auth.enabled, v3_administrator)
+    v2 = V2Api(config, cluster, machine.v2, peers.stats, quota, audit, v3_users)
     users = v2.access_control
     v3 = V3Api(config, cluster, machine.v3, quota, lambda: users.state.enabled, users.administrator, audit)
     figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota)
     page = Page(store, v2.access_control, Overview(cluster, figures, peers.ask), figures)
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
     metrics = exposition(v2.metrics, health, MemberMetrics(cluster, sources), connections)
-    routes = {**v2.routes, **v3.routes, **page.routes, **health.routes, **_pages(config, cluster, machine, v2, metrics)}
+    routes = {
+        **(v2.routes if config.enable_v2 else {}),
+        **v3.routes,
+        **page.routes,
+        **health.routes,
+        **_pages(cluster, machine, v2.gate, metrics),
+    }
     waiting = WaitingBytes()
     return Ports(
         _client_port(config, v2, v3, routes, audit, waiting),
@@ -99,7 +113,8 @@ def _client_port(
     server = Server(app.serve, waiting)
 
     def prepare(method: str, path: str, query: str, content_type: str | None) -> Answer | None:
-        return v2.keys.prepare(method, path, query, content_type) or v3.prepare(method, path)
+        keys = v2.keys.prepare(method, path, query, content_type) if config.enable_v2 else None
+        return keys or v3.prepare(method, path)
 
     lane = Lane(
         prepare,
@@ -123,18 +138,16 @@ def _client_port(
     return Listener(lane if config.fast_lane else server, close)
 
 
-def _pages(
-    config: Config, cluster: ClusterService, machine: StateMachine, v2: V2Api, metrics: Handler
-) -> dict[str, Route]:
+def _pages(cluster: ClusterService, machine: StateMachine, gate: Gate, metrics: Handler) -> dict[str, Route]:
     """The pages that don't belong to an API."""
     info = Info(cluster)
-    snapshot = SnapshotDownload(cluster, machine, SnapshotAccess(machine.v3.auth, config.bcrypt_cost))
+    snapshot = SnapshotDownload(cluster, machine, gate, SnapshotSender())
     return {
         "/version": Route(("GET",), info.version),
-        "/metrics": Route((), users_only(v2.access_control, metrics)),
-        "/debug/vars": Route(("GET",), administrators_only(v2.access_control, info.debug_vars)),
-        "/config/local/log": Route(("PUT",), administrators_only(v2.access_control, set_log_level)),
-        "/snapshot": Route(("POST",), administrators_only(v2.access_control, snapshot.handle), is_secret=True),
+        "/metrics": Route((), gate.users_only(metrics)),
+        "/debug/vars": Route(("GET",), gate.administrators_only(info.debug_vars)),
+        "/config/local/log": Route(("PUT",), gate.administrators_only(set_log_level)),
+        "/snapshot": Route(("POST",), snapshot.handle, is_secret=True),
     }
 
 

@@ -21,14 +21,3 @@ def users_only(access_control: AccessControl, handler: Handler) -> Handler:
         return await handler(request)
 
     return checked
-
-
-def administrators_only(access_control: AccessControl, handler: Handler) -> Handler:
-    """With authentication, only users with the role `root` may use `handler`. In etcd, everybody may."""
-
-    async def checked(request: Request) -> Response | Stream:
-        if await access_control.administrator(request.credentials) is None:
-            return message_response(401, "Insufficient credentials")
-        return await handler(request)
-
-    return checked

@@ -28,6 +28,7 @@ from etcdpy.v2.api.auth_json import (
     roles_json,
     users_json,
 )
+from etcdpy.v2.api.gate import DENIED, Gate
 from etcdpy.v2.api.refused import Refused, read_body
 from etcdpy.v2.api.render import cluster_header
 from etcdpy.v2.auth.access_control import AccessControl
@@ -48,20 +49,20 @@ from etcdpy.v2.service import Service
 
 PREFIX = "/v2/auth"
 _ENABLE_METHODS = ("GET", "PUT", "DELETE")
-_DENIED = message_response(401, "Insufficient credentials")
 
-_Handler = Callable[..., Awaitable[Response]]
-"""Arguments: the request, the name in its path, and the user that sent it (`user`)."""
+_Handler = Callable[[Request, str], Awaitable[Response]]
+"""Arguments: the request, and the name in its path."""
 
 
 class Auth:
     """The handlers. `quirks` reproduces etcd's bugs."""
 
     def __init__(
-        self, service: Service, access_control: AccessControl, max_request_bytes: int, quirks: bool = False
+        self, service: Service, access_control: AccessControl, gate: Gate, max_request_bytes: int, quirks: bool = False
     ) -> None:
         self._service = service
         self._access_control = access_control
+        self._gate = gate
         self._state = access_control.state
         self._max_request_bytes = max_request_bytes
         self._quirks = quirks
@@ -72,7 +73,7 @@ class Auth:
         if request.method == "GET":
             return self._shown({"enabled": self._state.enabled})
         command = AuthEnable(self._access_control.guest_is_open) if request.method == "PUT" else AuthDisable()
-        return await self._as_administrator(request, partial(self._change, command))
+        return await self._as_administrator(request, partial(self._change, command, request))
 
     async def users(self, request: Request) -> Response:
         return await self._route(request, users_json, self._one_user)
@@ -91,22 +92,18 @@ class Auth:
         if len(pieces) == 3:
             return await self._as_administrator(request, partial(one, request, pieces[2]))
 
-        async def listing(user: str) -> Response:
+        async def listing() -> Response:
             _check_query(request)
             return self._shown(listed(self._state, not self._quirks))
 
         return await self._as_administrator(request, listing)
 
-    async def _as_administrator(self, request: Request, answer: Callable[..., Awaitable[Response]]) -> Response:
+    async def _as_administrator(self, request: Request, answer: Callable[[], Awaitable[Response]]) -> Response:
         """Calls `answer` if the user is an administrator. Turns errors into responses."""
-        credentials = request.credentials
-        logs_in = credentials.authorization or credentials.common_name
+        administrator = self._gate.known_administrator if request.method == "GET" else self._gate.administrator
         try:
-            if logs_in and request.method != "GET" and not self._state.enabled:
-                # The client may just have enabled authentication through another member.
-                await awaited(self._service.node.read_index)
-            user = await self._access_control.administrator(credentials)
-            return _DENIED if user is None else await answer(user=user)
+            is_allowed = await administrator(request.credentials) is not None
+            return await answer() if is_allowed else self._gate.refusal
         except ClusterError:
             return message_response(500, "Internal Server Error", self._headers)
         except (Refused, AuthError) as refusal:
@@ -123,13 +120,13 @@ class Auth:
 
     # Changing
 
-    async def _one_user(self, request: Request, name: str, user: str) -> Response:
+    async def _one_user(self, request: Request, name: str) -> Response:
         if request.method == "GET":
             shown = one_user_json(self._state, name)
             _check_query(request)
             return self._shown(shown)
         if request.method == "DELETE":
-            return await self._change(UserDelete(name), user)
+            return await self._change(UserDelete(name), request)
         asked = await self._read(read_user, request)
         if asked.user != name:
             raise Refused(400, "User JSON name does not match the name in the URL")
@@ -137,7 +134,7 @@ class Auth:
             raise Refused(400, "User JSON contains both roles and grant/revoke")
         password_hash = await self._hash(asked) if asked.password else ""
         command = UserPut(asked.user, password_hash, asked.roles, asked.grant, asked.revoke, not self._quirks)
-        return await self._change(command, user)
+        return await self._change(command, request)
 
     async def _hash(self, asked: UserRequest) -> str:
         try:
@@ -147,11 +144,11 @@ class Auth:
         except Busy:
             raise Refused(503, "too many passwords are waiting to be hashed") from None
 
-    async def _one_role(self, request: Request, name: str, user: str) -> Response:
+    async def _one_role(self, request: Request, name: str) -> Response:
         if request.method == "GET":
             return self._shown(role_json(self._state.role(name)))
         if request.method == "DELETE":
-            return await self._change(RoleDelete(name), user)
+            return await self._change(RoleDelete(name), request)
         asked = await self._read(read_role, request)
         if asked.name != name:
             raise Refused(400, "Role JSON name does not match the name in the URL")
@@ -159,7 +156,7 @@ class Auth:
         if is_update and not asked.permissions.is_empty:
             raise Refused(400, "Role JSON contains both permissions and grant/revoke")
         check_patterns(asked)
-        return await self._change(RolePut(*asked), user, 200 if is_update else 201)
+        return await self._change(RolePut(*asked), request, 200 if is_update else 201)
 
     async def _read(self, reader: Callable[[bytes], Any], request: Request) -> Any:
         body = await read_body(request, self._max_request_bytes)
@@ -168,13 +165,17 @@ class Auth:
         except JsonError:
             raise Refused(400, "Invalid JSON in request body.") from None
 
-    async def _change(self, command: AuthCommand, user: str, status: int = 200) -> Response:
-        """Replicates the change. When it is applied, the permission of `user` is checked again."""
+    async def _change(self, command: AuthCommand, request: Request, status: int = 200) -> Response:
+        """Replicates the change. The client may have delayed its body, so its permission is checked again now. It is
+        checked once more when the change is applied."""
+        user = await self._gate.administrator(request.credentials)
+        if user is None:
+            return self._gate.refusal
         access = Access(user, "", recursive=False, write=True)
         try:
             result = await awaited(partial(self._service.write, OnBehalf(access, command)))
         except EtcdError:
-            return _DENIED
+            return DENIED
         if isinstance(result, PutUser):
             return self._shown(put_user_json(result.user), 201 if result.created else 200)
         if isinstance(result, Role):

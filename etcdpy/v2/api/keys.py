@@ -119,28 +119,31 @@ class Keys:
     ) -> None:
         """Answers a parsed request, if it is allowed."""
         if not self._auth.enabled:
-            self._perform(method, request, reply, None, credentials.address)
+            self._perform(method, request, reply, None, credentials)
             return
         user = self._access_control.known(credentials)
-        address = credentials.address
         if user is UNKNOWN:
             self._access_control.identify(
-                credentials, lambda user: self._perform_as(user, method, request, reply, address)
+                credentials, lambda user: self._perform_as(user, method, request, reply, credentials)
             )
         else:
-            self._perform_as(user, method, request, reply, address)
+            self._perform_as(user, method, request, reply, credentials)
 
-    def _perform_as(self, user: str | None, method: str, request: KeysRequest, reply: Reply, address: str) -> None:
+    def _perform_as(
+        self, user: str | None, method: str, request: KeysRequest, reply: Reply, credentials: Credentials
+    ) -> None:
         """`user` is None for wrong credentials."""
         access = Access(user or "", request.key, request.recursive, method not in _READS)
         if user is None or not self._access_control.allows(access):
             if self._audit and access.write:
-                self._audit.add(access.user, address, REFUSED, access.key, 0)
+                self._audit.add(access.user, credentials.address, REFUSED, access.key, 0)
             reply(self.refusal(DENIED))
         else:
-            self._perform(method, request, reply, access, address)
+            self._perform(method, request, reply, access, credentials)
 
-    def _perform(self, method: str, request: KeysRequest, reply: Reply, access: Access | None, address: str) -> None:
+    def _perform(
+        self, method: str, request: KeysRequest, reply: Reply, access: Access | None, credentials: Credentials
+    ) -> None:
         """`access` is None without authentication."""
         operation = request.operation
         begun = time.monotonic()
@@ -148,26 +151,37 @@ class Keys:
             reply(operation._replace(access=access or Access("", request.key, request.recursive, write=False)))
         elif type(operation) is not Get:
             command: Any = operation
-            done = self._when_done(method, request, begun, reply, access, address)
+            done = self._when_done(method, request, begun, reply, access, credentials)
             self._service.write(command if access is None else OnBehalf(access, command), done)
         elif operation.quorum:
-            self._service.read(operation, self._when_done(_QUORUM_GET, request, begun, reply, access, address))
+            self._service.read(operation, self._when_done(_QUORUM_GET, request, begun, reply, access, credentials))
         else:
             self._counters.received[method] += 1
             reply(self._response(method, request, self._service.read_now(operation), begun))
 
     def _when_done(
-        self, method: str, request: KeysRequest, begun: float, reply: Reply, access: Access | None, address: str
+        self,
+        method: str,
+        request: KeysRequest,
+        begun: float,
+        reply: Reply,
+        access: Access | None,
+        credentials: Credentials,
     ) -> Callable[[Any], None]:
         """Counts a request that needs the cluster. Returns the function that answers it with the cluster's result."""
         self._counters.received[method] += 1
 
         def done(result: Any) -> None:
             if self._audit and type(result) is Event and method != _QUORUM_GET:
-                self._audit.add(access.user if access else "", address, result.action, result.node.key, result.index)
+                self._audit.add(
+                    access.user if access else "", credentials.address, result.action, result.node.key, result.index
+                )
             try:
-                if access is not None:
-                    result = self._as_allowed(result, access)
+                if self._auth.enabled:
+                    if self._is_outdated(method, result, access, credentials):
+                        self.perform("GET" if method == _QUORUM_GET else method, request, reply, credentials)
+                        return
+                    result = self._as_allowed(result, access or Access("", request.key, request.recursive, True))
                 response = self._response(method, request, result, begun)
             except Exception:  # the node calls this function, and an exception would stop it
                 log.exception("response could not be encoded")
@@ -175,6 +189,13 @@ class Keys:
             reply(response)
 
         return done
+
+    def _is_outdated(self, method: str, result: Any, access: Access | None, credentials: Credentials) -> bool:
+        """Whether a request must begin again, because this member has learned meanwhile that authentication is on, or
+        that the user has changed. A write is repeated only if it was refused."""
+        if method == _QUORUM_GET:
+            return access is None or self._access_control.known(credentials) != access.user
+        return access is None and type(result) is EtcdError and result.code == UNAUTHORIZED
 
     def _as_allowed(self, result: Any, access: Access) -> Any:
         """Removes everything from a result that the user may not see. Permissions may have changed since the request. A

@@ -19,9 +19,9 @@ from etcdpy.golang.json_values import JsonError, Number, Object, Parsed, as_text
 from etcdpy.golang.url import UrlError, parse_urls
 from etcdpy.http.request import Request
 from etcdpy.http.responses import Headers, Response, http_error, json_response, message_response, text_response
+from etcdpy.v2.api.gate import Gate
 from etcdpy.v2.api.refused import Refused, read_body
 from etcdpy.v2.api.render import cluster_header
-from etcdpy.v2.auth.access_control import AccessControl
 
 PREFIX = "/v2/members"
 METHODS = ("GET", "POST", "DELETE", "PUT")
@@ -39,9 +39,9 @@ _GO_TYPE = 'struct { PeerURLs []string "json:\\"peerURLs\\"" }'
 
 
 class Members:
-    def __init__(self, cluster: ClusterService, access_control: AccessControl, max_request_bytes: int) -> None:
+    def __init__(self, cluster: ClusterService, gate: Gate, max_request_bytes: int) -> None:
         self._cluster = cluster
-        self._access_control = access_control
+        self._gate = gate
         self._max_request_bytes = max_request_bytes
         self._handlers = {"GET": self._get, "POST": self._post, "PUT": self._put, "DELETE": self._delete}
 
@@ -51,12 +51,14 @@ class Members:
 
     async def handle(self, request: Request) -> Response:
         """Answers a request with one of `METHODS`. Only administrators may change the members."""
-        if request.method != "GET" and await self._access_control.administrator(request.credentials) is None:
-            return message_response(401, "Insufficient credentials")
-        if request.method in ("PUT", "DELETE") and not _suffix(request):
-            return http_error(405, "Method Not Allowed", self._headers)
         try:
+            if request.method != "GET":
+                await self._authorize(request)
+            if request.method in ("PUT", "DELETE") and not _suffix(request):
+                return http_error(405, "Method Not Allowed", self._headers)
             return await self._handlers[request.method](request)
+        except PermissionError:
+            return self._gate.refusal
         except Refused as refusal:
             return message_response(refusal.status, refusal.message, self._headers)
         except MembershipError as refusal:
@@ -69,6 +71,10 @@ class Members:
         """The client URLs of all members."""
         urls = sorted(url for member in self._cluster.members for url in member.client_urls)
         return text_response(", ".join(urls))
+
+    async def _authorize(self, request: Request) -> None:
+        if await self._gate.administrator(request.credentials) is None:
+            raise PermissionError
 
     async def _get(self, request: Request) -> Response:
         suffix = _suffix(request)
@@ -102,6 +108,7 @@ class Members:
         if content_type != "application/json":
             raise Refused(415, f"Bad Content-Type {content_type}, accept application/json")
         body = await read_body(request, self._max_request_bytes)
+        await self._authorize(request)  # again, because a client can delay its body
         try:
             return parse_peer_urls(body)
         except (JsonError, UrlError) as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Awaitable
 
 from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
@@ -15,9 +16,9 @@ from etcdpy.http.stream import Stream
 from etcdpy.login.passwords import Passwords
 from etcdpy.process.audit_log import REFUSED, AuditLog
 from etcdpy.quota import Quota
-from etcdpy.v2.api.access import users_only
 from etcdpy.v2.api.auth import Auth
 from etcdpy.v2.api.counters import RequestCounters
+from etcdpy.v2.api.gate import Gate, OtherUsers
 from etcdpy.v2.api.keys import Keys
 from etcdpy.v2.api.members import METHODS as MEMBERS_METHODS
 from etcdpy.v2.api.members import Members
@@ -30,8 +31,8 @@ from etcdpy.v2.state_machine import EtcdStateMachine
 
 
 class V2Api:
-    """`routes` are for the client port, `metrics` for `/metrics`, and `keys` for the fast lane. `access_control` also
-    protects pages that don't belong to an API. `requests` counts the requests for keys.
+    """`routes` are for the client port, `metrics` for `/metrics`, and `keys` for the fast lane. `gate` also protects
+    endpoints that don't belong to an API. `requests` counts the requests for keys.
 
     Create it in the running event loop."""
 
@@ -43,6 +44,7 @@ class V2Api:
         peers: TransportStats,
         quota: Quota,
         audit: AuditLog | None,
+        other_users: OtherUsers,
     ) -> None:
         """`peers` counts the messages between this member and the others."""
         loop, limit, quirks = asyncio.get_running_loop(), config.max_request_bytes, config.v2_quirks
@@ -52,21 +54,20 @@ class V2Api:
         self.requests = RequestCounters()
         self._passwords = Passwords(config.bcrypt_cost)
         self.access_control = make_access_control(machine.auth, self._passwords, loop.time, config.auth_guest != "none")
+        self.gate = Gate(cluster, self.access_control, other_users)
         self.keys = Keys(service, self.access_control, self.requests, limit, quirks, audit)
         self.metrics = V2Metrics(machine.store, self.requests, cluster.node.now_ns, quota)
-        members = Members(cluster, self.access_control, limit)
+        members = Members(cluster, self.gate, limit)
         stats = Stats(cluster, machine.store, config.name, peers, loop.time, time.time_ns)
         # Auth checks methods and permissions itself, in etcd's order.
-        auth = Auth(service, self.access_control, limit, quirks)
+        auth = Auth(service, self.access_control, self.gate, limit, quirks)
         self.routes = {
             **_below("/v2/keys", Route(KEYS_METHODS, self.keys.serve)),
-            **_below(
-                "/v2/members", Route(MEMBERS_METHODS, self._audited(users_only(self.access_control, members.handle)))
-            ),
-            "/v2/machines": Route(("GET", "HEAD"), users_only(self.access_control, members.machines)),
-            "/v2/stats/self": Route(("GET",), users_only(self.access_control, stats.of_self)),
-            "/v2/stats/leader": Route(("GET",), users_only(self.access_control, stats.of_leader)),
-            "/v2/stats/store": Route(("GET",), users_only(self.access_control, stats.of_store)),
+            **_below("/v2/members", Route(MEMBERS_METHODS, self._audited(self.gate.users_only(members.handle)))),
+            "/v2/machines": Route(("GET", "HEAD"), self.gate.users_only(members.machines)),
+            "/v2/stats/self": Route(("GET",), self.gate.users_only(stats.of_self)),
+            "/v2/stats/leader": Route(("GET",), self.gate.users_only(stats.of_leader)),
+            "/v2/stats/store": Route(("GET",), self.gate.users_only(stats.of_store)),
             "/v2/auth/enable": Route((), self._audited(auth.enable)),
             **_below("/v2/auth/users", Route((), self._audited(auth.users))),
             **_below("/v2/auth/roles", Route((), self._audited(auth.roles))),
@@ -89,7 +90,13 @@ class V2Api:
                 audit.add(user or "", request.address, action, request.path, self._store.index)
             return answer
 
-        return lambda request: asyncio.shield(handle(request))  # a change goes on after its client has disconnected
+        def shielded(request: Request) -> Awaitable[Response | Stream]:
+            """A change goes on after its client has disconnected. Then nobody else takes the error of its body."""
+            task = asyncio.create_task(handle(request))
+            task.add_done_callback(lambda task: task.cancelled() or task.exception())
+            return asyncio.shield(task)
+
+        return shielded
 
 
 def _below(path: str, route: Route) -> dict[str, Route]:

@@ -24,7 +24,7 @@ class AccessControl:
         self.known = verifier.known
         self.identify = verifier.identify
         self.user_of = verifier.user_of
-        self._lasting: dict[object, tuple[Access, Callable[[], object]]] = {}
+        self._lasting: dict[object, tuple[Access, str | None, Callable[[], object]]] = {}
         state.on_change.append(self._review)
 
     async def administrator(self, credentials: Credentials) -> str | None:
@@ -39,9 +39,10 @@ class AccessControl:
         return may_access(self.state, access)
 
     def watch_over(self, access: Access, on_revoked: Callable[[], object]) -> Callable[[], None]:
-        """Calls `on_revoked` as soon as `access` is no longer allowed. Returns a function that ends this."""
+        """Calls `on_revoked` as soon as `access` is no longer allowed, or its user has a new password: this member may
+        have been behind, and have accepted the old one. Returns a function that ends this."""
         ticket = object()
-        self._lasting[ticket] = access, on_revoked
+        self._lasting[ticket] = access, self.state.password_hash(access.user), on_revoked
 
         def stop() -> None:
             self._lasting.pop(ticket, None)
@@ -49,9 +50,13 @@ class AccessControl:
         return stop
 
     def _review(self) -> None:
-        revoked = [ticket for ticket, (access, _) in self._lasting.items() if not self.allows(access)]
+        revoked = [
+            ticket
+            for ticket, (access, password_hash, _) in self._lasting.items()
+            if not self.allows(access) or password_hash != self.state.password_hash(access.user)
+        ]
         for ticket in revoked:
-            self._lasting.pop(ticket)[1]()
+            self._lasting.pop(ticket)[2]()
 
 
 def make_access_control(

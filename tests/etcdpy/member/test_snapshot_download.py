@@ -19,13 +19,8 @@ from cluster.members.membership import Member, Membership
 from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy.http.wire import Framing, last_chunk
-from etcdpy.member.snapshot_download import (
-    READ_BYTES,
-    SLOWEST_BYTES_PER_SECOND,
-    STALL_SECONDS,
-    SnapshotStream,
-    _pass_on,
-)
+from etcdpy.member.snapshot_download import SnapshotStream
+from etcdpy.member.snapshot_stream import READ_BYTES, SLOWEST_BYTES_PER_SECOND, STALL_SECONDS, SnapshotSender, _pass_on
 from raft.messages import ConfState, Snapshot
 from tests.support.http_fakes import Api, run
 from tests.support.simulated_time import in_simulated_time
@@ -36,6 +31,16 @@ from tests.support.waiting import until
 def usual_priority(monkeypatch: pytest.MonkeyPatch) -> None:
     """While other tests use all processors, a child process with the lowest priority needs many seconds."""
     monkeypatch.setattr("cluster.forked.take_lowest_priority", lambda: None)
+
+
+def stream_of(encode, sender=None, is_allowed=True):
+    return SnapshotStream(sender or SnapshotSender(), encode, AsyncMock(return_value=is_allowed), "")
+
+
+def test_a_client_that_lost_its_permission_while_it_waited_gets_nothing():
+    client = Mock()
+    assert not asyncio.run(stream_of(lambda: [b"state"], is_allowed=False).send(client, Framing()))
+    client.write.assert_not_called()
 
 
 def test_a_member_without_a_majority_gives_no_snapshot() -> None:
@@ -50,14 +55,13 @@ def test_a_member_without_a_majority_gives_no_snapshot() -> None:
 
 def test_a_client_that_keeps_reading_too_slowly_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     allowed_seconds = READ_BYTES / SLOWEST_BYTES_PER_SECOND
-    monkeypatch.setattr("etcdpy.member.snapshot_download.STALL_SECONDS", 3.5 * allowed_seconds)
+    monkeypatch.setattr("etcdpy.member.snapshot_stream.STALL_SECONDS", 3.5 * allowed_seconds)
 
     async def download(seconds_per_piece: float) -> None:
         pieces = asyncio.StreamReader()
         pieces.feed_data(bytes(5 * READ_BYTES))
         pieces.feed_eof()
-        client = Mock(drained=lambda: asyncio.sleep(seconds_per_piece))
-        assert await _pass_on(pieces, client, Framing()) == 5 * READ_BYTES
+        assert await _pass_on(pieces, lambda piece: asyncio.sleep(seconds_per_piece)) == 5 * READ_BYTES
 
     in_simulated_time(download(allowed_seconds))
     with pytest.raises(ConnectionAbortedError):
@@ -70,7 +74,7 @@ def test_a_snapshot_whose_child_process_fails_does_not_look_complete() -> None:
         raise MemoryError
 
     client = Mock(drained=lambda: asyncio.sleep(0))
-    assert not asyncio.run(SnapshotStream(encode, asyncio.Lock(), "").send(client, Framing()))
+    assert not asyncio.run(stream_of(encode).send(client, Framing()))
     assert call(last_chunk(Framing())) not in client.write.call_args_list
 
 
@@ -79,11 +83,11 @@ def test_a_second_download_begins_when_the_first_has_ended() -> None:
     client = Mock(drained=lambda: asyncio.sleep(0))
 
     async def scenario() -> None:
-        turn = asyncio.Lock()
-        streams = [SnapshotStream(lambda: [b"state"], turn, "") for _ in range(2)]
+        sender = SnapshotSender()
+        streams = [stream_of(lambda: [b"state"], sender) for _ in range(2)]
         first, second = (asyncio.create_task(stream.send(client, Framing())) for stream in streams)
         await asyncio.sleep(0)
-        assert turn.locked()
+        assert sender._turn.locked()
         assert [await first, await second] == [True, True]
 
     asyncio.run(scenario())
@@ -95,8 +99,7 @@ def test_a_client_cannot_save_up_time_by_reading_fast() -> None:
         count = 4 * int(STALL_SECONDS * SLOWEST_BYTES_PER_SECOND) // READ_BYTES
         pieces = Mock(read=AsyncMock(side_effect=[bytes(READ_BYTES)] * count + [b""]))
         pauses = iter([0] * (count - 1) + [1.5 * STALL_SECONDS])
-        client = Mock(write=len, drained=lambda: asyncio.sleep(next(pauses)))
-        await _pass_on(pieces, client, Framing())
+        await _pass_on(pieces, lambda piece: asyncio.sleep(next(pauses)))
 
     with pytest.raises(ConnectionAbortedError):
         in_simulated_time(download())
@@ -106,7 +109,7 @@ def test_a_failed_fork_ends_the_download_with_its_reason(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(os, "fork", Mock(side_effect=OSError(errno.ENOMEM, "no memory")))
-    assert not asyncio.run(SnapshotStream(lambda: [b"state"], asyncio.Lock(), "").send(Mock(), Framing()))
+    assert not asyncio.run(stream_of(lambda: [b"state"]).send(Mock(), Framing()))
     assert os.strerror(errno.ENOMEM) in vars(caplog.records[-1])["fields"]["reason"]
 
 
@@ -131,7 +134,7 @@ def test_a_client_that_disconnects_leaves_no_child_process() -> None:
 
     async def scenario() -> None:
         before = set(psutil.Process().children())
-        sending = asyncio.create_task(SnapshotStream(encode, asyncio.Lock(), "").send(Mock(), Framing()))
+        sending = asyncio.create_task(stream_of(encode).send(Mock(), Framing()))
         (child,) = await until(lambda: set(psutil.Process().children()) - before, "a child process")
         sending.cancel()
         await until(sending.done, "the end of the download")

@@ -141,6 +141,7 @@ def test_a_change_is_in_the_log_even_if_its_client_does_not_wait(tmp_path: Path)
     async def scenario() -> None:
         async with running_api(audit_log=str(path)) as api:
             api.node.held = []
+            api.node.read_index = lambda done: done(None)
             async with api.connected() as (_, writer):
                 writer.write(request_bytes("PUT", "/v2/auth/roles/app", '{"role":"app"}'))
                 (applied,) = await until(lambda: api.node.held)

@@ -43,7 +43,7 @@ def test_root_can_work_directly_after_enabling_authentication_through_another_me
 
 def test_a_change_is_refused_if_its_permission_ends_before_it_is_applied() -> None:
     async def scenario(api: Api) -> None:
-        api.node.failure = EtcdError(UNAUTHORIZED, "Insufficient credentials")
+        api.node.propose = lambda command, done: done(EtcdError(UNAUTHORIZED, "Insufficient credentials"))
         assert (await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app"}')).status == 401
 
     run(scenario)
@@ -152,9 +152,10 @@ def test_a_role_with_empty_changes_is_created_and_one_with_real_changes_must_hav
     run(scenario)
 
 
-@pytest.mark.parametrize(("method", "is_enabled"), [("GET", False), ("DELETE", True)])
-def test_only_a_change_while_authentication_is_off_must_first_catch_up(
-    method: str, is_enabled: bool, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("is_enabled", [False, True])
+@pytest.mark.parametrize(("method", "status"), [("GET", 404), ("DELETE", 500)])
+def test_only_a_change_must_first_catch_up(
+    method: str, status: int, is_enabled: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario(api: Api) -> None:
         await api.ask("PUT", "/v2/auth/users/root", '{"user":"root","password":"secret"}')
@@ -162,7 +163,7 @@ def test_only_a_change_while_authentication_is_off_must_first_catch_up(
             api.node.machine.auth.enable(guest_is_open=True)
         monkeypatch.setattr(api.node, "read_index", lambda done: done(RequestTimeout()))
         answer = await api.ask(method, "/v2/auth/roles/app", headers=f"Authorization: {basic('root', 'secret')}\r\n")
-        assert answer.status == 404
+        assert answer.status == status
 
     run(scenario)
 
