@@ -1,0 +1,1 @@
+"""Converts between etcd's snapshot files and the state of a member."""
