@@ -25,7 +25,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry test test-compiled test-faults test-docker test-debian install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick restless powercuts fuzz
+.PHONY: help run registry test test-compiled test-faults test-docker test-debian install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
@@ -52,6 +52,7 @@ help:
 	@echo 'make jepsen              break real clusters on purpose, and check what clients saw: 30 runs of 60 s; SEED=1'
 	@echo '                         WORKLOAD=register FAULT=kill RUNS=5 SECONDS=60 WATCHERS=1000'
 	@echo 'make jepsen-quick        the same in less than three minutes: one run with several workloads and faults'
+	@echo 'make chaos               the same with one fault: kill -9 of random members under load; SECONDS=60'
 	@echo 'make restless            change containers while leader, registrar and Docker are killed; CHANGES=1000 (as root)'
 	@echo 'make fuzz                send random bytes to every parser; SECONDS=60'
 	@echo 'make powercuts           simulate power cuts while clients write (as root); SINGLE=300 CLUSTER=100'
@@ -142,6 +143,9 @@ fuzz: .venv/ready-dev
 jepsen: .venv/ready-dev
 	@$(BIN)/python -m tests.jepsen --seconds $(SECONDS) $(if $(SEED),--seed $(SEED)) $(if $(WORKLOAD),--workload $(WORKLOAD)) \
 		$(if $(FAULT),--fault $(FAULT)) $(if $(RUNS),--runs $(RUNS)) $(if $(BUG),--bug $(BUG)) $(if $(WATCHERS),--watchers $(WATCHERS))
+
+chaos: .venv/ready-dev compiled
+	@$(BIN)/python -m tests.jepsen --seconds $(SECONDS) --workload register,set --fault kill --runs 1 $(if $(SEED),--seed $(SEED))
 
 jepsen-quick: .venv/ready-dev
 	@$(BIN)/python -m tests.jepsen --quick $(if $(SEED),--seed $(SEED)) $(if $(BUG),--bug $(BUG))

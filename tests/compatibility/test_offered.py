@@ -1,0 +1,30 @@
+"""What a release has offered works in every later one."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+HERE = Path(__file__).parent
+RELEASED = set((HERE / "0.2.0.txt").read_text().splitlines())
+
+
+@pytest.fixture(scope="module")
+def offered():
+    printed = subprocess.check_output([sys.executable, HERE / "offered.py"], cwd=HERE.parents[1], text=True)
+    return set(printed.splitlines())
+
+
+def test_no_name_flag_command_route_metric_or_make_target_is_lost(offered):
+    assert sorted(line for line in RELEASED - offered if not line.startswith("required ")) == []
+
+
+def test_no_released_function_requires_another_argument(offered):
+    required = [line for line in offered - RELEASED if line.startswith("required ")]
+    assert sorted(line for line in required if f"name {line.split()[1]}" in RELEASED) == []
+
+
+@pytest.mark.parametrize("line", ["name raft.errors.StepRefused", "name raft.RawNode.commit_told", "make chaos"])
+def test_what_only_the_first_release_had_is_back(offered, line):
+    assert line in offered
