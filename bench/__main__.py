@@ -19,12 +19,13 @@ from .errors import BenchError
 from .files import DATA, ETCD_V3, NO_ETCD_V3, allow_open_files, result_path
 from .generators import limits
 from .machine import describe, one_sync
+from .plain import plain_etcdpy
 from .quiet import MUCH_BYTES, size_of, wait_until_quiet
 from .report import markdown, quantity
 from .result import ETCD, ETCD_FOR_V3, ETCDPY, Result
 from .scale import FULL, QUICK, Scale
 from .servers import Product
-from .workloads import PARTS, Figure, Figures
+from .workloads import AGAINST_ETCD_V3, HEADLINES, PARTS, Figure, Figures
 from .wrk import check_installed
 
 
@@ -42,7 +43,8 @@ def main(quick: bool, parts: tuple[str, ...], etcd: str, etcdpy: str) -> None:
     try:
         products = _products(etcd, etcdpy)
         allow_open_files()
-        result = _measure(products, QUICK if quick else FULL, parts or tuple(PARTS))
+        with plain_etcdpy() as plain:
+            result = _measure(products, None if quick else plain, QUICK if quick else FULL, parts or tuple(PARTS))
     except BenchError as error:
         raise click.ClickException(str(error)) from error
     click.echo(markdown(result))
@@ -58,21 +60,23 @@ def _products(etcd: str, etcdpy: str) -> tuple[Product, Product]:
     return Product(ETCD, etcd), Product(ETCDPY, etcdpy)
 
 
-def _measure(products: tuple[Product, Product], scale: Scale, parts: tuple[str, ...]) -> Result:
+def _measure(products: tuple[Product, Product], plain: Product | None, scale: Scale, parts: tuple[str, ...]) -> Result:
     date = datetime.datetime.now().astimezone().isoformat(sep=" ", timespec="minutes")
     versions = {product.name: product.version() for product in products}
     for_v3 = (Product(ETCD, str(ETCD_V3)), products[1]) if ETCD_V3.exists() else products
-    if "v3" in parts:
+    if AGAINST_ETCD_V3.intersection(parts):
         versions[ETCD_FOR_V3] = for_v3[0].version()
         if for_v3 is products:
             _say(f"{NO_ETCD_V3}. The v3 API is compared with etcd {versions[ETCD]}.")
-    result = Result(date, scale, describe(DATA), versions, {}, {ETCD: [], ETCDPY: []}, [])
+    also = (plain,) if plain else ()
+    result = Result(date, scale, describe(DATA), versions, {}, {product.name: [] for product in products + also}, [])
     _collect(limits(scale), result.limits, "generators")
     for number in range(1, scale.rounds + 1):
-        for product in products:
-            result.rounds[product.name].append({})
+        for rounds in result.rounds.values():
+            rounds.append({})
         for part in parts:
-            for product in for_v3 if part == "v3" else products:
+            compared = for_v3 if part in AGAINST_ETCD_V3 else products
+            for product in compared + also if part in HEADLINES else compared:
                 _measure_part(result, product, part, f"round {number}/{scale.rounds} {product.name} {part}")
     return result
 

@@ -5,29 +5,22 @@ If a server's figure is close to such a limit, it shows the speed of the generat
 
 from __future__ import annotations
 
-import contextlib
-import subprocess
-import sys
-import time
-from collections.abc import Generator, Iterator
+from collections.abc import Generator
 
 from . import paced, watchers, wrk
-from .address import Address
-from .errors import BenchError
 from .loader import load
 from .requests import get, put
 from .scale import PACE, WATCHERS, Scale
-from .servers import free_ports
+from .servers import fixed_responder
 from .workloads import USUAL_CONNECTIONS, Figure
 
-_START_SECONDS = 10.0
 _LOADED_KEYS = 20_000
 _PACED_SECONDS = 3
 
 
 def limits(scale: Scale) -> Generator[Figure, None, None]:
     """The limit of each generator."""
-    with _responder() as address:
+    with fixed_responder() as address:
         for connections in scale.connections:
             yield f"wrk.put.{connections}.rate", wrk.run(address, connections, 1, put).rate
         yield "wrk.get.rate", wrk.run(address, USUAL_CONNECTIONS, 1, get).rate
@@ -38,26 +31,3 @@ def limits(scale: Scale) -> Generator[Figure, None, None]:
         yield "paced.p99.ms", found.p99_ms
         yield "paced.longest.ms", found.longest_ms
         yield "paced.generator_late.ms", found.latest_send_ms
-
-
-@contextlib.contextmanager
-def _responder() -> Iterator[Address]:
-    [port] = free_ports(1)
-    process = subprocess.Popen([sys.executable, "-m", "bench.responder", str(port)])
-    try:
-        address = Address(port)
-        _wait_until_answering(address)
-        yield address
-    finally:
-        process.kill()
-        process.wait()
-
-
-def _wait_until_answering(address: Address) -> None:
-    deadline = time.monotonic() + _START_SECONDS
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError):
-            address.get_json("/")
-            return
-        time.sleep(0.05)
-    raise BenchError("the fixed responder doesn't answer")

@@ -41,13 +41,21 @@ def _table(result: Result) -> Iterator[str]:
     yield "|---|---|---:|---:|---:|---|"
     for row_result in result.row_results():
         yield _line(row_result)
+    if plain := result.plain_results():
+        yield from ("", "The headline rows with plain Python, which is what `pip install` gives:", "")
+        yield from ("| work | etcd | etcdpy | ratio |", "|---|---:|---:|---:|")
+        yield from (f"| {row_result.row.work} | {_figures(row_result)} |" for row_result in plain)
 
 
 def _line(row_result: RowResult) -> str:
     row = row_result.row
     reached = {True: "yes", False: "**no**", None: "not measured"}[row_result.met]
-    figures = f"{quantity(row_result.etcd, row.unit)} | {quantity(row_result.etcdpy, row.unit)} | {_ratio(row_result)}"
-    return f"| {row.work} | {row.goal} | {figures} | {reached} |"
+    return f"| {row.work} | {row.goal} | {_figures(row_result)} | {reached} |"
+
+
+def _figures(row_result: RowResult) -> str:
+    unit = row_result.row.unit
+    return f"{quantity(row_result.etcd, unit)} | {quantity(row_result.etcdpy, unit)} | {_ratio(row_result)}"
 
 
 def _ratio(row_result: RowResult) -> str:

@@ -11,6 +11,7 @@ from .scale import Scale
 from .workloads import Figures
 
 ETCD, ETCDPY = "etcd", "etcdpy"
+PLAIN = "etcdpy as plain Python"
 ETCD_FOR_V3 = "etcd for v3"
 
 
@@ -28,6 +29,13 @@ class Result(NamedTuple):
     def row_results(self) -> list[RowResult]:
         """The rows of the table with their results."""
         return [evaluate(row, self.rounds[ETCD], self.rounds[ETCDPY]) for row in table(self.scale)]
+
+    def plain_results(self) -> list[RowResult]:
+        """The rows that were also measured without compiled modules."""
+        if PLAIN not in self.rounds:
+            return []
+        found = (evaluate(row, self.rounds[ETCD], self.rounds[PLAIN]) for row in table(self.scale))
+        return [row_result for row_result in found if row_result.etcdpy is not None]
 
     def to_json(self) -> str:
         """The whole result, including the table."""

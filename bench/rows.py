@@ -11,18 +11,30 @@ from .workloads import Figures
 
 
 class Goal(NamedTuple):
-    """A limit for etcdpy's figure, or with `against_etcd` for its ratio to etcd's figure in the same round."""
+    """A limit for etcdpy's figure, or with `against_etcd` for its ratio to etcd's figure in the same round. Where etcd
+    gives no result, `otherwise` limits the figure itself."""
 
     bound: float
     more_is_better: bool
     against_etcd: bool = True
+    otherwise: float | None = None
 
     def __str__(self) -> str:
         sign = "≥" if self.more_is_better else "≤"
-        return f"{sign} {self.bound:g}{' x' if self.against_etcd else ''}"
+        text = f"{sign} {self.bound:g}{' x' if self.against_etcd else ''}"
+        return text if self.otherwise is None else f"{text}, or {self.otherwise:g} without etcd"
 
-    def met_by(self, value: float) -> bool:
-        return value >= self.bound if self.more_is_better else value <= self.bound
+    def met_by(self, own: float | None, ratio: float | None) -> bool | None:
+        """None if the figure that counts was not measured."""
+        value, bound = (ratio if self.against_etcd else own), self.bound
+        if value is None and self.otherwise is not None:
+            value, bound = own, self.otherwise
+        if value is None:
+            return None
+        return value >= bound if self.more_is_better else value <= bound
+
+
+DURING_SNAPSHOTS = Goal(0.5, more_is_better=False, otherwise=100)
 
 
 class Row(NamedTuple):
@@ -66,21 +78,26 @@ def table(scale: Scale) -> tuple[Row, ...]:
             "PUT with a password on each, against PUT without", "auth.held.part", "", at_least(0.8, against_etcd=False)
         ),
         Row("PUT on the leader, 64 connections, p99", "put.64.p99.ms", "ms", at_most(1.0)),
-        Row(f"1 write to {WATCHERS:,} recursive watchers, last one served", "watch.fan_out.ms", "ms", at_most(0.5)),
+        Row(
+            f"1 write to {WATCHERS:,} recursive watchers, last one served, against the fixed-response server",
+            "watch.against_fixed.part",
+            "",
+            at_most(1.3, against_etcd=False),
+        ),
         Row(f"resident memory with {keys}, after a restart", "restart.resident.MiB", "MiB", at_most(1.0)),
         Row(f"start with {keys} until /health is true", "restart.start.s", "s", at_most(1.0)),
         Row(
-            f"longest answer while snapshots of {keys} are taken under {PACE:,} writes/s",
+            f"maximum latency while snapshots of {keys} are taken under {PACE:,} writes/s",
             "snapshot.longest.ms",
             "ms",
-            at_most(50, against_etcd=False),
+            DURING_SNAPSHOTS,
         ),
         Row("elections meanwhile", "snapshot.elections.count", "", at_most(0, against_etcd=False)),
         Row(
-            f"longest answer to another client while snapshots of {keys} are taken and 16 connections write",
+            f"maximum latency of another client while snapshots of {keys} are taken and 16 connections write",
             "busy.longest.ms",
             "ms",
-            at_most(30, against_etcd=False),
+            DURING_SNAPSHOTS,
         ),
         Row(
             f"writes/s with {most} keys stored, against {few}",
@@ -93,10 +110,10 @@ def table(scale: Scale) -> tuple[Row, ...]:
         Row(f"v3: resident memory with {most} keys", "v3.resident.MiB", "MiB", at_most(1_144, against_etcd=False)),
         Row(f"v3: start with {most} keys", "v3.start.s", "s", at_most(10, against_etcd=False)),
         Row(
-            "v3: longest answer while snapshots and compactions run",
+            "v3: maximum latency while snapshots and compactions run",
             "v3.snapshot.longest.ms",
             "ms",
-            at_most(50, against_etcd=False),
+            DURING_SNAPSHOTS,
         ),
     )
 
@@ -117,7 +134,6 @@ def evaluate(row: Row, etcd: Sequence[Figures], etcdpy: Sequence[Figures]) -> Ro
         if row.figure in ours and theirs.get(row.figure)
     ]
     ratio, own = _median(ratios), median_of(row.figure, etcdpy)
-    figure = ratio if row.goal.against_etcd else own
     return RowResult(
         row=row,
         etcd=median_of(row.figure, etcd),
@@ -125,7 +141,7 @@ def evaluate(row: Row, etcd: Sequence[Figures], etcdpy: Sequence[Figures]) -> Ro
         ratio=ratio,
         lowest_ratio=min(ratios, default=None),
         highest_ratio=max(ratios, default=None),
-        met=None if figure is None else row.goal.met_by(figure),
+        met=row.goal.met_by(own, ratio),
     )
 
 

@@ -12,6 +12,7 @@ import re
 import signal
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -182,6 +183,30 @@ def _log(directory: Path, name: str) -> Path:
 def _tail(member: Member) -> str:
     lines = _log(member.data_dir.parent, member.name).read_text(errors="replace").splitlines()
     return "\n".join(lines[-8:])
+
+
+@contextlib.contextmanager
+def fixed_responder() -> Iterator[Address]:
+    """Run the server of `responder.py`."""
+    [port] = free_ports(1)
+    process = subprocess.Popen([sys.executable, "-m", "bench.responder", str(port)])
+    try:
+        address = Address(port)
+        _wait_until_answering(address)
+        yield address
+    finally:
+        process.kill()
+        process.wait()
+
+
+def _wait_until_answering(address: Address) -> None:
+    deadline = time.monotonic() + START_SECONDS
+    while time.monotonic() < deadline:
+        with contextlib.suppress(OSError):
+            address.get_json("/")
+            return
+        time.sleep(0.05)
+    raise BenchError("the fixed responder doesn't answer")
 
 
 def free_ports(count: int) -> tuple[int, ...]:

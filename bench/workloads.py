@@ -21,7 +21,7 @@ from .errors import BenchError
 from .loader import load
 from .requests import V3_KEYS_AT_ONCE, Request, get, get_quorum, put, v3_put, v3_put_many, v3_range
 from .scale import KEYS, PACE, V3_PACE, WATCHERS, Scale
-from .servers import Cluster, Plan, Product, plan, run
+from .servers import Cluster, Plan, Product, fixed_responder, plan, run
 
 Figure = tuple[str, float]
 Figures = dict[str, float]
@@ -57,10 +57,13 @@ def https(product: Product, directory: Path, scale: Scale) -> Generator[Figure, 
 
 
 def watch(product: Product, directory: Path, scale: Scale) -> Generator[Figure, None, None]:
-    """One write to a thousand watchers."""
+    """One write to a thousand watchers. Most of that is the kernel's work, which a fixed-response server needs, too."""
     with run(plan(product, directory)) as cluster:
         leader = cluster.leader().address
-        yield "watch.fan_out.ms", watchers.fan_out(leader, WATCHERS, scale.fan_out_writes)
+        taken_ms = watchers.fan_out(leader, WATCHERS, scale.fan_out_writes)
+    yield "watch.fan_out.ms", taken_ms
+    with fixed_responder() as address:
+        yield "watch.against_fixed.part", taken_ms / watchers.fan_out(address, WATCHERS, scale.fan_out_writes)
 
 
 def store(product: Product, directory: Path, scale: Scale) -> Generator[Figure, None, None]:
@@ -123,6 +126,10 @@ def _enable_auth(address: Address) -> str:
 
 
 PARTS: dict[str, Part] = {"traffic": traffic, "https": https, "auth": auth, "watch": watch, "store": store, "v3": v3}
+AGAINST_ETCD_V3 = frozenset({"v3"})
+"""These parts compare with etcd 3.5.36."""
+HEADLINES = frozenset({"traffic", "https"})
+"""These parts also measure plain Python."""
 
 
 def _load(name: str, found: wrk.Load) -> Iterator[Figure]:

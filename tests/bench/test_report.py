@@ -8,7 +8,7 @@ import pytest
 
 from bench.machine import Machine
 from bench.report import markdown, quantity
-from bench.result import ETCD, ETCDPY, Result
+from bench.result import ETCD, ETCDPY, PLAIN, Result
 from bench.scale import QUICK
 
 
@@ -30,6 +30,14 @@ def test_a_row_shows_goal_values_and_ratio() -> None:
     assert line(report, "PUT on the leader, 64 connections |") == (
         "| PUT on the leader, 64 connections | ≥ 2 x | 10,000/s | 25,000/s | 2.50 | yes |"
     )
+
+
+def test_plain_python_has_its_own_rows():
+    measured = result({"get.rate": 10.0, "put.64.rate": 10.0}, {"get.rate": 20.0})
+    measured.rounds[PLAIN] = [{"get.rate": 12.0}]
+    plain = markdown(measured).partition("plain Python")[2]
+    assert line(plain, "GET, 64") == "| GET, 64 connections | 10/s | 12/s | 1.20 |"
+    assert "PUT on the leader" not in plain
 
 
 def test_missed_goals_are_marked() -> None:

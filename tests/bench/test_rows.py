@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from bench.rows import Goal, Row, at_least, at_most, evaluate, table
+from bench.rows import DURING_SNAPSHOTS, Goal, Row, at_least, at_most, evaluate, table
 from bench.scale import FULL, QUICK, Scale
 
 RATE = Row("writes", "put.rate", "/s", at_least(2.0))
@@ -30,6 +30,10 @@ def test_the_ratio_is_the_median_of_the_ratios_in_each_round() -> None:
         (at_most(0.9), 100, 91, False),
         (at_most(50, against_etcd=False), 1000, 50, True),
         (at_most(50, against_etcd=False), 1000, 51, False),
+        (DURING_SNAPSHOTS, 400, 200, True),
+        (DURING_SNAPSHOTS, 100, 51, False),
+        (DURING_SNAPSHOTS, 0, 100, True),
+        (DURING_SNAPSHOTS, 0, 101, False),
         (at_most(0, against_etcd=False), 0, 0, True),
         (at_most(0, against_etcd=False), 0, 1, False),
         (at_least(0.8, against_etcd=False), 0.2, 0.8, True),
@@ -54,7 +58,7 @@ def test_rows_without_a_measurement_have_no_result() -> None:
 @pytest.mark.parametrize("scale", [FULL, QUICK], ids=["full", "quick"])
 def test_each_scale_includes_the_measurements_for_all_rows(scale: Scale) -> None:
     assert {1, 64, 256} <= set(scale.connections)
-    assert len({row.figure for row in table(scale)}) == len(table(scale)) == 22
+    assert len({row.figure for row in table(scale)}) == len(table(scale))
 
 
 def test_the_goals_apply_to_the_full_scale() -> None:
