@@ -1,4 +1,5 @@
-"""`POST /snapshot`: sends the whole state to a client, as the content of a snapshot file.
+"""`POST /snapshot`: sends the whole state to a client, as the content of a snapshot file. With
+`?format=etcd`, it has etcd's format.
 
 The method is POST because browsers always send `Origin` with it, and the request can be refused (decision 4).
 """
@@ -11,6 +12,7 @@ from cluster.codec import pack_value
 from cluster.errors import ClusterError
 from cluster.storage.snapshot_format import encoded
 from etcdpy.cluster_service import ClusterService
+from etcdpy.etcd_snapshot import writing
 from etcdpy.http.request import Request
 from etcdpy.http.responses import Headers, Response, http_error
 from etcdpy.http.stream import Client
@@ -30,6 +32,9 @@ class SnapshotDownload:
 
     async def handle(self, request: Request) -> Response | SnapshotStream:
         """The snapshot has all changes that were acknowledged before the request."""
+        encode = {"": self._encode, "format=etcdpy": self._encode, "format=etcd": self.for_etcd}.get(request.query)
+        if encode is None:
+            return http_error(400, f"invalid query {request.query!r}: expected format=etcdpy or format=etcd")
         credentials = request.credentials
 
         async def refusal() -> Response | None:
@@ -41,7 +46,11 @@ class SnapshotDownload:
         async def is_allowed() -> bool:
             return await refusal() is None
 
-        return await refusal() or SnapshotStream(self._sender, self._encode, is_allowed, request.address)
+        return await refusal() or SnapshotStream(self._sender, encode, is_allowed, request.address)
+
+    def for_etcd(self) -> Iterable[bytes]:
+        """The same state in etcd's format."""
+        return writing.encoded(self._machine.v2, self._machine.v3, self._cluster.node.now_ns())
 
     def _encode(self) -> Iterable[bytes]:
         """The content of a snapshot file with the present state."""
