@@ -6,6 +6,7 @@ import json
 from typing import Any, Final
 from urllib.parse import quote
 
+from etcdpy.client import membership
 from etcdpy.client.errors import EtcdError
 from etcdpy.client.flow import Flow
 from etcdpy.client.http import JSON, Request
@@ -16,13 +17,12 @@ NO_PERMISSIONS: Final[dict[str, Any]] = {"kv": {"read": [], "write": []}}
 
 
 def members(session: Session) -> Flow[list[Member]]:
-    body = yield from session.ask_json(Request("GET", "/v2/members"))
-    return [read_member(member) for member in body["members"]]
+    return [read_member(member) for member in (yield from membership.listing(session)).members]
 
 
 def leader(session: Session) -> Flow[Member]:
     """Raises Unavailable if there is none."""
-    return read_member((yield from session.ask_json(Request("GET", "/v2/members/leader"))))
+    return read_member((yield from membership.leader(session)))
 
 
 def is_healthy(session: Session) -> Flow[bool]:

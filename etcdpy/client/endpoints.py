@@ -4,38 +4,52 @@ clock."""
 from __future__ import annotations
 
 import random
+import re
 from collections.abc import Collection, Iterable
 from typing import Final
 from urllib.parse import urlsplit
 
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+UNIX_URL: Final = re.compile(r"(?P<scheme>unixs?):(?://(?P<path>[^\0]+)|(?P<short>(?!//|\d+$)[^\0]+))")
 FIRST_PAUSE_SECONDS: Final = 0.5
 LONGEST_PAUSE_SECONDS: Final = 15.0
 
 
 class Endpoint:
     """One client URL. A `learned` one comes from the cluster's list of members, not from the caller. It becomes
-    `trusted` only when a response has proved that it leads to the same cluster."""
+    `trusted` only when a response has proved that it leads to the same cluster.
 
-    __slots__ = ("avoided_until", "failures", "host", "is_tls", "learned", "name", "port", "trusted", "url")
+    `path` is the file of a Unix socket, or "". As in etcd, `unix://localhost:2379` is a file in the working
+    directory."""
 
     def __init__(self, url: str, *, learned: bool = False) -> None:
         """Raises ValueError if this can't be the URL of a member."""
-        try:
-            parts = urlsplit(url)
-            self.host = parts.hostname or ""
-            self.port = parts.port or DEFAULT_PORTS[parts.scheme]
-        except (ValueError, KeyError):
-            self.host = ""
-        if not self.host or "@" in parts.netloc or parts.path not in ("", "/"):
-            raise ValueError(f"endpoint {url!r}: expected a URL such as https://127.0.0.1:2379")
-        self.url = f"{parts.scheme}://{parts.netloc}"
-        self.name = parts.netloc
-        self.is_tls = parts.scheme == "https"
+        if unix := UNIX_URL.fullmatch(url):
+            self.path: str = unix["path"] or unix["short"]
+            self.host, self.port = self.path.rpartition("/")[2].rsplit(":", 1)[0].strip("[]"), 0
+            self.url = f"{unix['scheme']}://{self.path}"
+            self.name = "localhost"
+        else:
+            self.path = ""
+            self.url, self.host, self.port = _parse(url)
+            self.name = self.url.partition("://")[2]
+        self.is_tls = self.url.startswith(("https:", "unixs:"))
         self.learned = learned
         self.trusted = not learned
+        self.has_answered = False
         self.failures = 0
         self.avoided_until = 0.0
+
+    @property
+    def tls_names(self) -> tuple[str, ...]:
+        """The member's certificate must have one of these. For a socket, etcd's clients expect the name of its file."""
+        return (self.host, "localhost") if self.path and self.host != "localhost" else (self.host,)
+
+    @property
+    def other_scheme(self) -> str:
+        """The scheme of the same address with TLS if this one has none, and the reverse."""
+        scheme = self.url.partition(":")[0]
+        return scheme[:-1] if self.is_tls else f"{scheme}s"
 
     def failed(self, now: float) -> None:
         """Avoids the URL for some time, which is longer after each failure in a row. A learned URL must prove again
@@ -45,8 +59,26 @@ class Endpoint:
         self.failures += 1
 
     def answered(self) -> None:
+        self.has_answered = True
         self.failures = 0
         self.avoided_until = 0.0
+
+
+def _parse(url: str) -> tuple[str, str, int]:
+    """The URL without a slash at its end, its host and its port."""
+    try:
+        parts = urlsplit(url)
+        default_port = DEFAULT_PORTS[parts.scheme]
+        if parts.hostname and "@" not in parts.netloc and parts.path in ("", "/"):
+            return f"{parts.scheme}://{parts.netloc}", parts.hostname, parts.port or default_port
+    except (ValueError, KeyError):
+        pass
+    raise ValueError(f"endpoint {url!r}: expected a URL such as https://127.0.0.1:2379")
+
+
+def split_urls(text: str) -> list[str]:
+    """The URLs in a list with commas. Spaces around them and empty items don't count."""
+    return [url for item in text.split(",") if (url := item.strip())]
 
 
 class Endpoints:
@@ -54,7 +86,7 @@ class Endpoints:
 
     def __init__(self, urls: str | Iterable[str]) -> None:
         """Raises ValueError if there are no URLs, or for an invalid one."""
-        texts = urls.split(",") if isinstance(urls, str) else urls
+        texts = split_urls(urls) if isinstance(urls, str) else urls
         self._given = [Endpoint(text.strip()) for text in texts]
         if not self._given:
             raise ValueError("endpoints: at least one URL is needed")
@@ -85,7 +117,9 @@ class Endpoints:
 
     def learn(self, urls: Iterable[str]) -> None:
         """Replaces the learned URLs. If the caller uses TLS, URLs without TLS are ignored, so that an attacker can't
-        switch it off. If the caller doesn't, URLs with TLS are ignored, because the client knows no authority."""
+        switch it off. If the caller doesn't, URLs with TLS are ignored, because the client knows no authority.
+        Unix sockets count only if the caller uses one, too: others are on another machine."""
+        is_local = any(one.path for one in self._given)
         known = {one.url: one for one in self._learned}
         given = {one.url for one in self._given}
         learned = {}
@@ -94,7 +128,7 @@ class Endpoints:
                 endpoint = Endpoint(url, learned=True)
             except ValueError:
                 continue  # members may advertise invalid URLs
-            if endpoint.url not in given and endpoint.is_tls == self.have_tls:
+            if endpoint.url not in given and endpoint.is_tls == self.have_tls and (is_local or not endpoint.path):
                 learned[endpoint.url] = known.get(endpoint.url, endpoint)
         self._learned = list(learned.values())
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Any
 
@@ -26,15 +26,21 @@ class EtcdError(Exception):
 
 
 class Unavailable(EtcdError):
-    """No member answered, and nothing was changed. `reasons` has the reason for each URL."""
+    """No member answered, and nothing was changed. `reasons` has the reason for each URL. `unreachable` has the URLs
+    where the network failed or timed out, as opposed to TLS or HTTP."""
 
-    def __init__(self, message: str, *, reasons: Mapping[str, str]) -> None:
+    def __init__(self, message: str, *, reasons: Mapping[str, str], unreachable: Iterable[str] = ()) -> None:
         super().__init__(message, cause="; ".join(f"{url}: {reason}" for url, reason in reasons.items()))
         self.reasons = dict(reasons)
+        self.unreachable = frozenset(unreachable)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """For `pickle`. By default, it would call this class with the arguments of `EtcdError`."""
-        return partial(Unavailable, reasons=self.reasons), (self.message,)
+        return partial(Unavailable, reasons=self.reasons, unreachable=self.unreachable), (self.message,)
+
+
+class NoV2Api(EtcdError):
+    """The store doesn't serve the v2 API. Nothing was changed."""
 
 
 class UnknownOutcome(EtcdError):

@@ -3,45 +3,79 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any, Final
 
 from httptools import HttpParserCallbackError, HttpParserError, HttpResponseParser
 
 FORM: Final = "Content-Type: application/x-www-form-urlencoded\r\n"
 JSON: Final = "Content-Type: application/json\r\n"
+TLS_RECORDS: Final = (b"\x15\x03", b"\x16\x03")
+"""The first bytes of an alert and of a handshake."""
+NEEDS_TLS: Final = re.compile(rb"HTTP request (was sent )?to (an )?HTTPS")
+"""In the response with status 400 from the TLS port of Go's servers, of nginx and of etcdpy."""
 
 
 class ConnectionFailed(Exception):
     """A connection couldn't be opened, ended too early, or got no answer in time.
 
     `sent` is true if a byte of the request may have been sent. Otherwise, even a write can be repeated. `silent` is
-    true if the server accepted the connection, but didn't answer in time."""
+    true if the server accepted the connection, but didn't answer in time. `refused` is true if the network works, but
+    the other side doesn't take part in TLS or HTTP. `hung_up` is true if it ended the connection without a reason."""
 
-    def __init__(self, reason: str, *, sent: bool, silent: bool = False) -> None:
+    def __init__(
+        self, reason: str, *, sent: bool, silent: bool = False, refused: bool = False, hung_up: bool = False
+    ) -> None:
         super().__init__(reason)
         self.sent = sent
         self.silent = silent
+        self.refused = refused
+        self.hung_up = hung_up
 
     def had_no_effect(self, request: Request) -> bool:
         """Whether the member has closed the connection, and the request has surely changed nothing."""
         return not self.silent and not (self.sent and request.writes)
 
 
+class WrongScheme(ConnectionFailed):
+    """The URL has TLS and the port doesn't, or the reverse. So the member has understood no request."""
+
+    def __init__(self, *, port_has_tls: bool) -> None:
+        reason = (
+            "plain HTTP was sent to a TLS port: use https:// (or unixs://)"
+            if port_has_tls
+            else "TLS was sent to a plain HTTP port: use http:// (or unix://)"
+        )
+        super().__init__(reason, sent=False, refused=True)
+
+
+def closed_early() -> ConnectionFailed:
+    reason = "the connection was closed before the end of the answer"
+    return ConnectionFailed(reason, sent=True, refused=True, hung_up=True)
+
+
 class Request:
-    """One request for any member. An `anonymous` one doesn't contain the user's name and password."""
+    """One request for any member. An `anonymous` one doesn't contain the user's name and password. A `read_only` one
+    may be retried, whatever its method is."""
 
-    __slots__ = ("anonymous", "body", "headers", "method", "target")
+    __slots__ = ("anonymous", "body", "headers", "method", "target", "writes")
 
-    def __init__(self, method: str, target: str, body: str = "", headers: str = "", *, anonymous: bool = False) -> None:
+    def __init__(
+        self,
+        method: str,
+        target: str,
+        body: str = "",
+        headers: str = "",
+        *,
+        anonymous: bool = False,
+        read_only: bool = False,
+    ) -> None:
         self.method = method
         self.target = target
         self.body = body
         self.headers = headers
         self.anonymous = anonymous
-
-    @property
-    def writes(self) -> bool:
-        return self.method != "GET"
+        self.writes = method != "GET" and not read_only
 
     @property
     def is_fast(self) -> bool:
@@ -54,7 +88,7 @@ class Request:
         if self.anonymous:
             credentials = ""
         body = self.body.encode("utf-8", "surrogateescape")
-        length = f"Content-Length: {len(body)}\r\n" if self.writes else ""
+        length = f"Content-Length: {len(body)}\r\n" if self.method != "GET" else ""
         head = f"{self.method} {self.target} HTTP/1.1\r\nHost: {host}\r\n{credentials}{self.headers}{length}\r\n"
         return head.encode("ascii") + body
 
@@ -79,7 +113,9 @@ class Answer:
         except HttpParserCallbackError as error:  # Ctrl-C or another signal came while the parser called a method here
             raise error.__context__ or error from None
         except HttpParserError as error:
-            raise ConnectionFailed(f"the answer is no HTTP: {error}", sent=True) from None
+            if not self.has_head and data.startswith(TLS_RECORDS):
+                raise WrongScheme(port_has_tls=True) from None
+            raise ConnectionFailed(f"the answer is no HTTP: {error}", sent=True, refused=True) from None
 
     @property
     def status(self) -> int:
@@ -94,6 +130,11 @@ class Answer:
         """The cluster id in the answer's headers, or b""."""
         return self.headers.get(b"x-etcd-cluster-id", b"")
 
+    @property
+    def is_unknown_route(self) -> bool:
+        """Whether the server has no such path. The APIs' own responses with status 404 are JSON."""
+        return self.status == 404 and self.headers.get(b"content-type", b"").startswith(b"text/plain")
+
     def text(self) -> str:
         return b"".join(self._parts).decode("utf-8", "surrogateescape")
 
@@ -101,7 +142,7 @@ class Answer:
         """The parsed body, or None if it isn't JSON."""
         try:
             return json.loads(b"".join(self._parts))
-        except ValueError:
+        except (json.JSONDecodeError, UnicodeDecodeError):
             return None
 
     def take_lines(self) -> list[bytes]:
@@ -122,6 +163,8 @@ class Answer:
         self.has_head = True
 
     def on_body(self, body: bytes) -> None:
+        if not self._parts and self.status == 400 and not self.cluster_id and NEEDS_TLS.search(body):
+            raise WrongScheme(port_has_tls=True)
         self._parts.append(body)
 
     def on_message_complete(self) -> None:

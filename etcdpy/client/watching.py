@@ -13,7 +13,7 @@ import json
 from typing import Any, Final
 
 from etcdpy.client.errors import HistoryCleared, KeyNotFound, Unavailable, from_body
-from etcdpy.client.flow import Flow, Receive, Sleep, Stream
+from etcdpy.client.flow import Flow, Receive, Sleep, Stream, now
 from etcdpy.client.http import ConnectionFailed, Request
 from etcdpy.client.keys import get, path_of
 from etcdpy.client.session import Session
@@ -25,6 +25,9 @@ NEXT_SECONDS: Final = 0.1
 """After an old event, the server sends the next old one immediately, if there is one."""
 
 RETRY_SECONDS: Final = 0.25
+SHORTEST_REQUEST_SECONDS: Final = 1.0
+"""A request gets this time even if the watch's timeout is shorter. It doubles after each failure in a row."""
+
 SAFE_EVENTS: Final = 300
 """After this number of changes on the cluster, a quiet watch remembers its keys, before the history is too short."""
 
@@ -35,7 +38,11 @@ Contents = dict[str, tuple[int, int, str | None]]
 class Watching:
     """One watch. `next` is a flow that returns the next event."""
 
-    def __init__(self, session: Session, key: str, *, recursive: bool, after: int | None) -> None:
+    def __init__(
+        self, session: Session, key: str, *, recursive: bool, after: int | None, timeout: float | None = None
+    ) -> None:
+        if timeout is not None and (isinstance(timeout, bool) or not timeout >= 0):
+            raise ValueError(f"timeout {timeout!r}: expected a number of seconds, or None")
         if after is not None and (isinstance(after, bool) or not isinstance(after, int) or after < 0):
             raise ValueError(f"after {after!r}: expected an index")
         self._session = session
@@ -49,6 +56,11 @@ class Watching:
         self.stream: Stream | None = None
         self._is_in_the_past = False
         self._was_cut_short = False
+        self._timeout = float("inf") if timeout is None else timeout
+        self._deadline = float("inf")
+        self._shortest_request = SHORTEST_REQUEST_SECONDS
+        self._silence = 0.0
+        """For how long earlier calls of `next` have waited for a line of this stream."""
         self._state: Contents | None = None
         """The watched keys after the last event, if they are known."""
 
@@ -60,18 +72,34 @@ class Watching:
             self._state = None if self._recursive else _contents(node, recursive=False)
 
     def next(self) -> Flow[Event | Resync]:
-        """Raises only permanent errors, such as PermissionDenied."""
+        """Raises only permanent errors, such as PermissionDenied. After TimeoutError, it can be called again."""
         yield from self.begin()
+        self._deadline = now() + self._timeout
         while True:
             try:
                 stream = self.stream
                 found = yield from (self._open() if stream is None else self._receive(stream))
             except (ConnectionFailed, Unavailable):
                 self.close()
-                yield Sleep(RETRY_SECONDS)
+                self._shortest_request = min(2 * self._shortest_request, self._session.timeout)
+                yield Sleep(min(RETRY_SECONDS, self._seconds_left))
+                if not self._seconds_left:
+                    raise self._timed_out() from None
             else:
+                self._shortest_request = SHORTEST_REQUEST_SECONDS
                 if found is not None:
                     return found
+
+    @property
+    def _seconds_left(self) -> float:
+        return max(self._deadline - now(), 0.0)
+
+    @property
+    def _request_timeout(self) -> float:
+        return min(max(self._seconds_left, self._shortest_request), self._session.timeout)
+
+    def _timed_out(self) -> TimeoutError:
+        return TimeoutError(f"no change of {self._key} arrived within {self._timeout} s")
 
     def restart(self, read: Flow[Node] | None = None) -> Flow[Resync]:
         """Reads the key, if necessary with another flow. `next` goes on after this.
@@ -99,7 +127,13 @@ class Watching:
             self.stream = None
 
     def _receive(self, stream: Stream) -> Flow[Event | Resync | None]:
-        line = yield Receive(stream, NEXT_SECONDS if self._is_in_the_past else SILENCE_SECONDS)
+        patience = NEXT_SECONDS if self._is_in_the_past else max(SILENCE_SECONDS - self._silence, 0.0)
+        seconds = patience if self._is_in_the_past else min(patience, self._seconds_left)
+        line = yield Receive(stream, seconds)
+        if line is None and seconds < patience:
+            self._silence += max(seconds, 0.001)  # no wait of a socket is shorter
+            raise self._timed_out()
+        self._silence = 0.0
         if line:
             return self._accept(stream, json.loads(line))
         if line is None and self._is_in_the_past:
@@ -134,7 +168,7 @@ class Watching:
 
     def _open(self) -> Flow[Resync | None]:
         """Opens a stream after the last event."""
-        stream = yield from self._session.open(self._request(f"&waitIndex={self._after + 1}"))
+        stream = yield from self._session.open(self._request(f"&waitIndex={self._after + 1}"), self._request_timeout)
         self._is_in_the_past = False
         if stream.answer.status == 200:
             self.stream = stream
@@ -192,8 +226,11 @@ class Watching:
 
     def _read(self, *, recursive: bool, read: Flow[Node] | None = None) -> Flow[tuple[Node | None, int]]:
         """Returns the key, or None, and the store's index."""
+        timeout = None if recursive else self._request_timeout
         try:
-            node = yield from read or get(self._session, self._key, recursive=recursive, sort=True, quorum=True)
+            node = yield from read or get(
+                self._session, self._key, recursive=recursive, sort=True, quorum=True, timeout=timeout
+            )
         except KeyNotFound as missing:
             return None, missing.index
         return node, node.index
@@ -232,5 +269,5 @@ def read_rest(stream: Stream) -> Flow[Any]:
     stream.close()
     try:
         return json.loads(text)
-    except ValueError:
+    except (json.JSONDecodeError, UnicodeDecodeError):
         return None

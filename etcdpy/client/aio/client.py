@@ -118,10 +118,17 @@ class AsyncClient:
         """Gives the key a new TTL. Watches get no event for this."""
         return await self.run(keys.refresh(self.session, key, ttl))
 
-    def watch(self, key: str, *, recursive: bool = False, after: int | None = None) -> AsyncWatch:
+    def watch(
+        self, key: str, *, recursive: bool = False, after: int | None = None, timeout: float | None = None
+    ) -> AsyncWatch:
         """Returns all changes of the key in order, from now on or after an index. The watch survives lost connections
-        and restarts of members. See `Resync` for very long interruptions."""
-        return AsyncWatch(self._connections, Watching(self.session, key, recursive=recursive, after=after))
+        and restarts of members. See `Resync` for very long interruptions.
+
+        With `timeout`, a wait for the next change raises TimeoutError after this number of seconds. The watch stays
+        usable, and misses nothing."""
+        return AsyncWatch(
+            self._connections, Watching(self.session, key, recursive=recursive, after=after, timeout=timeout)
+        )
 
     # The cluster
 

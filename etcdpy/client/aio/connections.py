@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import os
-import select
 import ssl
 from collections import defaultdict, deque
 from typing import Final, TypeVar, cast
@@ -15,8 +13,8 @@ from weakref import WeakKeyDictionary, WeakSet
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import ClientClosed
 from etcdpy.client.flow import Effect, Exchange, Flow, Open, Receive, Sleep, now
-from etcdpy.client.http import Answer, ConnectionFailed, Request
-from etcdpy.client.sockets import set_options
+from etcdpy.client.http import Answer, ConnectionFailed, Request, closed_early
+from etcdpy.client.sockets import failure_of, is_for_another_name, is_readable, set_options
 
 T = TypeVar("T")
 
@@ -47,7 +45,8 @@ class Connection(asyncio.Protocol):
         self._waiter: asyncio.Future[None] | None = None
         self._failure: ConnectionFailed | None = None
         self._has_news = False
-        self._readable = select.poll()
+        self._descriptor = -1
+        self._process = os.getpid()
         self._loop = asyncio.get_running_loop()
 
     @property
@@ -58,7 +57,7 @@ class Connection(asyncio.Protocol):
 
     def has_ended(self) -> bool:
         """Whether an idle connection has ended. asyncio doesn't know this yet if its loop was busy."""
-        return not self.is_usable or bool(self._readable.poll(0))
+        return self._process != os.getpid() or not self.is_usable or is_readable(self._descriptor)
 
     def send(self, data: bytes, answer: Answer) -> None:
         """Raises ConnectionFailed."""
@@ -88,6 +87,8 @@ class Connection(asyncio.Protocol):
             self._waiter = None
 
     def close(self) -> None:
+        if self._process != os.getpid():  # a forked child shares the selector of its parent's loop
+            return
         self._fail(ConnectionFailed("closed by the caller", sent=True))
         if self._transport is not None and not self._loop.is_closed():
             self._transport.abort()
@@ -105,7 +106,7 @@ class Connection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's transports are no subclasses
-        self._readable.register(transport.get_extra_info("socket").fileno(), select.POLLIN)
+        self._descriptor = transport.get_extra_info("socket").fileno()
 
     def data_received(self, data: bytes) -> None:
         if self._answer is None:  # data on an idle connection is an error
@@ -124,8 +125,8 @@ class Connection(asyncio.Protocol):
             self._has_news = True
 
     def connection_lost(self, error: Exception | None) -> None:
-        reason = str(error or "the connection was closed before the end of the answer")
-        self._fail(ConnectionFailed(reason, sent=True))
+        failure = closed_early() if error is None else failure_of(error, sent=True)
+        self._fail(failure if isinstance(failure, ConnectionFailed) else closed_early())
 
 
 class AsyncStream:
@@ -291,25 +292,37 @@ class Connections:
         return None
 
     async def _connect(self, endpoint: Endpoint, seconds: float) -> Connection:
-        tls = self._tls if endpoint.is_tls else None
-        loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(seconds):
-                transport, connection = await loop.create_connection(Connection, endpoint.host, endpoint.port, ssl=tls)
+                transport, connection = await _connect(endpoint, self._tls)
         except TimeoutError:
             raise ConnectionFailed("no connection in time", sent=False, silent=True) from None
-        except ConnectionRefusedError:  # asyncio's own text is `Connect call failed ('127.0.0.1', 2379)`
-            raise ConnectionFailed(os.strerror(errno.ECONNREFUSED), sent=False) from None
-        except ConnectionResetError:  # during a TLS handshake, it has no text
-            raise ConnectionFailed(os.strerror(errno.ECONNRESET), sent=False) from None
         except (OSError, ValueError) as error:
-            raise ConnectionFailed(getattr(error, "strerror", "") or str(error), sent=False) from None
+            raise failure_of(error, sent=False) from None
         if self._is_closed:  # `close` was called in the meantime
             connection.close()
             raise ClientClosed("this client is closed")
         set_options(transport.get_extra_info("socket"))
         self._all.add(connection)
         return connection
+
+
+async def _connect(endpoint: Endpoint, tls: ssl.SSLContext | None) -> tuple[asyncio.Transport, Connection]:
+    loop = asyncio.get_running_loop()
+    if not endpoint.path:
+        return await loop.create_connection(
+            Connection, endpoint.host, endpoint.port, ssl=tls if endpoint.is_tls else None
+        )
+    if not endpoint.is_tls:
+        return await loop.create_unix_connection(Connection, endpoint.path)
+    *names, last = endpoint.tls_names
+    for name in names:
+        try:
+            return await loop.create_unix_connection(Connection, endpoint.path, ssl=tls, server_hostname=name)
+        except ssl.SSLError as error:
+            if not is_for_another_name(error):
+                raise
+    return await loop.create_unix_connection(Connection, endpoint.path, ssl=tls, server_hostname=last)
 
 
 async def _receive(connection: Connection, seconds: float) -> None:

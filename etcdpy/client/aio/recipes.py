@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Callable
 from types import TracebackType
 from typing import Final, Generic, Self, TypeVar
@@ -25,13 +26,16 @@ _removing: Final[set[asyncio.Task[None]]] = set()
 
 class AsyncHeld(Generic[Kept]):
     """An asynchronous context manager. The client holds the key inside its block. It can be used again, and tasks can
-    share it: only one at a time is inside."""
+    share it: only one at a time is inside. A child that is forked inside the block doesn't hold the key, and leaves it
+    alone."""
 
     def __init__(self, connections: Connections, make: Callable[[], Kept]) -> None:
         self._connections = connections
         self._make = make
         self._keeping = make()
         self._turn = asyncio.Lock()
+        self._inside = 0
+        """The id of the process that has the turn."""
         self._task: asyncio.Task[None] | None = None
 
     @property
@@ -40,6 +44,8 @@ class AsyncHeld(Generic[Kept]):
         return self._keeping.held
 
     async def __aenter__(self) -> Self:
+        if self._inside not in (0, os.getpid()):  # the parent ends its turn only in its own memory
+            self._turn, self._inside = asyncio.Lock(), 0
         wait = self._keeping.wait
         try:
             async with asyncio.timeout(None if wait is None or not self._turn.locked() else wait):
@@ -47,16 +53,19 @@ class AsyncHeld(Generic[Kept]):
         except TimeoutError:
             key = self._keeping.key
             raise TimeoutError(f"{key} is held by another task, and was not free within {wait} s") from None
+        self._inside = os.getpid()
         try:
             await self._begin()
         except BaseException:
-            self._turn.release()
+            self._end_turn()
             raise
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
     ) -> None:
+        if self._inside != os.getpid():
+            return
         assert self._task is not None
         self._task.cancel()
         try:
@@ -65,7 +74,11 @@ class AsyncHeld(Generic[Kept]):
             if error is None:
                 raise
         finally:
-            self._turn.release()
+            self._end_turn()
+
+    def _end_turn(self) -> None:
+        self._inside = 0
+        self._turn.release()
 
     async def _begin(self) -> None:
         self._keeping = keeping = self._make()

@@ -115,10 +115,15 @@ class Client:
         """Gives the key a new TTL. Watches get no event for this."""
         return self.run(keys.refresh(self.session, key, ttl))
 
-    def watch(self, key: str, *, recursive: bool = False, after: int | None = None) -> Watch:
+    def watch(
+        self, key: str, *, recursive: bool = False, after: int | None = None, timeout: float | None = None
+    ) -> Watch:
         """Returns all changes of the key in order, from now on or after an index. The watch survives lost connections
-        and restarts of members. See `Resync` for very long interruptions."""
-        return Watch(self._connections, Watching(self.session, key, recursive=recursive, after=after))
+        and restarts of members. See `Resync` for very long interruptions.
+
+        With `timeout`, a wait for the next change raises TimeoutError after this number of seconds. The watch stays
+        usable, and misses nothing."""
+        return Watch(self._connections, Watching(self.session, key, recursive=recursive, after=after, timeout=timeout))
 
     # The cluster
 

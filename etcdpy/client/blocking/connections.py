@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import _socket
 import contextlib
 import os
-import select
 import socket
 import ssl
 import threading
@@ -15,8 +15,9 @@ from weakref import WeakSet
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import ClientClosed
 from etcdpy.client.flow import Effect, Exchange, Flow, Open, Receive, Sleep, now
-from etcdpy.client.http import Answer, ConnectionFailed, Request
-from etcdpy.client.sockets import set_options
+from etcdpy.client.http import Answer, ConnectionFailed, Request, closed_early
+from etcdpy.client.signals import is_from_signal_handler
+from etcdpy.client.sockets import connect, failure_of, is_readable
 
 T = TypeVar("T")
 
@@ -38,19 +39,14 @@ class Connection:
         self.is_reused = False
         self.is_fast = False
         try:
-            self._socket = socket.create_connection((endpoint.host, endpoint.port), seconds)
-            set_options(self._socket)
-            if endpoint.is_tls:
-                assert tls is not None
-                self._socket = tls.wrap_socket(self._socket, server_hostname=endpoint.host)
+            self._socket = connect(endpoint, tls, seconds)
         except (OSError, ValueError) as error:
-            raise _failure(error, sent=False) from None
-        self._readable = select.poll()
-        self._readable.register(self._socket, select.POLLIN)
+            raise failure_of(error, sent=False) from None
+        self._is_tls = endpoint.is_tls
 
     def is_usable(self) -> bool:
         """Whether the connection is still open. On an idle connection, only its end can arrive."""
-        return not self._readable.poll(0)
+        return not is_readable(self._socket.fileno())
 
     def send(self, data: bytes, seconds: float) -> None:
         sent = 0
@@ -60,7 +56,7 @@ class Connection:
             if sent < len(data):
                 self._socket.sendall(data[sent:])
         except OSError as error:
-            raise _failure(error, sent=sent > 0 or isinstance(self._socket, ssl.SSLSocket)) from None
+            raise failure_of(error, sent=sent > 0 or self._is_tls) from None
 
     def receive(self, answer: Answer, seconds: float) -> None:
         """Waits for more data and adds it to the answer."""
@@ -68,15 +64,22 @@ class Connection:
             self._socket.settimeout(max(seconds, 0.001))
             data = self._socket.recv(READ_BYTES)
         except OSError as error:
-            raise _failure(error, sent=True) from None
+            raise failure_of(error, sent=True) from None
         if not data:
-            raise ConnectionFailed("the connection was closed before the end of the answer", sent=True)
+            raise closed_early()
         answer.feed(data)
 
     def interrupt(self) -> None:
         """Ends a `receive` that waits in another thread; that thread closes the connection."""
-        with contextlib.suppress(OSError):
-            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # SSLSocket's is not thread-safe
+        is_native = isinstance(self._socket, _socket.socket)  # those of gevent and eventlet are not
+        try:
+            if is_native:
+                _socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # SSLSocket's is not thread-safe
+            else:
+                self._socket.shutdown(socket.SHUT_RDWR)
+        except OSError as error:
+            if is_from_signal_handler(error):
+                raise
 
     def close(self) -> None:
         self._socket.close()
@@ -266,8 +269,3 @@ def _receive(connection: Connection, answer: Answer, seconds: float) -> None:
     except BaseException:
         connection.close()
         raise
-
-
-def _failure(error: Exception, *, sent: bool) -> ConnectionFailed:
-    reason = "no answer in time" if isinstance(error, TimeoutError) else getattr(error, "strerror", "") or str(error)
-    return ConnectionFailed(reason, sent=sent, silent=isinstance(error, TimeoutError))

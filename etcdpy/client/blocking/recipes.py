@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-import signal
+import os
 import threading
 from collections.abc import Callable
+from functools import partial
 from types import TracebackType
 from typing import Generic, Self, TypeVar
 
@@ -14,19 +15,22 @@ from etcdpy.client.errors import ClientClosed, EtcdError, LeaseLost
 from etcdpy.client.recipes import counter, queue
 from etcdpy.client.recipes.keeping import Keeping
 from etcdpy.client.recipes.lock import Lock
+from etcdpy.client.signals import is_from_signal_handler, start_thread
 
 Kept = TypeVar("Kept", bound=Keeping)
 
 
 class Held(Generic[Kept]):
     """A context manager. The client holds the key inside its block. It can be used again, and threads can share it:
-    only one at a time is inside."""
+    only one at a time is inside. A child that is forked inside the block doesn't hold the key, and leaves it alone."""
 
     def __init__(self, connections: Connections, make: Callable[[], Kept]) -> None:
         self._connections = connections
         self._make = make
         self._keeping = make()
         self._turn = threading.Lock()
+        self._inside = 0
+        """The id of the process that has the turn."""
         self._ended = threading.Event()
 
     @property
@@ -35,17 +39,22 @@ class Held(Generic[Kept]):
         return self._keeping.held
 
     def __enter__(self) -> Self:
+        if self._inside not in (0, os.getpid()):  # the parent ends its turn only in its own memory
+            self._turn, self._inside = threading.Lock(), 0
         wait = self._keeping.wait
         if not self._turn.acquire(timeout=-1 if wait is None else min(max(wait, 0.0), threading.TIMEOUT_MAX)):
             raise TimeoutError(f"{self._keeping.key} is held by another thread, and was not free within {wait} s")
+        self._inside = os.getpid()
         try:
             self._begin()
         except BaseException:
-            self._turn.release()
+            self._end_turn()
             raise
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None) -> None:
+        if self._inside != os.getpid():
+            return
         self._ended.set()
         try:
             self._connections.run(self._keeping.end())
@@ -53,22 +62,22 @@ class Held(Generic[Kept]):
             if error is None:
                 raise
         finally:
-            self._turn.release()
+            self._end_turn()
+
+    def _end_turn(self) -> None:
+        self._inside = 0
+        self._turn.release()
 
     def _begin(self) -> None:
         self._keeping, self._ended = self._make(), threading.Event()
         try:
             self._connections.run(self._keeping.begin())
         except BaseException as error:
-            if not isinstance(error, Exception):  # Ctrl-C
+            if not isinstance(error, Exception) or is_from_signal_handler(error):  # such as Ctrl-C
                 with contextlib.suppress(EtcdError):
                     self._connections.run(self._keeping.end())
             raise
-        name = f"etcdpy keeps {self._keeping.key}"
-        thread = threading.Thread(target=self._keep, args=(self._keeping, self._ended), name=name, daemon=True)
-        before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # the program's threads get signals
-        thread.start()
-        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        start_thread(f"etcdpy keeps {self._keeping.key}", partial(self._keep, self._keeping, self._ended))
 
     def _keep(self, keeping: Kept, ended: threading.Event) -> None:
         with contextlib.suppress(Interrupted, ClientClosed):

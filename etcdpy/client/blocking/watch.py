@@ -7,6 +7,7 @@ from typing import Self
 
 from etcdpy.client.blocking.connections import BlockingStream, Connections, Interrupted
 from etcdpy.client.errors import ClientClosed
+from etcdpy.client.signals import is_from_signal_handler
 from etcdpy.client.values import Event, Resync
 from etcdpy.client.watching import Watching
 
@@ -31,6 +32,10 @@ class Watch:
                 return self._connections.run(self._watching.next(), self._closed)
             except (Interrupted, ClientClosed):
                 raise StopIteration from None
+            except BaseException as error:
+                if not isinstance(error, Exception) or is_from_signal_handler(error):
+                    self._watching.close()  # received data may be lost; a new stream resumes after the last event
+                raise
             finally:
                 if self._closed.is_set():
                     self._watching.close()

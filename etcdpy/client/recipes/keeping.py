@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from abc import abstractmethod
 from typing import Final
 
@@ -15,7 +16,9 @@ RETRY_SECONDS: Final = 0.2
 
 
 class Keeping:
-    """The flows of one owner. Run `begin` once. Then `keep` runs during the owner's work, until `end`."""
+    """The flows of one owner. Run `begin` once. Then `keep` runs during the owner's work, until `end`.
+
+    The owner is one process. Its forked child neither holds the key, nor refreshes or removes it."""
 
     def __init__(self, session: Session, ttl: int, wait: float | None = None) -> None:
         self.wait = wait
@@ -27,12 +30,17 @@ class Keeping:
         self._ends_at = 0.0
         self._is_lost = False
         self._is_owner = False
+        self._process = os.getpid()
 
     @property
     def held(self) -> bool:
         """Whether the key surely still exists. This reads the clock, so it is also correct directly after a pause of
         the whole process."""
-        return self._is_owner and not self._is_lost and now() < self._ends_at
+        return self._is_owner and not self._is_lost and now() < self._ends_at and not self._is_inherited
+
+    @property
+    def _is_inherited(self) -> bool:
+        return self._process != os.getpid()
 
     @abstractmethod
     def begin(self) -> Flow[None]: ...
@@ -49,10 +57,14 @@ class Keeping:
         """Refreshes the key until it is lost."""
         while not self._is_lost:
             yield Sleep(max(self._refreshes_at - now(), 0.0))
+            if self._is_inherited:  # greenlets and tasks survive a fork
+                return
             yield from self._refresh_once()
 
     def end(self) -> Flow[None]:
         """Removes the key. Raises LeaseLost if it was lost before. If no member answers, the TTL removes the key."""
+        if self._is_inherited:
+            return
         was_held = self.held
         self._is_owner = False
         may_be_removed = False

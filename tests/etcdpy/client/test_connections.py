@@ -448,7 +448,7 @@ def test_a_closed_client_ends_its_requests_and_opens_no_connection(client: Clien
 @pytest.mark.plain
 def test_a_blocking_client_that_is_closed_while_it_connects_sends_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     with Listener(WHOLE) as member, Client(member.url) as etcd:
-        monkeypatch.setattr(blocking_connections, "set_options", lambda _: etcd.close())
+        monkeypatch.setattr("etcdpy.client.sockets.set_options", lambda _: etcd.close())
         with pytest.raises(ClientClosed):
             etcd.run(outcomes(ask(member, WRITE)))
         eventually(lambda: member.ended, "end of the connection")

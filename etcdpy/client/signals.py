@@ -1,0 +1,43 @@
+"""The client shares its process with a program that has its own signal handlers."""
+
+from __future__ import annotations
+
+import signal
+import threading
+import traceback
+from collections.abc import Callable
+from types import FrameType
+
+
+def is_from_signal_handler(error: BaseException) -> bool:
+    """A handler runs inside the call that it interrupts. So only the traceback tells its TimeoutError from that of a
+    socket."""
+    handlers = {getattr(signal.getsignal(number), "__code__", None) for number in range(1, signal.NSIG)}
+    return any(
+        frame.f_code in handlers or _has_interrupted(frame) for frame, _ in traceback.walk_tb(error.__traceback__)
+    )
+
+
+def _has_interrupted(frame: FrameType) -> bool:
+    """A handler gets the interrupted frame as its last argument. This finds those that are no longer installed, or are
+    no plain functions."""
+    values = (value[-1] if type(value) is tuple and value else value for value in frame.f_locals.values())
+    return frame.f_back is not None and any(value is frame.f_back for value in values)
+
+
+def start_thread(name: str, work: Callable[[], None]) -> None:
+    """Starts a daemon thread that leaves all signals to the program's threads.
+
+    Under gevent and eventlet, the thread is a greenlet in the caller's thread. Its signal mask would be that of the
+    whole program, and of its child processes."""
+    caller = threading.get_native_id()
+    is_ready = threading.Event()
+
+    def run() -> None:
+        if threading.get_native_id() != caller:
+            signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+        is_ready.set()
+        work()
+
+    threading.Thread(target=run, name=name, daemon=True).start()
+    is_ready.wait()
