@@ -6,8 +6,10 @@ module of a command only when the command runs.
 
 from __future__ import annotations
 
+import io
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -35,6 +37,7 @@ MORE_COMMANDS: Final = {
 
 
 def main() -> None:
+    _use_utf8()
     name = Path(sys.argv[0]).name
     run = program.main if name.startswith("etcdctl") else run_etcdpyctl
     try:
@@ -45,7 +48,25 @@ def main() -> None:
         if not isinstance(error, BrokenPipeError):  # `etcdpyctl ls / | head` is no error
             print(f"{name}: {error.strerror or error}", file=sys.stderr)
         code = 1
+    except ModuleNotFoundError as missing:
+        from etcdpy.cli.more import extra_of
+        from etcdpy.extras import advice
+
+        command = next((word for word in sys.argv[1:] if word in MORE_COMMANDS), "")
+        print(f"Error: {advice('this command', extra_of(command), missing)}", file=sys.stderr)
+        code = 1
     sys.exit(code)
+
+
+def _use_utf8() -> None:
+    """Keys and values are UTF-8 in every locale. In another one, this starts Python again in its UTF-8 mode, unless
+    the arguments are really in the locale's encoding."""
+    if sys.getfilesystemencoding() != "utf-8" and sys.orig_argv[1:2] != ["-Xutf8"]:
+        with suppress(UnicodeDecodeError):
+            b" ".join(map(os.fsencode, sys.argv)).decode()
+            os.execv(sys.executable, [sys.executable, "-Xutf8", *sys.orig_argv[1:]])
+    if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding != "utf-8":
+        sys.stdout.reconfigure(encoding="utf-8", errors="surrogateescape")
 
 
 def run_etcdpyctl(arguments: list[str], environment: os._Environ[str]) -> int:

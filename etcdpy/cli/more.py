@@ -8,6 +8,8 @@ from typing import Final
 
 import click
 
+from etcdpy.extras import advice
+
 MODULES: Final = {
     "tree": "tree",
     "top": "top",
@@ -42,10 +44,14 @@ class Commands(click.Group):
         try:
             module = import_module(f"etcdpy.cli.{path}")
         except ModuleNotFoundError as missing:
-            extra = "registry" if path.startswith(OF_REGISTRY) else "server"
-            return _unavailable(name, f"`{name}` needs the package {missing.name}: pip install '.[{extra}]'")
+            return _unavailable(name, advice(f"`{name}`", extra_of(path), missing))
         command: click.Command = getattr(module, f"{name}_" if name in ("import", "export", "list") else name)
         return command
+
+
+def extra_of(command: str) -> str:
+    """The extra with the packages that a command may need."""
+    return "registry" if command.startswith(OF_REGISTRY) else "server"
 
 
 def _unavailable(name: str, reason: str) -> click.Command:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import sys
+from codecs import BOM_UTF8
 from collections.abc import Mapping
 from getpass import getpass
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlencode
 
 from etcdpy.client.blocking.connections import Connections
+from etcdpy.client.endpoints import UNIX_URL, split_urls
 from etcdpy.client.errors import EtcdError, from_body
 from etcdpy.client.flow import Flow
 from etcdpy.client.http import FORM, Answer, Request
@@ -35,6 +37,26 @@ class Target(NamedTuple):
     learns: bool = True
     """Whether the command may also use other members."""
 
+    def at(self, endpoints: str) -> Target:
+        """The same settings for a list of endpoints as people type it. One without a scheme has TLS if there are
+        certificates."""
+        scheme = "https" if self.ca or self.cert or self.key else "http"
+        urls = (
+            url if "://" in url or UNIX_URL.fullmatch(url) else f"{scheme}://{url}" for url in split_urls(endpoints)
+        )
+        return self._replace(endpoints=tuple(urls))
+
+
+class _DebugSession(Session):
+    """Prints each request."""
+
+    def ask(self, request: Request, timeout: float | None = None) -> Flow[Answer]:
+        url = self.endpoints.known[0].url + request.target
+        has_password = request.target.endswith("/authenticate")
+        data = f" -d {request.body!r}" if request.body and not has_password else ""
+        print(f"cURL Command: curl -X {request.method} {url}{data}", file=sys.stderr)
+        return super().ask(request, timeout)
+
 
 class Connection:
     """Connects with the first request. `output` is the output format."""
@@ -43,7 +65,8 @@ class Connection:
         """Raises ValueError for an invalid file or URL."""
         self.target = target
         self.output = output
-        self.session = Session(target.endpoints, target.user, target.password, target.timeout, learns=target.learns)
+        kind = _DebugSession if target.debug else Session
+        self.session = kind(target.endpoints, target.user, target.password, target.timeout, learns=target.learns)
         tls = make_context(target.ca, target.cert, target.key) if self.session.endpoints.have_tls else None
         self._connections = Connections(self.session.credentials, tls)
         self.run = self._connections.run
@@ -55,10 +78,6 @@ class Connection:
 
     def ask(self, request: Request) -> Answer:
         """Raises an exception for an error response."""
-        if self.target.debug:
-            url = self.target.endpoints[0] + request.target
-            data = f" -d {request.body!r}" if request.body else ""
-            print(f"cURL Command: curl -X {request.method} {url}{data}", file=sys.stderr)
         return self.run(self._checked(request))
 
     def _checked(self, request: Request) -> Flow[Answer]:
@@ -90,7 +109,7 @@ def ask_password(prompt: str) -> str:
     if not sys.stdin.isatty():
         print(prompt, flush=True)
         with open(sys.stdin.fileno(), "rb", buffering=0, closefd=False) as pipe:
-            return os.fsdecode(pipe.readline()).removesuffix("\n")
+            return os.fsdecode(pipe.readline().removeprefix(BOM_UTF8)).removesuffix("\n").removesuffix("\r")
     try:
         return getpass(prompt)
     except EOFError:  # Ctrl-D

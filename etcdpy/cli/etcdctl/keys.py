@@ -77,7 +77,9 @@ def update(etcd: Connection, options: Options) -> None:
 
 def _make_directory(exists: str | None) -> Callable[[Connection, Options], None]:
     def run(etcd: Connection, options: Options) -> None:
-        etcd.write("PUT", options.key(), {"dir": "true", "ttl": options["ttl"], "prevExist": exists})
+        answer = etcd.write("PUT", options.key(), {"dir": "true", "ttl": options["ttl"], "prevExist": exists})
+        if etcd.output != "simple":
+            print_answer(answer, etcd.output)
 
     return run
 
@@ -98,7 +100,7 @@ def rmdir(etcd: Connection, options: Options) -> None:
 
 def _remove(etcd: Connection, key: str, parameters: dict[str, Any]) -> None:
     answer = etcd.write("DELETE", key, parameters)
-    if not answer.json()["node"].get("dir"):
+    if not answer.json()["node"].get("dir") or etcd.output != "simple":
         print_answer(answer, etcd.output)
 
 

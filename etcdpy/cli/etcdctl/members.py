@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-import json
 import time
 from typing import Any
 
 from etcdpy.cli.etcdctl.command import NOT_HEALTHY, Command, Failure, Flag, Options
 from etcdpy.cli.etcdctl.connection import Connection
+from etcdpy.client import membership
 from etcdpy.client.errors import EtcdError
-from etcdpy.client.http import JSON, Request
+from etcdpy.client.http import Request
 
 HEALTH_EVERY_SECONDS = 10
 
 
 def _members(etcd: Connection) -> list[dict[str, Any]]:
-    members: list[dict[str, Any]] = etcd.ask(Request("GET", "/v2/members")).json()["members"]
-    return members
+    return etcd.run(membership.listing(etcd.session)).members
 
 
 def list_members(etcd: Connection, options: Options) -> None:
@@ -24,7 +23,7 @@ def list_members(etcd: Connection, options: Options) -> None:
         raise Failure(1, "No arguments accepted")
     members = _members(etcd)
     try:
-        leader = etcd.ask(Request("GET", "/v2/members/leader")).json()["id"]
+        leader = etcd.run(membership.leader(etcd.session))["id"]
     except EtcdError as error:
         raise Failure(1, f"Failed to get leader:  {error.message}") from None
     for member in members:
@@ -40,7 +39,7 @@ def add(etcd: Connection, options: Options) -> None:
     if len(options.arguments) != 2:
         raise Failure(1, "Provide a name and a single member peerURL")
     name, url = options.arguments
-    added = etcd.ask(Request("POST", "/v2/members", json.dumps({"peerURLs": [url]}), JSON)).json()["id"]
+    added = etcd.run(membership.add(etcd.session, [url]))["id"]
     print(f"Added member named {name} with ID {added} to cluster\n")
     urls = [
         f"{name if member['id'] == added else member['name']}={url}"
@@ -66,7 +65,7 @@ def remove(etcd: Connection, options: Options) -> None:
         ]
         raise Failure(1, "".join([*hints, f"Couldn't find a member in the cluster with an ID of {wanted}."]))
     try:
-        etcd.ask(Request("DELETE", f"/v2/members/{wanted}"))
+        etcd.run(membership.remove(etcd.session, wanted))
     except EtcdError as error:
         raise Failure(1, f"Received an error trying to remove member {wanted}: {error.message}") from None
     print(f"Removed member {wanted} from cluster")
@@ -77,7 +76,7 @@ def update(etcd: Connection, options: Options) -> None:
         example = "0xabcd http://example.com,http://example1.com"
         raise Failure(1, f"Provide an ID and a list of comma separated peerURL ({example})")
     wanted, urls = options.arguments
-    etcd.ask(Request("PUT", f"/v2/members/{wanted}", json.dumps({"peerURLs": urls.split(",")}), JSON))
+    etcd.run(membership.update(etcd.session, wanted, urls.split(",")))
     print(f"Updated member with ID {wanted} in cluster")
 
 

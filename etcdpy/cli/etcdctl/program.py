@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
@@ -22,6 +23,7 @@ from etcdpy.cli.etcdctl.command import (
 )
 from etcdpy.cli.etcdctl.connection import Connection, Target, ask_password, describe
 from etcdpy.client.errors import EtcdError, Unavailable
+from etcdpy.client.session import MEMBERS
 from etcdpy.golang.flags import FlagError, HelpRequested
 
 ETCDCTL_VERSION: Final = "3.4.23"
@@ -104,13 +106,8 @@ def target_of(flags: Options, environment: Mapping[str, str], *, in_checkout: bo
         if file and not Path(file).is_file():
             raise ValueError(f"open {file}: no such file or directory")
     user, colon, password = setting("username").partition(":")
-    files = ca, setting("cert-file"), setting("key-file")
-    is_secure = flags.arguments[:1] == ["snapshot"] and any(files)  # like etcdctl's v3 API, which has this command
     return Target(
-        tuple(
-            url if "://" in url else f"{'https' if is_secure else 'http'}://{url}"
-            for url in (endpoints or DEFAULT_ENDPOINTS).split(",")
-        ),
+        (),
         ca or None,
         setting("cert-file") or None,
         setting("key-file") or None,
@@ -119,7 +116,7 @@ def target_of(flags: Options, environment: Mapping[str, str], *, in_checkout: bo
         flags["total-timeout"] or DEFAULT_SECONDS,
         flags["debug"],
         not flags["no-sync"],
-    )
+    ).at(endpoints or DEFAULT_ENDPOINTS)
 
 
 def run(flags: Options, environment: Mapping[str, str], *, in_checkout: bool) -> int:
@@ -168,7 +165,9 @@ def _perform(command: Command, etcd: Connection, options: Options, name: str) ->
         return failure.code
     except Unavailable as error:
         print(_unavailable(error), file=sys.stderr)
-        return BAD_CONNECTION if etcd.target.learns and name != "cluster-health" else SERVER_ERROR
+        if etcd.target.learns and name != "cluster-health" and _reaches_nobody(etcd, error):
+            return BAD_CONNECTION
+        return SERVER_ERROR if is_about_keys else BAD_ARGUMENTS
     except EtcdError as error:
         print(f"Error:  {describe(error)}" if is_about_keys else error.message, file=sys.stderr)
         return SERVER_ERROR if is_about_keys else BAD_ARGUMENTS
@@ -177,12 +176,24 @@ def _perform(command: Command, etcd: Connection, options: Options, name: str) ->
     return 0
 
 
+def _reaches_nobody(etcd: Connection, error: Unavailable) -> bool:
+    """etcdctl has its own exit code only if the network keeps it from listing the members, which is its first step."""
+    if etcd.session.knows_cluster or error.unreachable != error.reasons.keys():
+        return False
+    if len(error.reasons) > 1:  # the session has asked only one of them for the list
+        with suppress(EtcdError):
+            etcd.run(etcd.session.ask(MEMBERS, min(etcd.target.timeout, 1.0)))
+            return False
+    return True
+
+
 def _unavailable(error: Unavailable) -> str:
     """etcdctl prints each error twice."""
-    failures = [
-        f"error #{number}: dial tcp {url.partition('://')[2]}: connect: {reason.lower()}\n"
-        for number, (url, reason) in enumerate(error.reasons.items())
-    ]
+    failures = []
+    for number, (url, reason) in enumerate(error.reasons.items()):
+        dial = f"dial {'unix' if url.startswith('unix') else 'tcp'} {url.partition('://')[2]}: connect"
+        text = f"{dial}: {reason.lower()}" if url in error.unreachable else f"{url}: {reason}"
+        failures.append(f"error #{number}: {text}\n")
     first = "".join(f"; {failure}" for failure in failures)
     return f"Error:  client: etcd cluster is unavailable or misconfigured{first}\n{''.join(failures)}"
 

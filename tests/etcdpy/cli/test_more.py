@@ -19,7 +19,9 @@ def test_a_missing_package_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     for module in ("etcdpy.cli.service.run", "etcdpy.registry.listening"):
         monkeypatch.delitem(sys.modules, module, raising=False)
     ended = run("run", "web", "--port", "80", "true")
-    assert (ended.exit_code, ended.stderr) == (1, "Error: `run` needs the package psutil: pip install '.[registry]'\n")
+    assert ended.exit_code == 1
+    assert ended.stderr.startswith("Error: `run` needs packages of the extra `registry` that are not installed. Run: ")
+    assert ended.stderr.endswith(" -m pip install psutil\n")
     assert run("--help").exit_code == 0
 
 
@@ -27,5 +29,5 @@ def test_a_missing_package_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     ("name", "extra"), [("dns", "registry"), ("registrar", "registry"), ("pki", "server"), ("top", "server")]
 )
 def test_the_advice_names_the_extra_of_the_command(monkeypatch: pytest.MonkeyPatch, name: str, extra: str) -> None:
-    monkeypatch.setitem(sys.modules, f"etcdpy.cli.{name}", None)
-    assert CliRunner().invoke(commands, [name]).stderr.endswith(f"pip install '.[{extra}]'\n")
+    monkeypatch.setattr("etcdpy.cli.more.import_module", lambda _: __import__("not_installed"))
+    assert f"extra `{extra}`" in CliRunner().invoke(commands, [name]).stderr

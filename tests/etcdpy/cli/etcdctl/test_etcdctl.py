@@ -92,6 +92,16 @@ rmdir /queue
 rm /queue
 rm /queue --dir
 rm /queue -r
+-o json mkdir /shown
+-o extended setdir /shown/a
+-o json updatedir /shown/a
+-o extended updatedir /shown/a --ttl 100
+-o odd mkdir /shown/b
+-o json rmdir /shown/a
+-o extended rmdir /shown/b
+-o extended rm -r /shown
+-o extended mkdir /shown --ttl 100
+-o json rm --dir /shown
 rm /nope
 rm /b --with-value 0
 rm /b --with-value 'two words'

@@ -108,10 +108,9 @@ def test_a_file_that_is_missing_is_named(flag: str) -> None:
         target(flag, "nope")
 
 
-def test_snapshots_are_taken_over_tls_if_there_are_certificates() -> None:
-    """As in etcdctl's v3 API. Its v2 API uses HTTP for an endpoint without a scheme."""
-    for command, scheme in (("snapshot", "https"), ("get", "http")):
-        assert target("--ca-file", "other.pem", "--endpoints", "a:1", command).endpoints == (f"{scheme}://a:1",)
+def test_an_endpoint_without_a_scheme_has_tls_if_there_are_certificates() -> None:
+    for command in ("snapshot", "get"):
+        assert target("--ca-file", "other.pem", "--endpoints", "a:1", command).endpoints == ("https://a:1",)
     assert target("--cert", "other.pem", "--endpoints", "a:1", "snapshot").endpoints == ("https://a:1",)
     assert target("--endpoints", "a:1", "snapshot").endpoints == ("http://a:1",)
 

@@ -1,0 +1,44 @@
+"""The advice for a command whose packages are not installed. It uses only the standard library."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import sys
+from importlib import metadata
+from typing import Final
+
+OWN_PACKAGES: Final = ("etcdpy", "cluster", "raft")
+DISTRIBUTIONS: Final = {"dns": "dnspython", "google": "protobuf", "yaml": "pyyaml"}
+"""Those with another name than their module."""
+
+
+def advice(command: str, extra: str, error: ModuleNotFoundError) -> str:
+    """Names all missing packages of the extra, and the command that installs them. Raises the error if the module is
+    one of ours.
+
+    The advice never names `etcdpy` itself: in the public index, that is another project."""
+    module = str(error.name).partition(".")[0]
+    if module in OWN_PACKAGES:
+        raise error
+    packages = missing(extra) or [DISTRIBUTIONS.get(module, module.replace("_", "-"))]
+    install = shlex.join([sys.executable, "-m", "pip", "install", *packages])
+    return f"{command} needs packages of the extra `{extra}` that are not installed. Run: {install}"
+
+
+def missing(extra: str) -> list[str]:
+    """The requirements of the extra that are not installed. Empty if etcdpy runs from its source, uninstalled."""
+    try:
+        requirements = metadata.requires("etcdpy") or []
+    except metadata.PackageNotFoundError:
+        return []
+    wanted = [line.partition(";")[0].strip() for line in requirements if line.endswith(f'extra == "{extra}"')]
+    return [requirement for requirement in wanted if not _is_installed(re.split(r"[^\w.-]", requirement)[0])]
+
+
+def _is_installed(name: str) -> bool:
+    try:
+        metadata.distribution(name)
+    except metadata.PackageNotFoundError:
+        return False
+    return True
