@@ -25,9 +25,9 @@ def main(argv: Sequence[str] | None = None, connect: Connect | None = None) -> i
     try:
         return member.main(argv, connect)
     except ModuleNotFoundError as missing:
-        if str(missing.name).partition(".")[0] in compiled.PACKAGES:
-            raise
-        print(f"etcdpy: the server needs the package {missing.name}: pip install '.[server]'", file=sys.stderr)
+        from etcdpy.extras import advice
+
+        print(f"etcdpy: {advice('the server', 'server', missing)}", file=sys.stderr)
         return 1
 
 
