@@ -1,0 +1,96 @@
+"""What the methods of a server see: one call, and the two ways to receive its requests."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import NamedTuple, Protocol, TypeAlias
+
+from etcdpy.grpc.head import Head
+from etcdpy.grpc.outbox import Outbox, Stream
+from etcdpy.grpc.status import StatusError
+
+
+class Call(Stream):
+    """A method sends its response with the functions of `Stream`, now or later. It may set the callbacks:
+
+    `on_cancel` is called once if the call ends in another way than by `finish`: the client has cancelled it or has
+    disconnected, its deadline has passed, a request was invalid, or the server stops. `on_drained` is called when the
+    call was congested, and can send again. A call that `is_endless` doesn't delay the server's stop."""
+
+    def __init__(self, outbox: Outbox, stream: int, method: Method, deadline: float) -> None:
+        super().__init__(outbox, stream)
+        self.on_cancel: Callable[[], object] | None = None
+        self.on_drained: Callable[[], object] | None = None
+        self.is_endless = False
+        self.method = method
+        self.deadline = deadline  # of `time.monotonic`, or 0
+        self.timer: asyncio.TimerHandle | None = None
+        self.is_paused = False
+        self.read_on: Callable[[Call], None] | None = None  # set while requests wait
+
+    def pause(self) -> None:
+        """Delivers no requests until `resume`. Then flow control makes the client wait."""
+        self.is_paused = True
+
+    def resume(self) -> None:
+        self.is_paused = False
+        if self.read_on is not None:
+            self._outbox.wait(self)
+
+    def drained(self) -> None:
+        """Requests come first, so that a stream that always has something to send can still be told to stop."""
+        if self.read_on is not None:
+            self.read_on(self)
+        if self.on_drained is not None and not self.is_congested:
+            self.on_drained()
+
+    def cancel(self, error: StatusError) -> None:
+        if self.is_open:
+            self.finish(error)
+            self._tell_method()
+
+    def close(self) -> None:
+        """The stream is gone. The callbacks are dropped, because they refer back to the call."""
+        was_open = self.is_open
+        self.discard()
+        if self.timer is not None:
+            self.timer.cancel()
+        if was_open:
+            self._tell_method()
+        self.on_cancel = self.on_drained = self.read_on = self.timer = None
+
+    def _tell_method(self) -> None:
+        if self.on_cancel is not None:
+            self.on_cancel()
+
+
+class Receiver(Protocol):
+    """Gets a stream of requests. It gets none while the response is congested. Both may raise StatusError."""
+
+    def receive(self, message: bytes) -> None: ...
+
+    def end_of_requests(self) -> None: ...
+
+
+OneRequest: TypeAlias = Callable[[Call, bytes], None]
+"""Serves a call with exactly one request. It may raise StatusError."""
+
+
+class ManyRequests(NamedTuple):
+    """Serves a call with a stream of requests. `open` is called before the first one, and may raise StatusError."""
+
+    open: Callable[[Call], Receiver]
+
+
+Route: TypeAlias = Callable[[Head], OneRequest | ManyRequests]
+"""Finds the function for a request, or raises StatusError. The result is used again for equal heads."""
+
+
+class Method:
+    """The result of a `Route`, with what else the head says about the requests."""
+
+    def __init__(self, serve: OneRequest | ManyRequests, is_gzip: bool) -> None:
+        self.is_gzip = is_gzip
+        self.serve: OneRequest | None = None if isinstance(serve, ManyRequests) else serve
+        self.open = serve.open if isinstance(serve, ManyRequests) else None

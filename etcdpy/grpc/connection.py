@@ -1,0 +1,350 @@
+"""One connection: turns HTTP/2's events into calls, and ends them at their deadlines and at the server's stop."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from typing import Final, NamedTuple
+
+from etcdpy.grpc.call import Call, Method, Route
+from etcdpy.grpc.head import TIMEOUT, Client, parse_head, parse_timeout
+from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, PROTOCOL_ERROR, Http2, Listener
+from etcdpy.grpc.inbox import Inbox
+from etcdpy.grpc.memory import FREE_BYTES, HeldBytes
+from etcdpy.grpc.outbox import TURN_SECONDS, Flusher, Outbox, Stream
+from etcdpy.grpc.pings import BANDWIDTH_PROBE, Keepalive, PingPolicy
+from etcdpy.grpc.status import DEADLINE_EXCEEDED, UNAVAILABLE, Headers, StatusError
+from etcdpy.http.client_name import address_of, common_name_of
+from etcdpy.http.two_threads import Output
+
+log = logging.getLogger(__name__)
+
+PREFACE_SECONDS = 10.0
+LINGER_SECONDS: Final = 1.0
+"""After the last frame, the client has this time to read it and to disconnect."""
+TICK_SECONDS: Final = 0.02
+"""Most calls end sooner, and so never need a timer for their deadline."""
+READ_BYTES: Final = 32 << 10
+"""HTTP/2 gets so much at once. Compressed headers make events that are far larger than their frames."""
+MAX_REMEMBERED: Final = 16
+MAX_REMEMBERED_BYTES: Final = 4096
+MAX_WARNINGS: Final = 256
+
+_STOP_PING: Final = b"stopping"
+_MALFORMED: Final = (
+    "a gRPC request has an invalid header; etcd's Go client 3.5.0 (in CoreDNS 1.8.4) sends an invalid :authority,"
+    " so update such a client"
+)
+
+
+class Limits(NamedTuple):
+    """`max_streams` is for one connection. The times are in seconds, and 0 switches their rule off."""
+
+    max_message_bytes: int
+    max_streams: int
+    min_ping_seconds: float
+    keepalive_interval: float
+    keepalive_timeout: float
+
+
+class Shared:
+    """What all connections of a server have in common."""
+
+    def __init__(self, route: Route, limits: Limits, names_from_certificates: bool) -> None:
+        self.route = route
+        self.limits = limits
+        self.names_from_certificates = names_from_certificates
+        self.flusher = Flusher()
+        self.held = HeldBytes()
+        self.connections: set[Connection] = set()
+        self.is_stopping = False
+        self._ticking: list[Connection] = []
+        self._warned: set[tuple[str, str]] = set()
+
+    def tick_later(self, connection: Connection) -> None:
+        if not self._ticking:
+            asyncio.get_running_loop().call_later(TICK_SECONDS, self._tick)
+        self._ticking.append(connection)
+
+    def _tick(self) -> None:
+        ticking, self._ticking = self._ticking, []
+        for connection in ticking:
+            connection.tick()
+
+    def warn(self, message: str, address: str, reason: str) -> None:
+        """Logs each message once for a client's address."""
+        if (message, address) not in self._warned and len(self._warned) < MAX_WARNINGS:
+            self._warned.add((message, address))
+            log.warning(message, extra={"fields": {"remote": address, "reason": reason[:200]}})
+
+
+class Connection(Listener):
+    """Has the methods of `asyncio.Protocol`, but does not inherit from it: that would make the compiled class
+    slower."""
+
+    def __init__(self, shared: Shared, transport: asyncio.Transport) -> None:
+        limits = shared.limits
+        self._shared = shared
+        self._transport = transport
+        common_name = common_name_of(transport) if shared.names_from_certificates else None
+        self._client = Client(address_of(transport), common_name)
+        self._http2 = Http2(limits.max_streams)
+        self._outbox = Outbox(self._http2, Output(transport), shared.flusher, self._flushed)
+        self._inbox = Inbox(self._outbox, limits.max_message_bytes)
+        self._pings = PingPolicy(limits.min_ping_seconds)
+        self._keepalive = Keepalive(limits.keepalive_interval, limits.keepalive_timeout, self._ping, self.abort)
+        self._calls: dict[int, Call] = {}
+        self._refused: set[int] = set()
+        self._methods: dict[Headers, Method] = {}
+        self._unread = b""
+        self._timed_up_to = 0  # the last stream that `tick` has seen
+        self._held_bytes = 0
+        self._is_ticking = False
+        self._is_behind = False  # input waits for the next iteration of the event loop
+        self._is_paused = False
+        self._needs_flush = True
+        self._has_preface = False
+        self._has_ended = False
+        self._timer = asyncio.get_running_loop().call_later(PREFACE_SECONDS, self._require_preface)
+        shared.connections.add(self)
+
+    # What the event loop calls.
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        if self._shared.is_stopping:
+            self.abort()
+
+    def data_received(self, data: bytes) -> None:
+        if self._has_ended:
+            return
+        self._keepalive.heard_at = now = time.monotonic()
+        self._unread = self._unread + data if self._unread else data
+        if not self._is_behind:
+            self._work(now)
+
+    def pause_writing(self) -> None:
+        """A client that doesn't read can't cause more output."""
+        self._outbox.is_writable = False
+        self._limit_reading()
+
+    def resume_writing(self) -> None:
+        self._outbox.is_writable = True
+        self._outbox.flush_soon()
+        self._limit_reading()
+
+    def eof_received(self) -> bool:
+        return False
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._shared.connections.discard(self)
+        self._end()
+        self._timer.cancel()
+
+    # The work of one iteration of the event loop.
+
+    def _work(self, now: float) -> None:
+        http2, count = self._http2, 0
+        while not self._has_ended:
+            if http2.deliver(self):
+                count += 1
+                if count & 1:
+                    continue
+            elif self._unread:
+                data, self._unread = self._unread[:READ_BYTES], self._unread[READ_BYTES:]
+                http2.receive(data)
+                self._needs_flush = self._needs_flush or len(data) == READ_BYTES or not self._calls
+                self._tick_later()
+            else:
+                break
+            if time.monotonic() > now + TURN_SECONDS:
+                self._is_behind = True
+                asyncio.get_running_loop().call_soon(self._catch_up)
+                break
+        if self._needs_flush:
+            self._needs_flush = False
+            self._outbox.flush_soon()
+        self._limit_reading()
+        self._limit_memory()
+
+    def _catch_up(self) -> None:
+        self._is_behind = False
+        self._work(time.monotonic())
+
+    def _flushed(self) -> None:
+        if not self._is_behind:
+            self._work(time.monotonic())
+        else:
+            self._limit_memory()
+
+    def _limit_reading(self) -> None:
+        is_paused = self._is_behind or not self._outbox.is_writable
+        if is_paused != self._is_paused and not self._transport.is_closing():
+            self._is_paused = is_paused
+            if is_paused:
+                self._transport.pause_reading()
+            else:
+                self._transport.resume_reading()
+
+    def _limit_memory(self) -> None:
+        outbox = self._outbox
+        held_bytes = self._inbox.held_bytes + outbox.queued_bytes + outbox.backlog_bytes
+        if not outbox.is_writable and not self._has_ended:
+            held_bytes += self._transport.get_write_buffer_size()
+        if (held_bytes > FREE_BYTES or self._held_bytes > FREE_BYTES) and not self._has_ended:
+            self._held_bytes = held_bytes
+            self._shared.held.update(self, held_bytes)
+
+    # HTTP/2's events.
+
+    def request_received(self, stream: int, headers: Headers) -> None:
+        deadline = 0.0
+        try:
+            for index in range(len(headers) - 1, 2, -1):
+                if headers[index][0] == TIMEOUT:
+                    deadline = self._keepalive.heard_at + parse_timeout(headers[index][1])
+                    headers = headers[:index] + headers[index + 1 :]
+                    break
+            method = self._methods.get(headers) or self._route(headers)
+        except StatusError as error:
+            self._refused.add(stream)
+            Stream(self._outbox, stream).finish(error)
+            return
+        call = self._calls[stream] = Call(self._outbox, stream, method, deadline)
+        if method.serve is None:
+            self._inbox.open(call)
+
+    def _route(self, headers: Headers) -> Method:
+        """Clients repeat their headers, except the timeout. Raises StatusError."""
+        head = parse_head(headers, self._client)
+        method = Method(self._shared.route(head), head.is_gzip)
+        if sum([len(name) + len(value) + 32 for name, value in headers]) <= MAX_REMEMBERED_BYTES:
+            if len(self._methods) >= MAX_REMEMBERED:
+                self._methods.clear()
+            self._methods[headers] = method
+        return method
+
+    def body_received(self, stream: int, data: bytes, is_last: bool) -> None:
+        call = self._calls.get(stream)
+        if call is None:
+            self._http2.acknowledge(stream, len(data))
+        else:
+            self._inbox.receive(call, data, is_last)
+
+    def stream_closed(self, stream: int, error_code: int) -> None:
+        call = self._calls.pop(stream, None)
+        if call is not None:
+            self._inbox.forget(stream)
+            call.close()
+        elif stream in self._refused:
+            self._refused.remove(stream)
+            self._outbox.forget(stream)
+        elif error_code == PROTOCOL_ERROR:
+            self._shared.warn(_MALFORMED, self._client.address, "PROTOCOL_ERROR")
+
+    def settings_received(self) -> None:
+        self._has_preface = self._needs_flush = True
+        self._outbox.unblock_all()
+
+    def window_opened(self, stream: int) -> None:
+        self._outbox.window_opened(stream)
+        self._needs_flush = self._needs_flush or self._outbox.is_waiting
+
+    def ping_received(self, payload: bytes, is_response: bool) -> None:
+        """The response to a bandwidth probe may wait for the response of a call, which saves a write."""
+        if is_response:
+            if payload == _STOP_PING and self._shared.is_stopping:
+                self.refuse_new_calls()
+            return
+        self._needs_flush = self._needs_flush or payload != BANDWIDTH_PROBE
+        has_responded, self._outbox.has_responded = self._outbox.has_responded, False
+        if not self._pings.allows(payload, self._keepalive.heard_at, has_responded):
+            self._http2.fail(ENHANCE_YOUR_CALM, "too_many_pings")
+
+    def connection_ended(self, error_code: int, reason: str) -> None:
+        """The socket stays open for a moment: closing it with unread input would discard the last output, too."""
+        if error_code != NO_ERROR:
+            self._shared.warn("gRPC connection closed", self._client.address, reason or f"HTTP/2 error {error_code}")
+        self._end()
+        self._outbox.flush_soon()
+        self._timer.cancel()
+        self._timer = asyncio.get_running_loop().call_later(LINGER_SECONDS, self.abort)
+
+    # Timers.
+
+    def _tick_later(self) -> None:
+        if not self._is_ticking:
+            self._is_ticking = True
+            self._shared.tick_later(self)
+
+    def tick(self) -> None:
+        """Comes soon after any input. Starts the timers of the calls that are still open, and sends what may wait."""
+        self._is_ticking = False
+        self._outbox.flush_soon()
+        timed_up_to, now = self._timed_up_to, time.monotonic()
+        for call in reversed(self._calls.values()):
+            if call.id <= timed_up_to:
+                break
+            self._timed_up_to = max(self._timed_up_to, call.id)
+            if call.deadline:
+                late = StatusError(DEADLINE_EXCEEDED, "context deadline exceeded")
+                call.timer = asyncio.get_running_loop().call_later(call.deadline - now, call.cancel, late)
+        if self._is_behind:
+            self._tick_later()
+
+    def _require_preface(self) -> None:
+        if not self._has_preface:
+            self.abort()
+
+    def _ping(self) -> None:
+        self._http2.ping(bytes(8))
+        self._outbox.flush_soon()
+
+    # The end.
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether all output is with the kernel, and no more will come."""
+        return self._has_ended and (self._transport.is_closing() or not self._transport.get_write_buffer_size())
+
+    def announce_stop(self) -> None:
+        """Sends GOAWAY. Calls that the client has begun before it knows this are served: they arrive before the
+        response to the PING."""
+        self._http2.go_away(is_final=False)
+        self._outbox.flush_soon()
+        asyncio.get_running_loop().call_soon(self._ping_for_stop)  # the library would send a PING first
+
+    def _ping_for_stop(self) -> None:
+        self._http2.ping(_STOP_PING)
+        self._outbox.flush_soon()
+
+    def refuse_new_calls(self) -> None:
+        """The connection ends with its last call. Clients open their endless streams again at another server."""
+        self._http2.go_away(is_final=True)
+        self._outbox.flush_soon()
+        self.cancel_calls(only_endless=True)
+
+    def cancel_calls(self, only_endless: bool) -> None:
+        for call in list(self._calls.values()):
+            if call.is_endless or not only_endless:
+                call.cancel(StatusError(UNAVAILABLE, "the server is stopping"))
+
+    def force_close(self) -> None:
+        """Called by `HeldBytes`."""
+        reason = f"its incomplete requests and unread responses need {self._held_bytes} bytes"
+        self._shared.warn("gRPC connection closed for lack of memory", self._client.address, reason)
+        self.abort()
+
+    def abort(self) -> None:
+        self._transport.abort()
+        self._end()
+
+    def _end(self) -> None:
+        self._has_ended = True
+        self._unread = b""
+        self._keepalive.stop()
+        self._shared.held.update(self, 0)
+        calls, self._calls = self._calls, {}
+        for call in calls.values():
+            self._inbox.forget(call.id)
+            call.close()

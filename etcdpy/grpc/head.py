@@ -1,0 +1,58 @@
+"""The headers of a request."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from etcdpy.grpc.status import INTERNAL, UNIMPLEMENTED, Headers, StatusError
+
+TIMEOUT: Final = b"grpc-timeout"
+
+_INVALID_ARGUMENT: Final = 3
+_CONTENT_TYPE: Final = re.compile(rb"application/grpc([+;].*)?")
+_UNITS: Final = {ord("H"): 3600.0, ord("M"): 60.0, ord("S"): 1.0, ord("m"): 1e-3, ord("u"): 1e-6, ord("n"): 1e-9}
+
+
+class Client(NamedTuple):
+    """`common_name` is from a verified certificate."""
+
+    address: str
+    common_name: str | None
+
+
+class Head(NamedTuple):
+    """`path` is "/package.Service/Method". `metadata` has the first value of each header."""
+
+    path: str
+    metadata: dict[bytes, bytes]
+    is_gzip: bool
+    client: Client
+
+
+def parse_head(headers: Headers, client: Client) -> Head:
+    """Raises StatusError."""
+    metadata = dict(reversed(headers))
+    content_type = metadata.get(b"content-type", b"")
+    if not _CONTENT_TYPE.fullmatch(content_type):
+        text = f"invalid gRPC request content-type {_quoted(content_type)}: use HTTP/1.1 for all other requests"
+        raise StatusError(_INVALID_ARGUMENT, text, 415)
+    if metadata[b":method"] != b"POST":
+        raise StatusError(INTERNAL, f"a gRPC request needs the method POST, not {_quoted(metadata[b':method'])}", 405)
+    encoding = metadata.get(b"grpc-encoding", b"")
+    if encoding not in (b"", b"identity", b"gzip"):
+        raise StatusError(UNIMPLEMENTED, f"grpc: Decompressor is not installed for grpc-encoding {_quoted(encoding)}")
+    return Head(metadata[b":path"].decode("utf-8", "replace"), metadata, encoding == b"gzip", client)
+
+
+def parse_timeout(value: bytes) -> float:
+    """Seconds, from at most 8 digits and a unit. Raises StatusError."""
+    digits = value[:-1]
+    unit = _UNITS.get(value[-1]) if len(digits) <= 8 and digits.isdigit() else None
+    if unit is None:
+        raise StatusError(INTERNAL, f"malformed grpc-timeout: {_quoted(value)}", 400)
+    return int(digits) * unit
+
+
+def _quoted(value: bytes) -> str:
+    return f'"{value[:100].decode("utf-8", "replace")}"'

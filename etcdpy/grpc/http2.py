@@ -1,0 +1,227 @@
+"""The server's side of one HTTP/2 connection, without I/O: bytes in, events and bytes out.
+
+This is the only module that imports `ngh2` (docs/decisions/0010-http2-from-ngh2.md). The library parses frames,
+compresses headers, keeps the windows of flow control, and counts the frames of the known floods.
+
+The library's state is ahead of the events that wait here: a stream may be closed before its request is delivered. So
+the methods ignore a stream that is gone, and a connection that has failed.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import deque
+from typing import Any, Final
+
+import ngh2
+
+from etcdpy.grpc.status import Headers
+
+NO_ERROR: Final = 0
+PROTOCOL_ERROR: Final = 1
+ENHANCE_YOUR_CALM: Final = 11
+
+MAX_HEADER_BYTES: Final = 64 << 10
+MAX_HEADERS: Final = 256
+RESETS: Final = (50_000, 10_000)
+"""A burst, and a rate per second. A client resets each call that it cancels, so honest ones send thousands."""
+
+STREAM_WINDOW: Final = 65_535
+"""HTTP/2's default."""
+CONNECTION_WINDOW: Final = 1 << 30
+"""So large that streams whose data must wait never block the others. `memory.py` limits that data."""
+
+_CONFIGURATION: Final = ngh2.Configuration(
+    auto_window_update=False,
+    stream_reset_rate_limit=RESETS,
+    glitch_rate_limit=RESETS,  # also counts the frames that were on their way when a stream was reset
+    max_inbound_header_list_size=MAX_HEADER_BYTES,
+    max_inbound_header_count=MAX_HEADERS,
+)
+_GOAWAY: Final = 7
+
+# Compiled code finds these faster than the attributes of a module.
+_RequestReceived: Final[Any] = ngh2.RequestReceived
+_DataReceived: Final[Any] = ngh2.DataReceived
+_StreamClosed: Final[Any] = ngh2.StreamClosed
+
+
+class Listener:
+    """Gets the events of a connection."""
+
+    def request_received(self, stream: int, headers: Headers) -> None:
+        raise NotImplementedError
+
+    def body_received(self, stream: int, data: bytes, is_last: bool) -> None:
+        """The client can send more only after `Http2.acknowledge`."""
+        raise NotImplementedError
+
+    def stream_closed(self, stream: int, error_code: int) -> None:
+        raise NotImplementedError
+
+    def settings_received(self) -> None:
+        """They complete the client's preface, and may change the windows of all streams."""
+        raise NotImplementedError
+
+    def window_opened(self, stream: int) -> None:
+        """The client accepts more data on this stream. With 0, on the connection."""
+        raise NotImplementedError
+
+    def ping_received(self, payload: bytes, is_response: bool) -> None:
+        """The library responds to a PING itself."""
+        raise NotImplementedError
+
+    def connection_ended(self, error_code: int, reason: str) -> None:
+        """The last event. The output may still have a GOAWAY frame."""
+        raise NotImplementedError
+
+
+class Http2:
+    def __init__(self, max_streams: int) -> None:
+        self._engine = engine = ngh2.Connection(ngh2.Role.SERVER, _CONFIGURATION)
+        self._events: deque[Any] = deque()
+        self._last_stream = 0
+        self._last_words: bytes | None = None  # the remaining output, after the library has given up
+        engine.initiate_connection(
+            {ngh2.Setting.MAX_CONCURRENT_STREAMS: max_streams, ngh2.Setting.MAX_HEADER_LIST_SIZE: MAX_HEADER_BYTES}
+        )
+        engine.set_local_window_size(CONNECTION_WINDOW)
+
+    # Input
+
+    def receive(self, data: bytes) -> None:
+        try:
+            self._engine.receive_data(data)
+        except ngh2.DenialOfServiceError as error:
+            self.fail(ENHANCE_YOUR_CALM, str(error))
+        except (ngh2.NGH2Error, ValueError) as error:
+            self.fail(PROTOCOL_ERROR, str(error))
+        else:
+            self._events.extend(self._engine.events())
+
+    def deliver(self, listener: Listener) -> bool:
+        """Delivers the next event. Returns False if there is none."""
+        if not self._events:
+            return False
+        event = self._events.popleft()
+        kind = type(event)
+        if kind is _DataReceived:
+            listener.body_received(event.stream_id, event.data, event.end_stream)
+        elif kind is _RequestReceived:
+            self._last_stream = stream = event.stream_id
+            listener.request_received(stream, event.headers)
+            if event.end_stream:
+                listener.body_received(stream, b"", True)
+        elif kind is _StreamClosed:
+            listener.stream_closed(event.stream_id, event.error_code)
+        else:
+            self._deliver_other(event, listener)
+        return True
+
+    def _deliver_other(self, event: Any, listener: Listener) -> None:
+        if isinstance(event, ngh2.PingReceived):
+            listener.ping_received(event.opaque_data, False)
+        elif isinstance(event, ngh2.WindowUpdated):
+            listener.window_opened(event.stream_id)
+        elif isinstance(event, ngh2.PingAcknowledged):
+            listener.ping_received(event.opaque_data, True)
+        elif isinstance(event, ngh2.TrailersReceived):
+            listener.body_received(event.stream_id, b"", True)
+        elif isinstance(event, ngh2.SettingsReceived):
+            listener.settings_received()
+        elif isinstance(event, ngh2.ConnectionClosed):
+            listener.connection_ended(event.error_code, event.debug_data.decode("ascii", "replace"))
+
+    def acknowledge(self, stream: int, size: int) -> None:
+        """Lets the client send `size` more bytes. All received data must be acknowledged, also of closed streams."""
+        try:
+            self._engine.acknowledge_received_data(size, stream)
+        except ngh2.NGH2Error:
+            return
+
+    def widen_window(self, stream: int, size: int) -> None:
+        """Lets the client send `size` bytes without waiting."""
+        try:
+            self._engine.set_local_window_size(min(size, CONNECTION_WINDOW), stream_id=stream)
+        except ngh2.NGH2Error:
+            return
+
+    # Output
+
+    def take_output(self) -> bytes:
+        """All frames that flow control allows. This may close streams, so there may be new events."""
+        if self._last_words is None:
+            try:
+                data = self._engine.data_to_send()
+            except ngh2.NGH2Error as error:
+                self.fail(PROTOCOL_ERROR, str(error))
+            else:
+                self._events.extend(self._engine.events())
+                return data
+        data, self._last_words = self._last_words or b"", b""
+        return data
+
+    def send_headers(self, stream: int, headers: Headers, is_last: bool) -> None:
+        try:
+            if is_last:
+                self._engine.send_response(stream, headers, end_stream=True)
+            else:
+                self._engine.send_response(stream, headers)
+        except ngh2.NGH2Error:
+            return
+
+    def send_data(self, stream: int, data: bytes) -> None:
+        try:
+            self._engine.send_data(stream, data)
+        except ngh2.NGH2Error:
+            return
+
+    def send_trailers(self, stream: int, trailers: Headers) -> None:
+        try:
+            self._engine.send_trailers(stream, trailers)
+        except ngh2.NGH2Error:
+            return
+
+    def reset(self, stream: int, error_code: int) -> None:
+        """Data that is still queued is lost."""
+        try:
+            self._engine.reset_stream(stream, error_code)
+        except ngh2.NGH2Error:
+            return
+
+    def ping(self, payload: bytes) -> None:
+        try:
+            self._engine.ping(payload)
+        except ngh2.NGH2Error:
+            return
+
+    def queued_bytes(self, stream: int = 0) -> int:
+        """The data that waits for `take_output`, or for a window. With 0, of all streams."""
+        return self._engine.queued_body_size(stream) if stream else self._engine.queued_body_size()
+
+    def window(self, stream: int = 0) -> int:
+        """How much data the client accepts on this stream. With 0, on the connection."""
+        try:
+            return self._engine.stream_remote_window_size(stream) if stream else self._engine.remote_window_size
+        except ngh2.NGH2Error:
+            return 0
+
+    # The end
+
+    def go_away(self, is_final: bool) -> None:
+        """Asks the client to open no more streams. After the final GOAWAY, new streams are ignored, and the connection
+        ends with its last stream."""
+        try:
+            if is_final:
+                self._engine.send_goaway()
+            else:
+                self._engine.send_shutdown_notice()
+        except ngh2.NGH2Error:
+            return
+
+    def fail(self, error_code: int, reason: str) -> None:
+        """Ends the connection at once. The GOAWAY frame is built here, because the library can't after an error."""
+        if self._last_words is None:
+            payload = struct.pack(">II", self._last_stream, error_code) + reason.encode()
+            self._last_words = struct.pack(">IBI", len(payload) << 8 | _GOAWAY, 0, 0) + payload
+            self._events = deque([ngh2.ConnectionClosed(error_code, reason.encode())])

@@ -1,0 +1,304 @@
+"""Sends the responses of a connection, as fast as the client reads them.
+
+A small message goes to HTTP/2's queue at once. A large one is an iterator of pieces, and the next piece is made only
+when the client's window has room for it. So a large response needs little memory, and other clients are served between
+its pieces. All output of one iteration of the event loop is written together at its end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from etcdpy.grpc.framing import prefix
+from etcdpy.grpc.http2 import NO_ERROR, Http2
+from etcdpy.grpc.status import (
+    OK_TRAILERS,
+    RESPONSE_HEADERS,
+    Headers,
+    StatusError,
+    only_trailers_of,
+    trailers_of,
+)
+from etcdpy.http.two_threads import Output, Write, write_all
+
+log = logging.getLogger(__name__)
+
+PIECE_BYTES: Final = 64 << 10
+"""The usual size of a piece. A stream that has more than this in the queue is congested."""
+MAX_QUEUED_BYTES: Final = 1 << 20
+"""If the queue of a connection has more, all streams with data in it are congested."""
+MAX_TURN_BYTES: Final = 256 << 10
+TURN_SECONDS: Final = 0.005
+"""After this time, the work for one client waits for the next iteration of the event loop."""
+MANY_WRITES: Final = 256
+"""So many connections are written to with two threads."""
+
+_INTERNAL_ERROR: Final = 2
+
+
+class Flusher:
+    """Writes the output of all connections, once in an iteration of the event loop."""
+
+    def __init__(self) -> None:
+        self._due: list[Outbox] = []
+        self._call_soon = asyncio.get_running_loop().call_soon
+
+    def add(self, outbox: Outbox) -> None:
+        if not self._due:
+            self._call_soon(self._flush)
+        self._due.append(outbox)
+
+    def _flush(self) -> None:
+        due, self._due = self._due, []
+        until = time.monotonic() + TURN_SECONDS
+        writes: list[Write] = []
+        for outbox in due:
+            data = outbox.take(until)
+            if len(due) >= MANY_WRITES and 0 < len(data) < PIECE_BYTES:
+                writes.append((outbox.output, data))
+            elif data:
+                outbox.output.transport.write(data)
+        if writes:
+            write_all(writes)
+        for outbox in due:
+            outbox.flushed()
+
+
+class Outbox:
+    """The sending side of a connection. `flushed` is called after each write."""
+
+    def __init__(self, http2: Http2, output: Output, flusher: Flusher, flushed: Callable[[], None]) -> None:
+        self.http2 = http2
+        self.output = output
+        self.flushed = flushed
+        self.is_writable = True
+        self.has_responded = False
+        self.queued_bytes = 0
+        self.backlog_bytes = 0  # the memory of the iterators
+        self._flusher = flusher
+        self._is_due = False
+        self._ready: dict[int, Stream] = {}  # they have something to do, and take turns
+        self._blocked: dict[int, Stream] = {}  # they wait for their window
+        self._unwanted: set[int] = set()  # they have their status, and the client may still send
+
+    def flush_soon(self) -> None:
+        if not self._is_due:
+            self._is_due = True
+            self._flusher.add(self)
+
+    def queue(self, stream: int, data: bytes) -> None:
+        self.http2.send_data(stream, data)
+        self.queued_bytes += len(data)
+        self.has_responded = True
+
+    def wait(self, stream: Stream) -> None:
+        """Calls `stream.advance` whenever its window has room, until that returns False."""
+        if stream.id not in self._blocked:
+            self._ready[stream.id] = stream
+            self.flush_soon()
+
+    def stop_requests(self, stream: int) -> None:
+        """Resets a stream after its status is sent, which tells the client to stop sending."""
+        self._unwanted.add(stream)
+
+    def forget(self, stream: int) -> None:
+        if self._ready or self._blocked or self._unwanted:
+            self._unwanted.discard(stream)
+            self._ready.pop(stream, None)
+            self._blocked.pop(stream, None)
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a larger window could cause output."""
+        return bool(self.queued_bytes or self._ready or self._unwanted)
+
+    def unblock_all(self) -> None:
+        self._ready.update(self._blocked)
+        self._blocked.clear()
+
+    def window_opened(self, stream: int) -> None:
+        if stream in self._blocked:
+            self._ready[stream] = self._blocked.pop(stream)
+
+    def take(self, until: float) -> bytes:
+        """The bytes to write now. It stops making pieces at the time `until`."""
+        if not self.is_writable or self.output.transport.is_closing():
+            self._is_due = False
+            return b""
+        if self._ready:
+            self._advance(until)
+        self._is_due = False
+        data = self.http2.take_output()
+        if self._unwanted:
+            data += self._resets()
+        if self.queued_bytes:
+            self.queued_bytes = self.http2.queued_bytes()
+        if self._ready and self.http2.window() > 0:
+            self.flush_soon()
+        return data
+
+    def _resets(self) -> bytes:
+        """A status that is still in the queue would be lost. The library sends it only if both windows have room."""
+        http2 = self.http2
+        if http2.window() > 0:
+            for stream in [one for one in self._unwanted if http2.window(one) > 0]:
+                self._unwanted.remove(stream)
+                http2.reset(stream, NO_ERROR)
+        return http2.take_output()
+
+    def _advance(self, until: float) -> None:
+        http2 = self.http2
+        limit = self.queued_bytes + min(MAX_TURN_BYTES, http2.window())
+        flushing: dict[int, Stream] = {}
+        while self._ready and self.queued_bytes < limit:
+            stream = self._ready.pop(next(iter(self._ready)))
+            queued = http2.queued_bytes(stream.id)
+            if http2.window(stream.id) <= queued:
+                self._blocked[stream.id] = stream
+            elif queued and not stream.has_backlog:
+                flushing[stream.id] = stream
+            elif stream.advance():
+                self._ready[stream.id] = stream
+            if time.monotonic() > until:
+                break
+        self._ready.update(flushing)
+
+
+class Stream:
+    """The response of one call: messages, and then a status. After the status, or if the client has cancelled the
+    call, the methods do nothing."""
+
+    def __init__(self, outbox: Outbox, stream: int) -> None:
+        self.id = stream
+        self.is_open = True
+        self.has_all_requests = False
+        self._outbox = outbox
+        self._has_headers = False
+        self._backlog: deque[tuple[Iterator[bytes], int]] | None = None
+        self._trailers: Headers | None = None  # they wait for the backlog
+
+    @property
+    def has_backlog(self) -> bool:
+        return self._backlog is not None
+
+    @property
+    def has_room(self) -> bool:
+        """Whether to use `send` for a message of up to `PIECE_BYTES`. Otherwise `send_pieces` needs less memory."""
+        return self._backlog is None and self._outbox.queued_bytes < MAX_QUEUED_BYTES
+
+    @property
+    def is_congested(self) -> bool:
+        """Whether the client must read before it gets more messages. Then `drained` is called later."""
+        outbox = self._outbox
+        if self._backlog is None and outbox.is_writable:
+            allowed = PIECE_BYTES if outbox.queued_bytes < MAX_QUEUED_BYTES else 0
+            if outbox.queued_bytes <= allowed or outbox.http2.queued_bytes(self.id) <= allowed:
+                return False
+        if self.is_open:
+            outbox.wait(self)
+        return self.is_open
+
+    def drained(self) -> None:
+        """The stream is not congested any more."""
+
+    def send(self, message: bytes) -> None:
+        if self._backlog is not None:
+            self.send_pieces(iter((prefix(len(message)), message)), len(message))
+        elif self.is_open:
+            self._queue(prefix(len(message)) + message)
+            self._outbox.flush_soon()
+
+    def send_pieces(self, pieces: Iterator[bytes], held_bytes: int) -> None:
+        """Sends a message that begins with its `prefix`. An empty piece only lets other work run. Before its first
+        byte, the iterator may raise StatusError. `held_bytes` is about the memory that it needs."""
+        if self.is_open:
+            if self._backlog is None:
+                self._backlog = deque()
+            self._backlog.append((pieces, held_bytes))
+            self._outbox.backlog_bytes += held_bytes
+            self._outbox.wait(self)
+            self._outbox.flush_soon()
+
+    def finish(self, error: StatusError | None = None) -> None:
+        """Sends the status after the messages."""
+        if not self.is_open:
+            return
+        self.is_open = False
+        if self._backlog is None:
+            self._end(error)
+        else:
+            self._trailers = OK_TRAILERS if error is None else trailers_of(error)
+
+    def discard(self) -> None:
+        """Frees all that is not sent, because the stream is closed."""
+        self.is_open = False
+        self._outbox.forget(self.id)
+        self._drop_backlog()
+
+    def advance(self) -> bool:
+        """Does the next step that needed room. Returns whether there may be another."""
+        if self._backlog is not None:
+            self._queue_piece(self._backlog)
+            return True
+        if self.is_open:
+            self.drained()
+        return False
+
+    def _queue_piece(self, backlog: deque[tuple[Iterator[bytes], int]]) -> None:
+        try:
+            piece = next(backlog[0][0], None)
+        except StatusError as error:
+            self._drop_backlog()
+            self.is_open = False
+            self._end(error)
+            return
+        except Exception:  # a part of the message may be sent, so no status can follow
+            log.exception("unhandled exception in a gRPC response")
+            self.discard()
+            self._outbox.http2.reset(self.id, _INTERNAL_ERROR)
+            return
+        if piece is None:
+            self._outbox.backlog_bytes -= backlog.popleft()[1]
+            if not backlog:
+                self._backlog = None
+                if self._trailers is not None:
+                    self._send_trailers(self._trailers)
+        elif piece:
+            self._queue(piece)
+
+    def _drop_backlog(self) -> None:
+        if self._backlog is not None:
+            self._outbox.backlog_bytes -= sum([held for _, held in self._backlog])
+            self._backlog = None
+
+    def _queue(self, data: bytes) -> None:
+        self._send_headers()
+        self._outbox.queue(self.id, data)
+
+    def _send_headers(self) -> None:
+        if not self._has_headers:
+            self._has_headers = True
+            self._outbox.http2.send_headers(self.id, RESPONSE_HEADERS, False)
+
+    def _end(self, error: StatusError | None) -> None:
+        if error is None or self._has_headers:
+            self._send_trailers(OK_TRAILERS if error is None else trailers_of(error))
+        else:
+            self._outbox.http2.send_headers(self.id, only_trailers_of(error), True)
+            self._ended()
+
+    def _send_trailers(self, trailers: Headers) -> None:
+        self._send_headers()
+        self._outbox.http2.send_trailers(self.id, trailers)
+        self._ended()
+
+    def _ended(self) -> None:
+        self._outbox.has_responded = True
+        self._outbox.flush_soon()
+        if not self.has_all_requests:
+            self._outbox.stop_requests(self.id)

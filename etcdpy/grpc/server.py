@@ -1,0 +1,88 @@
+"""A gRPC server on a port that also serves HTTP/1.1: chooses the protocol of each connection, and stops gracefully."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final, cast
+
+from etcdpy.grpc import connection
+from etcdpy.grpc.call import Route
+from etcdpy.grpc.connection import Connection, Limits, Shared
+
+PREFACE: Final = b"PRI * HTTP/2.0\r\n"
+"""The first line of every HTTP/2 client."""
+
+NOTICE_SECONDS = 0.5
+"""At the stop, a client that doesn't respond to the PING may begin calls for this time."""
+GRACE_SECONDS = 5.0
+"""At the stop, open calls have this time to finish."""
+_POLL_SECONDS: Final = 0.005
+
+
+class Server:
+    """Must be created in the running event loop."""
+
+    def __init__(self, route: Route, limits: Limits, names_from_certificates: bool) -> None:
+        self._shared = Shared(route, limits, names_from_certificates)
+
+    def beside(self, http1: Callable[[], asyncio.BaseProtocol]) -> Callable[[], asyncio.BaseProtocol]:
+        """A protocol factory that leaves all connections without HTTP/2's preface to `http1`. This also holds for TLS:
+        a client that has chosen `h2` by ALPN begins with the preface."""
+        return lambda: _ByPreface(self._shared, http1)
+
+    async def stop(self) -> None:
+        """Sends GOAWAY, waits for the open calls, and closes all connections."""
+        connections = self._shared.connections
+        self._shared.is_stopping = True
+        for each in list(connections):
+            each.announce_stop()
+        await self._finished_within(NOTICE_SECONDS)
+        for each in list(connections):
+            each.refuse_new_calls()
+        await self._finished_within(GRACE_SECONDS)
+        for each in list(connections):
+            each.cancel_calls(only_endless=False)
+        await self._finished_within(NOTICE_SECONDS)
+        for each in list(connections):
+            each.abort()
+
+    async def _finished_within(self, seconds: float) -> None:
+        loop = asyncio.get_running_loop()
+        until = loop.time() + seconds
+        while loop.time() < until and not all(each.is_finished for each in self._shared.connections):  # noqa: ASYNC110
+            await asyncio.sleep(_POLL_SECONDS)
+
+
+class _ByPreface(asyncio.Protocol):
+    """A connection's protocol until its first bytes show which one it needs."""
+
+    def __init__(self, shared: Shared, http1: Callable[[], asyncio.BaseProtocol]) -> None:
+        self._shared = shared
+        self._http1 = http1
+        self._received = b""
+        self._transport: asyncio.Transport
+        self._timer: asyncio.TimerHandle | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)  # uvloop's class is not a subclass of it
+
+    def data_received(self, data: bytes) -> None:
+        received = self._received = self._received + data
+        if len(received) < len(PREFACE) and PREFACE.startswith(received):
+            if self._timer is None:
+                self._timer = asyncio.get_running_loop().call_later(connection.PREFACE_SECONDS, self._transport.abort)
+            return
+        self._cancel_timer()
+        chosen = Connection(self._shared, self._transport) if received.startswith(PREFACE) else self._http1()
+        protocol = cast(asyncio.Protocol, chosen)
+        self._transport.set_protocol(protocol)
+        protocol.connection_made(self._transport)
+        protocol.data_received(received)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._cancel_timer()
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
