@@ -16,7 +16,11 @@ JOBS ?= 4
 SUITE ?= trixie
 FAULT_TESTS := tests/faults tests/security tests/jepsen/faults
 BIN := .venv/bin
+PYTEST := $(BIN)/python -m pytest -rsfE --durations=10
+USUAL_TESTS := -n $(JOBS) --dist loadfile $(addprefix --ignore=,$(FAULT_TESTS) tests/docker tests/programs)
 MEMBERS := infra1 infra2 infra3
+HAS_GO := $(shell command -v go)
+ETCD_PROGRAMS := $(addprefix build/etcd-,3.5.36/etcdctl 3.5.36/etcdutl 3.6.5/etcd 3.6.5/etcdutl)
 COMPILE := $(BIN)/python -m etcdpy.compile
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
@@ -25,12 +29,13 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry test test-compiled test-faults test-docker test-debian install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
+.PHONY: help run registry test test-unit test-programs test-all programs test-compiled test-faults test-docker test-debian install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
 	@echo 'make registry            find containers by name: a cluster, the registrar, DNS and two containers'
 	@echo 'make test                run the tests; JOBS=4'
+	@echo 'make test-unit           run only the tests that start no process'
 	@echo 'make check               check format, style, types and imports, without changing files'
 	@echo 'make fix                 correct format and style where possible'
 	@echo 'make install             install everything into .venv'
@@ -39,10 +44,13 @@ help:
 	@echo 'make lock                update requirements*.txt to the newest versions'
 	@echo
 	@echo 'More tests:'
+	@echo 'make test-programs       test with etcdctl, Kubernetes, Traefik and other real programs'
+	@echo 'make programs            get these programs into build/, with Go and micromamba'
 	@echo 'make test-compiled       run the tests with compiled modules'
 	@echo 'make test-faults         test power cuts, broken disks, wrong clocks and attacks on the ports'
 	@echo 'make test-docker         test with real Docker daemons on simulated hosts (as root)'
 	@echo 'make test-debian         run the tests with compiled modules on another Debian; SUITE=trixie (as root)'
+	@echo 'make test-all            all of the above, the simulator and jepsen: the check before a release (as root)'
 	@echo 'make sim                 simulate clusters with random faults; SEEDS=500 STEPS=5000, or a single SEED=7'
 	@echo 'make sim-mutants         check that the simulation finds known bugs, and write docs/simulation.md; RESUME=1'
 	@echo 'make conformance         send random requests to etcd and etcdpy, and compare; SEEDS=20 REQUESTS=2000'
@@ -79,22 +87,31 @@ registry: .venv/ready pki/issued
 
 # Four processes on two cores, because many tests wait. The tests of a file share their members, and stay together.
 test: .venv/ready-dev
-	$(BIN)/python -m pytest -rsfE -n $(JOBS) --dist loadfile $(addprefix --ignore=,$(FAULT_TESTS) tests/docker)
+	$(PYTEST) $(USUAL_TESTS)
+
+test-unit: .venv/ready-dev
+	$(PYTEST) $(USUAL_TESTS) -m 'not process'
+
+test-programs: .venv/ready-dev programs
+	$(PYTEST) -n 2 --dist loadfile tests/programs
 
 # Only tests that run the code in pytest's own process. The others start members as processes, and these always use
 # compiled modules if there are any.
 test-compiled: .venv/ready-dev compiled
-	$(BIN)/python -m pytest -p tests.compiled -n 2 --dist loadfile tests/raft tests/cluster tests/etcdpy tests/integration \
+	$(PYTEST) -p tests.compiled -n 2 --dist loadfile tests/raft tests/cluster tests/etcdpy tests/integration \
 		tests/fuzz $(addprefix --ignore=tests/etcdpy/,cli client mirror registry testing)
 
 test-faults: .venv/ready-dev
-	$(BIN)/python -m pytest $(FAULT_TESTS)
+	$(PYTEST) $(FAULT_TESTS)
 
 test-docker: .venv/ready-dev
-	$(BIN)/python -m pytest tests/docker
+	$(PYTEST) tests/docker
 
 test-debian:
 	.ci/debian $(SUITE) bash -c '.ci/packages && make test-compiled test'
+
+test-all: check test test-compiled test-programs test-faults test-docker test-debian sim jepsen
+	.ci/debian $(SUITE) bash -c '.ci/packages && make test-faults test-docker'
 
 sim: SEEDS = 500
 sim: .venv/ready-dev
@@ -126,12 +143,28 @@ conformance: .venv/ready-dev
 conformance-v3: .venv/ready-dev etcd-v3
 	$(BIN)/python -m tests.conformance.v3.differential --seeds $(SEEDS) --requests $(REQUESTS)
 
-etcd-v3: $(if $(shell command -v go),build/etcd-3.5.36/etcd)
+etcd-v3: $(if $(HAS_GO),build/etcd-3.5.36/etcd)
 	@test -x build/etcd-3.5.36/etcd || echo 'Go is not installed, so etcd 3.5.36 is not built.'
 
+programs: etcd-v3 $(if $(HAS_GO),$(ETCD_PROGRAMS)) $(if $(shell command -v micromamba),build/conda/bin/traefik)
+	@test -x build/conda/bin/traefik || echo 'micromamba is not installed, so Kubernetes and Traefik are missing.'
+
+# $(call go_build,MODULE) builds the target from one of etcd's Go modules.
+go_build = mkdir -p $(@D) && cd $(@D) && { test -f go.mod || echo 'module reference' >go.mod; } && \
+	go get go.etcd.io/etcd/$(1)/v3@v$* && go build -o $(@F) go.etcd.io/etcd/$(1)/v3
+
 build/etcd-%/etcd:
-	mkdir -p $(@D)
-	cd $(@D) && echo 'module reference' >go.mod && go get go.etcd.io/etcd/server/v3@v$* && go build -o etcd go.etcd.io/etcd/server/v3
+	$(call go_build,server)
+
+build/etcd-%/etcdctl:
+	$(call go_build,etcdctl)
+
+build/etcd-%/etcdutl:
+	$(call go_build,etcdutl)
+
+build/conda/bin/traefik:
+	micromamba create --quiet --yes --prefix $(CURDIR)/build/conda --override-channels --channel conda-forge \
+		kubernetes-server=1.34 kubernetes-client=1.34 prometheus traefik
 
 conformance-record: .venv/ready-dev
 	$(BIN)/python -m tests.conformance.record

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import gc
+import sys
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
@@ -8,13 +9,16 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from etcdpy.testing.process import Process
-from tests.support import forking
+from tests.support import forking, tiers
+
+# etcd3gw imports eventlet if it is installed, and eventlet changes dnspython and `fork` for the whole process.
+sys.modules["eventlet"] = None
 
 # On a busy machine, any example can be slow.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
 
-REAL_STARTS = ("docker", "faults", "jepsen", "security")
+REAL_STARTS = ("docker", "faults", "jepsen", "programs", "security")
 """In these folders and files, each member is a newly started program."""
 
 
@@ -27,6 +31,13 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    for item in items:
+        if tiers.starts_a_process(item):
+            item.add_marker(pytest.mark.process)
 
 
 @pytest.fixture(scope="module", autouse=True)
