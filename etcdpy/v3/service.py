@@ -17,8 +17,6 @@ from etcdpy.quota import Quota
 from etcdpy.v3.auth.tokens import caller_of
 from etcdpy.v3.commands import Alarm, AlarmKind, Caller, Command, LeaseRenew, OnBehalf
 from etcdpy.v3.errors import (
-    EMPTY_USER,
-    LEARNER_REFUSES,
     NO_SPACE,
     NOT_CAPABLE,
     REQUEST_TOO_LARGE,
@@ -26,7 +24,7 @@ from etcdpy.v3.errors import (
     ErrorKind,
     RequestError,
 )
-from etcdpy.v3.gateway.json_codec import Fields
+from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.state_machine import VersionedStateMachine
 from etcdpy.v3.upkeep import TRIMMED_AT_ONCE
 
@@ -74,11 +72,6 @@ class Service:
             self._is_capable = Version.parse(self.cluster.node.cluster_version) >= FIRST_VERSION
         return self._is_capable
 
-    def check_vote(self) -> None:
-        """Raises RequestError on a learner, which answers few requests."""
-        if self.is_learner:
-            raise RequestError(LEARNER_REFUSES)
-
     async def check_version(self) -> None:
         """The first requests wait a moment until `is_capable`. Raises RequestError."""
         while not self.is_capable:
@@ -90,12 +83,6 @@ class Service:
     def identify(self, token: str | None) -> Caller | None:
         """The user with this token. None while authentication is off, and for clients without a token."""
         return caller_of(self.machine.auth, token)
-
-    def require_user(self, token: str | None) -> Caller | None:
-        caller = self.identify(token)
-        if caller is None and self.machine.auth.enabled:
-            raise RequestError(EMPTY_USER)
-        return caller
 
     def propose(self, command: Command, caller: Caller | None, done: Callable[[Any], None]) -> None:
         """Replicates the command. `done` gets its result as soon as this member has applied it, or a RequestError."""

@@ -1,42 +1,43 @@
-"""Combines all parts of the v3 API."""
+"""Puts the parts of the v3 API together."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Final
+from collections.abc import Callable
+from functools import partial
 
 from etcdpy.cluster_service import ClusterService
 from etcdpy.config.config import Config
 from etcdpy.http.app import Route
-from etcdpy.http.stream import Stream
-from etcdpy.login.credentials import Credentials
+from etcdpy.http.fast_lane import Answer
 from etcdpy.login.passwords import Passwords
-from etcdpy.login.rate_limit import RateLimit
-from etcdpy.login.verifier import Verifier
 from etcdpy.process.audit_log import AuditLog
 from etcdpy.quota import Quota
-from etcdpy.v3.gateway import messages
-from etcdpy.v3.gateway.gateway import Gateway, Limits, Method, direct_method, not_implemented
-from etcdpy.v3.gateway.json_codec import Fields
-from etcdpy.v3.gateway.messages import EMPTY, HEADER_ONLY, NAME, ROLE
-from etcdpy.v3.gateway.single_keys import SingleKeys
+from etcdpy.v3.gateway.gateway import Gateway
+from etcdpy.v3.gateway.requests import Limits
+from etcdpy.v3.rpc import methods
+from etcdpy.v3.rpc.access import Access, V2Administrator
 from etcdpy.v3.rpc.audit import Audit
 from etcdpy.v3.rpc.auth import Auth
 from etcdpy.v3.rpc.cluster import Members
+from etcdpy.v3.rpc.dispatch import Dispatch, Handler
+from etcdpy.v3.rpc.election import Elections
 from etcdpy.v3.rpc.kv import Keys
 from etcdpy.v3.rpc.lease import Leases
+from etcdpy.v3.rpc.lock import Locks
+from etcdpy.v3.rpc.logins import Logins
 from etcdpy.v3.rpc.maintenance import Maintenance
-from etcdpy.v3.rpc.watch import WatchStream
+from etcdpy.v3.rpc.methods import Method
+from etcdpy.v3.rpc.metrics import V3Metrics
+from etcdpy.v3.rpc.snapshot import Snapshots, SnapshotSource
+from etcdpy.v3.rpc.streams import Opener, ServerStream
+from etcdpy.v3.rpc.watch import WatchService
 from etcdpy.v3.service import Service
 from etcdpy.v3.state_machine import VersionedStateMachine
 
-OLD_AND_NEW: Final = ("", "kv/")
-"""Three lease methods have two paths, as in etcd: `lease/…` and `kv/lease/…`."""
-
 
 class V3Api:
-    """`routes` are for the client port. Create it in the running event loop."""
+    """`routes` and `prepare` are the JSON gateway, and `dispatch` is for gRPC. `administrator` is for routes outside
+    this API that need its root. Create it in the running event loop."""
 
     def __init__(
         self,
@@ -45,108 +46,110 @@ class V3Api:
         machine: VersionedStateMachine,
         quota: Quota,
         v2_has_users: Callable[[], bool],
-        v2_administrator: Callable[[Credentials], Awaitable[str | None]],
+        v2_administrator: V2Administrator,
         audit_log: AuditLog | None,
+        *,
+        snapshot: SnapshotSource | None = None,
     ) -> None:
-        """`v2_administrator` returns None for clients that may not use this API, if v2 has users and v3 has none."""
         service = Service(cluster, machine, quota)
+        access = Access(service, v2_has_users, v2_administrator)
         self._passwords = Passwords(config.bcrypt_cost)
-        clock = asyncio.get_running_loop().time
-        leases = Leases(service, config.election_timeout_ms)
-
-        def hash_of(name: str) -> str | None:
-            """`name` is a `login_name`."""
-            user = machine.auth.users.get(bytes.fromhex(name).decode())
-            return (user.password_hash or None) if user else None
-
-        def watch(requests: Sequence[Fields], token: str | None, may_use: Callable[[], bool]) -> Stream:
-            progress_seconds = config.experimental_watch_progress_notify_interval
-            return WatchStream(service, requests, token, may_use, config.max_request_bytes, progress_seconds)
-
-        limits = Limits(config.max_request_bytes, config.max_txn_ops)
-        audit = Audit(audit_log, service, v2_administrator) if audit_log else None
-        gateway = Gateway(service, limits, v2_has_users, v2_administrator, watch, leases.keep_alive, audit)
-        auth = Auth(service, self._passwords, Verifier(hash_of, self._passwords, RateLimit(clock)))
-        methods = {
-            **_keys(Keys(service, config.max_txn_ops), SingleKeys(service)),
+        logins = Logins(machine.auth, self._passwords)
+        keys = Keys(service, access, config.max_txn_ops)
+        leases = Leases(service, access, config.election_timeout_ms)
+        locks = Locks(service, keys, leases)
+        elections = Elections(service, access, locks)
+        watches = WatchService(service, access, config.max_request_bytes, config.watch_progress_notify_interval)
+        handlers: dict[Method, Handler] = {
+            methods.COMPACT: keys.compact,
             **_leases(leases),
             **_members(Members(service)),
-            **_maintenance(Maintenance(service)),
-            **_auth(auth),
+            **_maintenance(Maintenance(service, access)),
+            **_auth(Auth(service, access, self._passwords, logins)),
+            **_locks(locks, elections),
         }
-        self.routes: dict[str, Route] = gateway.routes(methods) if config.enable_grpc_gateway else {}
-        self.prepare = gateway.prepare
+        openers: dict[Method, Opener] = {
+            methods.WATCH: watches.open,
+            methods.LEASE_KEEP_ALIVE: leases.keep_alive,
+            methods.OBSERVE: partial(ServerStream, elections.observe),
+            methods.SNAPSHOT: partial(ServerStream, Snapshots(snapshot, access).send),
+        }
+        audit = Audit(audit_log) if audit_log else None
+        self.dispatch = Dispatch(service, access, keys, handlers, openers, audit, config.election_timeout_ms / 1000)
+        self.counters = self.dispatch.counters
+        self.metrics = V3Metrics(self.counters, watches, machine)
+        self.administrator = logins.administrator
+        self._gateway = Gateway(self.dispatch, Limits(config.max_request_bytes, config.max_txn_ops))
+        self.routes: dict[str, Route] = self._gateway.routes() if config.enable_grpc_gateway else {}
+
+    def prepare(self, method: str, path: str) -> Answer | None:
+        """For the fast lane. Returns None if the request needs a task."""
+        return self._gateway.prepare(method, path) if self.routes else None
 
     def close(self) -> None:
+        self.dispatch.stop()
         self._passwords.close()
 
 
-def _keys(keys: Keys, single: SingleKeys) -> dict[str, Method]:
+def _leases(leases: Leases) -> dict[Method, Handler]:
     return {
-        "kv/range": direct_method(
-            messages.RANGE, messages.RANGE_ANSWER, keys.range, single.range, works_on_learners=True
-        ),
-        "kv/put": direct_method(messages.PUT, messages.PUT_ANSWER, keys.put, single.put),
-        "kv/deleterange": direct_method(messages.DELETE_RANGE, messages.DELETE_RANGE_ANSWER, keys.delete_range),
-        "kv/txn": direct_method(messages.TXN, messages.TXN_ANSWER, keys.txn),
-        "kv/compaction": Method(messages.COMPACT, HEADER_ONLY, keys.compact),
+        methods.LEASE_GRANT: leases.grant,
+        methods.LEASE_REVOKE: leases.revoke,
+        methods.LEASE_TIME_TO_LIVE: leases.time_to_live,
+        methods.LEASE_LEASES: leases.leases,
     }
 
 
-def _leases(leases: Leases) -> dict[str, Method]:
-    revoke = Method(messages.LEASE_ID, HEADER_ONLY, leases.revoke)
-    time_to_live = Method(messages.TIME_TO_LIVE, messages.TIME_TO_LIVE_ANSWER, leases.time_to_live)
-    listed = Method(EMPTY, messages.LEASES_ANSWER, leases.leases)
+def _members(members: Members) -> dict[Method, Handler]:
     return {
-        "lease/grant": Method(messages.LEASE_GRANT, messages.LEASE_GRANT_ANSWER, leases.grant),
-        **{f"{prefix}lease/revoke": revoke for prefix in OLD_AND_NEW},
-        **{f"{prefix}lease/timetolive": time_to_live for prefix in OLD_AND_NEW},
-        **{f"{prefix}lease/leases": listed for prefix in OLD_AND_NEW},
+        methods.MEMBER_ADD: members.add,
+        methods.MEMBER_REMOVE: members.remove,
+        methods.MEMBER_UPDATE: members.update,
+        methods.MEMBER_PROMOTE: members.promote,
+        methods.MEMBER_LIST: members.list,
     }
 
 
-def _members(members: Members) -> dict[str, Method]:
+def _maintenance(maintenance: Maintenance) -> dict[Method, Handler]:
     return {
-        "cluster/member/add": Method(messages.MEMBER_ADD, messages.MEMBER_ADD_ANSWER, members.add),
-        "cluster/member/remove": Method(messages.MEMBER_ID, messages.MEMBERS_ANSWER, members.remove),
-        "cluster/member/update": Method(messages.MEMBER_UPDATE, messages.MEMBERS_ANSWER, members.update),
-        "cluster/member/promote": Method(messages.MEMBER_ID, messages.MEMBERS_ANSWER, members.promote),
-        "cluster/member/list": Method(messages.MEMBER_LIST, messages.MEMBERS_ANSWER, members.list, needs_version=False),
+        methods.ALARM: maintenance.alarm,
+        methods.STATUS: maintenance.status,
+        methods.DEFRAGMENT: maintenance.defragment,
+        methods.HASH: maintenance.hash,
+        methods.HASH_KV: maintenance.hash_kv,
+        methods.MOVE_LEADER: maintenance.move_leader,
+        methods.DOWNGRADE: maintenance.downgrade,
     }
 
 
-def _maintenance(maintenance: Maintenance) -> dict[str, Method]:
+def _auth(auth: Auth) -> dict[Method, Handler]:
     return {
-        "maintenance/alarm": Method(messages.ALARM, messages.ALARM_ANSWER, maintenance.alarm),
-        "maintenance/status": Method(
-            EMPTY, messages.STATUS_ANSWER, maintenance.status, works_on_learners=True, needs_version=False
-        ),
-        "maintenance/defragment": Method(EMPTY, HEADER_ONLY, maintenance.defragment),
-        "maintenance/hash": Method(EMPTY, messages.HASH_ANSWER, maintenance.hash),
-        "maintenance/hashkv": Method(messages.HASH_KV, messages.HASH_KV_ANSWER, maintenance.hash_kv),
-        "maintenance/transfer-leadership": Method(messages.MOVE_LEADER, HEADER_ONLY, maintenance.move_leader),
-        "maintenance/snapshot": Method(EMPTY, EMPTY, not_implemented),
-        "maintenance/downgrade": Method(EMPTY, EMPTY, not_implemented),
+        methods.AUTH_ENABLE: auth.enable,
+        methods.AUTH_DISABLE: auth.disable,
+        methods.AUTH_STATUS: auth.status,
+        methods.AUTHENTICATE: auth.authenticate,
+        methods.USER_ADD: auth.add_user,
+        methods.USER_GET: auth.get_user,
+        methods.USER_LIST: auth.list_users,
+        methods.USER_DELETE: auth.delete_user,
+        methods.USER_CHANGE_PASSWORD: auth.change_password,
+        methods.USER_GRANT_ROLE: auth.grant_role,
+        methods.USER_REVOKE_ROLE: auth.revoke_role,
+        methods.ROLE_ADD: auth.add_role,
+        methods.ROLE_GET: auth.get_role,
+        methods.ROLE_LIST: auth.list_roles,
+        methods.ROLE_DELETE: auth.delete_role,
+        methods.ROLE_GRANT_PERMISSION: auth.grant_permission,
+        methods.ROLE_REVOKE_PERMISSION: auth.revoke_permission,
     }
 
 
-def _auth(auth: Auth) -> dict[str, Method]:
+def _locks(locks: Locks, elections: Elections) -> dict[Method, Handler]:
     return {
-        "auth/enable": Method(EMPTY, HEADER_ONLY, auth.enable),
-        "auth/disable": Method(EMPTY, HEADER_ONLY, auth.disable),
-        "auth/status": Method(EMPTY, messages.AUTH_STATUS_ANSWER, auth.status),
-        "auth/authenticate": Method(messages.AUTHENTICATE, messages.AUTHENTICATE_ANSWER, auth.authenticate),
-        "auth/user/add": Method(messages.USER_ADD, HEADER_ONLY, auth.add_user),
-        "auth/user/get": Method(NAME, messages.ROLES_ANSWER, auth.get_user),
-        "auth/user/list": Method(EMPTY, messages.USERS_ANSWER, auth.list_users),
-        "auth/user/delete": Method(NAME, HEADER_ONLY, auth.delete_user),
-        "auth/user/changepw": Method(messages.CHANGE_PASSWORD, HEADER_ONLY, auth.change_password),
-        "auth/user/grant": Method(messages.GRANT_ROLE, HEADER_ONLY, auth.grant_role),
-        "auth/user/revoke": Method(messages.REVOKE_ROLE, HEADER_ONLY, auth.revoke_role),
-        "auth/role/add": Method(NAME, HEADER_ONLY, auth.add_role),
-        "auth/role/get": Method(ROLE, messages.ROLE_ANSWER, auth.get_role),
-        "auth/role/list": Method(EMPTY, messages.ROLES_ANSWER, auth.list_roles),
-        "auth/role/delete": Method(ROLE, HEADER_ONLY, auth.delete_role),
-        "auth/role/grant": Method(messages.GRANT_PERMISSION, HEADER_ONLY, auth.grant_permission),
-        "auth/role/revoke": Method(messages.REVOKE_PERMISSION, HEADER_ONLY, auth.revoke_permission),
+        methods.LOCK: locks.lock,
+        methods.UNLOCK: locks.unlock,
+        methods.CAMPAIGN: elections.campaign,
+        methods.PROCLAIM: elections.proclaim,
+        methods.LEADER: elections.leader,
+        methods.RESIGN: elections.resign,
     }

@@ -1,138 +1,47 @@
-"""Translates between HTTP with JSON and the services of the v3 API (etcd 3.5, etcdserverpb/gw; grpc-gateway 1.16)."""
+"""Translates between HTTP with JSON and `Dispatch` (etcd 3.5, etcdserverpb/gw; grpc-gateway 1.16)."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from functools import partial
-from typing import Any, Final, NamedTuple, TypeAlias
+import asyncio
+from typing import Any, Final
 
-from etcdpy.cluster_service import awaited
-from etcdpy.golang.json_values import JsonError, loads, loads_each
 from etcdpy.http.app import Route
 from etcdpy.http.fast_lane import Answer, NotSimple, Reply
-from etcdpy.http.request import BodyTooLarge, Request
+from etcdpy.http.request import BodyTooLarge, Handler, Request
 from etcdpy.http.responses import Response, http_error
-from etcdpy.http.stream import Client, Stream
-from etcdpy.http.wire import Framing, chunk, last_chunk
+from etcdpy.http.stream import Stream
 from etcdpy.login.credentials import Credentials
-from etcdpy.v3.checks import MAX_NESTED_OPERATIONS
-from etcdpy.v3.errors import (
-    INVALID_ARGUMENT,
-    REQUEST_TOO_LARGE,
-    TOO_MANY_OPERATIONS,
-    TOO_MANY_REQUESTS,
-    UNAUTHENTICATED,
-    UNIMPLEMENTED,
-    UNKNOWN,
-    ErrorKind,
-    RequestError,
-)
-from etcdpy.v3.gateway import messages, responses
-from etcdpy.v3.gateway.json_codec import Fields, Message
-from etcdpy.v3.rpc.audit import Audit
-from etcdpy.v3.service import Service
+from etcdpy.v3.commands import Operation
+from etcdpy.v3.errors import REQUEST_TOO_LARGE, RequestError
+from etcdpy.v3.gateway import responses
+from etcdpy.v3.gateway.json_codec import codec_of
+from etcdpy.v3.gateway.key_values import result_parts, result_text
+from etcdpy.v3.gateway.outbox import ChunkedStream, Outbox
+from etcdpy.v3.gateway.requests import Limits, decode, decode_all
+from etcdpy.v3.gateway.single_keys import simple_put, simple_range
+from etcdpy.v3.rpc import methods
+from etcdpy.v3.rpc.call import Call
+from etcdpy.v3.rpc.dispatch import Dispatch
+from etcdpy.v3.rpc.kv_requests import KEY_METHODS, command_of
+from etcdpy.v3.rpc.methods import METHODS, Method
+from etcdpy.v3.schema.kinds import Fields
 
 PREFIXES: Final = ("/v3/", "/v3beta/")
-JSON_OVERHEAD_BYTES: Final = 512 << 10
-"""The limit of a request counts only its keys and values. Its JSON may be twice as large, plus this."""
-
-OBJECTS: Final = 5
-"""A transaction has at most this many JSON objects for each operation that is allowed."""
-
-FIELDS: Final = 13
-"""The number of fields in the largest message."""
-
-Function: TypeAlias = Callable[[Fields, str | None], Awaitable[Fields]]
-"""Gets the request and the client's token."""
-
-DirectFunction: TypeAlias = Callable[[Fields, str | None, Callable[[Fields | RequestError], None]], None]
-"""The same without a task: calls the last argument once, now or later."""
-
-Shortcut: TypeAlias = Callable[[bytes, Reply], bool]
-"""Gets the body before it is decoded. Returns whether it answers the request."""
-
-
-class Method(NamedTuple):
-    """`works_on_learners` is for the few methods that a member without a vote may answer. `needs_version` is False for
-    those that work during an upgrade from a version without this API."""
-
-    request: Message
-    answer: Message
-    function: Function
-    works_on_learners: bool = False
-    needs_version: bool = True
-    direct: DirectFunction | None = None
-    shortcut: Shortcut | None = None
-
-
-def direct_method(
-    request: Message,
-    answer: Message,
-    function: DirectFunction,
-    shortcut: Shortcut | None = None,
-    *,
-    works_on_learners: bool = False,
-) -> Method:
-    """For frequent requests. The fast lane calls the function directly."""
-
-    async def call(fields: Fields, token: str | None) -> Fields:
-        found: Fields = await awaited(lambda done: function(fields, token, done))
-        return found
-
-    return Method(request, answer, call, works_on_learners, direct=function, shortcut=shortcut)
-
-
-class Limits(NamedTuple):
-    """The limits for one request."""
-
-    request_bytes: int
-    txn_operations: int
-
-    def check(self, body: bytes, kind: ErrorKind) -> None:
-        """Raises RequestError if the body certainly has too many parts. Converting them could take seconds, and
-        counting braces is fast."""
-        objects = OBJECTS * (self.txn_operations + MAX_NESTED_OPERATIONS)
-        if body.count(b"{") > objects or body.count(b",") > FIELDS * objects:
-            raise RequestError(kind)
 
 
 class Gateway:
-    def __init__(
-        self,
-        service: Service,
-        limits: Limits,
-        v2_has_users: Callable[[], bool],
-        v2_administrator: Callable[[Credentials], Awaitable[str | None]],
-        watch: Callable[[Sequence[Fields], str | None, Callable[[], bool]], Stream],
-        keep_alive: Function,
-        audit: Audit | None,
-    ) -> None:
-        """If the v2 API has users and this one has none, only v2's administrators may use this one. So an upgrade gives
-        nobody new access. The last argument of `watch` says whether the client may still use it."""
-        self._service = service
+    def __init__(self, dispatch: Dispatch, limits: Limits) -> None:
+        header = dispatch.header()
+        self._dispatch = dispatch
         self._limits = limits
-        self._v2_has_users = v2_has_users
-        self._v2_administrator = v2_administrator
-        self._watch = watch
-        self._keep_alive = keep_alive
-        self._audit = audit
-        self._responder = responses.Responder()
-        self._direct: dict[str, Answer] = {}
-
-    def routes(self, methods: Mapping[str, Method]) -> dict[str, Route]:
-        """The routes for the paths below `/v3/`."""
-        handlers = {
-            **{path: self._unary(method) for path, method in methods.items()},
-            "watch": self._serve_watch,
-            "lease/keepalive": self._serve_keep_alive,
-            "": _not_found,
-        }
+        self._ids = f'"cluster_id":"{header["cluster_id"]}","member_id":"{header["member_id"]}"'
         self._direct = {
-            f"{prefix}{path}": self._answer_directly(method, method.direct)
-            for prefix in PREFIXES
-            for path, method in methods.items()
-            if method.direct is not None
+            f"{prefix}{one.routes[0]}": self._answer_directly(one) for prefix in PREFIXES for one in KEY_METHODS
         }
+
+    def routes(self) -> dict[str, Route]:
+        handlers: dict[str, Handler] = {route: self._handler(method) for method in METHODS for route in method.routes}
+        handlers[""] = _not_found
         return {
             f"{prefix}{path}": Route((), handler, redirect_status=307)
             for prefix in PREFIXES
@@ -141,163 +50,108 @@ class Gateway:
 
     def prepare(self, method: str, path: str) -> Answer | None:
         """For the fast lane. Returns None if the request needs a task."""
-        return self._direct.get(path) if method == "POST" and self._audit is None else None
+        return self._direct.get(path) if method == "POST" else None
 
-    def _answer_directly(self, method: Method, function: DirectFunction) -> Answer:
+    def _header(self, revision: int) -> str:
+        return f'{{{self._ids},"revision":"{revision}","raft_term":"{self._dispatch.term}"}}'
+
+    # The fast lane
+
+    def _answer_directly(self, method: Method) -> Answer:
         def answer(body: bytes, credentials: Credentials, reply: Reply) -> None:
-            if not self._service.is_capable or self._is_restricted:
-                raise NotSimple
-            # A client with a token may know about users before this member does.
-            if method.shortcut is not None and not credentials.authorization and method.shortcut(body, reply):
-                return
             try:
-                fields = _decoded(method.request, body, self._limits)
-                if not method.works_on_learners:
-                    self._service.check_vote()
-                token = credentials.authorization.decode("utf-8", "surrogateescape") or None
-                function(fields, token, lambda result: self._responder.respond(method.answer, result, reply))
+                command, serializable = self._command(method, body)
             except RequestError as refusal:
-                reply(responses.error(refusal.kind))
+                reply(self._refuse(method, refusal))
+                return
+            if not self._dispatch.has_small_result(command):
+                raise NotSimple  # the fast lane has no backpressure within a response
+            token = credentials.authorization.decode("utf-8", "surrogateescape")
+            call = Call(token, credentials.common_name, credentials.address, False, True)
+            self._dispatch.kv(method, command, serializable, call, lambda result: reply(self._whole(result)))
 
         return answer
 
-    @property
-    def _is_restricted(self) -> bool:
-        return not self._service.machine.auth.enabled and self._v2_has_users()
+    def _command(self, method: Method, body: bytes) -> tuple[Operation, bool]:
+        simple: Operation | None = None
+        if len(body) <= self._limits.request_bytes:
+            simple = (
+                simple_put(body) if method is methods.PUT else simple_range(body) if method is methods.RANGE else None
+            )
+        if simple is not None:
+            return simple, False
+        return command_of(method, decode(codec_of(method.request), body, self._limits))
 
-    def _unary(self, method: Method) -> Callable[[Request], Awaitable[Response]]:
-        async def handle(request: Request) -> Response:
+    def _whole(self, result: Any) -> Response:
+        if isinstance(result, RequestError):
+            return responses.error(result.kind)
+        return responses.whole(result_text(result, self._header(result.revision)))
+
+    def _refuse(self, method: Method, refusal: RequestError) -> Response:
+        self._dispatch.refused(method, refusal.kind.code)
+        return responses.error(refusal.kind)
+
+    # All other requests
+
+    def _handler(self, method: Method) -> Handler:
+        async def handle(request: Request) -> Response | Stream:
             if request.method != "POST":
                 return http_error(405, "Method Not Allowed")
+            call = Call(request.authorization, request.common_name, request.address, False, True)
             try:
-                body = await self._read(request)
-                fields = _decoded(method.request, body, self._limits)
-                if method.needs_version:
-                    await self._service.check_version()
-                if not method.works_on_learners:
-                    self._service.check_vote()
-                await self._admit(request)
-                if method.request is messages.AUTHENTICATE:
-                    fields["address"] = request.address
-                execute = partial(method.function, fields, request.authorization or None)
-                result = await (execute() if self._audit is None else self._audit.call(request, fields, execute))
-                response: Response = await awaited(lambda done: self._responder.respond(method.answer, result, done))
-                return response
+                self._dispatch.refuse_early(method, call)
+                body = await request.read(self._limits.body_bytes)
+            except (BodyTooLarge, RequestError) as error:
+                kind = error.kind if isinstance(error, RequestError) else REQUEST_TOO_LARGE
+                self._dispatch.refused(method, kind.code)
+                return responses.stream_error(kind) if method.streams_responses else responses.error(kind)
+            codec = codec_of(method.request)
+            try:
+                requests = (
+                    decode_all(codec, body, self._limits)
+                    if method.streams_requests
+                    else [decode(codec, body, self._limits)]
+                )
             except RequestError as refusal:
-                return responses.error(refusal.kind)
+                return self._refuse(method, refusal)
+            if method.streams_responses:
+                return await self._stream(method, requests, call)
+            return await self._unary(method, requests[0], call)
 
         return handle
 
-    async def _read(self, request: Request) -> bytes:
-        """The body of a client that may use this API. Raises RequestError."""
-        await self._admit(request)
+    async def _unary(self, method: Method, request: Fields, call: Call) -> Response | Stream:
+        finished: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        cancel = self._dispatch.unary(
+            method, request, call, lambda one: None if finished.done() else finished.set_result(one)
+        )
         try:
-            return await request.read(2 * self._limits.request_bytes + JSON_OVERHEAD_BYTES)
-        except BodyTooLarge:
-            raise RequestError(REQUEST_TOO_LARGE) from None
+            result = await finished
+        finally:
+            if cancel is not None:
+                cancel()
+        if isinstance(result, RequestError):
+            return responses.error(result.kind)
+        if method in KEY_METHODS:
+            return responses.sliced(result_parts(result, self._header(result.revision)))
+        return responses.sliced(codec_of(method.response).slices(result))
 
-    async def _admit(self, request: Request) -> None:
-        """Raises RequestError if the client may not use this API. This can change while a request waits."""
-        if self._is_restricted and await self._v2_administrator(request.credentials) is None:
-            text = "etcdserver: the v2 API has authentication: log in as its user root, with HTTP Basic"
-            raise RequestError(ErrorKind(UNAUTHENTICATED, text))
-
-    # Streams
-
-    async def _serve_watch(self, request: Request) -> Response | Stream:
+    async def _stream(self, method: Method, requests: list[Fields], call: Call) -> Response | Stream:
+        """The first response decides the HTTP status."""
+        outbox = Outbox(codec_of(method.response))
+        session = self._dispatch.open(method, call, outbox)
+        for request in requests:
+            session.receive(request)
+        session.end_of_requests()
         try:
-            requests = await self._stream_requests(request, messages.WATCH)
-        except RequestError as refusal:
-            return responses.stream_error(refusal.kind)
-        if isinstance(requests, Response):
-            return requests
-        is_administrator = self._is_restricted  # otherwise, it would not be admitted
-        may_use = lambda: is_administrator or not self._is_restricted  # noqa: E731
-        return self._watch(requests, request.authorization or None, may_use)
-
-    async def _serve_keep_alive(self, request: Request) -> Response | Stream:
-        """The first answer decides the HTTP status."""
-        try:
-            requests = await self._stream_requests(request, messages.LEASE_ID)
-            if isinstance(requests, Response):
-                return requests
-            first = [await self._keep_alive(one, request.authorization) for one in requests[:1]]
-        except RequestError as refusal:
-            return responses.stream_error(refusal.kind)
-        return _KeepAliveStream(first, requests[1:], lambda fields: self._keep_alive(fields, request.authorization))
-
-    async def _stream_requests(self, request: Request, message: Message) -> list[Fields] | Response:
-        """All messages in the body. If the first one is invalid, the answer is that of a simple request."""
-        if request.method != "POST":
-            return http_error(405, "Method Not Allowed")
-        body = await self._read(request)
-        await self._service.check_version()
-        self._service.check_vote()
-        self._limits.check(body, TOO_MANY_REQUESTS)
-        await self._admit(request)
-        found: list[Fields] = []
-        try:
-            for value in loads_each(body):
-                found.append(message.decode(value))
-        except (JsonError, RecursionError) as error:
-            if not found:
-                return responses.error(ErrorKind(UNKNOWN, str(error)))
-        return found
-
-
-class _KeepAliveStream:
-    headers = responses.STREAM_HEADERS
-
-    def __init__(
-        self, first: Sequence[Fields], requests: Sequence[Fields], keep_alive: Callable[[Fields], Awaitable[Fields]]
-    ) -> None:
-        self._first = first
-        self._requests = requests
-        self._keep_alive = keep_alive
-
-    async def send(self, client: Client, framing: Framing) -> bool:
-        def write(answer: Fields) -> None:
-            client.write(chunk(responses.result_line(messages.KEEP_ALIVE_ANSWER, answer), framing))
-
-        for answer in self._first:
-            write(answer)
-        for request in self._requests:
-            try:
-                write(await self._keep_alive(request))
-            except RequestError:
-                return False
-            await client.drained()
-        client.write(last_chunk(framing))
-        return True
-
-
-async def not_implemented(request: Fields, token: str | None) -> Fields:
-    """For methods that depend on etcd's database."""
-    raise RequestError(ErrorKind(UNIMPLEMENTED, "etcdserver: not supported. `etcdpyctl snapshot save` makes a backup."))
+            has_response = await outbox.has_response()
+        except asyncio.CancelledError:
+            session.close()
+            raise
+        if not has_response and outbox.error is not None:
+            return responses.stream_error(outbox.error.kind)
+        return ChunkedStream(outbox, session)
 
 
 async def _not_found(request: Request) -> Response:
     return http_error(404, "Not Found")
-
-
-def _decoded(message: Message, body: bytes, limits: Limits) -> Fields:
-    """Raises RequestError."""
-    limits.check(body, TOO_MANY_OPERATIONS)
-    try:
-        fields = message.decode(loads(body, only=False)) if body.strip(b" \t\r\n") else {}
-    except JsonError as error:
-        raise RequestError(ErrorKind(INVALID_ARGUMENT, str(error))) from None
-    except RecursionError:
-        raise RequestError(ErrorKind(INVALID_ARGUMENT, "exceeded max depth")) from None
-    if len(body) > limits.request_bytes and _content_bytes(fields) > limits.request_bytes:
-        raise RequestError(REQUEST_TOO_LARGE)
-    return fields
-
-
-def _content_bytes(value: Any) -> int:
-    """The size without names and JSON."""
-    if isinstance(value, (bytes, str)):
-        return len(value)
-    if isinstance(value, dict):
-        return sum(map(_content_bytes, value.values()))
-    return sum(map(_content_bytes, value)) if isinstance(value, list) else 0

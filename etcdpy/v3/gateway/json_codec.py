@@ -9,15 +9,20 @@ from __future__ import annotations
 import binascii
 import re
 import string
-from collections.abc import Mapping, Sequence
-from typing import Any, Final, Protocol, TypeAlias
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final, Protocol
 
 from etcdpy.golang.json_string import quote
 from etcdpy.golang.json_values import JsonError, Number, Object, Parsed, loads, valid_text
 from etcdpy.golang.quote import quote as go_quote
+from etcdpy.v3.schema import kinds, messages
+from etcdpy.v3.schema.kinds import Fields
+from etcdpy.v3.store.record import Record
 
-Fields: TypeAlias = dict[str, Any]
-"""A message: the given fields by their names."""
+ITEMS_AT_ONCE: Final = 1000
+
+LEVELS: Final = 200
+"""The limit for the levels of nested transactions. Valid ones have fewer."""
 
 _BASE64_LETTERS: Final = string.ascii_letters + string.digits + "+/"
 _INTEGER: Final = re.compile(r"-?(0|[1-9][0-9]*)")
@@ -110,15 +115,15 @@ class Enumeration:
 
 class Repeated:
     def __init__(self, kind: Kind) -> None:
-        self._kind = kind
+        self.kind = kind
 
     def decode(self, value: Parsed) -> list[Any]:
         if not isinstance(value, list):
             raise _wrong_type(value, "[]json.RawMessage")
-        return [self._kind.decode(one) for one in value]
+        return [self.kind.decode(one) for one in value]
 
     def encode(self, value: Sequence[Any]) -> str:
-        return f"[{','.join(map(self._kind.encode, value))}]"
+        return f"[{','.join(map(self.kind.encode, value))}]"
 
 
 class Field:
@@ -130,7 +135,7 @@ class Field:
         self.json_name = re.sub("_([a-z])", lambda match: match[1].upper(), name)
         self.prefix = f'"{name}":'
         self.kind = kind
-        self.is_message = isinstance(kind, Message)
+        self.is_message = isinstance(kind, (Message, KeyValue))
 
 
 class Message:
@@ -177,6 +182,34 @@ class Message:
                 parts.append(field.prefix + field.kind.encode(one))
         return f"{{{','.join(parts)}}}"
 
+    def slices(self, value: Mapping[str, Any]) -> Iterator[str]:
+        """The same text in parts, with long lists divided."""
+        separator = ""
+        yield "{"
+        for field in self._fields:
+            one, kind = value.get(field.name), field.kind
+            if one and isinstance(kind, Repeated):
+                for first in range(0, len(one), ITEMS_AT_ONCE):
+                    items = ",".join([kind.kind.encode(item) for item in one[first : first + ITEMS_AT_ONCE]])
+                    yield f",{items}" if first else f"{separator}{field.prefix}[{items}"
+                yield "]"
+            elif one or (one is not None and field.is_message):
+                yield separator + field.prefix + kind.encode(one)
+            else:
+                continue
+            separator = ","
+        yield "}"
+
+
+class KeyValue:
+    """A record of the store. Only responses have them."""
+
+    def decode(self, value: Parsed) -> Any:
+        raise JsonError("a request has no key-value pairs")
+
+    def encode(self, value: Record) -> str:
+        return key_value(value, True)
+
 
 class Nested:
     """A message that can contain itself. Its levels are limited, because compiled functions don't notice when the stack
@@ -206,6 +239,52 @@ ENUM_NUMBER: Final = Integer("protoreflect.EnumNumber", -(1 << 31), (1 << 31) - 
 UINT32: Final = Integer("uint32", 0, (1 << 32) - 1)
 INT64: Final = Integer("int64", -(1 << 63), (1 << 63) - 1)
 UINT64: Final = Integer("uint64", 0, (1 << 64) - 1)
+
+
+_SCALARS: Final[dict[str, Kind]] = {
+    kinds.BYTES: BYTES,
+    kinds.STRING: TEXT,
+    kinds.BOOL: BOOLEAN,
+    kinds.INT64: INT64,
+    kinds.UINT64: UINT64,
+    kinds.UINT32: UINT32,
+}
+_CODECS: Final[dict[kinds.Message, Message]] = {}
+
+
+def codec_of(message: kinds.Message) -> Message:
+    codec = _CODECS.get(message)
+    if codec is None:
+        codec = _CODECS[message] = Message(tuple([field.name for field in message.fields if field.oneof]))
+        for field in message.fields:
+            kind = _kind_of(field.kind)
+            codec.add(field.name, Repeated(kind) if field.is_repeated else kind)
+    return codec
+
+
+def _kind_of(kind: str | kinds.Enum | kinds.Message) -> Kind:
+    if isinstance(kind, str):
+        return _SCALARS[kind]
+    if isinstance(kind, kinds.Enum):
+        return Enumeration(kind.name, *kind.names)
+    if kind is messages.KEY_VALUE:
+        return KeyValue()
+    return Nested(codec_of(kind), LEVELS) if kind is messages.TXN_REQUEST else codec_of(kind)
+
+
+def key_value(record: Record, has_value: bool) -> str:
+    """A deletion has only its key and its revision."""
+    parts = [f'"key":"{base64(record.key)}"']
+    if record.create_revision:
+        parts.append(f'"create_revision":"{record.create_revision}"')
+    parts.append(f'"mod_revision":"{record.mod_revision}"')
+    if record.version:
+        parts.append(f'"version":"{record.version}"')
+    if record.value and has_value:
+        parts.append(f'"value":"{base64(record.value)}"')
+    if record.lease:
+        parts.append(f'"lease":"{record.lease}"')
+    return f"{{{','.join(parts)}}}"
 
 
 def base64(value: bytes) -> str:

@@ -1,46 +1,78 @@
-"""Encodes the store's records, which most answers consist of, without making messages of them first."""
+"""Encodes the store's results and events, which most responses consist of, without making messages of them first.
+
+The texts come in parts, none with many records, so that the caller can divide its work.
+"""
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
 
-from etcdpy.v3.gateway.json_codec import Message, base64
+from etcdpy.v3.gateway.json_codec import key_value
+from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.record import Record
+from etcdpy.v3.store.transaction import DeleteResult, PutResult, TxnResult
+from etcdpy.v3.store.watcher import Event
+
+_NAMES: Final[dict[type, str]] = {
+    RangeResult: "response_range",
+    PutResult: "response_put",
+    DeleteResult: "response_delete_range",
+    TxnResult: "response_txn",
+}
 
 
-class KeyValue(Message):
-    """A record in an answer. A string stands for records that are already encoded."""
-
-    def __init__(self, has_value: bool) -> None:
-        super().__init__()
-        self._has_value = has_value
-
-    def encode(self, value: Any) -> str:
-        return value if isinstance(value, str) else key_value(value, self._has_value)
+def result_text(result: Any, header: str) -> str:
+    """The same as `result_parts`, in one piece. It is faster for the most frequent results."""
+    if isinstance(result, PutResult) and result.previous is None:
+        return f'{{"header":{header}}}'
+    if isinstance(result, RangeResult) and result.count == 1 and result.records:
+        return f'{{"header":{header},"kvs":[{key_value(result.records[0], not result.keys_only)}],"count":"1"}}'
+    return "".join(result_parts(result, header))
 
 
-def key_value(record: Record, has_value: bool) -> str:
-    """A deletion has only its key and its revision."""
-    parts = [f'"key":"{base64(record.key)}"']
-    if record.create_revision:
-        parts.append(f'"create_revision":"{record.create_revision}"')
-    parts.append(f'"mod_revision":"{record.mod_revision}"')
-    if record.version:
-        parts.append(f'"version":"{record.version}"')
-    if record.value and has_value:
-        parts.append(f'"value":"{base64(record.value)}"')
-    if record.lease:
-        parts.append(f'"lease":"{record.lease}"')
-    return f"{{{','.join(parts)}}}"
+def result_parts(result: Any, header: str) -> Iterator[str]:
+    yield f'{{"header":{header}'
+    if isinstance(result, RangeResult):
+        yield from _records("kvs", result.records, not result.keys_only)
+        yield (',"more":true' if result.more else "") + (f',"count":"{result.count}"' if result.count else "")
+    elif isinstance(result, PutResult):
+        yield "" if result.previous is None else f',"prev_kv":{key_value(result.previous, True)}'
+    elif isinstance(result, DeleteResult):
+        yield f',"deleted":"{result.deleted}"' if result.deleted else ""
+        yield from _records("prev_kvs", result.previous, True)
+    else:
+        yield ',"succeeded":true' if result.succeeded else ""
+        yield from _responses(result.responses)
+    yield "}"
 
 
-class RangeAnswer(Message):
-    """The answer to a read, with or without the values."""
+def event_parts(events: Sequence[Event]) -> Iterator[str]:
+    """The elements of the list `events`."""
+    separator = ""
+    for event in events:
+        kind = "" if event.record.version else '"type":"DELETE",'
+        previous = "" if event.previous is None else f',"prev_kv":{key_value(event.previous, True)}'
+        yield f'{separator}{{{kind}"kv":{key_value(event.record, True)}{previous}}}'
+        separator = ","
 
-    def __init__(self, with_values: Message, without_values: Message) -> None:
-        super().__init__()
-        self._with_values = with_values
-        self._without_values = without_values
 
-    def encode(self, value: Any) -> str:
-        return (self._without_values if value["keys_only"] else self._with_values).encode(value)
+def _records(name: str, records: Sequence[Record], has_values: bool) -> Iterator[str]:
+    before = f',"{name}":['
+    for record in records:
+        yield before + key_value(record, has_values)
+        before = ","
+    if records:
+        yield "]"
+
+
+def _responses(results: Sequence[Any]) -> Iterator[str]:
+    """As in etcd, their headers have only the revision, and that of a nested transaction is empty."""
+    before = ',"responses":['
+    for result in results:
+        yield f'{before}{{"{_NAMES[type(result)]}":'
+        yield from result_parts(result, f'{{"revision":"{result.revision}"}}' if result.revision else "{}")
+        yield "}"
+        before = ","
+    if results:
+        yield "]"

@@ -3,70 +3,61 @@
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Callable
+from collections.abc import Iterator
 from http import HTTPStatus
 from typing import Final
 
 from etcdpy.golang import json_values
 from etcdpy.http.responses import JSON_TYPE, Headers, Response
-from etcdpy.v3.errors import TOO_MANY_REQUESTS, ErrorKind, RequestError
-from etcdpy.v3.gateway.json_codec import Fields, Message
-from etcdpy.v3.gateway.key_values import key_value
+from etcdpy.http.stream import Client
+from etcdpy.http.wire import Framing, chunk, last_chunk
+from etcdpy.v3.errors import ErrorKind
 
 STREAM_HEADERS: Final[Headers] = f"{JSON_TYPE}Grpc-Metadata-Content-Type: application/grpc\r\n"
 
-RECORDS_AT_ONCE: Final = 1000
-"""Between two portions of a large answer, other clients are served, and the leader sends its heartbeats."""
-
-MAX_LARGE_ANSWERS: Final = 256
+SLICE_BYTES: Final = 128 << 10
+"""Between two slices of a large response, other clients are served, and the leader sends its heartbeats."""
 
 _STATUS: Final = {1: 408, 3: 400, 4: 504, 5: 404, 6: 409, 7: 403, 8: 429, 9: 400, 11: 400, 12: 501, 14: 503, 16: 401}
 """The HTTP status for each code of gRPC. All others become 500."""
 
 
-class Responder:
-    """Encodes large ranges in portions. They take turns, so only one unfinished answer needs memory."""
-
-    def __init__(self) -> None:
-        self._waiting: deque[tuple[Message, Fields, Callable[[Response], None]]] = deque()
-        self._portions: list[str] = []
-
-    def respond(self, message: Message, answer: Fields | RequestError, reply: Callable[[Response], None]) -> None:
-        """Calls `reply` once, now or later."""
-        if isinstance(answer, RequestError):
-            reply(error(answer.kind))
-        elif len(answer.get("kvs", ())) <= RECORDS_AT_ONCE:
-            reply(_response(message, answer))
-        elif len(self._waiting) >= MAX_LARGE_ANSWERS:
-            reply(error(TOO_MANY_REQUESTS))
-        else:
-            if not self._waiting:
-                asyncio.get_running_loop().call_soon(self._encode_portion)
-            self._waiting.append((message, answer, reply))
-
-    def _encode_portion(self) -> None:
-        """Records never change, so the store may change between two portions."""
-        message, answer, reply = self._waiting[0]
-        first = len(self._portions) * RECORDS_AT_ONCE
-        records = answer["kvs"][first : first + RECORDS_AT_ONCE]
-        if records:
-            self._portions.append(",".join([key_value(record, not answer["keys_only"]) for record in records]))
-        else:
-            reply(_response(message, {**answer, "kvs": self._portions}))
-            self._portions = []
-            self._waiting.popleft()
-        if self._waiting:
-            asyncio.get_running_loop().call_soon(self._encode_portion)
+def whole(text: str) -> Response:
+    return Response(200, STREAM_HEADERS, text.encode("utf-8", "surrogateescape"))
 
 
-def _response(message: Message, answer: Fields) -> Response:
-    return Response(200, STREAM_HEADERS, message.encode(answer).encode("utf-8", "surrogateescape"))
+def sliced(parts: Iterator[str]) -> Response | LargeResponse:
+    first = next_slice(parts)
+    return Response(200, STREAM_HEADERS, first) if len(first) < SLICE_BYTES else LargeResponse(first, parts)
 
 
-def result_line(message: Message, answer: Fields) -> bytes:
-    """One message of a stream."""
-    return f'{{"result":{message.encode(answer)}}}\n'.encode("utf-8", "surrogateescape")
+def next_slice(parts: Iterator[str]) -> bytes:
+    """Only the last one is shorter than `SLICE_BYTES`."""
+    taken, size = [], 0
+    for part in parts:
+        taken.append(part)
+        size += len(part)
+        if size >= SLICE_BYTES:
+            break
+    return "".join(taken).encode("utf-8", "surrogateescape")
+
+
+class LargeResponse:
+    """A slice is encoded when the client has taken the one before. Records never change, so the store may."""
+
+    def __init__(self, first: bytes, rest: Iterator[str]) -> None:
+        self.headers = STREAM_HEADERS
+        self._next = first
+        self._rest = rest
+
+    async def send(self, client: Client, framing: Framing) -> bool:
+        while self._next:
+            client.write(chunk(self._next, framing))
+            await client.drained()
+            await asyncio.sleep(0)
+            self._next = next_slice(self._rest)
+        client.write(last_chunk(framing))
+        return True
 
 
 def error(kind: ErrorKind) -> Response:

@@ -2,76 +2,73 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable, Iterator
-from typing import Final
+from collections.abc import Iterator
+from typing import Any, Final
 
-from etcdpy.http.request import Request
-from etcdpy.login.credentials import Credentials
 from etcdpy.process.audit_log import REFUSED, AuditLog
-from etcdpy.v3.errors import DENIED, EMPTY_USER, INVALID_TOKEN, RESOURCE_EXHAUSTED, UNAVAILABLE, RequestError
-from etcdpy.v3.gateway.json_codec import Fields
-from etcdpy.v3.service import Service
-
-_READS: Final = frozenset(
-    ("range", "timetolive", "leases", "list", "get", "status", "hash", "hashkv", "defragment", "authenticate")
+from etcdpy.v3.commands import DeleteRange, Put, Txn
+from etcdpy.v3.errors import (
+    EMPTY_USER,
+    PERMISSION_DENIED,
+    RESOURCE_EXHAUSTED,
+    UNAUTHENTICATED,
+    UNAVAILABLE,
+    RequestError,
 )
-"""The last parts of the paths that change nothing."""
+from etcdpy.v3.rpc import methods
+from etcdpy.v3.rpc.methods import Method
 
 _SUBJECTS: Final = ("key", "user", "name", "role", "ID", "targetID")
 """The first of these fields in a request names the thing that it changes."""
 
 
 class Audit:
-    def __init__(
-        self, log: AuditLog, service: Service, v2_user: Callable[[Credentials], Awaitable[str | None]]
-    ) -> None:
+    """A `request` is the fields of a message, or a command for keys. The same holds for a `response` and results."""
+
+    def __init__(self, log: AuditLog) -> None:
         self._log = log
-        self._service = service
-        self._v2_user = v2_user
 
-    async def call(self, request: Request, fields: Fields, execute: Callable[[], Awaitable[Fields]]) -> Fields:
-        """Executes the request, and writes a line for each change or refusal."""
-        path = request.path.split("/", 2)[2]
-        if path.rpartition("/")[2] in _READS or (path == "maintenance/alarm" and not fields.get("action")):
-            return await execute()
-        # The client may disconnect, which cancels this call but not the change.
-        return await asyncio.shield(self._change(path, request, fields, execute))
+    def changed(self, method: Method, request: Any, response: Any, user: str, address: str) -> None:
+        if isinstance(request, dict):
+            revision = response.get("header", {}).get("revision", 0)
+            subject = _subject(request) or _subject(response.get("member", response))
+            self._log.add(user, address, _action(method), subject, revision)
+        else:
+            for inner, write in _writes(request, response):
+                self._log.add(user, address, _action(inner), _subject(write), response.revision)
 
-    async def _change(
-        self, path: str, request: Request, fields: Fields, execute: Callable[[], Awaitable[Fields]]
-    ) -> Fields:
-        user = ""
-        try:
-            caller = self._service.identify(request.authorization or None)  # first: the change may end the token
-            user = caller.user if caller else (await self._v2_user(request.credentials) or "")
-            answer = await execute()
-        except RequestError as refusal:
-            if refusal.kind in (DENIED, EMPTY_USER, INVALID_TOKEN):
-                self._log.add(user, request.address, REFUSED, _subject(fields), 0)
-            elif refusal.kind.code in (UNAVAILABLE, RESOURCE_EXHAUSTED):  # a timeout, or the answer is too large
-                self._log.add(user, request.address, f"v3/{path}", _subject(fields), 0)
-            raise
-        revision = answer.get("header", {}).get("revision", 0)
-        for action, subject in _changes(path, fields, answer):
-            self._log.add(user, request.address, f"v3/{action}", subject, revision)
-        return answer
+    def failed(self, method: Method, request: Any, error: RequestError, user: str, address: str) -> None:
+        """There is a line for a refusal, and for a change that may have happened."""
+        if error.kind == EMPTY_USER or error.kind.code in (PERMISSION_DENIED, UNAUTHENTICATED):
+            self._log.add(user, address, REFUSED, _subject(request), 0)
+        elif error.kind.code in (UNAVAILABLE, RESOURCE_EXHAUSTED):
+            self._log.add(user, address, _action(method), _subject(request), 0)
 
 
-def _changes(path: str, request: Fields, answer: Fields) -> Iterator[tuple[str, str]]:
-    """The action and the subject of each change. For a transaction, these are the writes that it has executed."""
-    if path != "kv/txn":
-        yield path, _subject(request) or _subject(answer.get("member", answer))
-        return
-    executed = request.get("success" if answer["succeeded"] else "failure", ())
-    for operation, result in zip(executed, answer["responses"], strict=True):
-        for name, inner_path in (("put", "kv/put"), ("delete_range", "kv/deleterange"), ("txn", "kv/txn")):
-            if f"request_{name}" in operation:
-                yield from _changes(inner_path, operation[f"request_{name}"], result[f"response_{name}"])
+def _action(method: Method) -> str:
+    return f"v3/{method.routes[0]}"
 
 
-def _subject(message: Fields) -> str:
-    found = next((message[name] for name in _SUBJECTS if message.get(name)), "")
-    if not isinstance(found, bytes):
-        return str(found)
-    return b"..".join(filter(None, (found, message.get("range_end")))).decode("utf-8", "backslashreplace")
+def _writes(command: Any, result: Any) -> Iterator[tuple[Method, Put | DeleteRange]]:
+    """The writes that a command has executed."""
+    if isinstance(command, Put):
+        yield methods.PUT, command
+    elif isinstance(command, DeleteRange):
+        yield methods.DELETE_RANGE, command
+    elif isinstance(command, Txn):
+        executed = command.success if result.succeeded else command.failure
+        for operation, its_result in zip(executed, result.responses, strict=True):
+            yield from _writes(operation, its_result)
+
+
+def _subject(request: Any) -> str:
+    if isinstance(request, dict):
+        message = request.get("leader", request)
+        found, end = next((message[name] for name in _SUBJECTS if message.get(name)), ""), message.get("range_end")
+    else:
+        found, end = getattr(request, "key", ""), getattr(request, "end", b"")
+    return (
+        b"..".join(filter(None, (found, end))).decode("utf-8", "backslashreplace")
+        if isinstance(found, bytes)
+        else str(found)
+    )

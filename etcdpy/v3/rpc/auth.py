@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import base64
 import binascii
 import secrets
 from typing import Final
 
 from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import BadPassword, Busy, Passwords
-from etcdpy.login.verifier import Verifier
 from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.auth.tokens import make_token
 from etcdpy.v3.commands import (
@@ -36,23 +36,21 @@ from etcdpy.v3.errors import (
     ErrorKind,
     RequestError,
 )
-from etcdpy.v3.gateway.json_codec import Fields, base64
+from etcdpy.v3.rpc.access import ONLY_V2_ROOT, Access
+from etcdpy.v3.rpc.call import Call
+from etcdpy.v3.rpc.logins import Logins
+from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 
 SECRET_BYTES: Final = 32
 
 
-def login_name(name: str) -> str:
-    """For the verifier, which knows HTTP's Basic authentication: there, a name can't contain a colon."""
-    return name.encode().hex()
-
-
 class Auth:
-    def __init__(self, service: Service, passwords: Passwords, verifier: Verifier) -> None:
-        """`verifier` knows the password hashes of this API's users."""
+    def __init__(self, service: Service, access: Access, passwords: Passwords, logins: Logins) -> None:
         self._service = service
+        self._access = access
         self._passwords = passwords
-        self._verifier = verifier
+        self._logins = logins
 
     @property
     def _state(self) -> AuthState:
@@ -60,26 +58,30 @@ class Auth:
 
     # Logins
 
-    async def authenticate(self, request: Fields, token: str | None) -> Fields:
-        await self._service.confirm()
+    async def authenticate(self, request: Fields, call: Call) -> Fields:
+        name, password = request.get("name", ""), request.get("password", "")
+        if self._access.is_restricted and not call.is_gateway:
+            return {"header": self._service.header(), "token": await self._token_of_v2_root(name, password, call)}
         if not self._state.enabled:
             raise RequestError(AUTH_NOT_ENABLED)
-        name = request.get("name", "")
-        login = f"{login_name(name)}:{request.get('password', '')}".encode()
-        credentials = Credentials(b"Basic " + base64(login).encode(), address=request.get("address", ""))
-        if await self._verifier.user_of(credentials) != login_name(name) or name not in self._state.users:
+        if not await self._logins.is_right(name, password.encode(), call.address):
             raise RequestError(AUTH_FAILED)
         return {"header": self._service.header(), "token": make_token(self._state, name)}
 
-    async def enable(self, request: Fields, token: str | None) -> Fields:
-        return await self._change(AuthEnable(secrets.token_bytes(SECRET_BYTES)), token)
+    async def _token_of_v2_root(self, name: str, password: str, call: Call) -> str:
+        """gRPC clients can't send HTTP Basic, but they send their token back. So the token is that header."""
+        header = b"Basic " + base64.b64encode(f"{name}:{password}".encode())
+        if not await self._access.v2_administrator(Credentials(header, address=call.address)):
+            raise RequestError(ErrorKind(AUTH_FAILED.code, ONLY_V2_ROOT.message))
+        return header.decode()
 
-    async def disable(self, request: Fields, token: str | None) -> Fields:
-        return await self._change(AuthDisable(), token)
+    async def enable(self, request: Fields, call: Call) -> Fields:
+        return await self._change(AuthEnable(secrets.token_bytes(SECRET_BYTES)), call)
 
-    async def status(self, request: Fields, token: str | None) -> Fields:
-        await self._service.confirm()
-        self._state.check_administrator(self._service.identify(token))
+    async def disable(self, request: Fields, call: Call) -> Fields:
+        return await self._change(AuthDisable(), call)
+
+    async def status(self, request: Fields, call: Call) -> Fields:
         return {
             "header": self._service.header(),
             "enabled": self._state.enabled,
@@ -88,53 +90,49 @@ class Auth:
 
     # Users
 
-    async def add_user(self, request: Fields, token: str | None) -> Fields:
+    async def add_user(self, request: Fields, call: Call) -> Fields:
         has_password = not request.get("options", {}).get("no_password")
         password_hash = await self._hash(request.get("password", "")) if has_password else ""
-        return await self._change(UserAdd(request.get("name", ""), password_hash), token)
+        return await self._change(UserAdd(request.get("name", ""), password_hash), call)
 
-    async def get_user(self, request: Fields, token: str | None) -> Fields:
+    async def get_user(self, request: Fields, call: Call) -> Fields:
         """Users may see themselves. As in etcd, a client without a token counts as the user \"\"."""
-        await self._service.confirm()
-        name, caller = request.get("name", ""), self._service.identify(token)
+        name, caller = request.get("name", ""), self._access.caller(call)
         if name != (caller.user if caller else ""):
             self._state.check_administrator(caller)
         if name not in self._state.users:
             raise RequestError(USER_NOT_FOUND)
         return {"header": self._service.header(), "roles": self._state.users[name].roles}
 
-    async def list_users(self, request: Fields, token: str | None) -> Fields:
-        await self._service.confirm()
-        self._state.check_administrator(self._service.identify(token))
+    async def list_users(self, request: Fields, call: Call) -> Fields:
         return {"header": self._service.header(), "users": sorted(self._state.users)}
 
-    async def delete_user(self, request: Fields, token: str | None) -> Fields:
-        return await self._change(UserDelete(request.get("name", "")), token)
+    async def delete_user(self, request: Fields, call: Call) -> Fields:
+        return await self._change(UserDelete(request.get("name", "")), call)
 
-    async def change_password(self, request: Fields, token: str | None) -> Fields:
+    async def change_password(self, request: Fields, call: Call) -> Fields:
         """Also accepts a bcrypt hash, in base64."""
         password, hashed = request.get("password", ""), request.get("hashedPassword", "")
         try:
             password_hash = await self._hash(password) if password else binascii.a2b_base64(hashed).decode("ascii")
         except ValueError:
             raise RequestError(AUTH_FAILED) from None
-        return await self._change(UserChangePassword(request.get("name", ""), password_hash), token)
+        return await self._change(UserChangePassword(request.get("name", ""), password_hash), call)
 
-    async def grant_role(self, request: Fields, token: str | None) -> Fields:
-        return await self._change(UserGrantRole(request.get("user", ""), request.get("role", "")), token)
+    async def grant_role(self, request: Fields, call: Call) -> Fields:
+        return await self._change(UserGrantRole(request.get("user", ""), request.get("role", "")), call)
 
-    async def revoke_role(self, request: Fields, token: str | None) -> Fields:
-        return await self._change(UserRevokeRole(request.get("name", ""), request.get("role", "")), token)
+    async def revoke_role(self, request: Fields, call: Call) -> Fields:
+        return await self._change(UserRevokeRole(request.get("name", ""), request.get("role", "")), call)
 
     # Roles
 
-    async def add_role(self, request: Fields, token: str | None) -> Fields:
-        return await self._change(RoleAdd(request.get("name", "")), token)
+    async def add_role(self, request: Fields, call: Call) -> Fields:
+        return await self._change(RoleAdd(request.get("name", "")), call)
 
-    async def get_role(self, request: Fields, token: str | None) -> Fields:
+    async def get_role(self, request: Fields, call: Call) -> Fields:
         """Users may see their own roles."""
-        await self._service.confirm()
-        name, caller = request.get("role", ""), self._service.identify(token)
+        name, caller = request.get("role", ""), self._access.caller(call)
         user = self._state.users.get(caller.user) if caller is not None else None
         if user is None or name not in user.roles:
             self._state.check_administrator(caller)
@@ -143,28 +141,25 @@ class Auth:
         permissions = [{"permType": one.kind, "key": one.key, "range_end": one.end} for one in self._state.roles[name]]
         return {"header": self._service.header(), "perm": permissions}
 
-    async def list_roles(self, request: Fields, token: str | None) -> Fields:
-        await self._service.confirm()
-        self._state.check_administrator(self._service.identify(token))
+    async def list_roles(self, request: Fields, call: Call) -> Fields:
         return {"header": self._service.header(), "roles": sorted(self._state.roles)}
 
-    async def delete_role(self, request: Fields, token: str | None) -> Fields:
-        return await self._change(RoleDelete(request.get("role", "")), token)
+    async def delete_role(self, request: Fields, call: Call) -> Fields:
+        return await self._change(RoleDelete(request.get("role", "")), call)
 
-    async def grant_permission(self, request: Fields, token: str | None) -> Fields:
+    async def grant_permission(self, request: Fields, call: Call) -> Fields:
         permission = request.get("perm")
         if permission is None:
-            self._state.check_administrator(self._service.identify(token))
             raise RequestError(PERMISSION_NOT_GIVEN)
         kind, key, end = permission.get("permType", 0), permission.get("key", b""), permission.get("range_end", b"")
-        return await self._change(RoleGrantPermission(request.get("name", ""), kind, key, end), token)
+        return await self._change(RoleGrantPermission(request.get("name", ""), kind, key, end), call)
 
-    async def revoke_permission(self, request: Fields, token: str | None) -> Fields:
+    async def revoke_permission(self, request: Fields, call: Call) -> Fields:
         key, end = request.get("key", b""), request.get("range_end", b"")
-        return await self._change(RoleRevokePermission(request.get("role", ""), key, end), token)
+        return await self._change(RoleRevokePermission(request.get("role", ""), key, end), call)
 
-    async def _change(self, command: AuthChange, token: str | None) -> Fields:
-        await self._service.write(command, self._service.identify(token))
+    async def _change(self, command: AuthChange, call: Call) -> Fields:
+        await self._service.write(command, self._access.caller(call))
         return {"header": self._service.header()}
 
     async def _hash(self, password: str) -> str:

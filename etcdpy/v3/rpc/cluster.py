@@ -26,7 +26,8 @@ from etcdpy.v3.errors import (
     ErrorKind,
     RequestError,
 )
-from etcdpy.v3.gateway.json_codec import Fields
+from etcdpy.v3.rpc.call import Call
+from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service, as_request_error
 
 _REFUSALS: Final[dict[type[MembershipError], ErrorKind]] = {
@@ -38,15 +39,12 @@ _REFUSALS: Final[dict[type[MembershipError], ErrorKind]] = {
 
 
 class Members:
-    """Only administrators may change the members, and with authentication, only users may see them."""
-
     def __init__(self, service: Service) -> None:
         self._service = service
 
-    async def add(self, request: Fields, token: str | None) -> Fields:
+    async def add(self, request: Fields, call: Call) -> Fields:
         """With `isLearner`, the new member votes only after `promote`."""
         cluster, urls, stays_learner = self._service.cluster, _urls(request), request.get("isLearner", False)
-        self._check_administrator(token)
         if any(url in member.peer_urls for member in cluster.members for url in urls):
             raise RequestError(PEER_URL_EXISTS)
         if stays_learner and any(member.stays_learner for member in cluster.members):
@@ -54,18 +52,15 @@ class Members:
         added = await self._changed(cluster.add_member(urls, stays_learner=stays_learner))
         return {**self._answer(), "member": _fields(added)}
 
-    async def remove(self, request: Fields, token: str | None) -> Fields:
-        self._check_administrator(token)
+    async def remove(self, request: Fields, call: Call) -> Fields:
         await self._changed(self._service.cluster.remove_member(request.get("ID", 0)))
         return self._answer()
 
-    async def update(self, request: Fields, token: str | None) -> Fields:
-        self._check_administrator(token)
+    async def update(self, request: Fields, call: Call) -> Fields:
         await self._changed(self._service.cluster.update_member(request.get("ID", 0), _urls(request)))
         return self._answer()
 
-    async def promote(self, request: Fields, token: str | None) -> Fields:
-        self._check_administrator(token)
+    async def promote(self, request: Fields, call: Call) -> Fields:
         member = self._service.cluster.node.membership.get(request.get("ID", 0))
         if member is None:
             raise RequestError(MEMBER_NOT_FOUND)
@@ -76,14 +71,8 @@ class Members:
         await self._changed(self._service.cluster.promote_member(member))
         return self._answer()
 
-    async def list(self, request: Fields, token: str | None) -> Fields:
-        if request.get("linearizable"):
-            await self._service.confirm()
-        self._service.require_user(token)
+    async def list(self, request: Fields, call: Call) -> Fields:
         return self._answer()
-
-    def _check_administrator(self, token: str | None) -> None:
-        self._service.machine.auth.check_administrator(self._service.identify(token))
 
     def _answer(self) -> Fields:
         members = self._service.cluster.node.membership.members

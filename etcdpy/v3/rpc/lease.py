@@ -2,57 +2,78 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 import secrets
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 from etcdpy.cluster_service import awaited
 from etcdpy.v3.checks import check
 from etcdpy.v3.commands import LeaseGrant, LeaseRevoke, PermissionKind
-from etcdpy.v3.gateway.json_codec import Fields
+from etcdpy.v3.errors import RequestError
+from etcdpy.v3.rpc.access import Access
+from etcdpy.v3.rpc.call import Call, Session, Sink
+from etcdpy.v3.rpc.methods import Who
+from etcdpy.v3.rpc.streams import run_for
+from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 
 _ELECTION_TIMEOUTS: Final = 1.5
 """The shortest TTL. With a shorter one, leases would end at each change of the leader."""
 
+MAX_WAITING_RENEWALS: Final = 1000
+"""A stream with more must wait."""
+
 
 class Leases:
-    def __init__(self, service: Service, election_timeout_ms: int) -> None:
+    def __init__(self, service: Service, access: Access, election_timeout_ms: int) -> None:
         self._service = service
+        self._access = access
         self._shortest_ttl = math.ceil(_ELECTION_TIMEOUTS * election_timeout_ms / 1000)
 
-    async def grant(self, request: Fields, token: str | None) -> Fields:
+    async def grant(self, request: Fields, call: Call) -> Fields:
         id, ttl = request.get("ID", 0), request.get("TTL", 0)
         while not id:
             id = secrets.randbits(63)
         if not self._service.quota.has_space():
             await awaited(self._service.refuse_without_space)
-        caller = self._service.require_user(token)
         grant = LeaseGrant(id, max(ttl, self._shortest_ttl))
         check(grant)
-        lease = await self._service.write(grant, caller)
+        lease = await self._service.write(grant, self._access.caller(call))
         return {"header": self._service.header(), "ID": lease.id, "TTL": lease.ttl}
 
-    async def revoke(self, request: Fields, token: str | None) -> Fields:
-        caller = self._service.require_user(token)
-        await self._service.write(LeaseRevoke(request.get("ID", 0)), caller)
+    async def revoke(self, request: Fields, call: Call) -> Fields:
+        await self._service.write(LeaseRevoke(request.get("ID", 0)), self._access.caller(call))
         return {"header": self._service.header()}
 
-    async def keep_alive(self, request: Fields, token: str | None) -> Fields:
-        """An unknown lease gets the TTL 0. As in etcd, the revision is that before the renewal."""
-        id, header = request.get("ID", 0), self._service.header()
-        if self._service.machine.auth.enabled:
-            await self._service.confirm()
-        self._check_keys(id, token, PermissionKind.WRITE)
-        return {"header": header, "ID": id, "TTL": await self._service.renew_lease(id)}
+    def keep_alive(self, call: Call, sink: Sink) -> Session:
+        return _KeepAliveSession(lambda ids: self._renew(ids, call, sink), sink)
 
-    async def time_to_live(self, request: Fields, token: str | None) -> Fields:
+    async def _renew(self, ids: list[int], call: Call, sink: Sink) -> None:
+        """An unknown lease gets the TTL 0. As in etcd, the revision is that before the renewal. The log has renewals
+        without their users, so these are checked here, after a ReadIndex."""
+        await self._service.confirm()
+        call = await self._access.verified(call)
+        header, allowed, refusal = self._service.header(), [], None
+        try:
+            self._access.authorize(Who.USERS, call)
+            for id in ids:
+                self._check_keys(id, call, PermissionKind.WRITE)
+                allowed.append(id)
+        except RequestError as error:
+            refusal = error
+        ttls = await asyncio.gather(*map(self._service.renew_lease, allowed))
+        for id, ttl in zip(allowed, ttls, strict=True):
+            sink.send({"header": header, "ID": id, "TTL": ttl})
+        if refusal is not None:
+            raise refusal
+
+    async def time_to_live(self, request: Fields, call: Call) -> Fields:
         """An unknown lease gets the TTL -1."""
         id, with_keys = request.get("ID", 0), request.get("keys", False)
-        await self._service.confirm()
-        self._service.require_user(token)
         if with_keys:
-            self._check_keys(id, token, PermissionKind.READ)
+            self._check_keys(id, call, PermissionKind.READ)
         lease = self._service.machine.store.keys.leases.get(id)
         if lease is None:
             return {"header": self._service.header(), "ID": id, "TTL": -1}
@@ -66,20 +87,57 @@ class Leases:
             "keys": sorted(lease.keys) if with_keys else (),
         }
 
-    async def leases(self, request: Fields, token: str | None) -> Fields:
-        await self._service.confirm()
-        self._service.require_user(token)
+    async def leases(self, request: Fields, call: Call) -> Fields:
         leases = self._service.machine.store.keys.leases
         for lease in leases:
-            self._check_keys(lease.id, token, PermissionKind.READ)
+            self._check_keys(lease.id, call, PermissionKind.READ)
         return {"header": self._service.header(), "leases": [{"ID": id} for id in leases.by_deadline()]}
 
-    def _check_keys(self, id: int, token: str | None, kind: int) -> None:
+    def _check_keys(self, id: int, call: Call, kind: int) -> None:
         """Raises RequestError unless the client may use all keys of the lease."""
         auth = self._service.machine.auth
-        caller = self._service.require_user(token)
+        caller = self._access.caller(call)
         lease = self._service.machine.store.keys.leases.get(id)
         if caller is None or lease is None or auth.is_administrator(caller.user):
             return
         for key in sorted(lease.keys):
             auth.check(caller, key, b"", kind)
+
+
+class _KeepAliveSession:
+    """Renews all leases that were asked for during the last renewal together."""
+
+    def __init__(self, renew: Callable[[list[int]], Awaitable[None]], sink: Sink) -> None:
+        self._renew = renew
+        self._sink = sink
+        self._ids: list[int] = []
+        self._has_all_requests = False
+        self._task: asyncio.Task[None] | None = None
+
+    def receive(self, request: Fields) -> None:
+        self._ids.append(request.get("ID", 0))
+        if len(self._ids) >= MAX_WAITING_RENEWALS:
+            self._sink.pause_requests()
+        self._work()
+
+    def end_of_requests(self) -> None:
+        self._has_all_requests = True
+        self._work()
+
+    def close(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+
+    def _work(self) -> None:
+        if self._task is None:
+            self._task = run_for(self._sink, self._renew_all())
+
+    async def _renew_all(self) -> None:
+        while self._ids:
+            ids, self._ids = self._ids, []
+            self._sink.resume_requests()
+            await self._renew(ids)
+            await self._sink.drained()
+        self._task = None
+        if self._has_all_requests:
+            self._sink.finish(None)

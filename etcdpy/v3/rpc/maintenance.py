@@ -2,84 +2,97 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from cluster.errors import ClusterError
 from etcdpy.etcd_version import ETCD_VERSION
 from etcdpy.v3.commands import Alarm
-from etcdpy.v3.errors import BAD_TRANSFEREE, INVALID_ARGUMENT, NO_LEADER, NOT_LEADER, UNKNOWN, ErrorKind, RequestError
-from etcdpy.v3.gateway.json_codec import Fields
+from etcdpy.v3.errors import (
+    BAD_TRANSFEREE,
+    FAILED_PRECONDITION,
+    INVALID_ARGUMENT,
+    NO_LEADER,
+    NOT_LEADER,
+    ErrorKind,
+    RequestError,
+)
+from etcdpy.v3.rpc.access import Access
+from etcdpy.v3.rpc.call import Call
+from etcdpy.v3.rpc.methods import Who
+from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service, as_request_error, in_portions
 from etcdpy.v3.state_machine import alarm_name
 
 GET: Final = 0
 ACTIVATE: Final = 1
 DEACTIVATE: Final = 2
+CANCEL_DOWNGRADE: Final = 2
 HASHED_AT_ONCE: Final = 2000
 """The number of keys in a portion. Between two portions, other clients are served."""
 
+EMPTY_BYTES: Final = 20_480
+"""The size of etcd's empty database. Clients divide by the sizes, and take 0 for an error."""
+
+WRONG_DOWNGRADE_FORMAT: Final = ErrorKind(INVALID_ARGUMENT, "etcdserver: wrong downgrade target version format")
+INVALID_DOWNGRADE_TARGET: Final = ErrorKind(INVALID_ARGUMENT, "etcdserver: invalid downgrade target version")
+NO_DOWNGRADE: Final = ErrorKind(FAILED_PRECONDITION, "etcdserver: no inflight downgrade job")
+
 
 class Maintenance:
-    """With authentication, most of these methods are only for administrators."""
-
-    def __init__(self, service: Service) -> None:
+    def __init__(self, service: Service, access: Access) -> None:
         self._service = service
+        self._access = access
 
-    async def alarm(self, request: Fields, token: str | None) -> Fields:
+    async def alarm(self, request: Fields, call: Call) -> Fields:
         action, member, kind = request.get("action", GET), request.get("memberID", 0), request.get("alarm", 0)
         machine = self._service.machine
         if action not in (GET, ACTIVATE, DEACTIVATE):
             raise RequestError(ErrorKind(INVALID_ARGUMENT, f"etcdserver: unknown alarm action {action}"))
         if action == GET:
-            self._service.require_user(token)
-            await self._service.confirm()
             alarms = sorted(one for one in machine.alarms if not kind or one[1] == kind)
         else:
-            self._check_administrator(token)
+            self._access.authorize(Who.ROOT, call)
             alarms = await self._service.write(Alarm(action == ACTIVATE, member, kind))
         listed = [{"memberID": one[0], "alarm": one[1]} for one in alarms]
         return {"header": self._service.header(), "alarms": listed}
 
-    async def status(self, request: Fields, token: str | None) -> Fields:
+    async def status(self, request: Fields, call: Call) -> Fields:
         """Also answered by a member without a leader."""
-        self._service.require_user(token)
         node, machine = self._service.cluster.node, self._service.machine
-        status, keys = node.status, machine.store.keys
+        status, keys, used = node.status, machine.store.keys, self._service.quota.used_bytes()
         errors = [] if status.lead else [NO_LEADER.message]
         errors += [f"memberID:{member} alarm:{alarm_name(kind)} " for member, kind in sorted(machine.alarms)]
         return {
             "header": self._service.header(),
             "version": ETCD_VERSION,
-            "dbSize": self._service.quota.used_bytes(),
+            "dbSize": max(used, EMPTY_BYTES),
             "leader": status.lead,
             "raftIndex": status.raft_index,
             "raftTerm": node.term,
             "raftAppliedIndex": status.applied_index,
             "errors": errors,
-            "dbSizeInUse": self._service.quota.used_bytes() - keys.bytes + keys.living_bytes,
+            "dbSizeInUse": max(used - keys.bytes + keys.living_bytes, EMPTY_BYTES),
             "isLearner": self._service.is_learner,
         }
 
-    async def defragment(self, request: Fields, token: str | None) -> Fields:
+    async def defragment(self, request: Fields, call: Call) -> Fields:
         """There is nothing to do: the store is in memory."""
-        self._check_maintainer(token)
         return {}
 
-    async def hash(self, request: Fields, token: str | None) -> Fields:
-        answer = await self.hash_kv({}, token)
+    async def hash(self, request: Fields, call: Call) -> Fields:
+        answer = await self.hash_kv({}, call)
         return {"header": answer["header"], "hash": answer["hash"]}
 
-    async def hash_kv(self, request: Fields, token: str | None) -> Fields:
+    async def hash_kv(self, request: Fields, call: Call) -> Fields:
         """The hash is the same on all members. It differs from that of etcd."""
-        self._check_maintainer(token)
         header = self._service.header()
         state = self._service.machine.store.hash(request.get("revision", 0))
         await in_portions(lambda: state.step(HASHED_AT_ONCE))
         return {"header": header, "hash": state.value, "compact_revision": state.compacted}
 
-    async def move_leader(self, request: Fields, token: str | None) -> Fields:
+    async def move_leader(self, request: Fields, call: Call) -> Fields:
         """Returns when the other member leads."""
-        self._check_administrator(token)
         node, target = self._service.cluster.node, request.get("targetID", 0)
         if not self._service.cluster.is_leader:
             raise RequestError(NOT_LEADER)
@@ -92,12 +105,9 @@ class Maintenance:
                 raise as_request_error(failure) from None
         return {}
 
-    def _check_administrator(self, token: str | None) -> None:
-        self._service.machine.auth.check_administrator(self._service.identify(token))
-
-    def _check_maintainer(self, token: str | None) -> None:
-        """The same check, for the methods in which etcd answers with its internal error."""
-        try:
-            self._check_administrator(token)
-        except RequestError as refusal:
-            raise RequestError(ErrorKind(UNKNOWN, str(refusal).replace("etcdserver:", "auth:"))) from None
+    async def downgrade(self, request: Fields, call: Call) -> Fields:
+        """The data has no format of an older etcd, so no version is a valid target."""
+        if request.get("action", 0) == CANCEL_DOWNGRADE:
+            raise RequestError(NO_DOWNGRADE)
+        is_version = re.fullmatch(r"\d+\.\d+(\.\d+([-+].+)?)?", request.get("version", ""))
+        raise RequestError(INVALID_DOWNGRADE_TARGET if is_version else WRONG_DOWNGRADE_FORMAT)

@@ -1,1 +1,0 @@
-"""The v3 API as JSON over HTTP."""

@@ -1,0 +1,80 @@
+"""What a transport and the services know of each other: a call, and the two ends of a stream."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from typing import Any, Protocol
+
+from etcdpy.v3.errors import RequestError
+from etcdpy.v3.schema.kinds import Fields
+from etcdpy.v3.store.watcher import Event
+
+
+class Call:
+    """The metadata of a request. It never changes, so a transport may use it for many requests.
+
+    `common_name` is that of a verified client certificate. As in etcd, it names no v3 user in the gateway.
+    `requires_leader` is the metadata `hasleader`. `v2_user` is set only by `Access.verified`.
+    """
+
+    __slots__ = ("address", "common_name", "is_gateway", "requires_leader", "token", "v2_user")
+
+    def __init__(
+        self,
+        token: str | None = None,
+        common_name: str | None = None,
+        address: str = "",
+        requires_leader: bool = False,
+        is_gateway: bool = False,
+        v2_user: str = "",
+    ) -> None:
+        self.token = token or None
+        self.common_name = common_name
+        self.address = address
+        self.requires_leader = requires_leader
+        self.is_gateway = is_gateway
+        self.v2_user = v2_user
+
+
+class SharedEvents:
+    """The field `events` of a watch response. Watches with the same options get the same object, so a transport encodes
+    it once, and keeps the result in `encodings`. `size` is the approximate number of bytes."""
+
+    __slots__ = ("encodings", "events", "size")
+
+    def __init__(self, events: list[Event]) -> None:
+        self.events = events
+        self.size = sum([event.size for event in events])
+        self.encodings: dict[str, Any] = {}
+
+
+class Sink(Protocol):
+    """The transport's end of a stream. It sends the responses in their order."""
+
+    def send(self, response: Fields) -> None: ...
+
+    @property
+    def is_congested(self) -> bool:
+        """Whether the service should wait before it sends more."""
+
+    def drained(self) -> Awaitable[None]:
+        """Waits until the sink is not congested."""
+
+    def finish(self, error: RequestError | None) -> None:
+        """Ends the stream after the responses that were sent."""
+
+    def pause_requests(self) -> None: ...
+
+    def resume_requests(self) -> None: ...
+
+
+class Session(Protocol):
+    """The service's end of a stream."""
+
+    def receive(self, request: Fields) -> None: ...
+
+    def end_of_requests(self) -> None:
+        """The client has closed its sending side."""
+
+    def close(self) -> None:
+        """The stream has ended. The session frees what it holds, and sends nothing more."""

@@ -1,0 +1,109 @@
+"""Converts the requests of the service KV to commands."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from etcdpy.v3.commands import Compare, CompareTarget, DeleteRange, Operation, Put, Range, Txn
+from etcdpy.v3.errors import TOO_MANY_OPERATIONS, RequestError
+from etcdpy.v3.rpc import methods
+from etcdpy.v3.rpc.methods import Method
+from etcdpy.v3.schema.kinds import Fields
+
+KEY_METHODS: Final = frozenset((methods.RANGE, methods.PUT, methods.DELETE_RANGE, methods.TXN))
+
+MAX_DEPTH: Final = 128
+"""The limit for nested transactions. Valid ones have fewer levels: each allows fewer operations than its parent."""
+
+_TARGETS: Final = {
+    CompareTarget.VERSION: ("version", 0),
+    CompareTarget.CREATE: ("create_revision", 0),
+    CompareTarget.MOD: ("mod_revision", 0),
+    CompareTarget.VALUE: ("value", b""),
+    CompareTarget.LEASE: ("lease", 0),
+}
+
+
+def command_of(method: Method, request: Fields) -> tuple[Operation, bool]:
+    """The command for one of the `KEY_METHODS`, and whether it is a serializable read. Raises RequestError."""
+    if method is methods.RANGE:
+        return range_of(request), bool(request.get("serializable"))
+    if method is methods.PUT:
+        return put_of(request), False
+    if method is methods.DELETE_RANGE:
+        return delete_range_of(request), False
+    # A transaction without reads only compares keys, and its result must not be stale.
+    operations = [*request.get("success", ()), *request.get("failure", ())]
+    serializable = [bool(one.get("request_range", {}).get("serializable")) for one in operations]
+    return txn_of(request), bool(serializable) and all(serializable)
+
+
+def range_of(request: Fields) -> Range:
+    given = request.get
+    return Range(
+        given("key", b""),
+        given("range_end", b""),
+        given("limit", 0),
+        given("revision", 0),
+        given("sort_order", 0),
+        given("sort_target", 0),
+        given("keys_only", False),
+        given("count_only", False),
+        given("min_mod_revision", 0),
+        given("max_mod_revision", 0),
+        given("min_create_revision", 0),
+        given("max_create_revision", 0),
+    )
+
+
+def put_of(request: Fields) -> Put:
+    given = request.get
+    return Put(
+        given("key", b""),
+        given("value", b""),
+        given("lease", 0),
+        given("prev_kv", False),
+        given("ignore_value", False),
+        given("ignore_lease", False),
+    )
+
+
+def delete_range_of(request: Fields) -> DeleteRange:
+    return DeleteRange(request.get("key", b""), request.get("range_end", b""), request.get("prev_kv", False))
+
+
+def txn_of(request: Fields, depth: int = 0) -> Txn:
+    if depth > MAX_DEPTH:
+        raise RequestError(TOO_MANY_OPERATIONS)
+    return Txn(
+        [_compare_of(one) for one in request.get("compare", ())],
+        [_operation_of(one, depth) for one in request.get("success", ())],
+        [_operation_of(one, depth) for one in request.get("failure", ())],
+    )
+
+
+def _compare_of(request: Fields) -> Compare:
+    """As in etcd, a value for another target counts as zero."""
+    target = request.get("target", 0)
+    name, zero = _TARGETS.get(target, ("", 0))
+    return Compare(
+        request.get("key", b""),
+        request.get("range_end", b""),
+        target,
+        request.get("result", 0),
+        request.get(name, zero),
+    )
+
+
+def _operation_of(request: Fields, depth: int) -> Any:
+    """None for an operation without a request."""
+    match request:
+        case {"request_range": read}:
+            return range_of(read)
+        case {"request_put": put}:
+            return put_of(put)
+        case {"request_delete_range": deletion}:
+            return delete_range_of(deletion)
+        case {"request_txn": txn}:
+            return txn_of(txn, depth + 1)
+    return None

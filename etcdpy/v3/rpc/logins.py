@@ -1,0 +1,47 @@
+"""Verifies the passwords of v3's users. All routes share it, and with it one cache and one rate limit."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+
+from etcdpy.login.credentials import Credentials, parse_basic
+from etcdpy.login.passwords import Passwords
+from etcdpy.login.rate_limit import RateLimit
+from etcdpy.login.verifier import Verifier
+from etcdpy.v3.auth.model import AuthState
+
+
+class Logins:
+    """Create it in the running event loop."""
+
+    def __init__(self, state: AuthState, passwords: Passwords) -> None:
+        self._state = state
+        self._verifier = Verifier(self._hash_of, passwords, RateLimit(asyncio.get_running_loop().time))
+
+    async def is_right(self, name: str, password: bytes, address: str) -> bool:
+        header = b"Basic " + base64.b64encode(login_name(name).encode() + b":" + password)
+        user = await self._verifier.user_of(Credentials(header, address=address))
+        return user == login_name(name) and name in self._state.users
+
+    async def administrator(self, credentials: Credentials) -> str | None:
+        """The name of a user with the role root who has sent HTTP Basic or a certificate, otherwise None. Without
+        authentication, it is ""."""
+        if not self._state.enabled:
+            return ""
+        name = credentials.common_name or ""
+        if credentials.authorization:
+            login = parse_basic(credentials.authorization)
+            if login is None or not await self.is_right(login.user, login.password, credentials.address):
+                return None
+            name = login.user
+        return name if self._state.is_administrator(name) else None
+
+    def _hash_of(self, login: str) -> str | None:
+        user = self._state.users.get(bytes.fromhex(login).decode("utf-8", "surrogateescape"))
+        return (user.password_hash or None) if user else None
+
+
+def login_name(name: str) -> str:
+    """For the verifier, which knows HTTP's Basic authentication: there, a name can't contain a colon."""
+    return name.encode("utf-8", "surrogateescape").hex()

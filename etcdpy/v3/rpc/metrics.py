@@ -1,0 +1,86 @@
+"""The metrics of the v3 API, with the names of etcd 3.5 and of go-grpc-prometheus."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final, TypeAlias
+
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+from prometheus_client.registry import Collector
+
+from etcdpy.v3.rpc.counters import CODES, OK, Counters
+from etcdpy.v3.rpc.methods import Method
+from etcdpy.v3.rpc.watch import WatchService
+from etcdpy.v3.state_machine import VersionedStateMachine
+
+Family: TypeAlias = CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily
+
+_LABELS: Final = ["grpc_type", "grpc_service", "grpc_method"]
+_ALERTED: Final = frozenset(
+    (
+        "OK",
+        "Unknown",
+        "FailedPrecondition",
+        "ResourceExhausted",
+        "Internal",
+        "Unavailable",
+        "DataLoss",
+        "DeadlineExceeded",
+    )
+)
+"""etcd's alerts use these codes. They are exported before they occur, so that `rate` sees the first failure."""
+
+
+class V3Metrics(Collector):
+    def __init__(self, counters: Counters, watches: WatchService, machine: VersionedStateMachine) -> None:
+        self._counters = counters
+        self._watches = watches
+        self._machine = machine
+
+    def collect(self) -> Iterable[Family]:
+        yield from self._of_calls()
+        yield from self._of_store()
+        yield from self._of_watches()
+
+    def _of_calls(self) -> Iterator[Family]:
+        started = CounterMetricFamily("grpc_server_started", "RPCs started, in gRPC and the gateway.", labels=_LABELS)
+        handled = CounterMetricFamily("grpc_server_handled", "RPCs completed.", labels=[*_LABELS, "grpc_code"])
+        received = CounterMetricFamily("grpc_server_msg_received", "Messages received.", labels=_LABELS)
+        sent = CounterMetricFamily("grpc_server_msg_sent", "Messages sent.", labels=_LABELS)
+        durations = HistogramMetricFamily("grpc_server_handling_seconds", "Latency of unary RPCs.", labels=_LABELS)
+        for method, counted in self._counters.methods.items():
+            labels, is_stream = _labels(method), method.streams_responses
+            started.add_metric(labels, counted.started)
+            received.add_metric(labels, counted.received if is_stream else counted.started)
+            sent.add_metric(labels, counted.sent if is_stream else counted.handled[OK])
+            for code, count in zip(CODES, counted.handled, strict=True):
+                if count or code == "OK" or (counted.started and code in _ALERTED):
+                    handled.add_metric([*labels, code], count)
+            if counted.started and not is_stream and not method.waits:
+                durations.add_metric(labels, counted.durations.cumulative(), counted.durations.sum)
+        yield from (started, handled, received, sent, durations)
+
+    def _of_store(self) -> Iterator[Family]:
+        keys = self._machine.store.keys
+        yield GaugeMetricFamily("etcd_debugging_mvcc_keys_total", "Number of v3 keys.", len(keys.living))
+        yield GaugeMetricFamily("etcd_debugging_mvcc_current_revision", "The current revision.", keys.revision)
+        yield GaugeMetricFamily("etcd_debugging_mvcc_compact_revision", "The compacted revision.", keys.compacted)
+        yield GaugeMetricFamily("etcdpy_leases", "Number of leases.", len(keys.leases))
+        yield GaugeMetricFamily(
+            "etcd_debugging_auth_revision", "Revision of users and roles.", self._machine.auth.revision
+        )
+
+    def _of_watches(self) -> Iterator[Family]:
+        watches = self._watches
+        for name, text, value in (
+            ("watcher_total", "Number of watches.", self._machine.store.watches.count),
+            ("watch_stream_total", "Number of watch streams.", len(watches.sessions)),
+            ("slow_watcher_total", "Number of watches whose events wait for their client.", watches.slow_watches),
+        ):
+            yield GaugeMetricFamily(f"etcd_debugging_mvcc_{name}", text, value)
+        yield CounterMetricFamily("etcd_debugging_mvcc_events", "Events sent to watches.", watches.fan_out.events)
+
+
+def _labels(method: Method) -> list[str]:
+    kind = "bidi_stream" if method.streams_requests else "server_stream" if method.streams_responses else "unary"
+    return [kind, *method.path.split("/")[1:]]

@@ -1,0 +1,193 @@
+"""The life of a stream: its admission, its counters, and its end when the member stops or has no leader."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Coroutine
+from time import perf_counter
+from typing import Any, Final, TypeAlias
+
+from etcdpy.v3.errors import NO_LEADER, ErrorKind, RequestError
+from etcdpy.v3.rpc.call import Call, Session, Sink
+from etcdpy.v3.rpc.counters import CANCELED, CODES, OK, MethodCounters
+from etcdpy.v3.schema.kinds import Fields
+
+log = logging.getLogger(__name__)
+
+Opener: TypeAlias = Callable[[Call, Sink], Session]
+"""Begins the session of an admitted call."""
+
+INTERNAL_ERROR: Final = ErrorKind(CODES.index("Internal"), "etcdserver: internal error; see the member's log")
+
+ELECTIONS_WITHOUT_LEADER: Final = 3
+"""A stream with `hasleader` ends after this many election timeouts, as in etcd. It is expensive to begin again."""
+
+
+class Streams:
+    """All open streams of a member."""
+
+    def __init__(self, has_leader: Callable[[], bool], election_seconds: float) -> None:
+        self._has_leader = has_leader
+        self._election_seconds = election_seconds
+        self._open: dict[_Stream, bool] = {}  # and whether it requires a leader
+        self._timer: asyncio.TimerHandle | None = None
+        self._without_leader = 0
+
+    def open(
+        self,
+        admit: Callable[[], Awaitable[Call]],
+        opener: Opener,
+        requires_leader: bool,
+        sink: Sink,
+        counters: MethodCounters,
+    ) -> Session:
+        stream = _Stream(admit, opener, sink, counters, self._open.pop)
+        self._open[stream] = requires_leader
+        if requires_leader and self._timer is None:
+            self._without_leader = 0
+            self._timer = asyncio.get_running_loop().call_later(self._election_seconds, self._tick)
+        return stream
+
+    def finish_all(self, error: RequestError) -> None:
+        for stream in list(self._open):
+            stream.finish(error)
+
+    def _tick(self) -> None:
+        self._without_leader = 0 if self._has_leader() else self._without_leader + 1
+        if self._without_leader >= ELECTIONS_WITHOUT_LEADER:
+            for stream in [stream for stream, requires_leader in self._open.items() if requires_leader]:
+                stream.finish(RequestError(NO_LEADER))
+        loop = asyncio.get_running_loop()
+        self._timer = loop.call_later(self._election_seconds, self._tick) if any(self._open.values()) else None
+
+
+class _Stream:
+    """A `Session` for the transport, and a `Sink` for the service. Requests wait here until the call is admitted."""
+
+    def __init__(
+        self,
+        admit: Callable[[], Awaitable[Call]],
+        opener: Opener,
+        sink: Sink,
+        counters: MethodCounters,
+        on_end: Callable[[_Stream], object],
+    ) -> None:
+        counters.started += 1
+        self._sink = sink
+        self._counters = counters
+        self._on_end = on_end
+        self._begun: float = perf_counter()
+        self._session: Session | None = None
+        self._early: list[Fields] = []
+        self._has_all_requests = False
+        self._has_ended = False
+        self._admission = run_for(self, self._begin(admit, opener))
+
+    async def _begin(self, admit: Callable[[], Awaitable[Call]], opener: Opener) -> None:
+        session = self._session = opener(await admit(), self)
+        early, self._early = self._early, []
+        for request in early:
+            if not self._has_ended:
+                session.receive(request)
+        if self._has_all_requests:
+            self.end_of_requests()
+        elif early:
+            self.resume_requests()
+
+    # Session
+
+    def receive(self, request: Fields) -> None:
+        if self._has_ended:
+            return
+        self._counters.received += 1
+        if self._session is not None:
+            self._session.receive(request)
+        else:
+            self._early.append(request)
+            self.pause_requests()
+
+    def end_of_requests(self) -> None:
+        self._has_all_requests = True
+        if self._session is not None and not self._has_ended:
+            self._session.end_of_requests()
+
+    def close(self) -> None:
+        if not self._has_ended:
+            self._end(CANCELED)
+
+    # Sink
+
+    def send(self, response: Fields) -> None:
+        if not self._has_ended:
+            self._counters.sent += 1
+            self._sink.send(response)
+
+    @property
+    def is_congested(self) -> bool:
+        return self._sink.is_congested
+
+    def drained(self) -> Awaitable[None]:
+        return self._sink.drained()
+
+    def finish(self, error: RequestError | None) -> None:
+        if not self._has_ended:
+            self._end(OK if error is None else error.kind.code)
+            self._sink.finish(error)
+
+    def pause_requests(self) -> None:
+        self._sink.pause_requests()
+
+    def resume_requests(self) -> None:
+        if not self._has_ended:
+            self._sink.resume_requests()
+
+    def _end(self, code: int) -> None:
+        self._has_ended = True
+        self._counters.finished(code, perf_counter() - self._begun)
+        self._on_end(self)
+        self._admission.cancel()
+        if self._session is not None:
+            self._session.close()
+
+
+class ServerStream:
+    """The session of a method with one request and many responses."""
+
+    def __init__(self, serve: Callable[[Fields, Call, Sink], Awaitable[None]], call: Call, sink: Sink) -> None:
+        self._serve = serve
+        self._call = call
+        self._sink = sink
+        self._task: asyncio.Task[None] | None = None
+
+    def receive(self, request: Fields) -> None:
+        if self._task is None:
+            self._task = run_for(self._sink, self._run(request))
+
+    def end_of_requests(self) -> None:
+        self.receive({})
+
+    def close(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+
+    async def _run(self, request: Fields) -> None:
+        await self._serve(request, self._call, self._sink)
+        self._sink.finish(None)
+
+
+def run_for(sink: Sink, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    """Starts a task whose failure ends the stream."""
+
+    def on_done(task: asyncio.Task[None]) -> None:
+        error = None if task.cancelled() else task.exception()
+        if isinstance(error, RequestError):
+            sink.finish(error)
+        elif error is not None:
+            if not isinstance(error, ConnectionError):
+                log.error("unhandled exception in a stream", exc_info=error)
+            sink.finish(RequestError(INTERNAL_ERROR))
+
+    task = asyncio.get_running_loop().create_task(work)
+    task.add_done_callback(on_done)
+    return task
