@@ -54,7 +54,7 @@ class V3Api:
         service = Service(cluster, machine, quota)
         access = Access(service, v2_has_users, v2_administrator)
         self._passwords = Passwords(config.bcrypt_cost)
-        logins = Logins(machine.auth, self._passwords)
+        self.logins = logins = Logins(machine.auth, self._passwords)
         keys = Keys(service, access, config.max_txn_ops)
         leases = Leases(service, access, config.election_timeout_ms)
         locks = Locks(service, keys, leases)

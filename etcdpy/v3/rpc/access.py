@@ -23,7 +23,8 @@ V2Administrator: TypeAlias = Callable[[Credentials], Awaitable[str | None]]
 
 ONLY_V2_ROOT: Final = ErrorKind(
     UNAUTHENTICATED,
-    "etcdserver: the v2 API has authentication: log in as its user root, with HTTP Basic or --user, or enable authentication in v3",
+    "etcdserver: the v2 API has authentication: log in as its user root, with HTTP Basic or --user,"
+    " or enable authentication in v3",
 )
 
 

@@ -12,7 +12,7 @@ from etcdpy.login.passwords import Busy, Passwords
 from etcdpy.login.rate_limit import RateLimit
 from etcdpy.login.verifier import Verifier
 from etcdpy.v3.commands import PermissionKind
-from etcdpy.v3.rpc.auth import login_name
+from etcdpy.v3.rpc.logins import login_name
 from tests.support.http_fakes import Api, run
 from tests.support.v3 import ADMINISTRATOR, enable_users, log_in, refusal, result
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from etcdpy.v3.commands import Put, Txn
-from etcdpy.v3.rpc.kv import MAX_DEPTH
+from etcdpy.v3.rpc.kv_requests import MAX_DEPTH
 from etcdpy.v3.upkeep import TRIMMED_AT_ONCE
 from tests.support.http_fakes import Api, run
 from tests.support.v3 import ask, refusal, result
