@@ -9,19 +9,23 @@ import types
 
 STARTERS = frozenset(
     {
-        *("subprocess", "Popen", "multiprocessing", "fork", "forkpty", "create_subprocess_exec", "pytester"),
-        *("run_in_child", "SnapshotSender", "open_server", "sync_playwright"),
+        *("subprocess", "Popen", "multiprocessing", "fork", "forkpty", "create_subprocess_exec", "posix_spawnp"),
+        *("run_in_child", "SnapshotSender", "open_server", "sync_playwright", "getfixturevalue"),
     }
 )
-"""Names of the standard library, of etcdpy and of other packages that start a process."""
+"""Names of the standard library, of etcdpy and of other packages that start a process. `getfixturevalue` chooses between
+our server and etcd."""
 
-FOLLOWED = ("tests.", "etcdpy.testing")
+STARTING_FIXTURES = frozenset({"pytester", "needs_toxiproxy", "usual_priority"})
+
+FOLLOWED = ("tests.", "bench.", "etcdpy.testing", "etcdpy.compile", "etcdpy.registry.checks")
 
 
 def starts_a_process(item):
     fixtures = (definitions[-1].func for definitions in item._fixtureinfo.name2fixturedefs.values())
     used = [fixture for fixture in fixtures if fixture.__name__ != "_forked_members"]
-    return "pytester" in item.fixturenames or any(map(_reaches_a_starter, [item.function, *used]))
+    functions = [inspect.unwrap(function) for function in (item.function, *used)]
+    return not STARTING_FIXTURES.isdisjoint(item.fixturenames) or any(map(_reaches_a_starter, functions))
 
 
 @functools.cache
