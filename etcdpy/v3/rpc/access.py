@@ -44,8 +44,7 @@ class Access:
         """The call, with `v2_user` if that matters and it is v2's root. Use the result before the next `await`."""
         if not self.is_restricted and not call.v2_user:
             return call
-        token = (call.token or "").encode("utf-8", "surrogateescape")
-        user = await self.v2_administrator(Credentials(token, call.common_name, call.address))
+        user = await self.v2_administrator(credentials_of(call))
         return Call(call.token, call.common_name, call.address, call.requires_leader, call.is_gateway, user or "")
 
     def caller(self, call: Call) -> Caller | None:
@@ -80,3 +79,8 @@ class Access:
             self._auth.check_administrator(caller)
         elif caller is None and self._auth.enabled:
             raise RequestError(EMPTY_USER)
+
+
+def credentials_of(call: Call) -> Credentials:
+    """For the v2 API. The token of its root is the header of HTTP Basic."""
+    return Credentials((call.token or "").encode("utf-8", "surrogateescape"), call.common_name, call.address)

@@ -40,12 +40,15 @@ class SharedEvents:
     """The field `events` of a watch response. Watches with the same options get the same object, so a transport encodes
     it once, and keeps the result in `encodings`. `size` is the approximate number of bytes."""
 
-    __slots__ = ("encodings", "events", "size")
+    __slots__ = ("encoded", "encodings", "events", "previous", "records", "size")
 
     def __init__(self, events: list[Event]) -> None:
         self.events = events
         self.size = sum([event.size for event in events])
-        self.encodings: dict[str, Any] = {}
+        self.records = [event.record for event in events]
+        self.previous = [event.previous for event in events]
+        self.encoded: dict[str, Any] = {}
+        self.encodings = self.encoded
 
 
 class Sink(Protocol):

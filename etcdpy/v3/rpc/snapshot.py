@@ -2,29 +2,24 @@
 
 from __future__ import annotations
 
-import asyncio
-import logging
-from collections.abc import AsyncGenerator, Callable
-from contextlib import aclosing
+from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias
 
-from cluster.forked import ChildFailed
+from etcdpy.bbolt.pages import file_size
+from etcdpy.login.credentials import Credentials
 from etcdpy.v3.errors import UNAVAILABLE, UNIMPLEMENTED, ErrorKind, RequestError
-from etcdpy.v3.rpc.access import Access
+from etcdpy.v3.rpc.access import Access, credentials_of
 from etcdpy.v3.rpc.call import Call, Sink
 from etcdpy.v3.rpc.methods import Who
 from etcdpy.v3.schema.kinds import Fields
 
-log = logging.getLogger(__name__)
-
-SnapshotSource: TypeAlias = Callable[[], AsyncGenerator[bytes, None]]
-"""Yields the whole file, with its checksum."""
+SnapshotSource: TypeAlias = Callable[
+    [Callable[[bytes], Awaitable[None]], Callable[[], Awaitable[bool]], Credentials], Awaitable[bool]
+]
+"""Passes the file and its checksum to the first function, in pieces. It asks the second one directly before it takes
+the state. Returns whether the file is complete, and raises ConnectionError if the client is too slow."""
 
 BLOB_BYTES: Final = 32 << 10
-SLOWEST_BYTES_PER_SECOND: Final = 256 << 10
-STALL_SECONDS: Final = 30.0
-"""A client may read slower than `SLOWEST_BYTES_PER_SECOND` for this long. Meanwhile, the member keeps a copy of each
-page of memory that changes, and other snapshots wait."""
 
 
 class Snapshots:
@@ -33,28 +28,43 @@ class Snapshots:
         self._access = access
 
     async def send(self, request: Fields, call: Call, sink: Sink) -> None:
+        async def is_allowed() -> bool:
+            self._access.authorize(Who.MAINTAINERS, await self._access.verified(call))
+            return True
+
         if self._source is None:
             raise RequestError(ErrorKind(UNIMPLEMENTED, "etcdserver: this member makes no snapshots for clients"))
+        blobs = _Blobs(sink)
         try:
-            async with aclosing(self._source()) as pieces:
-                sent = await self._pass_on(pieces, call, sink)
-        except (ChildFailed, OSError) as failure:
-            reason = "the client reads too slowly" if isinstance(failure, TimeoutError) else str(failure)
-            log.warning("snapshot for a client failed", extra={"fields": {"reason": reason}})
+            is_complete = await self._source(blobs.add, is_allowed, credentials_of(call))
+        except ConnectionError as reason:
             raise RequestError(ErrorKind(UNAVAILABLE, f"etcdserver: snapshot failed: {reason}")) from None
-        log.info("snapshot sent to a client", extra={"fields": {"address": call.address, "bytes": sent}})
+        if not is_complete:
+            raise RequestError(ErrorKind(UNAVAILABLE, "etcdserver: snapshot failed; see the member's log"))
+        blobs.finish()
 
-    async def _pass_on(self, pieces: AsyncGenerator[bytes, None], call: Call, sink: Sink) -> int:
-        clock = asyncio.get_running_loop().time
-        sent, timeout = 0, STALL_SECONDS
-        async for piece in pieces:
-            if not sent:  # the state may be newer than the admission, because a snapshot waits for its turn
-                self._access.authorize(Who.MAINTAINERS, await self._access.verified(call))
-            for place in range(0, len(piece), BLOB_BYTES):
-                sink.send({"blob": piece[place : place + BLOB_BYTES]})
-            sent += len(piece)
-            begun = clock()
-            async with asyncio.timeout(timeout):
-                await sink.drained()
-            timeout = min(timeout - (clock() - begun) + len(piece) / SLOWEST_BYTES_PER_SECOND, STALL_SECONDS)
-        return sent
+
+class _Blobs:
+    """Cuts the file into etcd's messages. The checksum is a message of its own."""
+
+    def __init__(self, sink: Sink) -> None:
+        self._sink = sink
+        self._buffer = bytearray()
+        self._remaining: int | None = None
+
+    async def add(self, piece: bytes) -> None:
+        self._buffer += piece
+        self._send(BLOB_BYTES)
+        await self._sink.drained()
+
+    def finish(self) -> None:
+        self._send(1)
+        self._sink.send({"blob": bytes(self._buffer)})
+
+    def _send(self, at_least: int) -> None:
+        while len(self._buffer) >= at_least and self._remaining != 0:
+            remaining = file_size(bytes(self._buffer)) if self._remaining is None else self._remaining
+            blob = bytes(self._buffer[: min(BLOB_BYTES, remaining)])
+            del self._buffer[: len(blob)]
+            self._remaining = remaining - len(blob)
+            self._sink.send({"remaining_bytes": self._remaining, "blob": blob})
