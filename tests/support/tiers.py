@@ -13,8 +13,8 @@ STARTERS = frozenset(
         *("run_in_child", "SnapshotSender", "open_server", "sync_playwright", "getfixturevalue"),
     }
 )
-"""Names of the standard library, of etcdpy and of other packages that start a process. `getfixturevalue` chooses between
-our server and etcd."""
+"""Names of the standard library, of etcdpy and of other packages that start a process. `getfixturevalue` chooses
+between our server and etcd."""
 
 STARTING_FIXTURES = frozenset({"pytester", "needs_toxiproxy", "usual_priority"})
 
