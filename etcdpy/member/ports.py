@@ -19,10 +19,7 @@ from etcdpy.http.fast_lane import Answer, Lane
 from etcdpy.http.guard import Guard, own_host_names
 from etcdpy.http.request import Handler
 from etcdpy.http.waiting_bytes import WaitingBytes
-from etcdpy.login.credentials import Credentials
-from etcdpy.member.snapshot_access import SnapshotAccess
 from etcdpy.member.snapshot_download import SnapshotDownload
-from etcdpy.member.snapshot_stream import SnapshotSender
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.monitoring import probing
 from etcdpy.monitoring.health import Health
@@ -77,25 +74,30 @@ def open_ports(
     store, health = machine.v2.store, Health(cluster, machine.v3.alarm_names)
     quota = Quota(machine.used_bytes, config.quota_backend_bytes)
     audit = AuditLog(config.audit_log) if config.audit_log else None
-    access = SnapshotAccess(machine.v3.auth, config.bcrypt_cost)
-
-    async def v3_administrator(credentials: Credentials) -> str | None:
-        return "root" if await access.allows(credentials) else None
-
-    v3_users = OtherUsers(lambda: machine.v3.auth.enabled, v3_administrator)
+    v3_users = OtherUsers(lambda: machine.v3.auth.enabled, lambda credentials: v3.administrator(credentials))
     v2 = V2Api(config, cluster, machine.v2, peers.stats, quota, audit, v3_users)
     users = v2.access_control
-    v3 = V3Api(config, cluster, machine.v3, quota, lambda: users.state.enabled, users.administrator, audit)
+    download = SnapshotDownload(cluster, machine, v2.gate)
+    v3: V3Api = V3Api(
+        config,
+        cluster,
+        machine.v3,
+        quota,
+        lambda: users.state.enabled,
+        users.administrator,
+        audit,
+        snapshot=download.for_v3,
+    )
     figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota)
     page = Page(store, v2.access_control, Overview(cluster, figures, peers.ask), figures)
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
-    metrics = exposition(v2.metrics, health, MemberMetrics(cluster, sources), connections)
+    metrics = exposition(v2.metrics, v3.metrics, health, MemberMetrics(cluster, sources), connections)
     routes = {
         **(v2.routes if config.enable_v2 else {}),
         **v3.routes,
         **page.routes,
         **health.routes,
-        **_pages(cluster, machine, v2.gate, metrics),
+        **_pages(cluster, download, v2.gate, metrics),
     }
     waiting = WaitingBytes()
     return Ports(
@@ -138,16 +140,15 @@ def _client_port(
     return Listener(lane if config.fast_lane else server, close)
 
 
-def _pages(cluster: ClusterService, machine: StateMachine, gate: Gate, metrics: Handler) -> dict[str, Route]:
+def _pages(cluster: ClusterService, download: SnapshotDownload, gate: Gate, metrics: Handler) -> dict[str, Route]:
     """The pages that don't belong to an API."""
     info = Info(cluster)
-    snapshot = SnapshotDownload(cluster, machine, gate, SnapshotSender())
     return {
         "/version": Route(("GET",), info.version),
         "/metrics": Route((), gate.users_only(metrics)),
         "/debug/vars": Route(("GET",), gate.administrators_only(info.debug_vars)),
         "/config/local/log": Route(("PUT",), gate.administrators_only(set_log_level)),
-        "/snapshot": Route(("POST",), snapshot.handle, is_secret=True),
+        "/snapshot": Route(("POST",), download.handle, is_secret=True),
     }
 
 

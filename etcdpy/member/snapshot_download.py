@@ -1,5 +1,4 @@
-"""`POST /snapshot`: sends the whole state to a client, as the content of a snapshot file. With
-`?format=etcd`, it has etcd's format.
+"""Gives the whole state to a client: for `POST /snapshot`, and in etcd's format for `?format=etcd` and v3's Snapshot.
 
 The method is POST because browsers always send `Origin` with it, and the request can be refused (decision 4).
 """
@@ -7,6 +6,7 @@ The method is POST because browsers always send `Origin` with it, and the reques
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
+from typing import Final
 
 from cluster.codec import pack_value
 from cluster.errors import ClusterError
@@ -17,22 +17,32 @@ from etcdpy.http.request import Request
 from etcdpy.http.responses import Headers, Response, http_error
 from etcdpy.http.stream import Client
 from etcdpy.http.wire import Framing, chunk, last_chunk
-from etcdpy.member.snapshot_stream import Encode, SnapshotSender
+from etcdpy.login.credentials import Credentials
+from etcdpy.member.snapshot_stream import Deliver, Encode, SnapshotSender
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2.api.gate import Gate
+from etcdpy.v3.errors import PERMISSION_DENIED, ErrorKind, RequestError
 from raft.messages import ConfState, Snapshot
+
+NEEDS_BOTH_ROOTS: Final = ErrorKind(
+    PERMISSION_DENIED,
+    "etcdserver: the snapshot has the data of the v2 API, which has authentication, too:"
+    " use `etcdpyctl snapshot save --format etcd` as root of both APIs",
+)
 
 
 class SnapshotDownload:
-    def __init__(self, cluster: ClusterService, machine: StateMachine, gate: Gate, sender: SnapshotSender) -> None:
+    def __init__(self, cluster: ClusterService, machine: StateMachine, gate: Gate) -> None:
         self._gate = gate
         self._cluster = cluster
         self._machine = machine
-        self._sender = sender
+        self._sender = SnapshotSender()
 
     async def handle(self, request: Request) -> Response | SnapshotStream:
         """The snapshot has all changes that were acknowledged before the request."""
-        encode = {"": self._encode, "format=etcdpy": self._encode, "format=etcd": self.for_etcd}.get(request.query)
+        encode = {"": self._encode, "format=etcdpy": self._encode, "format=etcd": self._encode_for_etcd}.get(
+            request.query
+        )
         if encode is None:
             return http_error(400, f"invalid query {request.query!r}: expected format=etcdpy or format=etcd")
         credentials = request.credentials
@@ -48,7 +58,22 @@ class SnapshotDownload:
 
         return await refusal() or SnapshotStream(self._sender, encode, is_allowed, request.address)
 
-    def for_etcd(self) -> Iterable[bytes]:
+    async def for_v3(
+        self, deliver: Deliver, is_root_of_v3: Callable[[], Awaitable[bool]], credentials: Credentials
+    ) -> bool:
+        """A `SnapshotSource`. The file has the keys and users of v2, too, and a token of v3 gives no right to them."""
+
+        async def is_allowed() -> bool:
+            is_root_of_v2 = self._machine.v2.auth.enabled and await self._gate.known_administrator(credentials)
+            if not await is_root_of_v3():
+                return False
+            if not is_root_of_v2 and self._machine.v2.auth.enabled:
+                raise RequestError(NEEDS_BOTH_ROOTS)
+            return True
+
+        return await self._sender.send(self._encode_for_etcd, deliver, is_allowed, credentials.address)
+
+    def _encode_for_etcd(self) -> Iterable[bytes]:
         """The same state in etcd's format."""
         return writing.encoded(self._machine.v2, self._machine.v3, self._cluster.node.now_ns())
 

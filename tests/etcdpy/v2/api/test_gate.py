@@ -201,3 +201,16 @@ def test_without_the_v2_api_its_routes_do_not_exist():
             assert (await api.ask(method, path)).status == 200
 
     run(scenario, enable_v2=False)
+
+
+def test_the_root_of_v3_gets_no_snapshot_with_the_protected_keys_of_v2():
+    async def scenario(api):
+        token, _ = await enable_users(api)
+        headers = f"Authorization: {token}\r\n"
+        assert b'"blob"' in (await api.ask("POST", "/v3/maintenance/snapshot", "{}", headers=headers)).body
+        enable(api)
+        refused = (await api.ask("POST", "/v3/maintenance/snapshot", "{}", headers=headers)).body
+        assert b"root of both APIs" in refused
+        assert b'"blob"' not in refused
+
+    run(scenario)
