@@ -13,6 +13,7 @@ from typing import Any, Final
 from cluster.errors import ClusterError
 from etcdpy.cluster_service import Node
 from etcdpy.v3.commands import Compact, LeaseExpire
+from etcdpy.v3.store.keyspace import NO_READ
 from etcdpy.v3.store.store import Store
 
 EXPIRED_AT_ONCE: Final = 1000
@@ -21,6 +22,9 @@ REPEAT_TICKS: Final = 10
 
 TRIMMED_AT_ONCE: Final = 200
 """A member frees this many old versions at a time, so that clients don't wait longer than a millisecond."""
+
+WATCH_GRACE_NS: Final = 2_000_000_000
+"""After a compaction, watches have this long to read the events before it."""
 
 COMPACTION_TICKS: Final = 100
 """After this many ticks, a member notes the revision, and checks whether a compaction is due."""
@@ -53,35 +57,54 @@ class Upkeep:
         self._ticks_to_wait = 0
         self._revisions: deque[tuple[int, int]] = deque()
         """Pairs of a time and the revision at that time, for the time of the retention."""
+        self._looks_again = False
         self._trims = False
+        self._target = 0
+        """The compacted revision up to which memory is freed now, or as soon as nobody needs it."""
+        self._grace_ends_ns = 0
+        self._oldest_read = NO_READ
 
     def check(self) -> None:
         self._ticks += 1
-        if not self._trims and self._store.keys.cut < self._store.keys.compacted:
-            self._trims = True
-            self._trim()
+        self._store.watches.forget_shared()
+        self._begin_trimming()
         if self._ticks % COMPACTION_TICKS == 0 and self._retention:
             self._compact()
-        self._expire_leases()
+        if not self._node.is_leader:
+            self._leader_since_ns = 0
+        if self._ticks_to_wait:
+            self._ticks_to_wait -= 1
+        else:
+            self._expire_leases()
 
     def _expire_leases(self) -> None:
         if not self._node.is_leader:
-            self._leader_since_ns = 0
             return
         now_ns = self._node.now_ns()
         self._leader_since_ns = self._leader_since_ns or now_ns
-        if self._ticks_to_wait:
-            self._ticks_to_wait -= 1
-            return
         leases = self._store.keys.leases
         due = leases.due(now_ns, self._leader_since_ns, self._election_timeout_ns, EXPIRED_AT_ONCE)
         if due:
             self._ticks_to_wait = REPEAT_TICKS
             self._node.propose(LeaseExpire(due), self._expired)
+        else:
+            self._look_again()
 
     def _expired(self, result: Any) -> None:
         if not isinstance(result, ClusterError):
             self._ticks_to_wait = 0
+            self._look_again()
+
+    def _look_again(self) -> None:
+        """Many leases take several slices, which don't wait for ticks."""
+        if not self._looks_again and self._store.keys.leases.has_due(self._node.now_ns()):
+            self._looks_again = True
+            self._call_later(0, self._next_leases)
+
+    def _next_leases(self) -> None:
+        self._looks_again = False
+        if not self._ticks_to_wait:
+            self._expire_leases()
 
     def _compact(self) -> None:
         """All members note the revisions, so that a new leader can continue."""
@@ -95,7 +118,20 @@ class Upkeep:
         if self._node.is_leader and target > max(self._store.keys.compacted, 1):
             self._node.propose(Compact(target), lambda result: None)
 
+    def _begin_trimming(self) -> None:
+        """Waits for the reads that were at work in the last two ticks, and for a short time for watches."""
+        store, before = self._store, self._oldest_read
+        self._oldest_read = store.take_oldest_read()
+        if self._trims or store.is_trimmed(store.keys.compacted):
+            return
+        now_ns = self._node.now_ns()
+        if store.is_trimmed(self._target):
+            self._target, self._grace_ends_ns = store.keys.compacted, now_ns + WATCH_GRACE_NS
+        is_watched = now_ns < self._grace_ends_ns and store.watches.need_history(store.keys, self._target)
+        if not is_watched and min(before, self._oldest_read) >= self._target:
+            self._trim()
+
     def _trim(self) -> None:
-        self._trims = self._store.trim(TRIMMED_AT_ONCE)
+        self._trims = self._store.trim(TRIMMED_AT_ONCE, self._target)
         if self._trims:
             self._call_later(0, self._trim)

@@ -15,6 +15,7 @@ from itertools import islice
 from etcdpy.v3.errors import COMPACTED, FUTURE_REVISION, RequestError
 from etcdpy.v3.store.history import History
 from etcdpy.v3.store.keyspace import KEY_BYTES, VERSION_BYTES, Keyspace
+from etcdpy.v3.store.milestones import Milestones
 from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.sorted_records import SortedRecords
 
@@ -27,15 +28,16 @@ def compact(keys: Keyspace, revision: int) -> None:
     keys.compacted = revision
 
 
-def trim(keys: Keyspace, limit: int) -> bool:
-    """Visits at most `limit` changes, and returns whether there are more."""
-    history = keys.history
-    while history.first < keys.compacted:
+def trim(keys: Keyspace, limit: int, revision: int | None = None) -> bool:
+    """Visits at most `limit` changes up to a compacted revision (None: the last one), and returns whether there are
+    more."""
+    history, target = keys.history, keys.compacted if revision is None else revision
+    while history.first < target:
         keys.cut = history.first
         changes = history.at(history.first)
         while changes and limit > 0:
             change = changes.pop()
-            _cut(keys, change)
+            _cut(keys, change, target)
             if not change.version and keys.deleted.get(change.key) is change:
                 keys.deleted.remove(change.key)
                 keys.bytes -= KEY_BYTES + len(change.key) + VERSION_BYTES
@@ -43,12 +45,14 @@ def trim(keys: Keyspace, limit: int) -> bool:
         if limit <= 0:
             return True
         history.drop_first()
-    if keys.cut < keys.compacted:
-        keys.cut = keys.compacted
-        keys.uncut = iter(history.at(keys.compacted))
+    if keys.cut < target:
+        keys.cut = target
+        keys.uncut = iter(history.at(target))
     changes = list(islice(keys.uncut, limit))
     for record in changes:
-        _cut(keys, record)
+        _cut(keys, record, target)
+    if len(changes) < limit:
+        keys.trimmed = max(keys.trimmed, target)
     return len(changes) == limit
 
 
@@ -56,14 +60,16 @@ def leave_only_living(keys: Keyspace, revision: int) -> None:
     """Compacts everything at a later revision, which has no changes itself."""
     for record in keys.living.values():
         record.previous = None
-    keys.deleted = SortedRecords()
+    keys.deleted, keys.milestones = SortedRecords(), Milestones()
     keys.bytes = keys.living_bytes
     keys.history, keys.uncut = History(revision), iter(())
     keys.revision, keys.next_revision = revision, revision + 1
     keys.compacted = keys.cut = revision
 
 
-def _cut(keys: Keyspace, record: Record) -> None:
+def _cut(keys: Keyspace, record: Record, target: int) -> None:
     if record.previous is not None:
         keys.bytes -= VERSION_BYTES + len(record.previous.value)
+        keys.milestones.forget(record.key, target)
+        keys.freed += 1
         record.previous = None

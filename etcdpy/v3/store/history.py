@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias
 
 from etcdpy.v3.store.record import Record
+from etcdpy.v3.store.runs import Runs
 
 Slot: TypeAlias = Record | list[Record]
 
@@ -24,6 +25,7 @@ class History:
         self.first = first
         self._blocks: list[list[Slot]] = [[slot or []]]
         self._begin = first  # the revision of the first slot in the first block
+        self._runs: dict[int, Runs] = {}
 
     @property
     def last(self) -> int:
@@ -47,9 +49,17 @@ class History:
         block, place = divmod(revision - self._begin, _BLOCK)
         return self._blocks[block][place : place + limit] if block < len(self._blocks) else []
 
+    def runs(self, revision: int) -> Runs:
+        """For searching a large revision."""
+        runs = self._runs.get(revision)
+        if runs is None:
+            runs = self._runs[revision] = Runs(self.at(revision))
+        return runs
+
     def drop_first(self) -> None:
         """Drops the oldest slot. There must be a newer one."""
         self._blocks[0][self.first - self._begin] = _DROPPED
+        self._runs.pop(self.first, None)
         self.first += 1
         if self.first - self._begin == _BLOCK:
             del self._blocks[0]

@@ -13,6 +13,7 @@ from typing import Final
 
 from etcdpy.v3.store.history import History, Slot
 from etcdpy.v3.store.leases import Leases
+from etcdpy.v3.store.milestones import VERSIONS_APART, Milestones
 from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.sorted_records import SortedRecords
 
@@ -21,11 +22,14 @@ from etcdpy.v3.store.sorted_records import SortedRecords
 KEY_BYTES: Final = 130
 VERSION_BYTES: Final = 170
 
+NO_READ: Final = 1 << 61
+
 
 class Keyspace:
     """`revision` is the newest one, and `compacted` the oldest one that can be read (-1: all). `bytes` is the
     approximate memory for all versions, and `living_bytes` for those in `living`. Compaction has freed the versions
-    before the changes up to the revision `cut`. For the last of these, `uncut` has the rest.
+    before the changes up to the revision `cut`. For the last of these, `uncut` has the rest. When it has
+    none, `trimmed` is that revision, too. `oldest_read` is the oldest revision that reads in slices have lately used.
     """
 
     def __init__(self) -> None:
@@ -33,15 +37,24 @@ class Keyspace:
         self.next_revision = 2
         self.compacted = -1
         self.cut = 0
+        self.trimmed = 0
+        self.freed = 0  # the number of versions that compaction has freed
+        self.oldest_read = NO_READ
         self.uncut: Iterator[Record] = iter(())
         self.living = SortedRecords()
         self.deleted = SortedRecords()
         self.history = History()
+        self.milestones = Milestones()
         self.leases = Leases()
         self.bytes = 0
         self.living_bytes = 0
         self.changes: list[Record] = []
         """The writes since the last `commit`."""
+
+    @property
+    def visible_revision(self) -> int:
+        """The revision that reads see. As in etcd, it is already the next one if something has changed."""
+        return self.next_revision if self.changes else self.revision
 
     def put(self, key: bytes, value: bytes, lease: int, existing: Record | None) -> None:
         """`existing` is the living version of the key. The lease must exist, or be 0."""
@@ -54,21 +67,24 @@ class Keyspace:
             created, version = existing.create_revision, existing.version + 1
             record = Record(existing.key, value, created, revision, version, lease, existing)
             self.living_bytes += len(value) - len(existing.value)
+            if version % VERSIONS_APART == 0:
+                self.milestones.add(record)
         self.living.put(record)
         self.bytes += VERSION_BYTES + len(value)
         self.changes.append(record)
 
     def delete(self, existing: Record) -> None:
         """`existing` is a living version."""
-        key = existing.key
-        if existing.lease:
-            self.leases.move(key, existing.lease, 0)
-        self.living.remove(key)
-        record = Record(key, b"", 0, self.next_revision, 0, 0, existing)
-        self.deleted.put(record)
-        self.living_bytes -= KEY_BYTES + len(key) + VERSION_BYTES + len(existing.value)
-        self.bytes += VERSION_BYTES
-        self.changes.append(record)
+        self.living.remove(existing.key)
+        self.deleted.put(self._tombstone(existing))
+
+    def delete_all(self, records: list[Record]) -> None:
+        """Like `delete` for living versions in the order of their keys, but faster if there are many."""
+        if len(records) == 1:
+            self.delete(records[0])
+        else:
+            self.living.remove_all([record.key for record in records])
+            self.deleted.add_all([self._tombstone(record) for record in records])
 
     def commit(self) -> Slot | None:
         """Ends the revision, and returns its changes. If there are none, the revision stays the same."""
@@ -93,7 +109,19 @@ class Keyspace:
         else:
             key = deletion.key
             self.deleted.remove(key)
+            if deletion.previous is not None:
+                self.milestones.add(deletion)
         if lease:
             lease = self.leases.move(key, 0, lease)
         self.living_bytes += KEY_BYTES + len(key) + VERSION_BYTES + len(value)
         return Record(key, value, revision, revision, 1, lease, deletion)
+
+    def _tombstone(self, existing: Record) -> Record:
+        key = existing.key
+        if existing.lease:
+            self.leases.move(key, existing.lease, 0)
+        record = Record(key, b"", 0, self.next_revision, 0, 0, existing)
+        self.living_bytes -= KEY_BYTES + len(key) + VERSION_BYTES + len(existing.value)
+        self.bytes += VERSION_BYTES
+        self.changes.append(record)
+        return record

@@ -11,19 +11,28 @@ renewed lease until that time comes, so a renewal doesn't touch it.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from heapq import merge
+from itertools import islice
 from typing import Final
 
 from sortedcontainers import SortedList
 
 from etcdpy.v3.errors import LEASE_EXISTS, LEASE_NOT_FOUND, RequestError
 
+LEASES_AT_ONCE: Final = 1000
+"""The number of leases in a slice of work."""
+
+KEYS_AT_ONCE: Final = 10_000
+"""Leases that end in one command have about so many keys at most, unless a single one has more."""
+
 _SECOND: Final = 1_000_000_000
+_FEW_KEYS: Final = 16
 
 
 class Lease:
     """`ttl` is in seconds, and `deadline_ns` in the cluster's time."""
 
-    __slots__ = ("deadline_ns", "id", "keys", "look_at_ns", "ttl")
+    __slots__ = ("_in_order", "deadline_ns", "id", "keys", "look_at_ns", "ttl")
 
     def __init__(self, id: int, ttl: int, deadline_ns: int) -> None:
         self.id = id
@@ -31,6 +40,32 @@ class Lease:
         self.deadline_ns = deadline_ns
         self.look_at_ns = deadline_ns
         self.keys: set[bytes] = set()
+        self._in_order: SortedList[bytes] | None = None  # only for many keys, after the first search
+
+    def attach(self, key: bytes) -> None:
+        if self._in_order is not None and key not in self.keys:
+            self._in_order.add(key)
+        self.keys.add(key)
+
+    def detach(self, key: bytes) -> None:
+        if self._in_order is not None:
+            self._in_order.discard(key)
+        self.keys.discard(key)
+
+    def detach_all(self) -> list[bytes]:
+        """Returns the keys, in order."""
+        keys = sorted(self.keys)
+        self.keys, self._in_order = set(), None
+        return keys
+
+    def first_key_from(self, begin: bytes) -> bytes | None:
+        """The first key that is not before `begin`."""
+        if self._in_order is None:
+            if len(self.keys) <= _FEW_KEYS:
+                return min([key for key in self.keys if key >= begin], default=None)
+            self._in_order = SortedList(self.keys)
+        found: bytes | None = next(self._in_order.irange(begin), None)
+        return found
 
     def remaining_seconds(self, now_ns: int) -> int:
         """Rounded down. 0 for a lease that has expired, but whose end isn't applied yet."""
@@ -60,7 +95,18 @@ class Leases:
 
     def by_deadline(self) -> list[int]:
         """All ids. The lease that ends first comes first."""
-        return [lease.id for lease in sorted(self._leases.values(), key=lambda lease: (lease.deadline_ns, lease.id))]
+        return [id for ids in self.slices_by_deadline() for id in ids]
+
+    def slices_by_deadline(self) -> Iterator[list[int]]:
+        """Like `by_deadline`, in slices, which may be empty. Leases may change between two of them."""
+        leases = list(self._leases.values())
+        parts: list[list[tuple[int, int]]] = []
+        for first in range(0, len(leases), LEASES_AT_ONCE):
+            parts.append(sorted([(lease.deadline_ns, lease.id) for lease in leases[first : first + LEASES_AT_ONCE]]))
+            yield []
+        ordered = merge(*parts)
+        while pairs := list(islice(ordered, LEASES_AT_ONCE)):
+            yield [pair[1] for pair in pairs]
 
     def grant(self, id: int, ttl: int, now_ns: int) -> Lease:
         if id in self._leases:
@@ -83,11 +129,11 @@ class Leases:
         """Attaches a key to another lease, or to none (0). Returns the lease's own object for its id, because each
         number needs 32 bytes."""
         if old_id and old_id != new_id:
-            self.existing(old_id).keys.discard(key)
+            self.existing(old_id).detach(key)
         if not new_id:
             return 0
         lease = self.existing(new_id)
-        lease.keys.add(key)
+        lease.attach(key)
         return lease.id
 
     def shift(self, later_ns: int) -> None:
@@ -102,20 +148,28 @@ class Leases:
         self._queue.remove((lease.look_at_ns, lease.id))
         del self._leases[lease.id]
 
+    def has_due(self, now_ns: int) -> bool:
+        """Whether `due` has a lease to look at."""
+        return bool(self._queue and self._queue[0][0] <= now_ns)
+
     def due(self, now_ns: int, leader_since_ns: int, election_timeout_ns: int, limit: int) -> list[int]:
-        """The ids of expired leases whose end the leader should propose now.
+        """The ids of expired leases whose end the leader should propose now. It does one slice of work, and
+        `has_due` says whether there may be more.
 
         Clients renew a lease three times in its TTL. So after a change of the leader, each client gets the time to find
         the new leader, and to renew once. A lease with a short TTL gets its TTL.
         """
         ids: list[int] = []
-        while self._queue and self._queue[0][0] <= now_ns and len(ids) < limit:
+        looked = keys = 0
+        while self.has_due(now_ns) and len(ids) < limit and looked < LEASES_AT_ONCE and keys < KEYS_AT_ONCE:
+            looked += 1
             lease = self._leases[self._queue.pop(0)[1]]
             ttl_ns = lease.ttl * _SECOND
             grace_end_ns = leader_since_ns + min(ttl_ns, election_timeout_ns + ttl_ns // 3)
             lease.look_at_ns = max(lease.deadline_ns, grace_end_ns)
             if lease.look_at_ns <= now_ns:
                 ids.append(lease.id)
+                keys += len(lease.keys)
             else:
                 self._queue.add((lease.look_at_ns, lease.id))
         self._queue.update((self._leases[id].look_at_ns, id) for id in ids)  # in case the proposal gets lost

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from heapq import merge
-from itertools import islice
+from itertools import chain, islice
 from operator import attrgetter
 from typing import Any, Final
 
-from etcdpy.v3.commands import OPEN_END, SortOrder, SortTarget
+from etcdpy.v3.commands import SortOrder, SortTarget
 from etcdpy.v3.errors import COMPACTED, FUTURE_REVISION, RequestError
+from etcdpy.v3.store import slices
 from etcdpy.v3.store.keyspace import Keyspace
-from etcdpy.v3.store.record import Record, as_of
+from etcdpy.v3.store.record import Record
 
 _SORT_KEYS: Final[dict[int, Callable[[Record], Any]]] = {
     SortTarget.KEY: attrgetter("key"),
@@ -21,17 +22,18 @@ _SORT_KEYS: Final[dict[int, Callable[[Record], Any]]] = {
     SortTarget.VALUE: attrgetter("value"),
 }
 
-_SLOTS_AT_ONCE: Final = 1024
-
 LARGEST_LIMIT: Final = 1 << 40
 """Clients may send the largest 64-bit number, but one more is too large for a slice."""
 
 
 class RangeResult:
     """`revision` is the store's, and not the one that was read. `count` is the number of all keys in the range, without
-    limit and filters. With `keys_only`, the client gets no values, but the records still have them."""
+    limit and filters. With `keys_only`, the client gets no values, but the records still have them.
 
-    __slots__ = ("count", "keys_only", "more", "records", "revision")
+    If `rest` is not None, the result is complete only after its last step. The store may change between two steps.
+    """
+
+    __slots__ = ("count", "keys_only", "more", "records", "rest", "revision")
 
     def __init__(self, revision: int, records: list[Record], count: int, more: bool, keys_only: bool) -> None:
         self.revision = revision
@@ -39,83 +41,124 @@ class RangeResult:
         self.count = count
         self.more = more
         self.keys_only = keys_only
+        self.rest: Iterator[None] | None = None
+
+    def finish(self) -> None:
+        """Takes all steps at once."""
+        for _ in self.rest or ():
+            pass
+        self.rest = None
 
 
 def read(keys: Keyspace, request: Sequence[Any]) -> RangeResult:
     """`request` has the fields of a `Range`. Raises RequestError if its revision is compacted, or in the future."""
-    key, end, limit, revision, order, target, keys_only, count_only, *bounds, _ = request
-    limit = min(limit, LARGEST_LIMIT)
-    current = keys.next_revision if keys.changes else keys.revision
-    if revision > 0:
-        if revision > current:
-            raise RequestError(FUTURE_REVISION)
-        if revision < keys.compacted:
-            raise RequestError(COMPACTED)
-    if revision <= 0 or revision == current:
-        revision = 0
-    if count_only:
-        return RangeResult(current, [], count(keys, key, end, revision), False, keys_only)
+    result = begin(keys, request)
+    result.finish()
+    return result
 
-    is_limited = limit > 0 and order == SortOrder.NONE and not any(bounds)
-    records = between(keys, key, end, revision, limit + 1 if is_limited else 0)
-    total = count(keys, key, end, revision) if is_limited and len(records) > limit else len(records)
-    if any(bounds):
-        records = [record for record in records if _is_within(record, *bounds)]
-    if order == SortOrder.NONE and target != SortTarget.KEY:
-        order = SortOrder.ASCEND  # like etcd, sorts only the records within the limit
-    if order in (SortOrder.ASCEND, SortOrder.DESCEND):
-        records.sort(key=_SORT_KEYS[target], reverse=order == SortOrder.DESCEND)
-    more = 0 < limit < len(records)
-    if more:
-        del records[limit:]
-    return RangeResult(current, records, total, more, keys_only)
+
+def begin(keys: Keyspace, request: Sequence[Any]) -> RangeResult:
+    """Like `read`, but leaves the work for a range of several keys to the result's `rest`."""
+    current = keys.visible_revision
+    revision: int = request[3]
+    if revision <= 0:
+        revision = current
+    elif revision > current:
+        raise RequestError(FUTURE_REVISION)
+    elif revision < keys.compacted:
+        raise RequestError(COMPACTED)
+    result = RangeResult(current, [], 0, False, request[6])
+    if request[1]:
+        result.rest = (_count if request[7] else _fill)(result, keys, request, revision)
+        return result
+    record = _version(keys, request[0], 0 if revision == current else revision)
+    if record is not None:
+        result.count = 1
+        if not request[7] and _is_within(record, request[8], request[9], request[10], request[11]):
+            result.records.append(record)
+    return result
+
+
+def stops_early(request: Sequence[Any]) -> bool:
+    """Whether a read needs only the first keys of its range: one more than its limit. Like etcd, a read with a sort
+    target but no order sorts only these."""
+    return request[2] > 0 and not any(request[8:12]) and (request[4] == SortOrder.NONE or not _is_sorted(request))
+
+
+def _is_sorted(request: Sequence[Any]) -> bool:
+    """Whether the records get another order than that of their keys."""
+    order, target = request[4], request[5]
+    return bool(order == SortOrder.DESCEND or (target != SortTarget.KEY and 0 <= order <= SortOrder.ASCEND))
+
+
+def _count(result: RangeResult, keys: Keyspace, request: Sequence[Any], revision: int) -> Iterator[None]:
+    result.count = 0
+    for number in slices.counts(keys, request[0], request[1], revision):
+        result.count += number
+        yield None
+
+
+def _fill(result: RangeResult, keys: Keyspace, request: Sequence[Any], revision: int) -> Iterator[None]:
+    """Sorts each slice, and then merges them."""
+    key, end, limit, _, order, target, _, _, *bounds, _ = request
+    wanted: int = min(limit, LARGEST_LIMIT) + 1 if limit > 0 else LARGEST_LIMIT
+    is_sorted, is_early, descends = _is_sorted(request), stops_early(request), order == SortOrder.DESCEND
+    parts: list[list[Record]] = []
+    taken = 0
+    for found in slices.records(keys, key, end, revision, wanted if is_early else LARGEST_LIMIT):
+        result.count += len(found)
+        part = _within(found, bounds)
+        if is_early or not is_sorted:
+            part = part[: wanted - taken]
+            taken += len(part)
+        parts.append(sorted(part, key=_SORT_KEYS[target], reverse=descends)[:wanted] if is_sorted else part)
+        if is_early and taken == wanted:
+            yield from _count(result, keys, request, revision)
+            break
+        yield None
+    ordered = merge(*parts, key=_SORT_KEYS[target], reverse=descends) if is_sorted else chain(*parts)
+    records = islice(ordered, wanted)
+    while part := list(islice(records, slices.SLICE_KEYS)):
+        result.records += part
+        yield None
+    if len(result.records) == wanted:
+        result.more = True
+        result.records.pop()
+
+
+def _version(keys: Keyspace, key: bytes, revision: int) -> Record | None:
+    record = keys.living.get(key)
+    if not revision:
+        return record
+    record = record or keys.deleted.get(key)
+    return None if record is None else keys.milestones.as_of(record, revision)
 
 
 def between(keys: Keyspace, key: bytes, end: bytes, revision: int = 0, limit: int = 0) -> list[Record]:
     """The versions of the keys in a range at a revision (0: the newest ones), in the order of their keys. `limit` 0
     means all."""
-    living = keys.living
     if not end:
-        record = living.get(key)
-        if revision:
-            record = as_of(record or keys.deleted.get(key), revision)
+        record = _version(keys, key, revision)
         return [] if record is None else [record]
-    return list(islice(at_revision(keys, key, end, revision) if revision else living.between(key, end), limit or None))
+    if revision:
+        return list(islice(at_revision(keys, key, end, revision), limit or None))
+    return keys.living.first(key, end, limit or LARGEST_LIMIT)
 
 
 def count(keys: Keyspace, key: bytes, end: bytes, revision: int = 0) -> int:
     """The number of keys in a range at a revision (0: the newest one)."""
     if not end:
         return len(between(keys, key, end, revision))
-    living = keys.living.count(key, end)
-    if not revision:
-        return living
-    if keys.revision - revision > living + len(keys.deleted):
-        return sum(1 for _ in at_revision(keys, key, end, revision))
-    for record in _changes_after(keys, revision):  # undoes the creations and deletions since then
-        if record.version <= 1 and key <= record.key and (end == OPEN_END or record.key < end):
-            living += -1 if record.version else 1
-    return living
-
-
-def _changes_after(keys: Keyspace, revision: int) -> Iterator[Record]:
-    while revision < keys.revision:
-        slots = keys.history.some(revision + 1, _SLOTS_AT_ONCE)
-        for slot in slots:
-            if isinstance(slot, list):
-                yield from slot
-            else:
-                yield slot
-        revision += len(slots)
-    yield from keys.changes
+    return sum(slices.counts(keys, key, end, revision)) if revision else keys.living.count(key, end)
 
 
 def at_revision(keys: Keyspace, key: bytes, end: bytes, revision: int) -> Iterator[Record]:
     """The versions of the keys in a range at an old revision, in the order of their keys."""
-    for newest in merge(keys.living.between(key, end), keys.deleted.between(key, end), key=_SORT_KEYS[SortTarget.KEY]):
-        record = as_of(newest, revision)
-        if record is not None:
-            yield record
+    return chain.from_iterable(slices.records(keys, key, end, revision))
+
+
+def _within(records: list[Record], bounds: list[int]) -> list[Record]:
+    return [record for record in records if _is_within(record, *bounds)] if any(bounds) else records
 
 
 def _is_within(record: Record, min_mod: int, max_mod: int, min_create: int, max_create: int) -> bool:

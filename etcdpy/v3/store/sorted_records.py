@@ -6,7 +6,7 @@ A dict finds the record of a key. The keys are also in sorted blocks, so a new k
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
+from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -14,6 +14,9 @@ from etcdpy.v3.commands import OPEN_END
 from etcdpy.v3.store.record import Record
 
 BLOCK_KEYS: Final = 1000
+
+_FEW_KEYS: Final = 32
+"""So few keys are inserted into a block, or removed from it, one by one. For more, the block is built again."""
 
 
 class SortedRecords:
@@ -58,9 +61,36 @@ class SortedRecords:
             return
         number, place = self._place(key)
         del self._blocks[number][place]
-        if not self._blocks[number] and number < len(self._bounds):
-            del self._blocks[number]
-            del self._bounds[number]
+        self._drop_if_empty(number)
+
+    def add_all(self, records: list[Record]) -> None:
+        """Like `put` for many records of new keys, which are in order."""
+        keys, size = [record.key for record in records], self._block_keys
+        for number, first, last in self._by_block(keys):
+            if last - first <= _FEW_KEYS:
+                for record in records[first:last]:
+                    self.put(record)
+                continue
+            for record in records[first:last]:
+                self._records[record.key] = record
+            joined = sorted(self._blocks[number] + keys[first:last])
+            blocks = [joined[begin : begin + size] for begin in range(0, len(joined), size)]
+            self._blocks[number : number + 1] = blocks
+            self._bounds[number:number] = [block[-1] for block in blocks[:-1]]
+
+    def remove_all(self, keys: list[bytes]) -> None:
+        """Like `remove` for many keys, which are in order."""
+        records = self._records
+        for number, first, last in self._by_block(keys):
+            if last - first <= _FEW_KEYS:
+                for key in keys[first:last]:
+                    self.remove(key)
+                continue
+            for key in keys[first:last]:
+                del records[key]
+            block = self._blocks[number]
+            self._blocks[number] = [key for key in block if key in records] if last - first < len(block) else []
+            self._drop_if_empty(number)
 
     def sort(self) -> None:
         keys, size = sorted(self._records), self._block_keys
@@ -74,16 +104,46 @@ class SortedRecords:
             for place in range(first, last):
                 yield self._records[block[place]]
 
+    def first(self, key: bytes, end: bytes, limit: int) -> list[Record]:
+        """The first records of a range, in the order of their keys."""
+        records = self._records
+        found: list[Record] = []
+        for block, first, last in self._pieces(key, end):
+            found += [records[one] for one in block[first : min(last, first + limit - len(found))]]
+            if len(found) == limit:
+                break
+        return found
+
     def count(self, key: bytes, end: bytes) -> int:
-        return sum([last - first for _, first, last in self._pieces(key, end)])
+        first_block, first = self._place(key)
+        last_block, last = self._end_place(key, end)
+        return sum(map(len, self._blocks[first_block:last_block])) - first + last
 
     def _pieces(self, key: bytes, end: bytes) -> Iterator[tuple[list[bytes], int, int]]:
         """Each block of a range, with the places where the range begins and ends in it."""
         first_block, first = self._place(key)
-        last_block, last = (len(self._bounds), len(self._blocks[-1])) if end == OPEN_END else self._place(max(key, end))
+        last_block, last = self._end_place(key, end)
         for number in range(first_block, last_block + 1):
             block = self._blocks[number]
             yield block, first if number == first_block else 0, last if number == last_block else len(block)
+
+    def _end_place(self, key: bytes, end: bytes) -> tuple[int, int]:
+        return (len(self._bounds), len(self._blocks[-1])) if end == OPEN_END else self._place(max(key, end))
+
+    def _by_block(self, keys: list[bytes]) -> Iterator[tuple[int, int, int]]:
+        """The number of each block that some of the sorted keys belong into, and where these begin and end. The last
+        block comes first, so the caller may split or drop each block."""
+        last = len(keys)
+        while last:
+            number = bisect_left(self._bounds, keys[last - 1])
+            first = bisect_right(keys, self._bounds[number - 1], 0, last) if number else 0
+            yield number, first, last
+            last = first
+
+    def _drop_if_empty(self, number: int) -> None:
+        if not self._blocks[number] and number < len(self._bounds):
+            del self._blocks[number]
+            del self._bounds[number]
 
     def _place(self, key: bytes) -> tuple[int, int]:
         """The number of the key's block, and its place there."""

@@ -6,11 +6,16 @@ is calculated in small portions, and meanwhile the store may change: old revisio
 
 from __future__ import annotations
 
+from typing import Final
 from zlib import crc32
 
+from etcdpy.v3.commands import OPEN_END
 from etcdpy.v3.errors import COMPACTED, FUTURE_REVISION, RequestError
-from etcdpy.v3.store import ranges
+from etcdpy.v3.store import slices
 from etcdpy.v3.store.keyspace import Keyspace
+from etcdpy.v3.store.record import Record
+
+STEP_BYTES: Final = 4 << 20
 
 
 class StateHash:
@@ -27,19 +32,24 @@ class StateHash:
         self.compacted = keys.compacted
         self.value = 1  # an answer would leave out 0, the usual hash of no keys
         self._keys = keys
-        self._next = b"\0"
+        self._slices = slices.records(keys, b"\0", OPEN_END, self.revision)
+        self._waiting: list[Record] = next(self._slices)[::-1]  # the rest of a slice, in reverse order
 
     def step(self, limit: int) -> bool:
-        """Adds at most `limit` keys, and returns whether there may be more. Raises RequestError if the revision was
-        compacted in the meantime."""
+        """Adds at most `limit` keys and about STEP_BYTES, and returns whether there may be more. Raises RequestError if
+        the revision was compacted in the meantime."""
         if self.revision < self._keys.compacted:
             raise RequestError(COMPACTED)
-        records = ranges.between(self._keys, self._next, b"\0", self.revision, limit)
-        for record in records:
+        size = 0
+        while self._waiting and limit > 0 and size < STEP_BYTES:
+            record = self._waiting.pop()
             numbers = (record.create_revision, record.mod_revision, record.version, record.lease)
             head = b"%d %d %d %d %d %d " % (len(record.key), len(record.value), *numbers)
             self.value = crc32(record.value, crc32(record.key, crc32(head, self.value)))
-        if len(records) < limit:
-            return False
-        self._next = records[-1].key + b"\0"
+            limit, size = limit - 1, size + len(record.key) + len(record.value)
+        if not self._waiting:
+            found = next(self._slices, None)
+            if found is None:
+                return False
+            self._waiting = found[::-1]
         return True

@@ -15,18 +15,24 @@ accepted them.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import islice
 from typing import Any, Final
 
-from etcdpy.v3.store import compaction, ranges, transaction
-from etcdpy.v3.store.keyspace import Keyspace
+from etcdpy.v3.store import compaction, ranges, slices, transaction
+from etcdpy.v3.store.counters import Counters
+from etcdpy.v3.store.keyspace import NO_READ, Keyspace
 from etcdpy.v3.store.leases import Lease
 from etcdpy.v3.store.ranges import RangeResult
+from etcdpy.v3.store.runs import LARGE
 from etcdpy.v3.store.state_hash import StateHash
 from etcdpy.v3.store.transaction import DeleteResult, PutResult, TxnResult
 from etcdpy.v3.store.watcher import Watcher
 from etcdpy.v3.store.watches import Events, Watches
 
 LEASE_BYTES: Final = 480
+
+FIRST_STEPS: Final = 4
+"""A read takes so many steps at once, which completes a range of up to a thousand keys."""
 
 
 class Store:
@@ -35,6 +41,7 @@ class Store:
     def __init__(self) -> None:
         self.keys = Keyspace()
         self.watches = Watches()
+        self.counters = Counters()
 
     @property
     def revision(self) -> int:
@@ -49,7 +56,19 @@ class Store:
 
     def range(self, request: Sequence[Any]) -> RangeResult:
         """Executes a `Range`."""
+        self.counters.ranges += 1
         return ranges.read(self.keys, request)
+
+    def begin_range(self, request: Sequence[Any]) -> RangeResult:
+        """Like `range`, but leaves most of the work for a large range to the result's `rest`."""
+        self.counters.ranges += 1
+        result = ranges.begin(self.keys, request)
+        rest = result.rest
+        if rest is not None:
+            is_complete = len(list(islice(rest, FIRST_STEPS))) < FIRST_STEPS
+            revision = request[3] if request[3] > 0 else result.revision
+            result.rest = None if is_complete else slices.pinned(self.keys, revision, rest)
+        return result
 
     def hash(self, revision: int = 0) -> StateHash:
         """Begins a hash of all keys at a revision (0: the newest one)."""
@@ -61,17 +80,33 @@ class Store:
         if command[2]:
             self.keys.leases.existing(command[2])
         result = transaction.put(self.keys, command)
+        self.counters.puts += 1
+        self.counters.put_bytes += len(command[0]) + len(command[1])
         self._commit()
         return result
 
     def delete_range(self, command: Sequence[Any]) -> DeleteResult:
         result = transaction.delete_range(self.keys, command)
+        self.counters.deletes += 1
         self._commit()
         return result
 
     def txn(self, command: Sequence[Any]) -> TxnResult:
         """Also executes transactions that only read. These don't need the log."""
-        result = transaction.execute(self.keys, command)
+        return self._end_txn(command, transaction.execute(self.keys, command))
+
+    def begin_txn(self, command: Sequence[Any]) -> TxnResult:
+        """Like `txn`, but leaves the work for its ranges to the result's `rest`. So it accepts more of them."""
+        return self._end_txn(command, transaction.begin(self.keys, command))
+
+    def _end_txn(self, command: Sequence[Any], result: TxnResult) -> TxnResult:
+        counters = self.counters
+        counters.txns += 1
+        counters.ranges += len(command[0])
+        counters.count_operations(result)
+        for record in self.keys.changes:
+            if record.version:
+                counters.put_bytes += len(record.key) + len(record.value)
         self._commit()
         return result
 
@@ -81,27 +116,43 @@ class Store:
         """Makes everything before the revision unreadable."""
         compaction.compact(self.keys, revision)
 
-    def trim(self, limit: int) -> bool:
-        """Frees the memory of compacted versions: at most `limit` of them. Returns whether there may be more."""
-        return compaction.trim(self.keys, limit)
+    def trim(self, limit: int, revision: int | None = None) -> bool:
+        """Frees the memory of at most `limit` versions, up to a compacted revision (None: the last one). Returns
+        whether there may be more."""
+        before = self.keys.freed
+        has_more = compaction.trim(self.keys, limit, revision)
+        self.counters.compacted_versions += self.keys.freed - before
+        return has_more
+
+    def is_trimmed(self, revision: int) -> bool:
+        """Whether the memory of a compaction at this revision is free."""
+        return self.keys.trimmed >= revision
+
+    def take_oldest_read(self) -> int:
+        """The oldest revision that reads in slices have used since the last call."""
+        revision, self.keys.oldest_read = self.keys.oldest_read, NO_READ
+        return revision
 
     # Leases
 
     def grant_lease(self, id: int, ttl: int, now_ns: int) -> Lease:
-        return self.keys.leases.grant(id, ttl, now_ns)
+        lease = self.keys.leases.grant(id, ttl, now_ns)
+        self.counters.leases_granted += 1
+        return lease
 
     def revoke_lease(self, id: int) -> None:
         """Deletes the lease and its keys, in one revision."""
         lease = self.keys.leases.existing(id)
-        for key in sorted(lease.keys):
-            record = self.keys.living[key]
-            self.keys.delete(record)
+        self.keys.delete_all([self.keys.living[key] for key in lease.detach_all()])
         self.keys.leases.remove(lease)
+        self.counters.leases_revoked += 1
         self._commit()
 
     def renew_leases(self, ids: Sequence[int], now_ns: int) -> list[int]:
         """Returns the TTL of each lease in seconds, or 0 if there is no such lease."""
-        return self.keys.leases.renew(ids, now_ns)
+        ttls = self.keys.leases.renew(ids, now_ns)
+        self.counters.leases_renewed += len(ttls) - ttls.count(0)
+        return ttls
 
     def expire_leases(self, ids: Sequence[int], now_ns: int) -> None:
         """Revokes those of the leases that have expired. Each one has its own revision, as in etcd."""
@@ -109,6 +160,7 @@ class Store:
             lease = self.keys.leases.get(id)
             if lease is not None and lease.deadline_ns <= now_ns:
                 self.revoke_lease(id)
+                self.counters.leases_expired += 1
 
     # Watches
 
@@ -123,7 +175,9 @@ class Store:
     def read_events(self, watcher: Watcher) -> Events:
         """The next events of a watch. There are more while `watcher.unread` is not 0. Raises RequestError COMPACTED if
         compaction has overtaken the watch."""
-        return self.watches.read(watcher, self.keys)
+        events = self.watches.read(watcher, self.keys)
+        self.counters.events += len(events.records)
+        return events
 
     # Snapshots
 
@@ -140,4 +194,5 @@ class Store:
     def _commit(self) -> None:
         slot = self.keys.commit()
         if slot is not None and self.watches.count:
-            self.watches.notify(slot)
+            is_large = isinstance(slot, list) and len(slot) > LARGE
+            self.watches.notify(slot, self.keys.history.runs(self.keys.revision) if is_large else None)

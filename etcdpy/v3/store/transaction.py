@@ -4,18 +4,22 @@ First, all comparisons are evaluated, also those of nested transactions, and eac
 operations of these branches are checked. Only then are they executed, in their order. So an error means that nothing
 has changed.
 
+A range of several keys is read later, in slices, at the revision that it saw. So only the member that responds reads
+it. The exception is a range between two writes, because no revision has that state.
+
 The rows of a transaction are the fields of the tuples in `etcdpy.v3.commands`, as they come from the log.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from itertools import chain
 from operator import attrgetter, eq, gt, lt, ne
 from typing import Any, Final, TypeAlias
 
 from etcdpy.v3.commands import OPEN_END, CompareResult, CompareTarget, Op
 from etcdpy.v3.errors import COMPACTED, FUTURE_REVISION, KEY_NOT_FOUND, TOO_MANY_OPERATIONS, RequestError
-from etcdpy.v3.store import ranges
+from etcdpy.v3.store import ranges, slices
 from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.record import Record
@@ -43,14 +47,16 @@ class DeleteResult:
 
 
 class TxnResult:
-    """`revision` is 0 for a nested transaction: as in etcd, its header is empty."""
+    """`revision` is 0 for a nested transaction: as in etcd, its header is empty. If `rest` is not None, the ranges
+    in `responses` are complete only after its last step."""
 
-    __slots__ = ("responses", "revision", "succeeded")
+    __slots__ = ("responses", "rest", "revision", "succeeded")
 
     def __init__(self, revision: int, succeeded: bool, responses: list[OperationResult]) -> None:
         self.revision = revision
         self.succeeded = succeeded
         self.responses = responses
+        self.rest: Iterator[None] | None = None
 
 
 OperationResult: TypeAlias = RangeResult | PutResult | DeleteResult | TxnResult
@@ -67,8 +73,11 @@ class _Branch:
 
 
 MAX_VISITS: Final = 200_000
-"""All ranges of a transaction together may contain this many keys more than the store has. Otherwise, a
-small transaction could keep all members busy for seconds, and again after a restart."""
+"""While it is applied, a transaction may visit this many keys more than the store has. Otherwise, a small transaction
+could keep all members busy for seconds, and again after a restart."""
+
+MAX_RECORDS: Final = 2_000_000
+"""The ranges of a transaction may return this many keys more than the store has."""
 
 # Plain numbers, because each use of an enum's member needs a lookup, several times for each operation.
 _RANGE: Final = int(Op.RANGE)
@@ -95,16 +104,61 @@ _COMPARISONS: Final[dict[int, Callable[[Any, Any], bool]]] = {
 
 
 def execute(keys: Keyspace, txn: Sequence[Any]) -> TxnResult:
-    """The caller ends the revision."""
+    """Like `begin`, with a complete result, and with the limit of version 0.2: each range counts with all its keys."""
     if _visits(keys, txn) > MAX_VISITS + len(keys.living):
+        raise RequestError(TOO_MANY_OPERATIONS)
+    result = begin(keys, txn)
+    for _ in result.rest or ():
+        pass
+    result.rest = None
+    return result
+
+
+def begin(keys: Keyspace, txn: Sequence[Any]) -> TxnResult:
+    """The caller ends the revision."""
+    visits_left = MAX_VISITS + len(keys.living) - _compared(keys, txn)
+    if visits_left < 0:
         raise RequestError(TOO_MANY_OPERATIONS)
     branch = _choose(keys, txn)
     operations = list(_flat(branch))
     _check_puts(keys, operations)
-    _check_ranges(keys, operations)
-    result = _run(keys, branch)
-    result.revision = _revision(keys)
+    reads = [operation for operation in operations if operation[-1] == _RANGE]
+    if reads:
+        _check_ranges(keys, reads)
+        _check_sizes(keys, operations, visits_left)
+    run = _Run(keys, len(operations) - len(reads))
+    result = run.branch(branch)
+    result.revision = keys.visible_revision
+    if run.postponed:
+        oldest = min([read[3] if read[3] > 0 else keys.revision for read in reads])
+        result.rest = slices.pinned(keys, oldest, chain(*run.postponed))
     return result
+
+
+def _compared(keys: Keyspace, txn: Sequence[Any]) -> int:
+    """The number of keys in the ranges of all comparisons."""
+    found = 0
+    for compare in txn[0]:
+        if compare[1]:
+            found += keys.living.count(compare[0], compare[1])
+    for operation in (*txn[1], *txn[2]):
+        if operation[-1] == _TXN:
+            found += _compared(keys, operation)
+    return found
+
+
+def _check_sizes(keys: Keyspace, operations: Sequence[Any], visits_left: int) -> None:
+    writes = [place for place, operation in enumerate(operations) if operation[-1] != _RANGE]
+    records_left = MAX_RECORDS + len(keys.living)
+    for place, read in enumerate(operations):
+        if read[-1] == _RANGE and read[1] and not read[7]:
+            found = keys.living.count(read[0], read[1])
+            returned = min(found, read[2]) if read[2] > 0 else found
+            records_left -= returned
+            if writes and writes[0] < place < writes[-1] and read[3] <= 0:
+                visits_left -= returned if ranges.stops_early(read) else found
+    if visits_left < 0 or records_left < 0:
+        raise RequestError(TOO_MANY_OPERATIONS)
 
 
 def _visits(keys: Keyspace, txn: Sequence[Any]) -> int:
@@ -134,14 +188,8 @@ def put(keys: Keyspace, command: Sequence[Any]) -> PutResult:
 def delete_range(keys: Keyspace, command: Sequence[Any]) -> DeleteResult:
     key, end, prev_kv, _ = command
     records = ranges.between(keys, key, end)
-    for record in records:
-        keys.delete(record)
-    return DeleteResult(_revision(keys), len(records), records if prev_kv else ())
-
-
-def _revision(keys: Keyspace) -> int:
-    """As in etcd, an answer already has the next revision if something has changed before it."""
-    return keys.next_revision if keys.changes else keys.revision
+    keys.delete_all(records)
+    return DeleteResult(keys.visible_revision, len(records), records if prev_kv else ())
 
 
 def _choose(keys: Keyspace, txn: Sequence[Any]) -> _Branch:
@@ -199,25 +247,39 @@ def _contains(deletion: Sequence[Any], key: bytes) -> bool:
 def _check_ranges(keys: Keyspace, operations: Sequence[Any]) -> None:
     """As in etcd, a negative revision can be compacted, too."""
     for operation in operations:
-        if operation[-1] == _RANGE and (revision := operation[3]):
+        if revision := operation[3]:
             if revision > keys.revision:
                 raise RequestError(FUTURE_REVISION)
             if revision < keys.compacted:
                 raise RequestError(COMPACTED)
 
 
-def _run(keys: Keyspace, branch: _Branch) -> TxnResult:
-    return TxnResult(0, branch.succeeded, [_run_one(keys, operation) for operation in branch.operations])
+class _Run:
+    """Executes the chosen operations. `postponed` has the steps that complete their ranges."""
 
+    __slots__ = ("_keys", "_writes_left", "postponed")
 
-def _run_one(keys: Keyspace, operation: Any) -> OperationResult:
-    if isinstance(operation, _Branch):
-        return _run(keys, operation)
-    return _OPERATIONS[operation[-1]](keys, operation)
+    def __init__(self, keys: Keyspace, writes: int) -> None:
+        self._keys = keys
+        self._writes_left = writes
+        self.postponed: list[Iterator[None]] = []
 
+    def branch(self, branch: _Branch) -> TxnResult:
+        return TxnResult(0, branch.succeeded, [self._one(operation) for operation in branch.operations])
 
-_OPERATIONS: Final[dict[int, Callable[[Keyspace, Sequence[Any]], OperationResult]]] = {
-    _RANGE: ranges.read,
-    _PUT: put,
-    _DELETE_RANGE: delete_range,
-}
+    def _one(self, operation: Any) -> OperationResult:
+        if isinstance(operation, _Branch):
+            return self.branch(operation)
+        if operation[-1] == _RANGE:
+            return self._range(operation)
+        self._writes_left -= 1
+        return put(self._keys, operation) if operation[-1] == _PUT else delete_range(self._keys, operation)
+
+    def _range(self, request: Sequence[Any]) -> RangeResult:
+        result = ranges.begin(self._keys, request)
+        if self._keys.changes and self._writes_left and request[3] <= 0:
+            result.finish()
+        elif result.rest is not None:
+            self.postponed.append(result.rest)
+            result.rest = None
+        return result

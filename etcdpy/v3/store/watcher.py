@@ -8,7 +8,7 @@ from typing import Final
 from etcdpy.v3.commands import OPEN_END
 from etcdpy.v3.store.record import Record, as_of
 
-_EVENT_BYTES: Final = 100
+EVENT_BYTES: Final = 100
 
 
 class Event:
@@ -25,7 +25,7 @@ class Event:
     def size(self) -> int:
         """The approximate number of bytes in a message."""
         previous = len(self.previous.key) + len(self.previous.value) if self.previous else 0
-        return _EVENT_BYTES + len(self.record.key) + len(self.record.value) + previous
+        return EVENT_BYTES + len(self.record.key) + len(self.record.value) + previous
 
 
 class Watcher:
@@ -33,10 +33,10 @@ class Watcher:
 
     `unread` is the first revision that may have unread events, or 0 if there are none. `on_events` is called when this
     changes from 0. This happens while a command is being applied. So `on_events` must be fast, must not raise, and must
-    not write to the store. It may begin and end watches.
+    not write to the store. It may begin and end watches. `compacted` was the compacted revision when the watch began.
     """
 
-    __slots__ = ("active", "end", "key", "no_delete", "no_put", "on_events", "prev_kv", "start", "unread")
+    __slots__ = ("active", "compacted", "end", "key", "no_delete", "no_put", "on_events", "prev_kv", "start", "unread")
 
     def __init__(
         self,
@@ -57,6 +57,7 @@ class Watcher:
         self.no_delete = no_delete
         self.active = False
         self.unread = 0
+        self.compacted = -1
 
     def wants(self, record: Record) -> bool:
         if self.no_put if record.version else self.no_delete:
@@ -65,7 +66,10 @@ class Watcher:
         return key == self.key if not self.end else key >= self.key and (self.end == OPEN_END or key < self.end)
 
     def event(self, record: Record, compacted: int) -> Event:
-        revision = record.mod_revision
-        if not self.prev_kv or record.version == 1 or revision <= compacted:
-            return Event(record, None)
-        return Event(record, as_of(record.previous, revision - 1))
+        return Event(record, previous_of(record, compacted) if self.prev_kv else None)
+
+
+def previous_of(record: Record, compacted: int) -> Record | None:
+    """The pair before the revision of a change. None for a new key, and if it is compacted."""
+    revision = record.mod_revision
+    return None if record.version == 1 or revision <= compacted else as_of(record.previous, revision - 1)

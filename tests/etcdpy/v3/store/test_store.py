@@ -73,9 +73,10 @@ def plain(result: Any) -> Any:
 
 
 class Watch:
-    """What a client knows. `seen` is the last revision that it knows completely."""
+    """What a client knows. `seen` is the last revision that it knows completely. `compacted` is from its beginning."""
 
-    def __init__(self, watcher: Watcher, seen: int) -> None:
+    def __init__(self, watcher: Watcher, seen: int, compacted: int) -> None:
+        self.compacted = compacted
         self.watcher = watcher
         self.seen = seen
 
@@ -179,7 +180,7 @@ class StoreMachine:
             assert outcome(self.store.watch, watcher) == "mvcc: watcher range is empty"
             return
         self.store.watch(watcher)
-        self.watches.append(Watch(watcher, start - 1 if start else self.store.revision))
+        self.watches.append(Watch(watcher, start - 1 if start else self.store.revision, self.model.compacted))
 
     def called(self) -> None:
         self.calls += 1
@@ -204,11 +205,11 @@ class StoreMachine:
 
     def expected(self, watch: Watch, until: int) -> list[Any]:
         watcher = watch.watcher
-        events = []
+        events, forgotten = [], max(watch.compacted, self.store.keys.cut)
         for revision in range(watch.seen + 1, until + 1):
             for key, pair in self.model.events[revision]:
                 if within(key, watcher.key, watcher.end) and not (watcher.no_put if pair else watcher.no_delete):
-                    is_known = watcher.prev_kv and revision > self.model.compacted and not (pair and pair.version == 1)
+                    is_known = watcher.prev_kv and revision > forgotten and not (pair and pair.version == 1)
                     previous = self.model.states[revision - 1].get(key) if is_known else None
                     events.append((pair or Pair(key, b"", 0, revision, 0, 0), previous))
         return events

@@ -1,0 +1,34 @@
+"""What a member's store has done since the start of the process, for metrics. These numbers are not replicated."""
+
+from __future__ import annotations
+
+from etcdpy.v3.store.transaction import DeleteResult, PutResult, TxnResult
+
+
+class Counters:
+    """As in etcd, the operations in a transaction count, too, and each comparison counts as a range. `put_bytes` is the
+    size of all keys and values that were put. `events` counts those that watches have read."""
+
+    def __init__(self) -> None:
+        self.ranges = 0
+        self.puts = 0
+        self.put_bytes = 0
+        self.deletes = 0
+        self.txns = 0
+        self.events = 0
+        self.compacted_versions = 0
+        self.leases_granted = 0
+        self.leases_revoked = 0
+        self.leases_renewed = 0
+        self.leases_expired = 0
+
+    def count_operations(self, txn: TxnResult) -> None:
+        for result in txn.responses:
+            if isinstance(result, PutResult):
+                self.puts += 1
+            elif isinstance(result, DeleteResult):
+                self.deletes += 1
+            elif isinstance(result, TxnResult):
+                self.count_operations(result)
+            else:
+                self.ranges += 1
