@@ -1,5 +1,5 @@
 """The whole replicated state: etcd's v2 store and its v3 store. They are in the same log and in the same snapshots, but
-know nothing of each other.
+know nothing of each other. One rule joins them: if only v2 has authentication, only its administrators may use v3.
 
 As long as nobody has used v3, a snapshot has the v2 state alone, so that the previous release can read it. Otherwise,
 it begins with `SEVERAL`. Then come the v2 state, the keys of v3, and the rest of v3. Each of these parts consists of
@@ -19,10 +19,13 @@ from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store import snapshot
 from etcdpy.v2.store.snapshot import Summary
 from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
-from etcdpy.v3.commands import FIRST_OP
+from etcdpy.v3.commands import FIRST_OP, Op
+from etcdpy.v3.errors import ONLY_V2_ROOT, RequestError
 from etcdpy.v3.state_machine import VersionedStateMachine
+from etcdpy.v3.store import snapshot as versioned_snapshot
 
 SEVERAL: Final = b"etcdpy state 1\n"
+_FIRST_VERSIONED_OP: Final = int(FIRST_OP)
 _LENGTH: Final = struct.Struct(">I")
 
 
@@ -34,16 +37,25 @@ class StateMachine:
         self.v3 = VersionedStateMachine()
 
     def apply(self, commands: Sequence[Any], position: Position) -> list[Any]:
-        """The two stores are independent, so only the order within each of them counts."""
-        versioned = [_is_versioned(command) for command in commands]
-        if True not in versioned:
+        """Applies them in order, because the users of v2 can decide about a command of v3."""
+        results: list[Any] = []
+        for place, command in enumerate(commands):
+            if _is_versioned(command):
+                if len(results) < place:
+                    results += self.v2.apply(commands[len(results) : place], position)
+                results.append(self._apply_versioned(command, position.now_ns))
+        if not results:
             return self.v2.apply(commands, position)
-        others = [command for command, is_versioned in zip(commands, versioned, strict=True) if not is_versioned]
-        results = iter(self.v2.apply(others, position) if others else ())
-        return [
-            self.v3.apply_one(command, position.now_ns) if is_versioned else next(results)
-            for command, is_versioned in zip(commands, versioned, strict=True)
-        ]
+        if len(results) < len(commands):
+            results += self.v2.apply(commands[len(results) :], position)
+        return results
+
+    def _apply_versioned(self, command: Sequence[Any], now_ns: int) -> Any:
+        if self.v2.auth.enabled and not self.v3.auth.enabled and command[-1] == Op.ADMITTED:
+            login = command[0]
+            if login is None or not self.v2.is_administrator(login):
+                return RequestError(ONLY_V2_ROOT)
+        return self.v3.apply_one(command, now_ns)
 
     def used_bytes(self) -> int:
         """The approximate memory of both stores."""
@@ -53,11 +65,18 @@ class StateMachine:
         self.v2.membership_changed(position)
 
     def dump(self) -> Iterator[bytes]:
+        return self._dump(self.v3.dump())
+
+    def dump_backup(self) -> Iterator[bytes]:
+        """Like `dump`, without the secret that signs tokens. For files that leave the cluster."""
+        return self._dump(self.v3.dump_backup())
+
+    def _dump(self, rest_of_v3: Iterator[bytes]) -> Iterator[bytes]:
         if self.v3.is_empty:
             yield from self.v2.dump()
             return
         yield SEVERAL
-        for part in (self.v2.dump(), self.v3.dump_store(), self.v3.dump()):
+        for part in (self.v2.dump(), self.v3.dump_store(), rest_of_v3):
             for piece in part:
                 yield _LENGTH.pack(len(piece)) + piece
             yield _LENGTH.pack(0)
@@ -66,15 +85,17 @@ class StateMachine:
         """Raises SnapshotFormatError."""
         reader = _Reader(pieces)
         if reader.has_several_parts:
-            reader.parts(self.v2.load, self.v3.load_store, self.v3.load)
+            keys = reader.parts(self.v2.load, versioned_snapshot.load, self.v3.load)[1]
+            self.v3.store.restore(keys)  # last, because it wakes watches, which may have lost their permission
         else:
             self.v2.load(reader.rest())
             self.v3.clear()
 
-    def begin_again(self, saved_ns: int) -> None:
-        """Prepares the state of a backup for a new cluster. `saved_ns` is the time of the backup."""
+    def begin_again(self, saved_ns: int, step: int = RESTORED_INDEX_STEP) -> None:
+        """Prepares the state of a backup for a new cluster. `saved_ns` is the time of the backup, and the revision
+        of v3 rises by `step`."""
         self.v2.store.begin_again(saved_ns)
-        self.v3.begin_again(saved_ns, RESTORED_INDEX_STEP)
+        self.v3.begin_again(saved_ns, step)
 
 
 def summarize(pieces: Iterable[bytes]) -> Summary:
@@ -89,7 +110,7 @@ def summarize(pieces: Iterable[bytes]) -> Summary:
 
 def _is_versioned(command: Any) -> bool:
     op = command[-1] if command and isinstance(command, (list, tuple)) else None
-    return isinstance(op, int) and op >= FIRST_OP
+    return isinstance(op, int) and op >= _FIRST_VERSIONED_OP
 
 
 class _Reader:

@@ -1,4 +1,4 @@
-"""The work that the stores need without a request: ending TTLs and leases, and compacting.
+"""The work that the stores need without a request: ending TTLs and leases, compacting, and renewing the secret.
 
 The server and the simulator both add it to their replica.
 """
@@ -10,6 +10,7 @@ from cluster.runtime import Runtime
 from etcdpy.config.config import Config
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2.expiry import Expiry
+from etcdpy.v3.auth.secret_renewal import SecretRenewal
 from etcdpy.v3.upkeep import PERIODIC, Upkeep
 
 
@@ -19,3 +20,4 @@ def add_regular_work(replica: Replica, state: StateMachine, config: Config, runt
     upkeep = Upkeep(replica.node, state.v3.store, config.election_timeout_ms, mode, retention, runtime.call_later)
     replica.at_each_tick(Expiry(replica.node, state.v2.store).check)
     replica.at_each_tick(upkeep.check)
+    replica.at_each_tick(SecretRenewal(replica.node, state.v3.auth).check)

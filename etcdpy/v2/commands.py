@@ -34,6 +34,7 @@ class Op(IntEnum):
     USER_DELETE = 11
     ROLE_PUT = 12
     ROLE_DELETE = 13
+    WITH_PASSWORD = 14
 
 
 class Sync(NamedTuple):
@@ -162,7 +163,22 @@ class OnBehalf(NamedTuple):
     op: int = Op.ON_BEHALF
 
 
-Command = KeyCommand | AuthCommand | OnBehalf
+class WithPassword(NamedTuple):
+    """Like `OnBehalf`, but refused if the user's password has changed. A member that is behind still accepts the old
+    password."""
+
+    access: Access
+    password_tag: str
+    command: KeyCommand | AuthCommand
+    op: int = Op.WITH_PASSWORD
+
+
+def password_tag(password_hash: str) -> str:
+    """Tells the passwords of one user apart. It lacks the salt, so nobody can test a guess against it."""
+    return password_hash[-8:]
+
+
+Command = KeyCommand | AuthCommand | OnBehalf | WithPassword
 
 
 class Get(NamedTuple):

@@ -5,14 +5,14 @@ It still accepts deletions, and writes that only extend a TTL. Otherwise, all re
 
 from __future__ import annotations
 
-from etcdpy.v2.commands import Command, CompareAndSwap, Create, OnBehalf, Set, Update
+from etcdpy.v2.commands import Command, CompareAndSwap, Create, OnBehalf, Set, Update, WithPassword
 from etcdpy.v2.errors import RAFT_INTERNAL, EtcdError
 from etcdpy.v2.store.store import Store
 
 
 def refusal(store: Store, command: Command) -> EtcdError | None:
     """The error for a command that needs more space."""
-    if isinstance(command, OnBehalf):
+    if isinstance(command, OnBehalf | WithPassword):
         command = command.command
     if isinstance(command, Set | Create | Update | CompareAndSwap) and not _is_refresh(store, command):
         return EtcdError(RAFT_INTERNAL, "etcdserver: mvcc: database space exceeded")

@@ -4,9 +4,8 @@ It selects the function for a command, and checks again whether the user may exe
 uses only the leader's time.
 
 Invariants: the result depends only on the commands and their positions. An error is also a result: an `EtcdError` or
-`AuthError`. The fields of a command are not checked here, because only `api/parse.py`, `api/auth.py` and `expiry.py`
-create commands, and the fuzz tests apply the commands that these create. An unknown command in the log is from a newer
-program.
+`AuthError`. The fields of a command are not checked here: the leader does that (`etcdpy/member/command_shapes.py`). An
+unknown command in the log is from a newer program.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from cluster.state_machine import Position, UnknownCommand
 from etcdpy.v2.auth import model
 from etcdpy.v2.auth.check import may_access, may_administrate
 from etcdpy.v2.auth.model import AuthError, AuthState, PutUser, Role, as_names
-from etcdpy.v2.commands import Access, Op
+from etcdpy.v2.commands import Access, Op, password_tag
 from etcdpy.v2.errors import UNAUTHORIZED, EtcdError
 from etcdpy.v2.store import snapshot
 from etcdpy.v2.store.event import Event
@@ -67,7 +66,18 @@ class EtcdStateMachine:
 
     def load(self, pieces: Iterable[bytes]) -> None:
         """Raises SnapshotFormatError if the data is incomplete, or has an unknown version."""
-        self.auth.restore(snapshot.load(self.store, pieces))
+        snapshot.load(self.store, pieces, self.auth.restore)
+
+    def login_of(self, user: str) -> tuple[str, str]:
+        """The name of a user whose password was just verified, and the `password_tag` of this password."""
+        return user, password_tag(self.auth.password_hash(user) or "")
+
+    def is_administrator(self, login: Sequence[str]) -> bool:
+        """Whether a result of `login_of` is still valid, and has the role `root`."""
+        return self._has_password(login[0], login[1]) and may_administrate(self.auth, login[0])
+
+    def _has_password(self, user: str, tag: str) -> bool:
+        return password_tag(self.auth.password_hash(user) or "") == tag
 
     def _apply_one(self, command: Any, now_ns: int) -> Result:
         op = command[-1] if isinstance(command, (list, tuple)) and command else None
@@ -81,6 +91,11 @@ class EtcdStateMachine:
             return None
         if op == Op.ON_BEHALF and len(command) == 3:
             return self._apply_on_behalf(Access(*command[0]), command[1], now_ns)
+        if op == Op.WITH_PASSWORD and len(command) == 4:
+            access = Access(*command[0])
+            if self.auth.enabled and not self._has_password(access.user, command[1]):
+                raise EtcdError(UNAUTHORIZED, "Insufficient credentials")
+            return self._apply_on_behalf(access, command[2], now_ns)
         return self._administrate(command, op, "")
 
     def _apply_on_behalf(self, access: Access, command: Sequence[Any], now_ns: int) -> Result:

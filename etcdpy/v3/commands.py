@@ -39,6 +39,8 @@ class Op(IntEnum):
     ROLE_DELETE = 39
     ROLE_GRANT_PERMISSION = 40
     ROLE_REVOKE_PERMISSION = 41
+    ADMITTED = 42
+    NEW_SECRET = 43
 
 
 FIRST_OP: Final = Op.RANGE
@@ -177,6 +179,19 @@ class OnBehalf(NamedTuple):
     op: int = Op.ON_BEHALF
 
 
+class Admitted(NamedTuple):
+    """Each command of a client, in a cluster of version 0.3 or later. `command` may be an `OnBehalf`.
+
+    While v2 has authentication and v3 has none, it is refused unless `v2_login` has the name and the `password_tag` of
+    an administrator of v2. A command without this wrapper follows the rules of version 0.2, so that an old log gives
+    its old results.
+    """
+
+    v2_login: Sequence[str] | None
+    command: Any
+    op: int = Op.ADMITTED
+
+
 class AlarmKind(IntEnum):
     NONE = 0
     NOSPACE = 1
@@ -197,6 +212,14 @@ class AuthEnable(NamedTuple):
 
     secret: bytes
     op: int = Op.AUTH_ENABLE
+
+
+class NewSecret(NamedTuple):
+    """Replaces the secret with the number `replaces`, and ends all tokens. A repeated proposal changes nothing."""
+
+    replaces: int
+    secret: bytes
+    op: int = Op.NEW_SECRET
 
 
 class AuthDisable(NamedTuple):
@@ -292,6 +315,8 @@ Command: TypeAlias = (
     | LeaseRenew
     | LeaseExpire
     | OnBehalf
+    | Admitted
+    | NewSecret
     | Alarm
     | AuthChange
 )

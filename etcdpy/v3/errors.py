@@ -50,7 +50,7 @@ LEASE_EXISTS: Final = _kind(FAILED_PRECONDITION, "lease already exists")
 LEASE_TTL_TOO_LARGE: Final = _kind(OUT_OF_RANGE, "too large lease TTL")
 EMPTY_WATCH_RANGE: Final = ErrorKind(UNKNOWN, "mvcc: watcher range is empty")
 NO_LEADER: Final = _kind(UNAVAILABLE, "no leader")
-NOT_CAPABLE: Final = _kind(FAILED_PRECONDITION, "not capable")
+NOT_CAPABLE: Final = _kind(UNAVAILABLE, "not capable")
 
 MEMBER_NOT_FOUND: Final = _kind(NOT_FOUND, "member not found")
 MEMBER_EXISTS: Final = _kind(FAILED_PRECONDITION, "member ID already exist")
@@ -60,7 +60,7 @@ NOT_A_LEARNER: Final = _kind(FAILED_PRECONDITION, "can only promote a learner me
 LEARNER_NOT_READY: Final = _kind(FAILED_PRECONDITION, "can only promote a learner member which is in sync with leader")
 TOO_MANY_LEARNERS: Final = _kind(FAILED_PRECONDITION, "too many learner members in cluster")
 NOT_LEADER: Final = _kind(FAILED_PRECONDITION, "not leader")
-LEARNER_REFUSES: Final = _kind(FAILED_PRECONDITION, "rpc not supported for learner")
+LEARNER_REFUSES: Final = _kind(UNAVAILABLE, "rpc not supported for learner")
 BAD_TRANSFEREE: Final = _kind(FAILED_PRECONDITION, "bad leader transferee")
 
 NO_ROOT_USER: Final = _kind(FAILED_PRECONDITION, "root user does not exist")
@@ -80,6 +80,10 @@ AUTH_NOT_ENABLED: Final = _kind(FAILED_PRECONDITION, "authentication is not enab
 INVALID_TOKEN: Final = _kind(UNAUTHENTICATED, "invalid auth token")
 OLD_AUTH_REVISION: Final = _kind(INVALID_ARGUMENT, "revision of auth store is old")
 DENIED: Final = _kind(PERMISSION_DENIED, "permission denied")
+ONLY_V2_ROOT: Final = _kind(
+    UNAUTHENTICATED,
+    "the v2 API has authentication: log in as its user root, with HTTP Basic or --user, or enable authentication in v3",
+)
 
 
 class RequestError(Exception):

@@ -22,6 +22,12 @@ from etcdpy.v3.store.store import Store
 Result: TypeAlias = Any
 """The result of the operation, or a RequestError."""
 
+_Operation: TypeAlias = Callable[[Sequence[Any], int], Result]
+
+# Plain numbers, because each use of an enum's member needs a lookup.
+_ADMITTED: Final = int(Op.ADMITTED)
+_ON_BEHALF: Final = int(Op.ON_BEHALF)
+
 _KEY_OPERATIONS: Final = frozenset((Op.PUT, Op.DELETE_RANGE, Op.TXN))
 _WITH_SPACE: Final = frozenset((Op.PUT, Op.TXN, Op.LEASE_GRANT))
 """These commands may need more space."""
@@ -37,7 +43,7 @@ class VersionedStateMachine:
         self.auth = AuthState()
         self.alarms: set[tuple[int, int]] = set()
         self.is_stopped = False
-        self._operations: dict[int, Callable[[Sequence[Any], int], Result]] = {
+        self._operations: dict[int, _Operation] = {
             Op.PUT: lambda command, _: self.store.put(command),
             Op.DELETE_RANGE: lambda command, _: self.store.delete_range(command),
             Op.TXN: lambda command, _: self.store.txn(command),
@@ -47,6 +53,12 @@ class VersionedStateMachine:
             Op.LEASE_RENEW: lambda command, now_ns: self.store.renew_leases(command[0], now_ns),
             Op.LEASE_EXPIRE: lambda command, now_ns: self.store.expire_leases(command[0], now_ns),
             Op.ALARM: lambda command, _: self._change_alarms(*command[:-1]),
+            Op.NEW_SECRET: lambda command, _: self.auth.replace_secret(command[0], command[1]),
+        }
+        self._admitted_operations: dict[int, _Operation] = {
+            **self._operations,
+            Op.TXN: lambda command, _: self.store.begin_txn(command),
+            Op.AUTH_ENABLE: lambda command, _: self.auth.enable(command[0]),
         }
 
     @property
@@ -54,7 +66,8 @@ class VersionedStateMachine:
         """Whether there was no command yet. Then snapshots don't mention this state, and older versions can read
         them."""
         keys = self.store.keys
-        return keys.revision == 1 and not len(keys.leases) and self.auth.revision == 1 and not self.alarms
+        is_unused = keys.revision == 1 and keys.compacted < 0 and not len(keys.leases)
+        return is_unused and self.auth.revision == 1 and not self.alarms
 
     def alarm_names(self) -> list[str]:
         return [alarm_name(kind) for _, kind in sorted(self.alarms)]
@@ -64,19 +77,22 @@ class VersionedStateMachine:
         if self.is_stopped:
             self.is_stopped = False
             self.store.keys.leases.shift(now_ns)
-        caller = None
-        if command[-1] == Op.ON_BEHALF:
+        caller, operations = None, self._operations
+        if command[-1] == _ADMITTED:  # `etcdpy/member/state_machine.py` has checked its login
+            command, operations = command[1], self._admitted_operations
+        if command[-1] == _ON_BEHALF:
             caller, command = Caller(*command[0]), command[1]
         try:
-            return self._apply(command, now_ns, caller)
+            return self._apply(command, now_ns, caller, operations.get(command[-1]))
         except RequestError as refusal:
             return refusal.with_traceback(None)  # a traceback would keep the objects of this call in memory
 
-    def _apply(self, command: Sequence[Any], now_ns: int, caller: Caller | None) -> Result:
+    def _apply(
+        self, command: Sequence[Any], now_ns: int, caller: Caller | None, operation: _Operation | None
+    ) -> Result:
         op = command[-1]
         if self.alarms:
             self._check_alarms(command)
-        operation = self._operations.get(op)
         if operation is not None:
             if self.auth.enabled:
                 check(self, command, caller)
@@ -110,18 +126,27 @@ class VersionedStateMachine:
             self.store.restore(Keyspace())
             self.auth.restore(AuthState().as_value())
             self.alarms = set()
+            self.is_stopped = False
 
     def begin_again(self, saved_ns: int, step: int) -> None:
         """Prepares the state of a backup for a new cluster. `saved_ns` is the time of the backup, and the revision
-        rises by `step`."""
-        if not self.is_empty:
-            self.store.begin_again(step)
-            self.store.keys.leases.shift(0 if self.is_stopped else -saved_ns)
-            self.is_stopped = True
+        rises by `step`, also in an unused store: clients may have used it after the backup."""
+        self.store.begin_again(step)
+        self.store.keys.leases.shift(0 if self.is_stopped else -saved_ns)
+        self.is_stopped = True
+        self.auth.restore(self.auth.without_secret().as_value())
 
     def dump(self) -> Iterator[bytes]:
-        value = self.auth.as_value(), sorted(self.alarms), self.is_stopped
-        yield msgpack.packb(value, unicode_errors="surrogateescape")
+        yield self._packed(self.auth)
+
+    def dump_backup(self) -> Iterator[bytes]:
+        """Like `dump`, without the secret that signs tokens."""
+        yield self._packed(self.auth.without_secret())
+
+    def _packed(self, auth: AuthState) -> bytes:
+        value = auth.as_value(), sorted(self.alarms), self.is_stopped
+        packed: bytes = msgpack.packb(value, unicode_errors="surrogateescape")
+        return packed
 
     def load(self, pieces: Iterable[bytes]) -> None:
         value = msgpack.unpackb(b"".join(pieces), unicode_errors="surrogateescape", use_list=False)
@@ -154,7 +179,7 @@ def check(machine: VersionedStateMachine, command: Sequence[Any], caller: Caller
     match command[-1]:
         case Op.PUT:
             auth.check(caller, command[0], b"", PermissionKind.WRITE)
-            _check_lease(machine, command[2], caller)
+            check_lease(machine, command[2], caller, PermissionKind.WRITE)
             if command[3]:
                 auth.check(caller, command[0], b"", PermissionKind.READ)
         case Op.DELETE_RANGE:
@@ -164,19 +189,25 @@ def check(machine: VersionedStateMachine, command: Sequence[Any], caller: Caller
         case Op.RANGE:
             auth.check(caller, command[0], command[1], PermissionKind.READ)
         case Op.TXN:
-            for compare in command[0]:
-                auth.check(caller, compare[0], compare[1], PermissionKind.READ)
-            for operation in (*command[1], *command[2]):
-                check(machine, operation, caller)
+            _check_txn(machine, command, caller)
         case Op.LEASE_REVOKE:
-            _check_lease(machine, command[0], caller)
+            check_lease(machine, command[0], caller, PermissionKind.WRITE)
+        case Op.AUTH_ENABLE:
+            auth.check_administrator(caller)
 
 
-def _check_lease(machine: VersionedStateMachine, id: int, caller: Caller | None) -> None:
-    """A user may use only leases whose keys the user may write, because these are deleted with the lease."""
-    if caller is not None and machine.auth.is_administrator(caller.user):
-        return  # `check` has found that the caller is known
+def _check_txn(machine: VersionedStateMachine, txn: Sequence[Any], caller: Caller | None) -> None:
+    for compare in txn[0]:
+        machine.auth.check(caller, compare[0], compare[1], PermissionKind.READ)
+    for operation in (*txn[1], *txn[2]):
+        check(machine, operation, caller)
+
+
+def check_lease(machine: VersionedStateMachine, id: int, caller: Caller | None, kind: int) -> None:
+    """Raises RequestError unless the caller may read or write all keys of the lease. Whoever uses a lease must be
+    allowed to write them, because they are deleted with it."""
+    if not machine.auth.enabled or (caller is not None and machine.auth.is_administrator(caller.user)):
+        return
     lease = machine.store.keys.leases.get(id)
     if lease is not None:
-        for key in sorted(lease.keys):
-            machine.auth.check(caller, key, b"", PermissionKind.WRITE)
+        machine.auth.check_keys(caller, lease.first_key_from, kind)

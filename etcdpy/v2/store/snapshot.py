@@ -23,7 +23,7 @@ The snapshot file has checksums, so this module checks only for other versions a
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from etcdpy.snapshot_rows import SnapshotFormatError, collector_off, counted, expect, packed, rows_until, unpacked
@@ -46,12 +46,15 @@ def dump(store: Store, auth: Any = None) -> Iterator[bytes]:
     return packed(_values(store, auth))
 
 
-def load(store: Store, pieces: Iterable[bytes]) -> Any:
+def load(store: Store, pieces: Iterable[bytes], restore_auth: Callable[[Any], None] | None = None) -> Any:
     """Replaces the store's state, and returns the saved `auth`. Raises SnapshotFormatError, and then the store is
-    unchanged."""
+    unchanged. `restore_auth` gets `auth` before watchers get the events that they missed, which they may have lost the
+    permission for."""
     with collector_off():
         loaded = _Loaded(unpacked(pieces))
     header = loaded.header
+    if restore_auth is not None:
+        restore_auth(header.get("auth"))
     store.restore(
         header["index"],
         loaded.bytes,

@@ -49,10 +49,14 @@ class Permission(NamedTuple):
 
 
 class AuthState:
+    """`secret` signs tokens. It is empty in a backup, and then no token is valid. `secret_number` counts the secrets
+    since authentication was enabled. It is 0 for a secret of version 0.2, whose backups contain it."""
+
     def __init__(self) -> None:
         self.enabled = False
         self.revision = 1
         self.secret = b""
+        self.secret_number = 0
         self.users: dict[str, User] = {}
         self.roles: dict[str, tuple[Permission, ...]] = {}
         self._permissions: dict[str, Permissions] = {}
@@ -75,6 +79,33 @@ class AuthState:
         self._changes[command[-1]](*command[:-1])
         self._permissions.clear()
 
+    # The secret
+
+    def enable(self, secret: bytes) -> None:
+        """Executes an `AuthEnable` in a cluster whose backups omit the secret. Raises RequestError."""
+        if not self.enabled:
+            self._enable(secret)
+            self.secret_number = 1
+
+    @property
+    def needs_secret(self) -> bool:
+        """Whether the secret is missing, or may be in a backup."""
+        return self.enabled and not self.secret
+
+    def replace_secret(self, replaces: int, secret: bytes) -> None:
+        """Executes a `NewSecret`."""
+        if self.enabled and replaces == self.secret_number:
+            if not replaces:  # refuses the commands of members that are behind, and still accept the old tokens
+                self.revision += 1
+            self.secret, self.secret_number = secret, replaces + 1
+
+    def without_secret(self) -> AuthState:
+        """A copy for a backup. Version 0.2 refuses it if authentication is on: it would sign with the empty secret."""
+        copy = AuthState()
+        copy.restore(self.as_value())
+        copy.secret, copy.secret_number = b"", max(self.secret_number, 1) if self.enabled else 0
+        return copy
+
     # Checks
 
     def check(self, caller: Caller | None, key: bytes, end: bytes, kind: int) -> None:
@@ -85,8 +116,19 @@ class AuthState:
             raise RequestError(EMPTY_USER)
         if caller.auth_revision < self.revision:
             raise RequestError(OLD_AUTH_REVISION)
-        if not self.is_administrator(caller.user) and not self._allows(caller.user, key, end, kind):
+        if not self.is_administrator(caller.user) and not self._ranges(caller.user, kind).contain(key, end):
             raise RequestError(DENIED)
+
+    def check_keys(self, caller: Caller | None, first_key_from: Callable[[bytes], bytes | None], kind: int) -> None:
+        """Like `check` for each key of a sorted collection, but it looks only at the first key in each permitted
+        range."""
+        key = first_key_from(b"")
+        while key is not None:
+            self.check(caller, key, b"", kind)
+            if caller is None or not self.enabled or self.is_administrator(caller.user):
+                return
+            end = self._ranges(caller.user, kind).end_after(key)
+            key = None if end is None else first_key_from(end)
 
     def check_administrator(self, caller: Caller | None) -> None:
         if not self.enabled:
@@ -102,7 +144,7 @@ class AuthState:
         user = self.users.get(name)
         return user is not None and ROOT in user.roles
 
-    def _allows(self, name: str, key: bytes, end: bytes, kind: int) -> bool:
+    def _ranges(self, name: str, kind: int) -> Ranges:
         permissions = self._permissions.get(name)
         if permissions is None:
             user = self.users.get(name)
@@ -111,18 +153,19 @@ class AuthState:
             read = [(one.key, one.end) for one in granted if one.kind in _READING]
             write = [(one.key, one.end) for one in granted if one.kind in _WRITING]
             permissions = self._permissions[name] = Permissions(Ranges(read), Ranges(write))
-        ranges = permissions.read if kind == PermissionKind.READ else permissions.write
-        return ranges.contain(key, end)
+        return permissions.read if kind == PermissionKind.READ else permissions.write
 
     # Snapshots
 
     def as_value(self) -> Any:
         users = [(name, user.password_hash, user.roles) for name, user in sorted(self.users.items())]
         roles = sorted(self.roles.items())
-        return self.enabled, self.revision, self.secret, users, roles
+        value = self.enabled, self.revision, self.secret, users, roles
+        return (*value, self.secret_number) if self.secret_number else value  # version 0.2 reads only five fields
 
     def restore(self, value: Any) -> None:
-        self.enabled, self.revision, self.secret, users, roles = value
+        self.enabled, self.revision, self.secret, users, roles = value[:5]
+        self.secret_number = value[5] if len(value) > 5 else 0
         self.users = {name: User(password_hash, tuple(granted)) for name, password_hash, granted in users}
         self.roles = {name: tuple(Permission(*row) for row in rows) for name, rows in roles}
         self._permissions.clear()
@@ -140,7 +183,7 @@ class AuthState:
 
     def _disable(self) -> None:
         if self.enabled:
-            self.enabled = False
+            self.enabled, self.secret_number = False, 0
             self.revision += 1
 
     def _add_user(self, name: str, password_hash: str) -> None:

@@ -35,6 +35,10 @@ class Ranges:
         after = _end_of(key, end) or None
         return limit is None or (after is not None and key < limit and after <= limit)
 
+    def end_after(self, key: bytes) -> bytes | None:
+        """Where the range that contains this key ends. None if it has no end."""
+        return self._ends[bisect_right(self._begins, key) - 1]
+
 
 class Permissions(NamedTuple):
     read: Ranges

@@ -1,45 +1,128 @@
 """The tokens that users get when they log in.
 
-A token is the name of the user, signed with a secret that all members know. So a login needs no entry in the log, and
-the token is valid on every member. The signature includes the hash of the password: a token ends when the password
-changes, when the user is deleted, and when authentication is switched off.
+A token is the name of the user and the cluster time of the login, signed with a secret that all members know. So a
+login needs no entry in the log, and the token is valid on every member. The signature includes the hash of the
+password: a token ends when the password changes, when the user is deleted, and when the secret changes.
+
+Tokens of version 0.2 have no time. A cluster makes these until it has replaced the secret of that version.
 """
 
 from __future__ import annotations
 
 import hmac
+import secrets
 from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Callable
 from typing import Final
 
 from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.commands import Caller
-from etcdpy.v3.errors import INVALID_TOKEN, RequestError
+from etcdpy.v3.errors import INVALID_TOKEN, NO_LEADER, RequestError
 
 SIGNATURE_CHARACTERS: Final = 43
+SECRET_BYTES: Final = 32
+
+REMEMBERED_NS: Final = 10_000_000_000
+"""Without a TTL, a member remembers a verified token this long after its last use, or up to twice as long."""
+
 _PREFIX: Final = "Bearer "
 
 
-def make_token(state: AuthState, name: str) -> str:
-    return f"{urlsafe_b64encode(name.encode('utf-8', 'surrogateescape')).decode()}.{_signature(state, name)}"
+class _Session:
+    """A verified token. `caller` is valid while the state has its revision, and this `secret`."""
+
+    __slots__ = ("caller", "issued_ns", "secret", "used_ns")
+
+    def __init__(self, caller: Caller, secret: bytes, issued_ns: int, used_ns: int) -> None:
+        self.caller = caller
+        self.secret = secret
+        self.issued_ns = issued_ns
+        self.used_ns = used_ns
+
+
+class Tokens:
+    """The tokens as one member sees them. `now_ns` is the cluster time.
+
+    A token ends when it was not used for `ttl_seconds`, and `max_age_seconds` after the login. None means never. As in
+    etcd, each member counts only the uses that it has seen. Without any, such as after a restart, the login counts.
+    """
+
+    def __init__(
+        self,
+        state: AuthState,
+        now_ns: Callable[[], int],
+        ttl_seconds: int | float | None = None,
+        max_age_seconds: int | float | None = None,
+    ) -> None:
+        self._state = state
+        self._now_ns = now_ns
+        self._ttl_ns = None if ttl_seconds is None else int(ttl_seconds * 1e9)
+        self._max_age_ns = None if max_age_seconds is None else int(max_age_seconds * 1e9)
+        self._sessions: dict[str, _Session] = {}
+        self._older: dict[str, _Session] = {}  # those that were last used before the present period
+        self._period_ends_ns = 0
+
+    def issue(self, name: str) -> str:
+        """Raises RequestError until a restored cluster has its secret."""
+        return make_token(self._state, name, self._now_ns() if self._state.secret_number else 0)
+
+    def caller_of(self, token: str | None) -> Caller | None:
+        """The user with this token, whose TTL begins again. None while authentication is off, and for clients without a
+        token. Raises RequestError."""
+        state = self._state
+        if not state.enabled or token is None:
+            return None
+        token, now_ns = token.removeprefix(_PREFIX), self._now_ns()
+        if now_ns >= self._period_ends_ns:
+            self._older, self._sessions = self._sessions, {}
+            self._period_ends_ns = now_ns + (self._ttl_ns or REMEMBERED_NS)
+        session = self._sessions.get(token) or self._older.get(token)
+        if session is None or session.caller.auth_revision != state.revision or session.secret is not state.secret:
+            name, issued_ns = _verified(state, token)
+            used_ns = issued_ns if session is None else session.used_ns
+            session = _Session(Caller(name, state.revision), state.secret, issued_ns, used_ns)
+        if state.secret_number and self._has_ended(session, now_ns):
+            raise RequestError(INVALID_TOKEN)
+        session.used_ns = now_ns
+        self._sessions[token] = session
+        return session.caller
+
+    def _has_ended(self, session: _Session, now_ns: int) -> bool:
+        if self._ttl_ns is not None and now_ns - session.used_ns > self._ttl_ns:
+            return True
+        return self._max_age_ns is not None and now_ns - session.issued_ns > self._max_age_ns
+
+
+def new_secret() -> bytes:
+    return secrets.token_bytes(SECRET_BYTES)
+
+
+def make_token(state: AuthState, name: str, issued_ns: int = 0) -> str:
+    """Raises RequestError until a restored cluster has its secret."""
+    if not state.secret:
+        raise RequestError(NO_LEADER)
+    encoded = urlsafe_b64encode(name.encode("utf-8", "surrogateescape")).decode()
+    issued = f".{issued_ns}" if issued_ns else ""
+    signed = f"{name}\0{state.users[name].password_hash}{issued}".encode("utf-8", "surrogateescape")
+    signature = urlsafe_b64encode(hmac.digest(state.secret, signed, "sha256")).decode()[:SIGNATURE_CHARACTERS]
+    return f"{encoded}{issued}.{signature}"
 
 
 def caller_of(state: AuthState, token: str | None) -> Caller | None:
-    """The user with this token. None while authentication is off, and for clients without a token. Raises
-    RequestError."""
+    """Like `Tokens.caller_of`, but the token's age doesn't matter. For streams that are already open."""
     if not state.enabled or token is None:
         return None
-    encoded, _, signature = token.removeprefix(_PREFIX).rpartition(".")
+    return Caller(_verified(state, token.removeprefix(_PREFIX))[0], state.revision)
+
+
+def _verified(state: AuthState, token: str) -> tuple[str, int]:
+    """The name and the time of the login, or 0. Raises RequestError."""
+    encoded, _, issued = token.rpartition(".")[0].partition(".")
     try:
         name = urlsafe_b64decode(encoded.encode("ascii")).decode("utf-8", "surrogateescape")
-        is_right = name in state.users and hmac.compare_digest(signature, _signature(state, name))
-    except (ValueError, TypeError):  # not base64, or not ASCII
-        is_right = False
-    if not is_right:
-        raise RequestError(INVALID_TOKEN)
-    return Caller(name, state.revision)
-
-
-def _signature(state: AuthState, name: str) -> str:
-    signed = f"{name}\0{state.users[name].password_hash}".encode("utf-8", "surrogateescape")
-    digest = hmac.digest(state.secret, signed, "sha256")
-    return urlsafe_b64encode(digest).decode()[:SIGNATURE_CHARACTERS]
+        issued_ns = int(issued or "0")
+        if state.secret and name in state.users and hmac.compare_digest(token, make_token(state, name, issued_ns)):
+            return name, issued_ns
+    except (ValueError, TypeError):  # not base64, not a number, or not ASCII
+        pass
+    raise RequestError(INVALID_TOKEN)

@@ -6,6 +6,7 @@ from cluster.members.cluster_version import Version
 from etcdpy import __version__
 from etcdpy.member.command_versions import SINCE, since
 from etcdpy.v2.commands import Access, Delete, OnBehalf, Op
+from etcdpy.v3 import commands as v3
 from etcdpy.v3.commands import Op as Op3
 
 
@@ -23,3 +24,27 @@ def test_a_command_on_behalf_of_a_user_is_as_new_as_the_command_within_it(monkey
     assert since(command) == Version(0, 1)
     monkeypatch.setitem(SINCE, Op.DELETE, Version(0, 9))
     assert since(command) == Version(0, 9)
+
+
+def test_version_0_2_knows_these_commands_only() -> None:
+    assert sorted(op for op, version in SINCE.items() if version == Version(0, 2)) == list(range(20, 42))
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        v3.OnBehalf(("ann", 1), v3.Put(b"a")),
+        v3.Admitted(None, v3.OnBehalf(("ann", 1), v3.Put(b"a"))),
+        v3.Txn([], [], [v3.Txn([], [v3.Put(b"a")], [])]),
+    ],
+)
+def test_a_command_of_v3_is_as_new_as_the_commands_within_it(
+    command: v3.Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(SINCE, Op3.PUT, Version(0, 9))
+    assert since(command) == Version(0, 9)
+
+
+def test_a_malformed_command_has_no_version() -> None:
+    with pytest.raises(ValueError, match="wrong fields"):
+        since(v3.Put(b"a")[1:])

@@ -118,11 +118,11 @@ def test_a_change_of_the_members_uses_an_index_of_v2() -> None:
     assert machine.v2.store.index == 2
 
 
-def test_a_restored_backup_raises_the_index_of_v2_and_leaves_an_unused_v3_out() -> None:
+def test_a_restored_backup_raises_the_index_of_v2_and_the_revision_of_an_unused_v3() -> None:
     machine = machine_with(V2)
     machine.begin_again(NOW)
     assert machine.v2.store.index > RESTORED_INDEX_STEP
-    assert not saved(machine).startswith(SEVERAL)
+    assert apply(loaded(saved(machine)), Put(b"a"))[0].revision > RESTORED_INDEX_STEP
 
 
 def test_a_summary_reads_a_snapshot_of_v2_to_its_end() -> None:

@@ -35,6 +35,8 @@ FORMS = {
     "RoleDelete": (39, "name"),
     "RoleGrantPermission": (40, "name kind key end"),
     "RoleRevokePermission": (41, "name key end"),
+    "Admitted": (42, "v2_login command"),
+    "NewSecret": (43, "replaces secret"),
 }
 
 
