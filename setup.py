@@ -29,7 +29,7 @@ HOT = {
     "etcdpy/golang": "form json_string path quote",
     "etcdpy/http": "boundaries client_name fast_lane guard request request_line responses stream two_threads wire",
     "etcdpy/login": "credentials rate_limit verifier",
-    "etcdpy/member": "state_machine",
+    "etcdpy/member": "command_shapes command_versions state_machine",
     "etcdpy/monitoring": "sources",
     "etcdpy/v2": "commands errors service state_machine",
     "etcdpy/v2/api": "counters keys parse render watch",
@@ -38,9 +38,9 @@ HOT = {
     "etcdpy/v3": "checks service state_machine",
     "etcdpy/v3/auth": "model permissions tokens",
     "etcdpy/v3/gateway": "gateway json_codec key_values responses single_keys",
-    "etcdpy/v3/rpc": "kv",
-    "etcdpy/v3/store": "compaction history keyspace leases ranges record snapshot sorted_records store transaction"
-    " watcher watches",
+    "etcdpy/v3/rpc": "access call counters dispatch kv kv_requests watch",
+    "etcdpy/v3/store": "compaction counters history keyspace leases milestones ranges record runs slices snapshot"
+    " sorted_records state_hash store transaction watch_index watcher watches",
 }
 """The modules that handle requests, messages between members, and starts: a directory, and names in it."""
 

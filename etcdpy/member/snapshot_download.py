@@ -82,7 +82,7 @@ class SnapshotDownload:
         node = self._cluster.node
         learners = tuple(member.id for member in node.membership.members if member.is_learner)
         snapshot = Snapshot(node.status.applied_index, node.term, ConfState(node.membership.voters, learners))
-        return encoded(snapshot, pack_value([node.membership.pack(), node.now_ns()]), self._machine.dump())
+        return encoded(snapshot, pack_value([node.membership.pack(), node.now_ns()]), self._machine.dump_backup())
 
 
 class SnapshotStream:

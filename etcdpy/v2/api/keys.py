@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
+from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import awaited
 from etcdpy.golang.form import MAX_FORM_BYTES
 from etcdpy.http.fast_lane import Answer
@@ -25,7 +26,7 @@ from etcdpy.v2.api.refused import body_too_large
 from etcdpy.v2.api.render import as_etcd_error, error_response, event_response
 from etcdpy.v2.api.watch import WatchPoll, WatchStream
 from etcdpy.v2.auth.access_control import AccessControl
-from etcdpy.v2.commands import Access, Get, OnBehalf, Watch
+from etcdpy.v2.commands import Access, Get, OnBehalf, Watch, WithPassword, password_tag
 from etcdpy.v2.errors import COMPARE_FAILED, INVALID_FORM, UNAUTHORIZED, EtcdError
 from etcdpy.v2.service import Service
 from etcdpy.v2.store.event import Event
@@ -38,6 +39,7 @@ Reply = Callable[[Response | Watch], None]
 _READS: Final = frozenset(("GET", "HEAD"))
 _QUORUM_GET: Final = "QGET"
 """The name of the method in etcd's metrics."""
+_WITH_PASSWORD_SINCE: Final = Version(0, 3)
 DENIED: Final = EtcdError(UNAUTHORIZED, "Insufficient credentials")
 
 
@@ -58,6 +60,7 @@ class Keys:
         self._max_request_bytes = max_request_bytes
         self._quirks = quirks
         self._audit = audit
+        self._checks_passwords = False
 
     async def serve(self, request: Request) -> Response | Stream:
         """Answers a request with one of `KEYS_METHODS`."""
@@ -152,12 +155,20 @@ class Keys:
         elif type(operation) is not Get:
             command: Any = operation
             done = self._when_done(method, request, begun, reply, access, credentials)
-            self._service.write(command if access is None else OnBehalf(access, command), done)
+            self._service.write(command if access is None else self._on_behalf(access, command, credentials), done)
         elif operation.quorum:
             self._service.read(operation, self._when_done(_QUORUM_GET, request, begun, reply, access, credentials))
         else:
             self._counters.received[method] += 1
             reply(self._response(method, request, self._service.read_now(operation), begun))
+
+    def _on_behalf(self, access: Access, command: Any, credentials: Credentials) -> OnBehalf | WithPassword:
+        """The permission is checked again when the command is applied. So is the password, if all members can."""
+        if not self._checks_passwords:
+            self._checks_passwords = Version.parse(self._service.node.cluster_version) >= _WITH_PASSWORD_SINCE
+        if credentials.authorization and self._checks_passwords:
+            return WithPassword(access, password_tag(self._auth.password_hash(access.user) or ""), command)
+        return OnBehalf(access, command)
 
     def _when_done(
         self,
@@ -193,9 +204,9 @@ class Keys:
     def _is_outdated(self, method: str, result: Any, access: Access | None, credentials: Credentials) -> bool:
         """Whether a request must begin again, because this member has learned meanwhile that authentication is on, or
         that the user has changed. A write is repeated only if it was refused."""
-        if method == _QUORUM_GET:
-            return access is None or self._access_control.known(credentials) != access.user
-        return access is None and type(result) is EtcdError and result.code == UNAUTHORIZED
+        if method != _QUORUM_GET and not (type(result) is EtcdError and result.code == UNAUTHORIZED):
+            return False
+        return access is None or self._access_control.known(credentials) != access.user
 
     def _as_allowed(self, result: Any, access: Access) -> Any:
         """Removes everything from a result that the user may not see. Permissions may have changed since the request. A

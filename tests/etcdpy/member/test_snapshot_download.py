@@ -120,7 +120,7 @@ def test_a_snapshot_has_the_applied_index_the_members_and_the_time(tmp_path: Pat
         node.status = node.status._replace(term=3, raft_index=9, applied_index=6)
         (tmp_path / "saved").write_bytes((await api.ask("POST", "/snapshot")).body)
         reader = SnapshotReader(RealDisk(), str(tmp_path / "saved"))
-        assert b"".join(reader.pieces()) == b"".join(node.state.dump())
+        assert b"".join(reader.pieces()) == b"".join(node.state.dump_backup())
         assert reader.snapshot == Snapshot(6, 3, ConfState((1,), (2,)))
         assert unpack_value(reader.header)[1] == node.time_ns
 

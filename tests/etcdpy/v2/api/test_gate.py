@@ -64,7 +64,8 @@ def fall_behind(api, missed):
 
 
 @pytest.mark.parametrize(
-    ("method", "target", "body"), [row[:3] for row in CHANGES] + [("GET", "/v2/keys/?quorum=true", None)]
+    ("method", "target", "body"),
+    [*(row[:3] for row in CHANGES), ("GET", "/v2/keys/?quorum=true", None), ("PUT", "/v2/keys/a?value=1", None)],
 )
 @pytest.mark.parametrize("missed", ["authentication", "new password"])
 def test_a_member_that_is_behind_lets_nobody_in(method, target, body, missed):
