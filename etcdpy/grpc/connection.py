@@ -307,6 +307,10 @@ class Connection(Listener):
         """Whether all output is with the kernel, and no more will come."""
         return self._has_ended and (self._transport.is_closing() or not self._transport.get_write_buffer_size())
 
+    @property
+    def has_finite_calls(self) -> bool:
+        return any(not call.is_endless for call in self._calls.values())
+
     def announce_stop(self) -> None:
         """Sends GOAWAY. Calls that the client has begun before it knows this are served: they arrive before the
         response to the PING."""

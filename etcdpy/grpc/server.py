@@ -37,20 +37,20 @@ class Server:
         self._shared.is_stopping = True
         for each in list(connections):
             each.announce_stop()
-        await self._finished_within(NOTICE_SECONDS)
+        await self._until_all(lambda each: each.is_finished, NOTICE_SECONDS)
         for each in list(connections):
             each.refuse_new_calls()
-        await self._finished_within(GRACE_SECONDS)
+        await self._until_all(lambda each: not each.has_finite_calls, GRACE_SECONDS)
         for each in list(connections):
             each.cancel_calls(only_endless=False)
-        await self._finished_within(NOTICE_SECONDS)
+        await self._until_all(lambda each: each.is_finished, NOTICE_SECONDS)
         for each in list(connections):
             each.abort()
 
-    async def _finished_within(self, seconds: float) -> None:
+    async def _until_all(self, is_done: Callable[[Connection], bool], seconds: float) -> None:
         loop = asyncio.get_running_loop()
         until = loop.time() + seconds
-        while loop.time() < until and not all(each.is_finished for each in self._shared.connections):  # noqa: ASYNC110
+        while loop.time() < until and not all(map(is_done, self._shared.connections)):  # noqa: ASYNC110
             await asyncio.sleep(_POLL_SECONDS)
 
 

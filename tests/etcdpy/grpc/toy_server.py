@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import inspect
 import itertools
 
 import uvloop
@@ -105,10 +106,10 @@ def with_toy(**limits):
                 await toy.server.stop()
             assert errors == []
 
-        @functools.wraps(functools.partial(test, None))
         def wrapper(**arguments):
             uvloop.run(run(arguments))
 
+        wrapper.__signature__ = inspect.signature(functools.partial(test, None))  # pytest reads the fixtures from it
         return wrapper
 
     return decorate

@@ -1,0 +1,244 @@
+"""Finds the RPC for a gRPC request, decodes it for `rpc/dispatch.py`, and encodes what comes back."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final
+
+from etcdpy.config.config import Config
+from etcdpy.grpc import health
+from etcdpy.grpc.call import Call, ManyRequests, OneRequest
+from etcdpy.grpc.connection import Limits
+from etcdpy.grpc.framing import prefix
+from etcdpy.grpc.head import Head
+from etcdpy.grpc.outbox import PIECE_BYTES
+from etcdpy.grpc.server import Server
+from etcdpy.grpc.status import UNIMPLEMENTED, StatusError
+from etcdpy.v3.commands import Op
+from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, ErrorKind, RequestError
+from etcdpy.v3.grpc import codec
+from etcdpy.v3.grpc.events import send_events
+from etcdpy.v3.grpc.kv_requests import KvReader
+from etcdpy.v3.grpc.kv_responses import Headers, send_result
+from etcdpy.v3.grpc.records import pieces_of
+from etcdpy.v3.grpc.wire import VARINT, Unusual, number_field
+from etcdpy.v3.rpc import call as rpc
+from etcdpy.v3.rpc.dispatch import Dispatch
+from etcdpy.v3.rpc.methods import DELETE_RANGE, METHODS, PUT, RANGE, TXN, Method
+from etcdpy.v3.schema.kinds import Fields, Message
+
+DEFAULT_MAX_STREAMS: Final = 20_000
+"""etcd's default means no limit. But each open call needs memory."""
+OVERHEAD_BYTES: Final = 512 << 10
+"""As in etcd, the transport accepts so much more than `--max-request-bytes`."""
+
+_UNLIMITED: Final = (1 << 32) - 1
+_GO_MIN_PING_SECONDS: Final = 300.0
+"""The default of grpc-go, which holds in etcd if the flag is 0."""
+_METHODS: Final = {method.path: method for method in METHODS}
+_SERVICES: Final = frozenset(path.rpartition("/")[0] for path in (*_METHODS, *health.METHODS))
+_KV_OPS: Final = {RANGE.path: Op.RANGE, PUT.path: Op.PUT, DELETE_RANGE.path: Op.DELETE_RANGE, TXN.path: Op.TXN}
+_INVALID_API_VERSION: Final = ErrorKind(INVALID_ARGUMENT, "etcdserver: invalid client api version")
+
+
+def grpc_server(config: Config, dispatch: Dispatch) -> Server:
+    """The server for the client ports. Call it in the running event loop."""
+    limits = Limits(
+        max_message_bytes=config.max_request_bytes + OVERHEAD_BYTES,
+        max_streams=config.max_concurrent_streams % _UNLIMITED or DEFAULT_MAX_STREAMS,
+        min_ping_seconds=config.grpc_keepalive_min_time or _GO_MIN_PING_SECONDS,
+        keepalive_interval=config.grpc_keepalive_interval and max(1.0, config.grpc_keepalive_interval),
+        keepalive_timeout=config.grpc_keepalive_timeout,
+    )
+    return Server(GrpcService(dispatch, config.max_request_bytes).route, limits, config.client_cert_auth)
+
+
+class GrpcService:
+    """Finds the function for a request."""
+
+    def __init__(self, dispatch: Dispatch, max_request_bytes: int) -> None:
+        header = dispatch.header(0)
+        self.dispatch = dispatch
+        self.max_request_bytes = max_request_bytes
+        self.headers = Headers(header["cluster_id"], header["member_id"])
+
+    def route(self, head: Head) -> OneRequest | ManyRequests:
+        """Raises StatusError."""
+        method = _METHODS.get(head.path)
+        if method is None:
+            return _other_method(head.path)
+        given = head.metadata
+        try:
+            given.get(b"client-api-version", b"").decode()
+        except UnicodeDecodeError:
+            raise _status_of(_INVALID_API_VERSION) from None
+        token = given.get(b"token", given.get(b"authorization"))
+        caller = rpc.Call(
+            None if token is None else token.decode("latin-1"),
+            head.client.common_name,
+            head.client.address,
+            given.get(b"hasleader") == b"true",
+        )
+        endpoint = _Endpoint(self, method, caller)
+        if method.streams_requests:
+            return ManyRequests(endpoint.open)
+        if method.streams_responses:
+            return endpoint.serve_stream
+        return endpoint.serve_kv if head.path in _KV_OPS else endpoint.serve
+
+
+def _other_method(path: str) -> OneRequest:
+    """The texts are those of grpc-go."""
+    if path in health.METHODS:
+        return health.METHODS[path]
+    service, _, name = path[:200].rpartition("/")
+    if not service:
+        raise StatusError(UNIMPLEMENTED, f'malformed method name: "{path[:200]}"')
+    if service in _SERVICES:
+        raise StatusError(UNIMPLEMENTED, f"unknown method {name} for service {service[1:]}")
+    raise StatusError(UNIMPLEMENTED, f"unknown service {service[1:]}")
+
+
+class _Endpoint:
+    """One RPC for one caller. It serves all calls of a connection with the same headers."""
+
+    def __init__(self, service: GrpcService, method: Method, caller: rpc.Call) -> None:
+        self.dispatch = service.dispatch
+        self.headers = service.headers
+        self.method = method
+        self._caller = caller
+        self._op = int(_KV_OPS.get(method.path, 0))
+        is_limited = method is not RANGE and not method.streams_responses  # etcd limits what goes into its log
+        self._max_bytes = service.max_request_bytes + (0 if is_limited else OVERHEAD_BYTES)
+
+    def serve_kv(self, call: Call, data: bytes) -> None:
+        reader = KvReader(data)
+        try:
+            self._limit(data)
+            command = reader.command(self._op)
+        except Unusual:
+            self.serve(call, data)
+            return
+        except RequestError as error:
+            raise self._refusal(error) from None
+        self.dispatch.kv(self.method, command, reader.all_serializable, self._caller, _Reply(self, call))
+
+    def serve(self, call: Call, data: bytes) -> None:
+        call.on_cancel = self.dispatch.unary(self.method, self.decode(data), self._caller, _Reply(self, call))
+
+    def open(self, call: Call) -> _Stream:
+        stream = _Stream(self, call)
+        stream.session = self.dispatch.open(self.method, self._caller, stream)
+        return stream
+
+    def serve_stream(self, call: Call, data: bytes) -> None:
+        stream = self.open(call)
+        stream.receive(data)
+        stream.end_of_requests()
+
+    def decode(self, data: bytes) -> Fields:
+        """Raises StatusError."""
+        try:
+            self._limit(data)
+            return codec.decode(self.method.request, data)
+        except RequestError as error:
+            raise self._refusal(error) from None
+
+    def _limit(self, data: bytes) -> None:
+        if len(data) > self._max_bytes:
+            raise RequestError(REQUEST_TOO_LARGE)
+
+    def _refusal(self, error: RequestError) -> StatusError:
+        if not self.method.streams_responses:  # a session counts its own end
+            self.dispatch.refused(self.method, error.kind.code)
+        return _status_of(error.kind)
+
+
+class _Reply:
+    """Gets the response of a unary call. It is a class, because a compiled closure is slower."""
+
+    def __init__(self, endpoint: _Endpoint, call: Call) -> None:
+        self._endpoint = endpoint
+        self._call = call
+
+    def __call__(self, response: Any) -> None:
+        call, endpoint = self._call, self._endpoint
+        if not call.is_open:
+            return
+        if isinstance(response, RequestError):
+            call.finish(_status_of(response.kind))
+            return
+        if isinstance(response, dict):
+            _send(call, endpoint.method.response, response)
+        else:
+            send_result(call, response, endpoint.headers.field(response.revision, endpoint.dispatch.term))
+        call.finish()
+
+
+class _Stream:
+    """Connects a call with a session. It is the `Receiver` of the one, and the `Sink` of the other."""
+
+    def __init__(self, endpoint: _Endpoint, call: Call) -> None:
+        self.session: rpc.Session | None = None
+        self._endpoint = endpoint
+        self._call = call
+        self._drained = asyncio.Event()
+        call.on_cancel = self._close
+        call.on_drained = self._drained.set
+
+    def receive(self, message: bytes) -> None:
+        if self.session is not None:
+            self.session.receive(self._endpoint.decode(message))
+
+    def end_of_requests(self) -> None:
+        if self.session is not None:
+            self.session.end_of_requests()
+
+    def _close(self) -> None:
+        session, self.session = self.session, None
+        if session is not None:
+            session.close()
+        self._drained.set()
+
+    def send(self, response: Fields) -> None:
+        events = response.get("events")
+        if events is None:
+            _send(self._call, self._endpoint.method.response, response)
+            return
+        header = response["header"]
+        start = self._endpoint.headers.field(header["revision"], header["raft_term"])
+        start += number_field(2 << 3 | VARINT, response.get("watch_id", 0))
+        if response.get("fragment"):
+            start += number_field(7 << 3 | VARINT, 1)
+        send_events(self._call, start, events)
+
+    @property
+    def is_congested(self) -> bool:
+        return self._call.is_congested
+
+    async def drained(self) -> None:
+        while self._call.is_congested:
+            self._drained.clear()
+            await self._drained.wait()
+
+    def finish(self, error: RequestError | None) -> None:
+        self._call.finish(None if error is None else _status_of(error.kind))
+        self._drained.set()
+
+    def pause_requests(self) -> None:
+        self._call.pause()
+
+    def resume_requests(self) -> None:
+        self._call.resume()
+
+
+def _send(call: Call, message: Message, fields: Fields) -> None:
+    data = codec.encode(message, fields)
+    if len(data) <= PIECE_BYTES:
+        call.send(data)
+    else:
+        call.send_pieces(pieces_of([[prefix(len(data)), data]]), len(data))
+
+
+def _status_of(kind: ErrorKind) -> StatusError:
+    return StatusError(kind.code, kind.message)
