@@ -31,6 +31,7 @@ from etcdpy.process.audit_log import AuditLog
 from etcdpy.quota import Quota
 from etcdpy.v2.api.gate import Gate, OtherUsers
 from etcdpy.v2.api.v2_api import V2Api
+from etcdpy.v3.grpc.service import grpc_server
 from etcdpy.v3.v3_api import V3Api
 from etcdpy.web.figures import Figures
 from etcdpy.web.overview import Overview
@@ -42,10 +43,12 @@ AiohttpHandler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 
 class Listener(NamedTuple):
-    """`protocol` is for `loop.create_server`. `close` closes all connections."""
+    """`protocol` is for `loop.create_server`. `close` closes all connections. Before that, `drain` lets open calls
+    finish, while the member still takes part in the cluster."""
 
     protocol: Callable[[], asyncio.BaseProtocol]
     close: Callable[[], Awaitable[None]]
+    drain: Callable[[], Awaitable[None]] | None = None
 
 
 class Ports(NamedTuple):
@@ -129,6 +132,12 @@ def _client_port(
         config.client_cert_auth,
     )
 
+    grpc = grpc_server(config, v3.dispatch)
+
+    async def drain() -> None:
+        v3.dispatch.stop()
+        await grpc.stop()
+
     async def close() -> None:
         lane.close()
         await server.shutdown(CLOSE_SECONDS)
@@ -137,7 +146,7 @@ def _client_port(
         if audit:
             audit.close()
 
-    return Listener(lane if config.fast_lane else server, close)
+    return Listener(grpc.beside(lane if config.fast_lane else server), close, drain)
 
 
 def _pages(cluster: ClusterService, download: SnapshotDownload, gate: Gate, metrics: Handler) -> dict[str, Route]:

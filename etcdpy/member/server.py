@@ -190,6 +190,9 @@ class Server:
         for task in self._watching:
             task.cancel()
         self._acceptor.close()
+        for listener in self._ports:
+            if listener.drain is not None:
+                await listener.drain()
         await self.replica.stop()
         for listener in self._ports:
             await listener.close()
