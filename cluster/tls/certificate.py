@@ -10,23 +10,50 @@ import ipaddress
 import ssl
 import sys
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 from cryptography import x509
 
 Certificate = Mapping[str, Any]
+Extension = TypeVar("Extension", bound=x509.ExtensionType)
 
 
 def chain_of(connection: ssl.SSLObject) -> list[x509.Certificate]:
     """The other side's certificate and those of its authorities, up to the trusted one. For a resumed session, which
     has no verification of its own, these are the certificates from the first handshake."""
+    return _chain(connection, "get_verified_chain") or shown_by(connection)
+
+
+def shown_by(connection: ssl.SSLObject) -> list[x509.Certificate]:
+    """The certificates that the other side has sent."""
+    return _chain(connection, "get_unverified_chain")
+
+
+def _chain(connection: ssl.SSLObject, method: str) -> list[x509.Certificate]:
     if sys.version_info >= (3, 13):
-        encoded = connection.get_verified_chain() or connection.get_unverified_chain()
-        return [x509.load_der_x509_certificate(each) for each in encoded]
+        return [x509.load_der_x509_certificate(each) for each in getattr(connection, method)()]
     inner: Any = connection._sslobj  # type: ignore[attr-defined]  # has the same methods, but they are private before 3.13
-    found = inner.get_verified_chain() or inner.get_unverified_chain() or ()
-    return [x509.load_pem_x509_certificate(each.public_bytes().encode()) for each in found]
+    return [x509.load_pem_x509_certificate(each.public_bytes().encode()) for each in getattr(inner, method)() or ()]
+
+
+def extension(certificate: x509.Certificate, kind: type[Extension]) -> Extension | None:
+    """None if it is missing, or if the extensions are encoded in a way that only OpenSSL tolerates."""
+    try:
+        return certificate.extensions.get_extension_for_class(kind).value
+    except (x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, ValueError):
+        return None
+
+
+def is_authority(certificate: x509.Certificate) -> bool:
+    """Whether it may issue certificates. OpenSSL, unlike Go, is content with the key usage of a trusted certificate."""
+    constraints = extension(certificate, x509.BasicConstraints)
+    return constraints.ca if constraints else extension(certificate, x509.KeyUsage) is None
+
+
+def has_hosts(certificate: x509.Certificate | None) -> bool:
+    names = certificate and extension(certificate, x509.SubjectAlternativeName)
+    return any(isinstance(name, x509.DNSName | x509.IPAddress) for name in names or ())
 
 
 def common_name(certificate: Certificate) -> str:
@@ -40,10 +67,15 @@ def expires_at(certificate: Certificate) -> float:
     return float(ssl.cert_time_to_seconds(certificate["notAfter"]))
 
 
+def host_names(certificate: Certificate) -> list[str]:
+    """The addresses and host names for which the certificate is valid."""
+    return [value.strip() for kind, value in certificate.get("subjectAltName", ()) if kind in ("DNS", "IP Address")]
+
+
 def names_host(certificate: Certificate, host: str) -> bool:
     """Whether the certificate is valid for this address or host name."""
     names: Iterable[tuple[str, str]] = certificate.get("subjectAltName", ())
-    address = _address(host)
+    address = _address(host.strip("[]"))
     if address is not None:
         return any(kind == "IP Address" and _address(value) == address for kind, value in names)
     return any(kind == "DNS" and _matches(value, host) for kind, value in names)

@@ -22,11 +22,19 @@ _TLS_1_3 = frozenset(("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_C
 _WEAK_PARTS = ("_RC4_", "_3DES_", "_CBC_", "TLS_RSA_")
 
 
+def is_weak(name: str) -> bool:
+    return name.startswith("TLS_") and any(part in name for part in _WEAK_PARTS)
+
+
+def exclude_tls_1_2(names: Sequence[str]) -> bool:
+    """Whether this choice leaves no allowed suite for TLS 1.2."""
+    return bool(names) and _TLS_1_2.keys().isdisjoint(names)
+
+
 def openssl_ciphers(names: Sequence[str]) -> str:
     """OpenSSL's names of these suites, in the same order. Without `names`, all allowed suites. Raises ValueError."""
     for name in names:
         if name not in _TLS_1_2 and name not in _TLS_1_3:
-            is_weak = name.startswith("TLS_") and any(part in name for part in _WEAK_PARTS)
-            raise ValueError(f"{'insecure' if is_weak else 'unexpected'} TLS cipher suite {name[:100]!r}")
+            raise ValueError(f"{'insecure' if is_weak(name) else 'unexpected'} TLS cipher suite {name[:100]!r}")
     chosen = [_TLS_1_2[name] for name in names if name in _TLS_1_2]
     return ":".join(dict.fromkeys(chosen or _TLS_1_2.values()))

@@ -14,9 +14,9 @@ disabled. Session tickets are disabled if clients need certificates, because the
 from __future__ import annotations
 
 import asyncio
+import csv
 import logging
 import os
-import re
 import ssl
 import time
 from collections.abc import Callable, Iterable
@@ -24,13 +24,27 @@ from typing import NamedTuple, cast
 
 from cryptography import x509
 
-from cluster.tls.certificate import Certificate, chain_of, common_name, expires_at, names_host
+from cluster.tls.certificate import (
+    Certificate,
+    chain_of,
+    common_name,
+    expires_at,
+    has_hosts,
+    host_names,
+    is_authority,
+    names_host,
+    names_one_of,
+    shown_by,
+)
 from cluster.tls.ciphers import openssl_ciphers
+from cluster.tls.refusals import AlertingConnection, RefusalLog
 from cluster.tls.revocations import Revocations
+from etcdpy.golang import openssl, pem
 
 HANDSHAKE_SECONDS = 10.0
 SHUTDOWN_SECONDS = 5.0
-MAX_REFUSED_LOGGED = 256
+MAX_REFUSED_LOGGED = 20
+MAX_NAME_LOGGED = 200
 
 log = logging.getLogger(__name__)
 
@@ -44,7 +58,8 @@ class TlsError(Exception):
 class TlsConfig(NamedTuple):
     """The PEM files, and the rules for the other side's certificate. `verify_clients` applies to incoming connections,
     `verify_servers` to outgoing ones. Certificates are verified with `trusted_ca_file`, or with the system's
-    authorities. `alpn` has the protocols of incoming connections, the preferred one first.
+    authorities. Outgoing connections show `client_cert_file`, if there is one. `allowed_cn` and `allowed_hostname`
+    are lists, see `allowed_names`. `alpn` has the protocols of incoming connections, the preferred one first.
     """
 
     cert_file: str
@@ -59,38 +74,57 @@ class TlsConfig(NamedTuple):
     max_version: str = ""
     cipher_suites: tuple[str, ...] = ()
     alpn: tuple[str, ...] = ()
+    client_cert_file: str | None = None
+    client_key_file: str | None = None
+    verify_caller_hosts: bool = True
 
     @property
     def files(self) -> tuple[str, ...]:
-        return tuple(filter(None, (self.cert_file, self.key_file, self.trusted_ca_file, self.crl_file)))
+        files = (self.cert_file, self.key_file, self.trusted_ca_file, self.crl_file)
+        return tuple(filter(None, (*files, self.client_cert_file, self.client_key_file)))
+
+
+def allowed_names(text: str) -> frozenset[str]:
+    """The names in a list, separated by commas. A name with a comma stands in double quotes. A text such as
+    `Example, Inc.` also counts as one name, as in etcd 3.4."""
+    (names,) = csv.reader([" ".join(text.splitlines())], skipinitialspace=True)
+    return frozenset(filter(None, map(str.strip, [*names, text] if ", " in text else names)))
 
 
 class Loaded(NamedTuple):
     """The loaded files. `trust` has the authorities that are not revoked. `expiries` has the first expiry in each file
-    of certificates, in seconds since the Unix epoch."""
+    of certificates, in seconds since the Unix epoch. `revoked` has the other certificates of the CA file, and `leaves`
+    those that may not issue certificates. `calling` is the certificate of outgoing connections."""
 
     server: ssl.SSLContext
     client: ssl.SSLContext
     revocations: Revocations
     trust: frozenset[x509.Certificate]
     expiries: dict[str, float]
+    revoked: frozenset[x509.Certificate] = frozenset()
+    leaves: frozenset[x509.Certificate] = frozenset()
+    calling: x509.Certificate | None = None
 
 
 def load(config: TlsConfig) -> Loaded:
     """Raises TlsError."""
     server = _context(config, ssl.PROTOCOL_TLS_SERVER, config.verify_clients)
     client = _context(config, ssl.PROTOCOL_TLS_CLIENT, config.verify_servers)
+    server.sslobject_class = AlertingConnection
     if config.alpn:
         server.set_alpn_protocols(config.alpn)
     if config.verify_clients:
         server.options |= ssl.OP_NO_TICKET
         server.num_tickets = 0
     revocations = _revocations(config.crl_file)
-    read = {path: _certificates(path) for path in filter(None, (config.cert_file, config.trusted_ca_file))}
-    authorities = read[config.trusted_ca_file] if config.trusted_ca_file else []
-    trust = frozenset(authority for authority in authorities if not revocations.contain(authority))
+    paths = (config.cert_file, config.client_cert_file, config.trusted_ca_file)
+    read = {path: _certificates(path) for path in filter(None, paths)}
+    authorities = frozenset(read[config.trusted_ca_file] if config.trusted_ca_file else ())
+    revoked = revocations.among(authorities)
     expiries = {path: min(each.not_valid_after_utc.timestamp() for each in found) for path, found in read.items()}
-    return Loaded(server, client, revocations, trust, expiries)
+    leaves = frozenset(each for each in authorities if not is_authority(each))
+    calling = read[config.client_cert_file or config.cert_file][0]
+    return Loaded(server, client, revocations, authorities - revoked, expiries, revoked, leaves, calling)
 
 
 def _context(config: TlsConfig, protocol: int, verify: bool) -> ssl.SSLContext:
@@ -104,12 +138,18 @@ def _context(config: TlsConfig, protocol: int, verify: bool) -> ssl.SSLContext:
         context.set_ciphers(openssl_ciphers(config.cipher_suites))
     except ValueError as error:
         raise TlsError(str(error)) from None
+    cert_file, key_file = config.cert_file, config.key_file
+    if protocol == ssl.PROTOCOL_TLS_CLIENT and config.client_cert_file and config.client_key_file:
+        cert_file, key_file = config.client_cert_file, config.client_key_file
     try:
-        context.load_cert_chain(config.cert_file, config.key_file, password=_no_password)
-    except (OSError, ValueError) as error:
-        raise TlsError(f"cannot use {config.cert_file} with {config.key_file}: {_reason(error)}") from None
-    if verify:
-        _load_authorities(context, config.trusted_ca_file, protocol)
+        openssl.show(context, cert_file, key_file, _no_password)
+    except ValueError as error:
+        raise TlsError(f"cannot use {cert_file} with {key_file}: {error}") from None
+    try:
+        if verify:
+            openssl.trust(context, config.trusted_ca_file)
+    except ValueError as error:
+        raise TlsError(f"cannot use {config.trusted_ca_file}: {error}") from None
     return context
 
 
@@ -122,35 +162,17 @@ def _no_password() -> str:
     raise ValueError("the private key is encrypted")
 
 
-def _load_authorities(context: ssl.SSLContext, path: str | None, protocol: int) -> None:
-    is_server = protocol == ssl.PROTOCOL_TLS_SERVER
-    if path is None:
-        context.load_default_certs(ssl.Purpose.CLIENT_AUTH if is_server else ssl.Purpose.SERVER_AUTH)
-        return
-    try:
-        context.load_verify_locations(path)
-    except OSError as error:
-        raise TlsError(f"cannot use {path}: {_reason(error)}") from None
-
-
-def _reason(error: Exception) -> str:
-    """The error's text. For OpenSSL's errors, without the name of the library and the line of its source."""
-    if isinstance(error, ssl.SSLError):
-        return re.sub(r"^\[[^\]]*\] | ?\(_ssl\.c:\d+\)$", "", str(error))
-    return str(getattr(error, "strerror", None) or error)
-
-
 def _read(path: str) -> bytes:
     try:
         with open(path, "rb") as file:
             return file.read()
     except OSError as error:
-        raise TlsError(f"cannot read {path}: {_reason(error)}") from None
+        raise TlsError(f"cannot read {path}: {openssl.describe(error)}") from None
 
 
 def _certificates(path: str) -> list[x509.Certificate]:
     try:
-        return x509.load_pem_x509_certificates(_read(path))
+        return x509.load_pem_x509_certificates(pem.cleaned(_read(path)))
     except ValueError as error:
         raise TlsError(f"cannot use {path}: {error}") from None
 
@@ -174,7 +196,7 @@ class Tls:
         self._seen = _signatures(config.files)
         self._loaded = load(config)
         self._trusted_since = 0.0
-        self._refused: set[tuple[str, str]] = set()
+        self.refusals = RefusalLog(MAX_REFUSED_LOGGED)
         self._listening = load(config).server
         self._listening.sni_callback = self._begin_handshake
 
@@ -193,6 +215,11 @@ class Tls:
         """When the first certificate in each file of certificates expires, in seconds since the Unix epoch."""
         self.refresh()
         return self._loaded.expiries
+
+    @property
+    def calling(self) -> x509.Certificate | None:
+        """The certificate of outgoing connections."""
+        return self._loaded.calling
 
     def refresh(self) -> None:
         """Reloads the files if they have changed. If they are invalid, it logs a warning and keeps the old ones."""
@@ -225,17 +252,41 @@ class Tls:
         """Checks the client of an incoming connection in the same way."""
         return self._check(connection) if self.config.verify_clients else None
 
+    def identifies(self, certificate: Certificate, urls: Iterable[str], remote: str) -> bool:
+        """Whether a caller with this verified certificate may be the member with these URLs. A separate certificate
+        for calling is often made without the member's host. So a member that has one also accepts the caller's address,
+        as etcd does, and no host at all if its own certificate has none."""
+        if not self.config.verify_caller_hosts or names_one_of(certificate, urls):
+            return True
+        if not self.config.client_cert_file:
+            return False
+        return names_host(certificate, remote) if host_names(certificate) else not has_hosts(self.calling)
+
     def _check(self, connection: ssl.SSLObject) -> str | None:
         certificate: Certificate = connection.getpeercert() or {}
         if not certificate:
             return "no certificate"
-        if self.config.crl_file and self._loaded.revocations.affect(chain_of(connection)):
-            return "certificate revoked"
-        if self.config.allowed_cn and common_name(certificate) != self.config.allowed_cn:
-            return "common name not allowed"
-        if self.config.allowed_hostname and not names_host(certificate, self.config.allowed_hostname):
-            return "host name not allowed"
+        if reason := self._check_chain(connection):
+            return reason
+        allowed_cn, allowed_hostname = self.config.allowed_cn, self.config.allowed_hostname
+        if allowed_cn and common_name(certificate) not in allowed_names(allowed_cn):
+            return f"common name not allowed: {common_name(certificate)[:MAX_NAME_LOGGED]!r}"
+        if allowed_hostname and not any(names_host(certificate, host) for host in allowed_names(allowed_hostname)):
+            return f"host name not allowed: {','.join(host_names(certificate))[:MAX_NAME_LOGGED]!r}"
         return self._check_session(connection, certificate)
+
+    def _check_chain(self, connection: ssl.SSLObject) -> str | None:
+        """OpenSSL's chain ends at the first trusted certificate. The authorities above it can be revoked, too."""
+        loaded = self._loaded
+        if not self.config.crl_file and not loaded.leaves:
+            return None
+        try:
+            chain, shown = chain_of(connection), shown_by(connection)
+        except ValueError as error:
+            return f"certificate cannot be read: {error}"
+        if loaded.revocations.affect([*chain, *shown[1:]]) or not loaded.revoked.isdisjoint(chain):
+            return "certificate revoked"
+        return None if loaded.leaves.isdisjoint(chain[1:]) else "its issuer is no authority (basicConstraints CA:TRUE)"
 
     def _check_session(self, connection: ssl.SSLObject, certificate: Certificate) -> str | None:
         """Repeats the checks that OpenSSL skips for a resumed session."""
@@ -251,12 +302,9 @@ class Tls:
         connection.context = self._loaded.server
 
     def _accepts(self, transport: asyncio.BaseTransport) -> bool:
-        """Checks the client. A rejected client is logged only once for each reason."""
         reason = self.check_client(transport.get_extra_info("ssl_object"))
-        remote = str((transport.get_extra_info("peername") or [""])[0])
-        if reason and (remote, reason) not in self._refused and len(self._refused) < MAX_REFUSED_LOGGED:
-            self._refused.add((remote, reason))
-            log.warning("TLS connection rejected", extra={"fields": {"remote": remote, "reason": reason}})
+        if reason:
+            self.refusals.add(transport.get_extra_info("peername"), transport.get_extra_info("sockname"), reason)
         return reason is None
 
 

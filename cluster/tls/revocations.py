@@ -7,12 +7,11 @@ serial numbers of authorities are small, so several authorities can have the sam
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Sequence
 
 from cryptography import x509
 
-_PEM = re.compile(rb"-----BEGIN X509 CRL-----.+?-----END X509 CRL-----", re.DOTALL)
+from etcdpy.golang.pem import blocks
 
 
 class Revocations:
@@ -23,12 +22,22 @@ class Revocations:
     @classmethod
     def read(cls, data: bytes) -> Revocations:
         """`data` has one list in DER format, or any number of lists in PEM format. Raises ValueError."""
-        encoded = _PEM.findall(data)
+        encoded = [block.text for block in blocks(data) if block.label == "X509 CRL"]
         return cls(map(x509.load_pem_x509_crl, encoded) if encoded else [x509.load_der_x509_crl(data)])
 
     def affect(self, chain: Sequence[x509.Certificate]) -> bool:
         """Whether a certificate of the chain is revoked. The chain begins with the certificate of the other side."""
         return any(each.serial_number in self.serial_numbers for each in chain[:1]) or any(map(self.contain, chain[1:]))
+
+    def among(self, authorities: frozenset[x509.Certificate]) -> frozenset[x509.Certificate]:
+        """The revoked ones, and those whose issuer is among these, directly or not."""
+        revoked = frozenset(filter(self.contain, authorities))
+        while True:
+            names = {each.subject for each in revoked} - {each.subject for each in authorities - revoked}
+            below = {each for each in authorities - revoked if each.issuer in names}
+            if not below:
+                return revoked
+            revoked |= below
 
     def contain(self, authority: x509.Certificate) -> bool:
         return (authority.issuer, authority.serial_number) in self.entries

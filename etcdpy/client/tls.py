@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import ssl
 
+from etcdpy.golang import openssl
+
 File = str | os.PathLike[str]
 
 
@@ -15,15 +17,12 @@ def make_context(ca: File | None, cert: File | None, key: File | None) -> ssl.SS
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
-        if ca is None:
-            context.load_default_certs()
-        else:
-            context.load_verify_locations(ca)
-    except (OSError, ssl.SSLError) as error:
+        openssl.trust(context, ca)
+    except ValueError as error:
         raise ValueError(f"ca {str(ca)!r}: {error}") from None
     try:
         if cert is not None:
-            context.load_cert_chain(cert, key)
-    except (OSError, ssl.SSLError) as error:
+            openssl.show(context, cert, key)
+    except ValueError as error:
         raise ValueError(f"cert {str(cert)!r}, key {str(key)!r}: {error}") from None
     return context

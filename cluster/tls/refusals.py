@@ -1,0 +1,62 @@
+"""Tells both sides why a connection was refused: the log gets the reason, and the client gets its TLS alert."""
+
+from __future__ import annotations
+
+import logging
+import ssl
+import time
+from collections.abc import Callable
+from contextvars import ContextVar
+
+REPEAT_SECONDS = 10.0
+
+log = logging.getLogger(__name__)
+
+on_failure: ContextVar[Callable[[ssl.SSLError], None]] = ContextVar("on_failure")
+"""The task that accepts a connection sets this to hear of a failed handshake. It must then close the connection."""
+
+
+class AlertingConnection(ssl.SSLObject):
+    """An event loop closes a connection at once if its handshake fails, without sending the alert that OpenSSL has
+    prepared. The client would see only a reset. So this class reports the failure to `on_failure`, and tells the loop
+    that the handshake goes on. OpenSSL never completes a handshake that has failed."""
+
+    _has_failed = False
+
+    def do_handshake(self) -> None:
+        try:
+            super().do_handshake()
+        except ssl.SSLWantReadError:
+            raise
+        except ssl.SSLError as error:
+            report = on_failure.get(None)
+            if report is None or self._has_failed:
+                raise
+            self._has_failed = True
+            report(error)
+            raise ssl.SSLWantReadError from None
+
+
+class RefusalLog:
+    """In `REPEAT_SECONDS`, it logs each reason once for each address, and at most `most` lines."""
+
+    def __init__(self, most: int, clock: Callable[[], float] = time.monotonic) -> None:
+        self._most = most
+        self._clock = clock
+        self._since = clock()
+        self._logged: set[tuple[str, str]] = set()
+        self._skipped = 0
+
+    def add(self, remote: object, local: object, reason: str) -> None:
+        """`remote` and `local` are the addresses of the connection's socket."""
+        if (now := self._clock()) - self._since >= REPEAT_SECONDS:
+            self._since, self._logged = now, set()
+        host = str(remote[0]) if isinstance(remote, tuple) else "unix socket"
+        if (host, reason) in self._logged or len(self._logged) >= self._most:
+            self._skipped += 1
+            return
+        self._logged.add((host, reason))
+        fields = {"remote": host, "port": local[1] if isinstance(local, tuple) else local, "reason": reason}
+        if self._skipped:
+            fields["more_since_last_line"], self._skipped = self._skipped, 0
+        log.warning("TLS connection rejected", extra={"fields": fields})
