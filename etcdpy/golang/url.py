@@ -5,12 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from typing import NamedTuple
+from urllib.parse import quote as quote_path
 
 from etcdpy.golang.path import BadEscape, unescape
 from etcdpy.golang.quote import quote
 
 MAX_PORT = 65_535
 
+_UNIX = ("unix", "unixs")
+_PLAIN_IN_PATH = "/:[]@!$&'()*+;="
 _SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _BAD_IN_HOST = re.compile(r"[^\x80-\U0010ffffA-Za-z0-9\-_.~!$&'()*+,;=:\[\]<>\"%]")
@@ -26,7 +29,7 @@ class UrlError(ValueError):
 
 class Url(NamedTuple):
     """The address of a member: a scheme, a host and a port, and nothing else. `host` has no brackets, even if it is an
-    IPv6 address."""
+    IPv6 address. For a Unix socket, `host` is the path of its file, and `port` is 0."""
 
     scheme: str
     host: str
@@ -34,9 +37,15 @@ class Url(NamedTuple):
 
     @property
     def is_tls(self) -> bool:
-        return self.scheme == "https"
+        return self.scheme in ("https", "unixs")
+
+    @property
+    def is_unix(self) -> bool:
+        return self.scheme in _UNIX
 
     def __str__(self) -> str:
+        if self.is_unix:
+            return f"{self.scheme}://{quote_path(self.host, safe=_PLAIN_IN_PATH)}"
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{self.scheme}://{host}:{self.port}"
 
@@ -53,7 +62,7 @@ def parse_url(text: str, schemes: str = "http or https") -> Url:
     """Raises `UrlError`. The error for a wrong scheme names `schemes` as the allowed ones."""
     text = text.strip()
     scheme, address, path = _parse_as_go(text)
-    if scheme in ("unix", "unixs"):
+    if scheme in _UNIX:
         raise UrlError(f"unix sockets are not supported: {text}")
     if scheme not in ("http", "https"):
         raise UrlError(f"URL scheme must be {schemes}: {text}")
@@ -67,6 +76,18 @@ def parse_url(text: str, schemes: str = "http or https") -> Url:
     if not (port and len(port) <= 5 and int(port) <= MAX_PORT):
         raise UrlError(f"URL must have a port up to {MAX_PORT}: {text}")
     return Url(scheme, host.strip("[]"), int(port))
+
+
+def parse_socket_url(text: str) -> Url:
+    """Like `parse_url`, but also for Unix sockets. As in etcd, the host and the path together are the name of the file:
+    `unix://localhost:2379` and `unix://run/etcd.sock` are relative, and `unix:///run/etcd.sock` is absolute."""
+    text = text.strip()
+    scheme, address, path = _parse_as_go(text)
+    if scheme not in _UNIX:
+        return parse_url(text, "http, https, unix, or unixs")
+    if not address + path or "\0" in path:
+        raise UrlError(f"URL must have the form {scheme}://FILE: {text}")
+    return Url(scheme, address + path, 0)
 
 
 def _parse_as_go(text: str) -> tuple[str, str, str]:

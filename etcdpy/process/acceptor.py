@@ -1,7 +1,8 @@
 """Accepts the connections of all ports.
 
 Silent connections are closed (see `silent`), and some descriptors are left for files (see `descriptors`). One address
-can serve HTTP and HTTPS, as in etcd: a connection's first byte tells which it is.
+can serve HTTP and HTTPS, as in etcd: a connection's first byte tells which it is. A client that uses the wrong one is
+told so, and the log has each refused handshake.
 """
 
 from __future__ import annotations
@@ -9,41 +10,60 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+import ssl
 from functools import partial
 
-from cluster.tls.contexts import HANDSHAKE_SECONDS, SHUTDOWN_SECONDS, ProtocolFactory, Tls
+from cluster.tls.contexts import HANDSHAKE_SECONDS, MAX_REFUSED_LOGGED, SHUTDOWN_SECONDS, ProtocolFactory, Tls
+from cluster.tls.refusals import RefusalLog, on_failure
+from etcdpy.golang.openssl import describe
 from etcdpy.golang.url import Url
 from etcdpy.process.descriptors import limit
+from etcdpy.process.listening import BACKLOG as BACKLOG
+from etcdpy.process.listening import KEEP_ALIVE_SECONDS as KEEP_ALIVE_SECONDS
+from etcdpy.process.listening import Address, Listening, address_of, bind, other_wildcard
 from etcdpy.process.silent import FirstByte, SilentConnections
 
-BACKLOG = 1024
 ACCEPTED_PER_TURN = 64
 RETRY_SECONDS = 0.1
-KEEP_ALIVE_SECONDS = 30
 TLS_HANDSHAKE = b"\x16"
 """The first byte of a TLS connection: the type of its first record."""
+
+
+def _bad_request(text: bytes) -> bytes:
+    head = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n"
+    return b"%sContent-Length: %d\r\n\r\n%s" % (head, len(text), text)
+
+
+_USE_TLS = _bad_request(b"Client sent an HTTP request to an HTTPS server.\n")  # the words of Go's server
+_USE_NO_TLS = _bad_request(b"Client sent an HTTPS request to an HTTP server.\n")
 
 
 class Acceptor:
     """The listening sockets of one member. Call `listen` for each URL, then `start`."""
 
-    def __init__(self) -> None:
-        self._ports: dict[tuple[str, int], _Port] = {}
+    def __init__(self, reuse_port: bool = False) -> None:
+        self._reuse_port = reuse_port
+        self._ports: dict[Address, _Port] = {}
         self._silent = SilentConnections(limit() // 4)
 
     async def listen(self, url: Url, protocol: ProtocolFactory, tls: Tls | None, descriptors: int) -> None:
         """`tls` is used for https only. An address that has a port already serves this URL, too. `descriptors`:
         connections whose descriptor is not below this limit are refused. Raises OSError if the address can't be had."""
-        port = self._ports.get((url.host, url.port))
+        address = await address_of(url)
+        port = self._ports.get(address)
         if port is None:
-            port = _Port(await _bound(url), protocol, descriptors, self._silent)
-            self._ports[url.host, url.port] = port
+            port = _Port(bind(address, self._reuse_port), protocol, descriptors, self._silent)
+            self._ports[address] = port
         if url.is_tls:
             port.tls = tls
         else:
             port.is_plain = True
 
     async def start(self) -> None:
+        """Raises OSError."""
+        for port in list(self._ports.values()):
+            if other := other_wildcard(port.bound, self._ports):
+                self._ports[other] = port.copy_for(bind(other, self._reuse_port))
         for port in self._ports.values():
             await port.start()
 
@@ -58,27 +78,37 @@ class _Port:
     """A listening socket that serves plain HTTP, TLS or both."""
 
     def __init__(
-        self, listening: socket.socket, protocol: ProtocolFactory, descriptors: int, silent: SilentConnections
+        self, bound: Listening, protocol: ProtocolFactory, descriptors: int, silent: SilentConnections
     ) -> None:
         self.tls: Tls | None = None
         self.is_plain = False
-        self._listening = listening
+        self.bound = bound
+        self._listening = bound.socket
         self._protocol = protocol
         self._silent_protocol: ProtocolFactory = lambda: FirstByte(protocol, silent, descriptors)
+        self._refusals = RefusalLog(MAX_REFUSED_LOGGED)
         self._descriptors = descriptors
         self._silent = silent
         self._server: asyncio.Server | None = None
         self._connecting: set[asyncio.Task[None]] = set()
 
+    def copy_for(self, bound: Listening) -> _Port:
+        port = _Port(bound, self._protocol, self._descriptors, self._silent)
+        port.tls, port.is_plain = self.tls, self.is_plain
+        return port
+
     async def start(self) -> None:
         """The event loop's server accepts faster than we do. But it would begin every connection with TLS, or none."""
         if self.tls is None:
             loop = asyncio.get_running_loop()
-            self._server = await loop.create_server(self._silent_protocol, sock=self._listening, backlog=BACKLOG)
+            protocol = partial(FirstByte, self._protocol, self._silent, self._descriptors, self._refuses_tls)
+            create = loop.create_unix_server if self._listening.family == socket.AF_UNIX else loop.create_server
+            self._server = await create(protocol, sock=self._listening, backlog=BACKLOG)
         else:
             self._accept_later()
 
     def close(self) -> None:
+        self.bound.remove_file()
         if self._server is not None:
             self._server.close()
             return
@@ -127,36 +157,63 @@ class _Port:
             task.add_done_callback(self._connecting.discard)
 
     async def _connect(self, client: socket.socket, first_byte: bytes) -> None:
+        if not first_byte:  # a check whether the port is open
+            client.close()
+            return
         connect = asyncio.get_running_loop().connect_accepted_socket
-        with contextlib.suppress(OSError):  # the client left, or its handshake failed
+        with contextlib.suppress(OSError):  # the client left
             if self.tls is None or (self.is_plain and first_byte != TLS_HANDSHAKE):
                 await connect(self._protocol, client)
-                return
-            await connect(
-                self.tls.guard(self._silent_protocol),
+            elif first_byte.isupper():  # an HTTP method
+                await connect(
+                    partial(FirstByte, self._protocol, self._silent, self._descriptors, self._refuses_http), client
+                )
+            else:
+                await self._shake_hands(client, self.tls)
+
+    async def _shake_hands(self, client: socket.socket, tls: Tls) -> None:
+        loop, task = asyncio.get_running_loop(), asyncio.current_task()
+        try:
+            refuse = partial(tls.refusals.add, client.getpeername(), client.getsockname())
+        except OSError:
+            client.close()
+            raise
+
+        def failed(error: ssl.SSLError) -> None:
+            refuse(describe(error))
+            if task is not None:
+                loop.call_soon(task.cancel)  # after the loop has sent the alert
+
+        on_failure.set(failed)
+        try:
+            await loop.connect_accepted_socket(
+                tls.guard(self._silent_protocol),
                 client,
-                ssl=self.tls.listening,
+                ssl=tls.listening,
                 ssl_handshake_timeout=HANDSHAKE_SECONDS,
                 ssl_shutdown_timeout=SHUTDOWN_SECONDS,
             )
+        except ConnectionAbortedError:
+            refuse(f"no complete handshake within {HANDSHAKE_SECONDS:g} s")
+        except ConnectionError:
+            refuse("the client left during the handshake (it may not trust our certificate)")
+
+    def _refuses_tls(self, transport: asyncio.Transport, data: bytes) -> bool:
+        if not data.startswith(TLS_HANDSHAKE):
+            return False
+        self._refuse(transport, _USE_NO_TLS, "TLS handshake on a port for plain HTTP: use http://")
+        return True
+
+    def _refuses_http(self, transport: asyncio.Transport, data: bytes) -> bool:
+        self._refuse(transport, _USE_TLS, "plain HTTP request on a port for TLS: use https://")
+        return True
+
+    def _refuse(self, transport: asyncio.Transport, response: bytes, reason: str) -> None:
+        self._refusals.add(transport.get_extra_info("peername"), transport.get_extra_info("sockname"), reason)
+        transport.write(response)
+        transport.write_eof()
 
 
 def _close_silent(client: socket.socket) -> None:
     asyncio.get_running_loop().remove_reader(client)
     client.close()
-
-
-async def _bound(url: Url) -> socket.socket:
-    """Where several addresses stand behind a name, the first IPv4 one is meant, as in Go's net.Listen."""
-    loop = asyncio.get_running_loop()
-    found = await loop.getaddrinfo(url.host, url.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-    family, _, _, _, address = next((info for info in found if info[0] == socket.AF_INET), found[0])
-    listening = socket.create_server(address, family=family, backlog=BACKLOG)
-    listening.setblocking(False)
-    # TCP keep-alive detects clients that disappear, as in etcd; otherwise their watches would never end. Connections
-    # inherit this from their listener.
-    listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    if hasattr(socket, "TCP_KEEPIDLE"):  # Linux
-        listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEP_ALIVE_SECONDS)
-        listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEP_ALIVE_SECONDS)
-    return listening

@@ -58,8 +58,18 @@ class SilentConnections:
 class FirstByte(asyncio.Protocol):
     """A connection's protocol until a byte has come; then `protocol` makes the next one."""
 
-    def __init__(self, protocol: ProtocolFactory, silent: SilentConnections, descriptors: int) -> None:
-        """A connection whose descriptor is not below `descriptors` is refused."""
+    def __init__(
+        self,
+        protocol: ProtocolFactory,
+        silent: SilentConnections,
+        descriptors: int,
+        refuses: Callable[[asyncio.Transport, bytes], bool] | None = None,
+    ) -> None:
+        """A connection whose descriptor is not below `descriptors` is refused. `refuses` sees the first data, and may
+        send a refusal. Then the connection stays silent, and its data is dropped: if it were closed with unread data,
+        the client would get a reset instead of the refusal."""
+        self._refuses = refuses
+        self._is_refused = False
         self._protocol = protocol
         self._silent = silent
         self._descriptors = descriptors
@@ -73,6 +83,9 @@ class FirstByte(asyncio.Protocol):
             self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
+        if self._is_refused or (self._refuses is not None and self._refuses(self._transport, data)):
+            self._is_refused = True
+            return
         self._silent.discard(self)
         protocol = cast(asyncio.Protocol, self._protocol())
         self._transport.set_protocol(protocol)

@@ -174,7 +174,8 @@ def test_an_attacker_on_the_peer_port_changes_nothing(tmp_path: Path) -> None:
             victim = cluster.followers[0]
             status = victim.server.node.status
             said = await answers(victim.peer_address, context_of(ours, theirs), *forged_stream(victim))
-            assert not said or said.startswith(b"HTTP/1.1 403 "), (intruder, said[:200])
+            refusal = b"HTTP/1.1 400 " if intruder == "plain" else b"HTTP/1.1 403 "
+            assert not said or said.startswith(refusal), (intruder, said[:200])
             now = victim.server.node.status
             assert (now.lead, now.term, now.role) == (status.lead, status.term, status.role), intruder
             assert (await victim.put(f"/{intruder}", value="still here")).status == 201

@@ -25,6 +25,7 @@ from etcdpy.pki.files import PairFiles, write_pair
 from etcdpy.process import silent
 from etcdpy.process.acceptor import KEEP_ALIVE_SECONDS, TLS_HANDSHAKE, Acceptor
 from etcdpy.process.descriptors import RESERVED, limit_for_clients, limit_for_peers
+from etcdpy.process.listening import address_of
 from tests.etcdpy.process.limit import set_limit
 from tests.support.ports import free_port
 from tests.support.waiting import until
@@ -268,7 +269,7 @@ def test_the_kernel_looks_for_clients_that_have_disappeared(tls: Tls | None, mon
     assert options == [1, KEEP_ALIVE_SECONDS, KEEP_ALIVE_SECONDS]
 
 
-def test_a_port_for_https_serves_no_plain_http_and_forgets_the_failed_handshake(certificate: Tls) -> None:
+def test_a_port_for_https_forgets_a_failed_handshake(certificate: Tls) -> None:
     def are_freed(tasks: WeakSet[asyncio.Task[object]]) -> bool:
         gc.collect()
         return not tasks
@@ -278,9 +279,10 @@ def test_a_port_for_https_serves_no_plain_http_and_forgets_the_failed_handshake(
         await accepting.listen(Url("https", *address), Echo, certificate, limit_for_clients())
         await accepting.start()
         with contextlib.closing(accepting), socket.create_connection(address) as client:
-            client.sendall(b"G")
+            client.sendall(TLS_HANDSHAKE)
             client.setblocking(False)
             tasks = WeakSet(await until(lambda: asyncio.all_tasks() - {asyncio.current_task()}, "a handshake"))
+            client.sendall(b"no record")
             assert not await is_served(client)
             await until(lambda: are_freed(tasks), "freed tasks")
 
@@ -337,8 +339,7 @@ def test_clients_that_reset_their_connections_or_are_refused_cause_no_error(
 def test_a_name_means_its_address_of_ipv4_if_it_has_one(
     families: tuple[int, ...], chosen: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    found = [(family, socket.SOCK_STREAM, 0, "", f"address {family}") for family in families]
+    hosts = {socket.AF_INET: "127.0.0.1", socket.AF_INET6: "::1"}
+    found = [(family, socket.SOCK_STREAM, 0, "", (hosts[family], 1)) for family in families]
     monkeypatch.setattr(socket, "getaddrinfo", Mock(return_value=found))
-    monkeypatch.setattr(socket, "create_server", create := Mock())
-    asyncio.run(Acceptor().listen(Url("http", "etcd.example", 1), Echo, None, limit_for_clients()))
-    assert (create.call_args.args, create.call_args.kwargs["family"]) == ((f"address {chosen}",), chosen)
+    assert asyncio.run(address_of(Url("http", "etcd.example", 1))) == (chosen, hosts[chosen], 1)
