@@ -40,6 +40,8 @@ class Route(NamedTuple):
     """No browser may use this route, not even to read: all requests of web pages get status 403."""
     redirect_status: int = 301
     """For paths that are not clean. It depends on the version of Go with which etcd was built."""
+    any_host: bool = False
+    """The route shows no data, so it answers under every host name."""
 
 
 class Mux:
@@ -99,7 +101,7 @@ class App:
         cors = ""
         if not is_secret:
             cors = self.cors_without_origin or (cors_headers(origin) if origin in self._origins else "")
-        if self._guard is not None and (refusal := _refusal(self._guard, request, exchange.method, is_secret)):
+        if self._guard is not None and (refusal := _refusal(self._guard, request, exchange.method, route)):
             return await self._send(exchange, refusal, cors)
         answer = await self._answer(request, target, exchange)
         if isinstance(answer, Response):
@@ -151,13 +153,14 @@ class App:
         return Sent(framing.keep_alive)
 
 
-def _refusal(guard: Guard, request: web.BaseRequest, method: str, is_secret: bool) -> Response | None:
+def _refusal(guard: Guard, request: web.BaseRequest, method: str, route: Route | None) -> Response | None:
     """The response to a forbidden request from a web page, or None if the request is allowed."""
     host = request.headers.get("Host", "")
     is_plain = request.transport is not None and request.transport.get_extra_info("sslcontext") is None
-    if is_plain and not guard.is_safe_host(host, on_loopback=is_plain_loopback(request.transport)):
+    checks_host = is_plain and not (route and route.any_host)
+    if checks_host and not guard.is_safe_host(host, on_loopback=is_plain_loopback(request.transport)):
         return http_error(403, "this host name is not allowed here (--host-whitelist)").closing()
-    if is_secret and ("Origin" in request.headers or "Sec-Fetch-Site" in request.headers):
+    if route and route.is_secret and ("Origin" in request.headers or "Sec-Fetch-Site" in request.headers):
         return http_error(403, "web pages may not use this").closing()
     origin, site = request.headers.get("Origin", ""), request.headers.get("Sec-Fetch-Site", "")
     if not guard.is_safe_origin(method, origin, site, host):

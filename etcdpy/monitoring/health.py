@@ -50,7 +50,7 @@ class Health(Collector):
             "non_learner": self._refuse_learner,
         }
         handlers = {"/health": self._health, **self._pages("livez", local), **self._pages("readyz", ready)}
-        return {path: Route(("GET",), handler) for path, handler in handlers.items()}
+        return {path: Route(("GET",), handler, any_host=True) for path, handler in handlers.items()}
 
     def _pages(self, page: str, checks: Mapping[str, Check]) -> dict[str, Handler]:
         single = {f"/{page}/{name}": partial(self._answer, page, {name: check}) for name, check in checks.items()}

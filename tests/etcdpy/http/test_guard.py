@@ -6,13 +6,13 @@ import pytest
 
 from etcdpy.golang.url import Url
 from etcdpy.http.guard import Guard
-from tests.support.http_fakes import Api, parse_answer, request_bytes, run
+from tests.support.http_fakes import Api, request_bytes, run
 
 
 async def status(api: Api, host: str, target: str = "/v2/keys", port: int = 0) -> int:
     """The second request only ends the connection. The fast lane would not answer one that does."""
     first = f"GET {target} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode()
-    return parse_answer(await api.raw(first + request_bytes("GET", target), port)).status
+    return int((await api.raw(first + request_bytes("GET", target), port)).split()[1])
 
 
 @pytest.mark.parametrize(
@@ -37,7 +37,9 @@ def test_a_member_answers_to_its_advertised_name_but_not_to_that_of_a_website() 
     async def scenario(api: Api) -> None:
         for host, expected in (("etcd.example:2379", 200), ("evil.example:2379", 403)):
             assert await status(api, host) == expected
-            assert await status(api, host, "/health", api.metrics_port) == expected
+            assert await status(api, host, "/metrics", api.metrics_port) == expected
+            for path in ("/health", "/livez", "/readyz", "/readyz/serializable_read"):
+                assert (await status(api, host, path), await status(api, host, path, api.metrics_port)) == (200, 200)
 
     run(scenario, advertise_client_urls=(Url("http", "etcd.example", 2379),))
 
@@ -46,7 +48,9 @@ def test_a_list_of_hosts_allows_exactly_its_names() -> None:
     async def scenario(api: Api) -> None:
         for host, expected in (("etcd.example:2379", 200), ("other:2379", 403)):
             assert await status(api, host) == expected
-            assert await status(api, host, "/health", api.metrics_port) == expected
+            assert await status(api, host, "/metrics", api.metrics_port) == expected
+            for path in ("/health", "/livez", "/readyz", "/readyz/serializable_read"):
+                assert (await status(api, host, path), await status(api, host, path, api.metrics_port)) == (200, 200)
 
     run(scenario, host_whitelist=frozenset(["etcd.example"]))
 
