@@ -1,5 +1,6 @@
 """Parsers for the values of flags. Each takes the text and returns the value, or raises ValueError with the reason.
 
+If etcd starts with a value that can't have its effect here, a parser returns `Adjusted`, and the log gets a warning.
 Numbers and booleans have the syntax of Go 1.19's `strconv`. Nothing here knows a flag's name, or uses disk or network.
 """
 
@@ -9,10 +10,11 @@ import ipaddress
 import re
 import sys
 from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
 
 from etcdpy.golang.duration import parse_duration
 from etcdpy.golang.quote import quote
-from etcdpy.golang.url import Url, parse_url, parse_urls
+from etcdpy.golang.url import Url, parse_socket_url
 
 _TRUE = frozenset(("1", "t", "T", "TRUE", "true", "True"))
 _FALSE = frozenset(("0", "f", "F", "FALSE", "false", "False"))
@@ -24,7 +26,19 @@ _ETCD_TOKEN_SECONDS = 300
 DEFAULT_QUOTA_BYTES = 2 << 30
 
 
+class Adjusted(NamedTuple):
+    """`value` applies instead of what was given. `warning` says so."""
+
+    value: Any
+    warning: str
+
+
 def text(value: str) -> str:
+    return value
+
+
+def flag_or_text(value: str) -> str:
+    """For a flag that takes any text, but like a boolean only after `=`."""
     return value
 
 
@@ -52,6 +66,19 @@ def integer(least: int, most: int = _MAX_UINT) -> Callable[[str], int]:
     return parse
 
 
+def bounded(least: int, most: int, below: int, above: int) -> Callable[[str], Any]:
+    """Like `integer`, but `below` and `above` replace a number that is out of range."""
+
+    def parse(value: str) -> int | Adjusted:
+        number = integer(0)(value)
+        if least <= number <= most:
+            return number
+        used = below if number < least else above
+        return Adjusted(used, f"the range is {least} to {most}, so {used} applies")
+
+    return parse
+
+
 def _uint(value: str) -> int:
     """Like `strconv.ParseUint` with base 0: also accepts `0x10`, `0b1`, `0o17`, `017` and `1_000`."""
     reason = "parse error: not an integer"
@@ -65,17 +92,15 @@ def _uint(value: str) -> int:
 
 def maximum(value: str) -> int:
     """A maximum number. 0 means unlimited, and gives the largest possible number."""
-    return integer(0, sys.maxsize)(value) or sys.maxsize
+    return min(integer(0)(value), sys.maxsize) or sys.maxsize
 
 
-def retention(value: str) -> tuple[int, float]:
+def retention(value: str) -> Any:
     """A number of revisions, and a time in seconds: `5` means 5 revisions or 5 hours, and `30m` is only a time."""
-    if value.isdecimal():
-        return int(value), int(value) * 3600.0
+    if (number := value.removeprefix("+") or value or "0").isdecimal():
+        return int(number), int(number) * 3600.0
     seconds = parse_duration(value)
-    if seconds < 0:
-        raise ValueError("expected a number, or a time such as 30m")
-    return 0, seconds
+    return (0, seconds) if seconds >= 0 else Adjusted((0, 0.0), "it is negative, so nothing is compacted")
 
 
 def duration(value: str) -> float:
@@ -99,22 +124,23 @@ def token_ttl(value: str) -> int | None:
     return (integer(0)(value) or _ETCD_TOKEN_SECONDS) if value else None
 
 
-def token_max_age(value: str) -> float | None:
-    """The option `ttl` of `jwt,pub-key=FILE,ttl=10m`, in seconds. As in etcd, 0 means five minutes."""
+def token_max_age(value: str) -> Any:
+    """For `jwt,pub-key=FILE,ttl=10m`, the lifetime of a token in seconds. As in etcd, the default is five minutes."""
     kind, *options = value.split(",")
-    choice("simple", "jwt")(kind or "simple")
-    ttl = dict(option.partition("=")[::2] for option in options).get("ttl")
-    if kind != "jwt" or not ttl:
+    if not kind:
+        return Adjusted(None, "users can still log in with their passwords")
+    if choice("simple", "jwt")(kind) == "simple":
         return None
-    return max(0.0, parse_duration(ttl) or _ETCD_TOKEN_SECONDS)
+    ttl = dict(option.partition("=")[::2] for option in options).get("ttl")
+    seconds = max(0.0, parse_duration(ttl or "0") or float(_ETCD_TOKEN_SECONDS))
+    return Adjusted(seconds, f"tokens last {seconds:g} s, but are no JWTs: the cluster signs them with its own key")
 
 
 def quota(value: str) -> int:
     """A maximum size, with the meanings of 0 and of negative numbers in etcd."""
     if value.startswith("-"):
-        integer(0)(value[1:])
-        return sys.maxsize
-    return integer(0, sys.maxsize)(value) or DEFAULT_QUOTA_BYTES
+        return sys.maxsize if integer(0)(value[1:]) else DEFAULT_QUOTA_BYTES
+    return integer(0, sys.maxsize)(value.removeprefix("+")) or DEFAULT_QUOTA_BYTES
 
 
 def choice(*values: str) -> Callable[[str], str]:
@@ -126,6 +152,10 @@ def choice(*values: str) -> Callable[[str], str]:
     return parse
 
 
+def with_synonyms(parse: Callable[[str], str], synonyms: Mapping[str, str]) -> Callable[[str], str]:
+    return lambda value: parse(synonyms.get(value, value))
+
+
 def switch(off: str, on: str) -> Callable[[str], bool]:
     """A parser for a boolean that has its own two words for false and true."""
     chosen = choice(off, on)
@@ -133,9 +163,9 @@ def switch(off: str, on: str) -> Callable[[str], bool]:
 
 
 def level(value: str) -> str:
-    """One of etcd's log levels, in lower or upper case."""
-    levels = ("debug", "info", "warn", "error", "panic", "fatal")
-    return choice(*levels)(value.lower() if value.isupper() else value)
+    """One of etcd's log levels, in any case."""
+    levels = choice("debug", "info", "warn", "error", "panic", "fatal")
+    return with_synonyms(levels, {"": "info", "warning": "warn", "dpanic": "panic"})(value.lower())
 
 
 def comma_separated(value: str) -> tuple[str, ...]:
@@ -146,6 +176,16 @@ def comma_separated(value: str) -> tuple[str, ...]:
 def allow_list(value: str) -> frozenset[str]:
     """A list of allowed values, separated by commas. An empty text means `*`, which allows all."""
     return frozenset(comma_separated(value) or ("*",))
+
+
+def host_list(value: str) -> frozenset[str]:
+    """Like `allow_list`, with the host names in the form in which they are compared."""
+    return frozenset(host.strip("[]").rstrip(".").lower() for host in allow_list(value))
+
+
+def names(value: str) -> str | None:
+    """A list of names in certificates, which `cluster.tls` splits. None if the text is empty."""
+    return value or None
 
 
 def unsupported(reason: str, *harmless: str) -> Callable[[str], str]:
@@ -159,9 +199,16 @@ def unsupported(reason: str, *harmless: str) -> Callable[[str], str]:
     return parse
 
 
+def _urls(value: str) -> tuple[Url, ...]:
+    """Each URL once, sorted by text as in etcd."""
+    if not value.strip():
+        raise ValueError("no valid URLs given")
+    return tuple(sorted(set(map(parse_socket_url, value.split(","))), key=str))
+
+
 def advertised_urls(value: str) -> tuple[Url, ...]:
     """URLs at which others reach this member, separated by commas. They must have a host."""
-    urls = parse_urls(value.split(",") if value.strip() else ())
+    urls = _urls(value)
     for url in urls:
         if not url.host:
             raise ValueError(f"unexpected empty host ({url})")
@@ -170,9 +217,9 @@ def advertised_urls(value: str) -> tuple[Url, ...]:
 
 def listen_urls(value: str) -> tuple[Url, ...]:
     """URLs on which this member listens, separated by commas. Their hosts must be IP addresses or localhost."""
-    urls = parse_urls(value.split(",") if value.strip() else ())
+    urls = _urls(value)
     for url in urls:
-        if url.host != "localhost" and not _is_address(url.host):
+        if not url.is_unix and url.host != "localhost" and not _is_address(url.host):
             raise ValueError(f"expected IP in URL for binding ({url})")
     return urls
 
@@ -196,7 +243,7 @@ def initial_cluster(value: str) -> Mapping[str, tuple[str, ...]]:
         name, _, url = entry.partition("=")
         if not name or not url:
             raise ValueError(f"{quote(entry)} does not have the form name=URL")
-        members.setdefault(name, []).append(str(parse_url(url)))
+        members.setdefault(name, []).append(str(parse_socket_url(url)))
     urls = [url for each in members.values() for url in each]
     if len(set(urls)) < len(urls):
         raise ValueError(f"initial cluster {value} has duplicate url")

@@ -1,6 +1,6 @@
 """Reads flags from the command line and the environment, with the syntax of etcd (Go's `flag` package).
 
-`config.py` and `foreign_flags.py` define the flags, `flag_values.py` parses their values.
+`fields.py` and `foreign_flags.py` define the flags, `flag_values.py` parses their values.
 
 A flag has one dash or two, and its value follows after `=` or as the next argument. A boolean needs no value, and takes
 one only after `=`. If a flag is repeated, its last value counts. The variable `ETCD_FLAG` sets `--flag`, too, but the
@@ -13,11 +13,15 @@ import difflib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from etcdpy.config.flag_values import boolean
+from etcdpy.config.flag_values import Adjusted, boolean, flag_or_text
 from etcdpy.golang.quote import quote
 
 PREFIX = "ETCD_"
 _LONGEST_GUESSED = 64
+_HINTS = {
+    **dict.fromkeys(("true", "false"), " (a boolean takes its value as --flag=value)"),
+    **dict.fromkeys(("gateway", "grpc-proxy"), " (this command of etcd is not supported)"),
+}
 
 
 class ConfigError(Exception):
@@ -66,6 +70,14 @@ class Given(NamedTuple):
     def values(self) -> dict[str, Any]:
         return {name: setting.value for name, setting in self.settings.items()}
 
+    def add(self, flag: Flag, name: str, text: str, source: str) -> None:
+        """Raises ValueError."""
+        value = flag.parse(text)
+        if isinstance(value, Adjusted):
+            self.warnings.append(f"--{name}={text}: {value.warning}")
+            value = value.value
+        self.settings[name] = Setting(value, text, source)
+
 
 def read_flags(flags: Iterable[Flag], arguments: Sequence[str], environment: Mapping[str, str]) -> Given:
     """Raises ConfigError, HelpRequested."""
@@ -94,7 +106,7 @@ def _read_environment(known: Sequence[Flag], environment: Mapping[str, str], giv
 
 def _take(given: Given, flag: Flag, name: str, text: str, source: str, shown: str) -> None:
     try:
-        given.settings[name] = Setting(flag.parse(text), text, source)
+        given.add(flag, name, text, source)
     except ValueError as error:
         raise ConfigError(f"invalid value {quote(text)} for {shown}: {error}") from None
     if flag.ignored:
@@ -117,8 +129,7 @@ def _name(argument: str, positional: bool) -> str:
     """The argument without its dashes. Raises ConfigError if it is not a flag."""
     name = argument.removeprefix("-").removeprefix("-")
     if positional or name == argument or not name:
-        hint = " (a boolean takes its value as --flag=value)" if argument in ("true", "false") else ""
-        raise ConfigError(f"{quote(argument)} is not a valid flag{hint}")
+        raise ConfigError(f"{quote(argument)} is not a valid flag{_HINTS.get(argument, '')}")
     if name[0] in "-=":
         raise ConfigError(f"bad flag syntax: {argument}")
     return name
@@ -141,14 +152,14 @@ def _known(known: Sequence[Flag], name: str) -> Flag:
     return flag
 
 
-def similar_name(names: Iterable[str], unknown: str) -> str:
-    """The name that was probably meant, or an empty text."""
-    return next(iter(difflib.get_close_matches(unknown[:_LONGEST_GUESSED], list(names), n=1)), "")
+def similar_name(names: Iterable[str], unknown: str, cutoff: float = 0.6) -> str:
+    """The name that was probably meant, or an empty text. A `cutoff` of 1 demands the same name."""
+    return next(iter(difflib.get_close_matches(unknown[:_LONGEST_GUESSED], list(names), 1, cutoff)), "")
 
 
 def _value(flag: Flag, name: str, waiting: list[str]) -> str:
     """The value of a flag that has no `=`: the next argument, if the flag needs a value."""
-    if flag.parse is boolean:
+    if flag.parse in (boolean, flag_or_text):
         return "true"
     if flag.name.endswith("*") and (not waiting or waiting[-1].startswith("-")):
         return ""  # probably a boolean

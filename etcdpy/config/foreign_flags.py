@@ -1,81 +1,84 @@
 """Flags of etcd, up to version 3.6, that this server does not support.
 
-A command line or an environment made for etcd either works here, or fails with a clear reason. Flags without effect are
-ignored with a warning. Flags that would change the behaviour are unsupported, and so are the flags of etcd 0.4.
+A command line or an environment made for etcd starts a member here, too, and each flag without effect gets a warning.
+No flag in this file restricts access: those are fields of `Config`. Discovery by URL and proxy mode are refused at the
+first start, because ignoring them would found a cluster of one.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from etcdpy.config.flag_values import boolean, choice, text, unsupported
-from etcdpy.config.flags import Flag
+from etcdpy.config.flag_values import boolean, flag_or_text, text, unsupported
+from etcdpy.config.flags import ConfigError, Flag, Given
+from etcdpy.golang.quote import quote
 
 _DISCOVERY = "discovery by URL is not supported"
 _USE_SRV = f"{_DISCOVERY}, use --initial-cluster or --discovery-srv"
 _PROXY = "proxy mode is not supported"
 _STDERR = "the log goes to stderr"
-_V3 = "it belongs to etcd's v3 engine"
-_V2 = "see --enable-v2"
+_BBOLT = "it tunes etcd's database file, and here the keys are in memory"
+_TRACING = "distributed tracing is not supported"
+_CORRUPTION = "members verify checksums of their files, but don't compare their stores"
+_LEASES = "leases always keep their remaining time"
 
-_IGNORED: dict[str, tuple[Callable[[str], Any], str]] = {
-    "backend-*": (text, _V3),
-    "experimental-initial-corrupt-check": (boolean, _V3),
-    "experimental-enable-lease-checkpoint": (boolean, _V3),
-    "experimental-peer-skip-client-san-verification": (boolean, "it is not supported"),
-    "experimental-*": (text, "it is experimental in etcd"),
-    "pre-vote": (boolean, "elections always begin with a pre-vote"),
-    "initial-election-tick-advance": (boolean, "the first election starts once a majority of the members is connected"),
-    "logger": (text, "see --log-format"),
-    "log-outputs": (text, _STDERR),
-    "log-output": (text, _STDERR),
-    "log-rotation-config-json": (text, _STDERR),
-    "enable-log-rotation": (boolean, _STDERR),
-    "log-package-levels": (text, "see --log-level"),
-    "enable-pprof": (boolean, "this server is not written in Go"),
-    "metrics": (choice("basic", "extensive"), "all metrics are exported"),
-    "discovery-fallback": (choice("exit", "proxy"), _DISCOVERY),
-    "discovery-proxy": (text, _DISCOVERY),
-    "proxy-*": (text, _PROXY),
-    "v2-deprecation": (text, _V2),
-    "socket-reuse-address": (boolean, "it is always on"),
-    "socket-reuse-port": (boolean, "it is not supported"),
-    "socket-options": (text, "it is not supported"),
-    "raft-read-timeout": (text, "connections between members have fixed time limits"),
-    "raft-write-timeout": (text, "connections between members have fixed time limits"),
-    "self-signed-cert-validity": (text, "generated certificates are renewed in time"),
-    "client-cert-file": (text, _V3),
-    "client-key-file": (text, _V3),
-    "peer-client-cert-file": (text, "other members see --peer-cert-file"),
-    "peer-client-key-file": (text, "other members see --peer-cert-file"),
-    "peer-skip-client-san-verification": (boolean, "it is not supported"),
-    "listen-curve-preferences": (text, "OpenSSL chooses the curve"),
-    "max-learners": (text, "as in etcd 3.5, one member may be added with isLearner"),
-    "snapshot-catchup-entries": (text, "see --max-wals"),
-    "feature-gates": (text, "it is experimental in etcd"),
-    "disable-log-sampling": (boolean, "no log line is left out"),
-    "enable-distributed-tracing": (boolean, "it is not supported"),
-    "distributed-tracing-*": (text, "it is not supported"),
-    "memory-mlock": (boolean, _V3),
-    "bootstrap-defrag-threshold-megabytes": (text, _V3),
-    "compact-hash-check-time": (text, _V3),
-    "compaction-*": (text, _V3),
-    "corrupt-check-time": (text, _V3),
-    "downgrade-check-time": (text, _V3),
-    "warning-*": (text, _V3),
+_TEXTS = {
+    _BBOLT: "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type backend-*"
+    " bootstrap-defrag-threshold-megabytes compaction-batch-limit compaction-sleep-interval compaction-*",
+    _CORRUPTION: "compact-hash-check-time corrupt-check-time",
+    _DISCOVERY: "discovery-cacert discovery-cert discovery-config discovery-dial-timeout discovery-fallback"
+    " discovery-keepalive-time discovery-keepalive-timeout discovery-key discovery-password discovery-proxy"
+    " discovery-request-timeout discovery-user",
+    _PROXY: "proxy-*",
+    _STDERR: "log-output log-outputs log-rotation-config-json",
+    _TRACING: "distributed-tracing-sampling-rate distributed-tracing-*",
+    "all metrics are exported": "metrics",
+    "as in etcd 3.5, one member may be added with isLearner": "max-learners",
+    "connections between members have fixed timeouts": "raft-read-timeout raft-write-timeout",
+    "downgrades are not supported": "downgrade-check-time",
+    "generated certificates last ten years": "self-signed-cert-validity",
+    "it is experimental in etcd": "feature-gates",
+    "OpenSSL chooses the curve": "listen-curve-preferences",
+    "see --log-format": "logger",
+    "see --log-level": "log-package-levels",
+    "see --max-wals": "snapshot-catchup-entries",
+    "the JSON gateway opens no connection of its own": "client-cert-file client-key-file",
+    "the limits for warnings are fixed": "warning-*",
+    "this server is not written in Go": "grpc-*",
+    "v2 and v3 have separate stores": "enable-v2v3",
 }
+_BOOLEANS = {
+    _BBOLT: "memory-mlock stop-grpc-service-on-defrag txn-mode-write-with-shared-buffer",
+    _CORRUPTION: "compact-hash-check-enabled initial-corrupt-check",
+    _DISCOVERY: "discovery-insecure-skip-tls-verify discovery-insecure-transport",
+    _LEASES: "enable-lease-checkpoint enable-lease-checkpoint-persist",
+    _STDERR: "enable-log-rotation",
+    _TRACING: "enable-distributed-tracing",
+    "elections always begin with a pre-vote": "pre-vote",
+    "it is always on": "socket-reuse-address",
+    "no log line is left out": "disable-log-sampling",
+    "the first election starts once a majority of the members is connected": "initial-election-tick-advance",
+    "this server is not written in Go": "enable-pprof",
+}
+_OF_0_4 = {
+    "it belongs to etcd 0.4": "cluster-active-size cluster-remove-delay cluster-sync-interval force max-result-buffer"
+    " max-retry-attempts retry-interval snapshot",
+    "it belongs to etcd's tests": "test.coverprofile test.outputdir",
+    "see --config-file": "config",
+    "see --election-timeout": "peer-election-timeout",
+    "see --heartbeat-interval": "peer-heartbeat-interval",
+    "see --log-level": "v vv",
+}
+"""For each reason, the flags that are ignored. etcd ignores the last kind, too."""
 
-_REFUSED: dict[str, tuple[Callable[[str], Any], str]] = {
-    "discovery": (unsupported(_USE_SRV, ""), ""),
-    "discovery-endpoints": (unsupported(_USE_SRV, ""), ""),
-    "discovery-token": (unsupported(_USE_SRV, ""), ""),
-    "client-cert-allowed-cn": (unsupported("not supported, use --client-cert-allowed-hostname", ""), ""),
-    "listen-client-http-urls": (unsupported("not supported, use --listen-client-urls", ""), ""),
-    "experimental-enable-v2v3": (unsupported("not supported, v2 and v3 have separate stores", ""), ""),
-    "proxy": (unsupported(f"{_PROXY}, give your clients the URLs of all members", "off"), "off"),
+FIRST_START: Mapping[str, Callable[[str], str]] = {
+    "discovery": unsupported(_USE_SRV, ""),
+    "discovery-endpoints": unsupported(_USE_SRV, ""),
+    "discovery-token": unsupported(_USE_SRV, ""),
+    "proxy": unsupported(f"{_PROXY}, give your clients the URLs of all members", "off", ""),
 }
-"""These would change the server's behaviour, so they can't be ignored. The second value is the harmless default."""
+"""As in etcd, these don't matter once the member has data."""
 
 _RENAMED = {
     "addr": "advertise-client-urls",
@@ -84,27 +87,44 @@ _RENAMED = {
     "peer-bind-addr": "listen-peer-urls",
     "peers": "initial-cluster",
     "peers-file": "initial-cluster",
-    "peer-heartbeat-interval": "heartbeat-interval",
-    "peer-election-timeout": "election-timeout",
     "n": "name",
     "d": "data-dir",
-    "v": "log-level=debug",
-    "vv": "log-level=debug",
 }
 """Names of flags in etcd 0.4, with their names since 2.0."""
 
-_DROPPED = (
-    *("cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "cpuprofile", "force"),
-    *("http-read-timeout", "http-write-timeout", "max-cluster-size", "max-result-buffer", "max-retry-attempts"),
-    *("retry-interval", "snapshot", "trace", "web-url"),
-)
+_DROPPED = ("cpuprofile", "http-read-timeout", "http-write-timeout", "max-cluster-size", "trace", "web-url")
 """Flags of etcd 0.4 without a replacement."""
 
 
+def _ignored(flags: Mapping[str, str], parse: Callable[[str], Any], prefix: str = "") -> list[Flag]:
+    return [Flag(prefix + name, parse, ignored=reason) for reason, names in flags.items() for name in names.split()]
+
+
+_IGNORED = [
+    *(flag for prefix in ("", "experimental-") for flag in _ignored(_TEXTS, text, prefix)),
+    *(flag for prefix in ("", "experimental-") for flag in _ignored(_BOOLEANS, boolean, prefix)),
+    *_ignored(_OF_0_4, flag_or_text),
+]
+"""Many flags have the prefix in one version of etcd, and not in the next."""
+
 FOREIGN = (
-    *(Flag(name, parse, default) for name, (parse, default) in _REFUSED.items()),
-    *(Flag(name, parse, ignored=reason) for name, (parse, reason) in _IGNORED.items()),
+    *(Flag(name, text) for name in FIRST_START),
+    *sorted(_IGNORED, key=lambda flag: flag.name.endswith("*")),
+    Flag("experimental-*", text, ignored="it is experimental in etcd"),
+    Flag("socket-options", text, ignored="see --socket-reuse-port"),
     *(Flag(name, text, removed=f"use --{new}") for name, new in _RENAMED.items()),
     *(Flag(name, text, removed="leave it out") for name in _DROPPED),
 )
-"""Exact names come first, because patterns such as `proxy-*` would also match them."""
+"""Exact names come first, because patterns such as `backend-*` would also match them."""
+
+
+def first_start_warnings(given: Given, has_data: bool) -> Iterator[str]:
+    """Raises ConfigError if a member without data has a flag of `FIRST_START`."""
+    for name, setting in given.settings.items():
+        try:
+            FIRST_START.get(name, text)(setting.text)
+        except ValueError as error:
+            if not has_data:
+                shown = f"flag -{name}" if setting.source == f"--{name}" else f"{name} ({setting.source})"
+                raise ConfigError(f"invalid value {quote(setting.text)} for {shown}: {error}") from None
+            yield f"--{name} is ignored: the member already has data"

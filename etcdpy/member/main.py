@@ -22,6 +22,7 @@ from cluster.storage.data_dir import DataDirInUse
 from cluster.storage.disk import RealDisk
 from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
 from etcdpy.config.config import FLAGS, Config, Machine, PrintRequested, VersionRequested, parse
+from etcdpy.config.config_file import decode
 from etcdpy.config.flags import ConfigError, HelpRequested
 from etcdpy.config.srv_records import SrvRecord
 from etcdpy.config.usage import help_text, version_text
@@ -43,6 +44,8 @@ _CERTIFICATES = "SSL_CERT_FILE"
 def main(argv: Sequence[str] | None = None, connect: Connect | None = None) -> int:
     """`argv` has no program name. By default, it comes from the process. `connect` opens the connections to other
     members, by default `asyncio.open_connection`."""
+    if argv is None and connect is None:
+        _restart_with_utf_8()
     try:
         machine = Machine(_has_data, _address, _read_file, _srv_records)
         return _run(parse(sys.argv[1:] if argv is None else argv, os.environ, machine), connect)
@@ -62,6 +65,12 @@ def main(argv: Sequence[str] | None = None, connect: Connect | None = None) -> i
         return _fail(FAILED, str(error))
     except KeyboardInterrupt:
         return INTERRUPTED
+
+
+def _restart_with_utf_8() -> None:
+    """As in Go, arguments, variables and paths are UTF-8 in every locale. Python can choose that only at its start."""
+    if sys.getfilesystemencoding() != "utf-8" and "utf8" not in sys._xoptions:
+        os.execv(sys.executable, [sys.executable, "-X", "utf8", *sys.orig_argv[1:]])
 
 
 def _run(config: Config, connect: Connect | None) -> int:
@@ -123,7 +132,7 @@ def _address(host: str) -> str:
 
 
 def _read_file(path: str) -> str:
-    return Path(path).read_text("utf-8")
+    return decode(Path(path).read_bytes())
 
 
 def _srv_records(name: str) -> list[SrvRecord]:

@@ -146,7 +146,6 @@ def test_a_three_member_cluster_from_the_environment() -> None:
         "http://127.0.0.1:",
         "127.0.0.1:2379",
         "ftp://127.0.0.1:2379",
-        "unix://127.0.0.1:2379",
         "http://127.0.0.1:2379/",
         "http://127.0.0.1:2379?a=b",
         "http://127.0.0.1:65536",
@@ -216,8 +215,6 @@ def test_bad_urls_to_listen_on(urls: str) -> None:
             "--initial-cluster-state old",
             'invalid value "old" for flag -initial-cluster-state: must be new or existing',
         ),
-        ("--bcrypt-cost 3", 'invalid value "3" for flag -bcrypt-cost: must be at least 4'),
-        ("--max-request-bytes 0", 'invalid value "0" for flag -max-request-bytes: must be at least 1'),
         (
             "--proxy on",
             'invalid value "on" for flag -proxy: proxy mode is not supported,'
@@ -229,10 +226,8 @@ def test_bad_urls_to_listen_on(urls: str) -> None:
             " use --initial-cluster or --discovery-srv",
         ),
         ("-peers a", "flag -peers is no longer supported: use --initial-cluster"),
-        ("--cert-file c", "--cert-file and --key-file must both be given, or neither"),
+        (" ".join([*TLS_CLIENT, "--cert-file c"]), "--cert-file and --key-file must both be given, or neither"),
         ("--peer-key-file k", "--peer-cert-file and --peer-key-file must both be given, or neither"),
-        ("--client-cert-auth", "--client-cert-auth needs --trusted-ca-file"),
-        ("--peer-client-cert-auth", "--peer-client-cert-auth needs --peer-trusted-ca-file"),
         ("--tls-min-version TLS1.3 --tls-max-version TLS1.2", "--tls-max-version is older than --tls-min-version"),
         ("--tls-min-version SSL3", 'invalid value "SSL3" for flag -tls-min-version: must be TLS1.2 or TLS1.3'),
         (
@@ -378,7 +373,7 @@ def test_the_interval_of_progress_reports_is_read_as_in_etcd(text: str, seconds:
     assert config.experimental_watch_progress_notify_interval == pytest.approx(seconds)
 
 
-@pytest.mark.parametrize(("mode", "retention"), [("revision", "30m"), ("periodic", "-5m"), ("periodic", "5m3")])
+@pytest.mark.parametrize(("mode", "retention"), [("revision", "x"), ("periodic", "5m3")])
 def test_a_retention_that_has_no_meaning_is_an_error(mode: str, retention: str) -> None:
     reason = reason_against(f"--auto-compaction-mode={mode}", f"--auto-compaction-retention={retention}")
     assert "-auto-compaction-retention" in reason
@@ -403,12 +398,6 @@ def test_host_names_and_their_addresses_may_have_different_orders() -> None:
     named, advertised = "default=http://a:1,default=http://b:1", "http://10.0.0.1:1,http://10.0.0.2:1"
     config = parse([f"--initial-cluster={named}", f"--initial-advertise-peer-urls={advertised}"], {}, machine)
     assert config.initial_cluster == {"default": ("http://a:1", "http://b:1")}
-
-
-@pytest.mark.parametrize(("own", "other"), [("--", "--peer-"), ("--peer-", "--")])
-def test_the_authority_of_one_port_does_not_count_for_the_other(own: str, other: str) -> None:
-    reason = reason_against(f"{own}client-cert-auth", f"{other}trusted-ca-file=t")
-    assert reason == f"{own}client-cert-auth needs {own}trusted-ca-file"
 
 
 @pytest.mark.parametrize("retention", ["0", "0s"])

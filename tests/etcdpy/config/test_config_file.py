@@ -13,6 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpy.config.config import FLAGS, Config, Machine, PrintRequested, parse
+from etcdpy.config.config_file import decode
 from etcdpy.config.flags import ConfigError
 from etcdpy.golang.url import Url
 from tests.support.documentation import examples
@@ -111,13 +112,9 @@ def test_advertised_client_urls_may_be_missing_as_in_etcd() -> None:
         ("\nnmae: a", "etcd.yml, line 2: unknown name nmae (did you mean name?)"),
         ("peer-transport:", "unknown name peer-transport (did you mean peer-transport-security?)"),
         ("cert-file: [a, b]", "invalid value [a, b] for cert-file: must not be a list"),
-        ("config-file: a", "etcd.yml, line 1: unknown name config-file"),
-        ("addr: a", "etcd.yml, line 1: addr is no longer supported: use advertise-client-urls"),
         ("max-wals: many", 'etcd.yml, line 1: invalid value "many" for max-wals: parse error: not an integer'),
         ("name: [a, b]", "etcd.yml, line 1: invalid value [a, b] for name: must not be a list"),
         ("max-wals: {a: b}", "etcd.yml, line 1: invalid value for max-wals: must not be a mapping"),
-        ("name: a\nname: b", "etcd.yml, line 2: name is given twice, with different values"),
-        ("cert-file: a\nclient-transport-security:\n  cert-file: b", "line 3: cert-file is given twice"),
         ("peer-transport-security:\n  certfile: a", "unknown name certfile in peer-transport-security (did you mean"),
         ("client-transport-security: a", "etcd.yml, line 1: expected lines with a name and a value"),
         ("- name", "etcd.yml, line 1: expected lines with a name and a value, such as 'name: infra1'"),
@@ -125,7 +122,7 @@ def test_advertised_client_urls_may_be_missing_as_in_etcd() -> None:
         ("name: a\nb: c: d", "etcd.yml, line 2: invalid YAML: mapping values are not allowed here"),
         ("name: \x01", "etcd.yml: invalid YAML: unacceptable character #x0001: special characters are not allowed"),
         ("- " * 5000, "etcd.yml: invalid YAML: maximum recursion depth exceeded"),
-        ("proxy: 'on'", 'invalid value "on" for proxy: proxy mode is not supported'),
+        ("proxy: 'on'", 'invalid value "on" for proxy (etcd.yml): proxy mode is not supported'),
     ],
 )
 def test_an_error_has_the_line_the_name_and_the_value(content: str, reason: str) -> None:
@@ -244,7 +241,7 @@ def test_a_setting_may_be_repeated_with_the_same_value() -> None:
 
 
 def test_a_hint_never_names_a_removed_flag() -> None:
-    assert "peer-bind-addr?" not in reason_against("peer-bind-addrs: a")
+    assert from_file("peer-bind-addrs: a").warnings == ("etcd.yml, line 1: unknown name peer-bind-addrs is ignored",)
 
 
 @pytest.mark.parametrize("name", ["a\nb", "long " * 30 + "name"], ids=["two lines", "long"])
@@ -271,5 +268,64 @@ def test_a_printed_file_has_the_warnings_of_a_start_and_any_path_stays_in_its_co
     assert yaml.safe_load(caught.value.text)["unsafe-no-fsync"] is True
 
 
-def test_an_unknown_name_without_a_similar_one_gets_no_hint() -> None:
-    assert reason_against("zzzzzz: a") == "etcd.yml, line 1: unknown name zzzzzz"
+@pytest.mark.parametrize(
+    ("content", "warning"),
+    [
+        ("zzzzzz: a", "line 1: unknown name zzzzzz is ignored"),
+        ("peer-transport-security: {server-name: a}", "unknown name server-name in peer-transport-security is ignored"),
+        ("peer-transport-security:\n  peer-client-cert-auth: true", "line 2: peer-client-cert-auth is ignored"),
+        ("addr: a", "line 1: addr is ignored: use advertise-client-urls"),
+        ("max-wals: 1\nmax-wals: 5", "line 2: max-wals is given twice"),
+        ("max-wals: 5\n---\nmax-wals: 1", "line 3: only the first YAML document is read"),
+        ("discovery-config: {dial-timeout: 1}", "line 1: discovery-config is ignored"),
+    ],
+)
+def test_what_etcd_ignores_is_ignored_with_a_warning(content: str, warning: str) -> None:
+    config = from_file(content)
+    assert without_warnings(config) == parse([], {})
+    assert [warning in each for each in config.warnings] == [True]
+
+
+@pytest.mark.parametrize(
+    ("content", "flags"),
+    [
+        (
+            "quota-backend-bytes: 8.589934592e+09\nsnapshot-count: 1e4",
+            "--quota-backend-bytes=8589934592 --snapshot-count=10000",
+        ),
+        ("name: 1e4", "--name=1e4"),
+        ("Name: a\n---\n", "--name=a"),
+        ("enable-v2: n", "--enable-v2=false"),
+        ('{\n\t"name":\t"a",\n\t"max-wals": 1\n}', "--name=a --max-wals=1"),
+        ("name:\ta\t# comment", "--name=a"),
+        ("grpc-keepalive-interval: 3000000000", "--grpc-keepalive-interval=3s"),
+        ("socket-options: {reuse-port: true}", "--socket-reuse-port"),
+        ("client-transport-security: {trusted-ca-file: a}\ntrusted-ca-file: b", "--trusted-ca-file=a"),
+        ("peer-transport-security: {peer-cert-allowed-cn: a}", "--peer-cert-allowed-cn=a"),
+        ("client-transport-security: {allowed-cn: [a, 'b,c', '']}", '--client-cert-allowed-cn=a,"b,c",""'),
+        (
+            "client-transport-security: &tls {trusted-ca-file: a, client-cert-auth: true}\n"
+            "peer-transport-security: {trusted-ca-file: b, <<: *tls}",
+            "--trusted-ca-file=a --client-cert-auth --peer-trusted-ca-file=b --peer-client-cert-auth",
+        ),
+    ],
+)
+def test_other_forms_of_yaml_that_etcd_reads(content: str, flags: str) -> None:
+    assert without_warnings(from_file(content)) == without_warnings(parse(flags.split(), {}))
+
+
+def test_a_mapping_that_includes_itself_is_an_error() -> None:
+    assert "expected lines with a name" in reason_against("&a {<<: *a}")
+
+
+@pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r", " \n\n"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+def test_a_file_means_the_same_however_it_is_saved(encoding: str, line_end: str) -> None:
+    content = SAMPLE.read_text().replace("name: 'default'", "name: grüße") + "audit-log: größe\n"
+    config = from_file(decode(content.replace("\n", line_end).encode(encoding)))
+    assert (without_warnings(config), config.audit_log) == (without_warnings(from_file(content)), "größe")
+
+
+def test_latin_1_is_harmless_in_a_comment_and_an_error_in_a_value() -> None:
+    assert from_file(decode("# grüße\nname: a".encode("latin-1"))).name == "a"
+    assert "for name: the text is not UTF-8" in reason_against(decode("name: grüße".encode("latin-1")))

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import pytest
 
 from etcdpy.config.flag_values import (
@@ -102,7 +100,7 @@ def test_initial_clusters(value: str, members: dict[str, tuple[str, ...]]) -> No
         ("a=", '"a=" does not have the form name=URL'),
         ("http://a:1", '"http://a:1" does not have the form name=URL'),
         ("a=http://a", 'URL address does not have the form "host:port": http://a'),
-        ("a=a:1", "URL scheme must be http or https: a:1"),
+        ("a=a:1", "URL scheme must be http, https, unix, or unixs: a:1"),
         ("a=http://a:1,b=http://a:1", "initial cluster a=http://a:1,b=http://a:1 has duplicate url"),
         ("a=http://a:1,a=http://a:1", "initial cluster a=http://a:1,a=http://a:1 has duplicate url"),
     ],
@@ -130,7 +128,7 @@ def test_a_quota_of_zero_means_the_default() -> None:
     assert quota("0") == DEFAULT_QUOTA_BYTES
 
 
-@pytest.mark.parametrize("parse", [maximum, quota])
-def test_a_size_fits_into_a_signed_number(parse: Callable[[str], int]) -> None:
+def test_a_size_fits_into_a_signed_number() -> None:
+    assert maximum(str(2**63)) == 2**63 - 1
     with pytest.raises(ValueError, match="must be at most"):
-        parse(str(2**63))
+        quota(str(2**63))

@@ -111,14 +111,14 @@ HTTPS = ("--listen-client-urls", "https://127.0.0.1:2379", "--advertise-client-u
 
 @pytest.mark.parametrize(("prefix", "port"), [("--", "clients"), ("--peer-", "peers")])
 def test_an_unusable_certificate_file_is_a_config_error(tmp_path: Path, prefix: str, port: str) -> None:
-    config = parse([f"{prefix}cert-file={tmp_path}/none.pem", f"{prefix}key-file=key.pem"], {})
+    config = parse([*HTTPS, "--auto-tls", f"{prefix}cert-file={tmp_path}/none.pem", f"{prefix}key-file=key.pem"], {})
     with pytest.raises(ConfigError, match=rf"TLS for {port}: .*none\.pem.*No such file"):
         make_tls(config, str(tmp_path))
 
 
-def test_a_weak_cipher_suite_is_a_config_error(tmp_path: Path) -> None:
-    config = parse([*HTTPS, "--auto-tls", "--cipher-suites", "TLS_RSA_WITH_3DES_EDE_CBC_SHA"], {})
-    with pytest.raises(ConfigError, match="insecure TLS cipher suite"):
+def test_an_unknown_cipher_suite_is_a_config_error(tmp_path: Path) -> None:
+    config = parse([*HTTPS, "--auto-tls", "--cipher-suites", "TLS_UNKNOWN"], {})
+    with pytest.raises(ConfigError, match="unexpected TLS cipher suite"):
         make_tls(config, str(tmp_path))
 
 

@@ -1,0 +1,269 @@
+"""The configuration of a member: one line for each flag, all values parsed, with etcd's names and defaults.
+
+To add a flag, add a field to `Config`. The flag has the field's name unless `flag` gives another; units come last in a
+field's name.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Mapping
+from typing import Any, TypeVar
+
+from etcdpy.config.flag_values import (
+    advertised_urls,
+    allow_list,
+    boolean,
+    bounded,
+    choice,
+    comma_separated,
+    duration,
+    host_list,
+    initial_cluster,
+    integer,
+    level,
+    listen_urls,
+    maximum,
+    names,
+    optional,
+    optional_listen_urls,
+    progress_interval,
+    quota,
+    retention,
+    stream_limit,
+    switch,
+    text,
+    token_max_age,
+    token_ttl,
+    with_synonyms,
+)
+from etcdpy.config.flags import Flag
+from etcdpy.golang.url import Url
+
+MAX_REQUEST_BYTES = 32 << 20
+"""A record of the log and a message between members hold up to twice as much."""
+DEFAULT_SNAPSHOT_COUNT = 100_000
+MAX_WATCH_HISTORY = 10_000_000
+
+Value = TypeVar("Value")
+
+
+class Section:
+    """A heading of `--help`. A call declares one flag under this heading."""
+
+    def __init__(self, title: str) -> None:
+        self._title = title
+
+    def __call__(self, default: str, parse: Callable[[str], Value], help: str, flag: str = "") -> Value:
+        """`default` is a text, as on the command line."""
+        metadata = {"flag": flag, "parse": parse, "default": default, "section": self._title, "help": help}
+        declared: Value = dataclasses.field(default_factory=lambda: parse(default), metadata=metadata)
+        return declared
+
+
+_member = Section("Member")
+_clustering = Section("Clustering")
+_api = Section("API")
+_grpc = Section("gRPC")
+_client_tls = Section("TLS for clients")
+_peer_tls = Section("TLS between members")
+_tls = Section("TLS for both")
+_auth = Section("Authentication")
+_logging = Section("Logging")
+_unsafe = Section("Unsafe")
+
+DEFAULT_CLIENT_URL = "http://localhost:2379"
+DEFAULT_PEER_URL = "http://localhost:2380"
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Config:
+    """A member's settings. `initial_cluster` maps each member's name to its peer URLs; `warnings` are for the log."""
+
+    name: str = _member("default", text, "Human-readable name of this member.")
+    data_dir: str = _member("", text, "Directory for this member's data (default: ${name}.etcd).")
+    wal_dir: str | None = _member("", optional, "Directory for the write-ahead log (default: in the data directory).")
+    snapshot_count: int = _member("100000", integer(0), "Take a snapshot after this many log entries (0: the default).")
+    heartbeat_interval_ms: int = _member(
+        "100", integer(1), "Time between the leader's heartbeats, in milliseconds.", "heartbeat-interval"
+    )
+    election_timeout_ms: int = _member(
+        "1000",
+        integer(1),
+        "Time without a leader before a member starts an election, in milliseconds.",
+        "election-timeout",
+    )
+    listen_peer_urls: tuple[Url, ...] = _member(DEFAULT_PEER_URL, listen_urls, "URLs to listen on for other members.")
+    listen_client_urls: tuple[Url, ...] = _member(DEFAULT_CLIENT_URL, listen_urls, "URLs to listen on for clients.")
+    listen_client_http_urls: tuple[Url, ...] = _member(
+        "", optional_listen_urls, "More URLs to listen on for clients. They are added to --listen-client-urls."
+    )
+    listen_metrics_urls: tuple[Url, ...] = _member(
+        "", optional_listen_urls, "URLs to listen on for /metrics and /health only, without client certificates."
+    )
+    socket_reuse_port: bool = _member("false", boolean, "Let other processes listen on the same ports (SO_REUSEPORT).")
+    max_snapshots: int = _member("5", maximum, "Maximum number of snapshot files to keep (0: unlimited).")
+    max_wals: int = _member("5", maximum, "Maximum number of write-ahead log files to keep (0: unlimited).")
+
+    initial_advertise_peer_urls: tuple[Url, ...] = _clustering(
+        DEFAULT_PEER_URL, advertised_urls, "This member's peer URLs, as the other members reach them."
+    )
+    initial_cluster: Mapping[str, tuple[str, ...]] = _clustering(
+        f"default={DEFAULT_PEER_URL}",
+        initial_cluster,
+        "All members of the cluster, for the first start: name=URL,name=URL.",
+    )
+    initial_cluster_state: str = _clustering(
+        "new", choice("new", "existing"), "'new' creates a cluster, 'existing' joins a running one."
+    )
+    initial_cluster_token: str = _clustering(
+        "etcd-cluster", text, "Give each new cluster its own token, so that members never mix clusters up."
+    )
+    discovery_srv: str | None = _clustering(
+        "", optional, "Domain whose DNS SRV records name all members, instead of --initial-cluster."
+    )
+    discovery_srv_name: str = _clustering(
+        "", text, "Suffix of the records: with 'a', etcd-server-ssl-a instead of etcd-server-ssl."
+    )
+    advertise_client_urls: tuple[Url, ...] = _clustering(
+        DEFAULT_CLIENT_URL, advertised_urls, "This member's client URLs, as clients reach them."
+    )
+    strict_reconfig_check: bool = _clustering(
+        "true", boolean, "Reject membership changes that would cost the cluster its quorum."
+    )
+
+    quota_backend_bytes: int = _api("0", quota, "Maximum size of the store, in bytes (0: 2 GiB; below 0: unlimited).")
+    watch_history: int = _api("1000", integer(1, MAX_WATCH_HISTORY), "How many events a watch can go back.")
+    audit_log: str | None = _api("", optional, "File that lists each change with its user, as lines of JSON.")
+    max_request_bytes: int = _api(
+        "1572864",
+        bounded(1, MAX_REQUEST_BYTES, 1_572_864, MAX_REQUEST_BYTES),
+        "Maximum size of a client request, in bytes.",
+    )
+    cors: frozenset[str] = _api(
+        "*", allow_list, "Origins whose web pages may use the API, separated by commas (*: all)."
+    )
+    host_whitelist: frozenset[str] = _api(
+        "*", host_list, "Host names that HTTP requests may have in their Host header, separated by commas (*: all)."
+    )
+    v2_quirks: bool = _api(
+        "fixed", switch("fixed", "etcd"), "'fixed' corrects bugs of etcd's v2 API, 'etcd' reproduces them."
+    )
+    enable_v2: bool = _api("true", boolean, "Serve the v2 API.")
+    enable_grpc_gateway: bool = _api("true", boolean, "Serve the v3 API as JSON.")
+    max_txn_ops: int = _api("128", integer(0), "Maximum number of operations in a transaction of the v3 API.")
+    auto_compaction_mode: str = _api(
+        "periodic",
+        with_synonyms(choice("periodic", "revision"), {"": "periodic"}),
+        "The unit of --auto-compaction-retention: time or revisions.",
+    )
+    auto_compaction_retention: tuple[int, float] = _api(
+        "0", retention, "Delete older versions of keys in the v3 API: 30m, 5 (hours), or revisions (0: never)."
+    )
+    experimental_watch_progress_notify_interval: float = _api(
+        "10m",
+        progress_interval,
+        "Time without events after which a v3 watch with progress_notify gets a report.",
+        "watch-progress-notify-interval",
+    )
+    fast_lane: bool = _api("on", switch("off", "on"), "Serve simple key requests by a faster code path: 'on' or 'off'.")
+
+    max_concurrent_streams: int = _grpc(
+        "4294967295", stream_limit, "Maximum number of open streams on one client connection."
+    )
+    grpc_keepalive_min_time: float = _grpc("5s", duration, "Minimum time between a client's pings.")
+    grpc_keepalive_interval: float = _grpc("2h", duration, "Idle time after which a client is pinged (0: never).")
+    grpc_keepalive_timeout: float = _grpc(
+        "20s", duration, "Close a connection if a ping has no response within this time (0: send no pings)."
+    )
+
+    cert_file: str | None = _client_tls("", optional, "Certificate that this member shows to clients.")
+    key_file: str | None = _client_tls("", optional, "Private key for --cert-file.")
+    client_cert_auth: bool = _client_tls("false", boolean, "Require a valid certificate from every client.")
+    trusted_ca_file: str | None = _client_tls("", optional, "CA certificates used to verify client certificates.")
+    client_crl_file: str | None = _client_tls("", optional, "List of revoked client certificates (CRL).")
+    client_cert_allowed_cn: str | None = _client_tls(
+        "", names, "Accept only client certificates with one of these common names, separated by commas."
+    )
+    client_cert_allowed_hostname: str | None = _client_tls(
+        "", names, "Accept only client certificates that are valid for one of these hosts, separated by commas."
+    )
+    auto_tls: bool = _client_tls(
+        "false", boolean, "Serve clients over HTTPS with a generated, self-signed certificate."
+    )
+
+    peer_cert_file: str | None = _peer_tls("", optional, "Certificate that this member shows to other members.")
+    peer_key_file: str | None = _peer_tls("", optional, "Private key for --peer-cert-file.")
+    peer_client_cert_file: str | None = _peer_tls(
+        "", optional, "Certificate for calling other members (default: --peer-cert-file)."
+    )
+    peer_client_key_file: str | None = _peer_tls("", optional, "Private key for --peer-client-cert-file.")
+    peer_client_cert_auth: bool = _peer_tls("false", boolean, "Require a valid certificate from every other member.")
+    peer_trusted_ca_file: str | None = _peer_tls("", optional, "CA certificates used to verify other members.")
+    peer_crl_file: str | None = _peer_tls("", optional, "List of revoked member certificates (CRL).")
+    peer_cert_allowed_cn: str | None = _peer_tls(
+        "", names, "Accept only member certificates with one of these common names, separated by commas."
+    )
+    peer_cert_allowed_hostname: str | None = _peer_tls(
+        "", names, "Accept only member certificates that are valid for one of these hosts, separated by commas."
+    )
+    peer_skip_client_san_verification: bool = _peer_tls(
+        "false", boolean, "Accept a calling member whose certificate is not valid for its host."
+    )
+    peer_auto_tls: bool = _peer_tls(
+        "false", boolean, "Encrypt traffic between members with generated, self-signed certificates."
+    )
+
+    tls_min_version: str = _tls(
+        "TLS1.2",
+        with_synonyms(choice("TLS1.2", "TLS1.3"), {"": "TLS1.2"}),
+        "Oldest TLS version to accept: TLS1.2 or TLS1.3.",
+    )
+    tls_max_version: str = _tls(
+        "", choice("", "TLS1.2", "TLS1.3"), "Newest TLS version to accept (default: the newest available)."
+    )
+    cipher_suites: tuple[str, ...] = _tls(
+        "", comma_separated, "Cipher suites for TLS 1.2, by their names in Go (default: all secure ones)."
+    )
+
+    auth_guest: str = _auth(
+        "etcd", choice("etcd", "none"), "Access for clients that don't log in: 'etcd' (as in etcd) or 'none'."
+    )
+    auth_token_ttl: int | None = _auth(
+        "", token_ttl, "A v3 token expires if it is unused for this many seconds (0: 300; default: never)."
+    )
+    auth_token_max_age: float | None = _auth(
+        "simple",
+        token_max_age,
+        "With 'jwt,ttl=10m', a v3 token expires this long after its login (with 'jwt': 5m).",
+        "auth-token",
+    )
+    bcrypt_cost: int = _auth("10", bounded(4, 31, 10, 10), "Work factor of new password hashes (4 to 31).")
+
+    log_level: str = _logging("info", level, "Lowest level to log: debug, info, warn, error, panic or fatal.")
+    log_format: str = _logging(
+        "text",
+        with_synonyms(choice("text", "json"), {"console": "text", "": "text"}),
+        "Format of the log lines on stderr: text or json.",
+    )
+
+    force_new_cluster: bool = _unsafe("false", boolean, "Start a new cluster of one member from this member's data.")
+    unsafe_no_fsync: bool = _unsafe(
+        "false", boolean, "Don't wait for the disk; acknowledged writes are lost when the machine fails."
+    )
+
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def watch_progress_notify_interval(self) -> float:
+        return self.experimental_watch_progress_notify_interval
+
+
+def _flag(field: dataclasses.Field[Any]) -> Flag:
+    declared = field.metadata
+    name = declared["flag"] or field.name.replace("_", "-")
+    return Flag(name, declared["parse"], declared["default"], declared["section"], declared["help"])
+
+
+FIELDS = {_flag(field): field.name for field in dataclasses.fields(Config) if field.metadata}
+"""The name of the field for each flag."""
