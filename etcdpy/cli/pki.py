@@ -12,10 +12,19 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import click
+from cryptography import x509
 
 from etcdpy.pki import certificates
 from etcdpy.pki.certificates import Description, KeyPair, Kind, Period, PkiError
-from etcdpy.pki.files import PairFiles, read_certificate, read_pair, write_certificate, write_pair
+from etcdpy.pki.files import (
+    PairFiles,
+    read_certificate,
+    read_certificates,
+    read_pair,
+    refuse_existing,
+    replace_certificate,
+    write_pair,
+)
 
 AUTHORITY_DAYS = 3650
 LEAF_DAYS = 365
@@ -71,11 +80,16 @@ def issue(kind: str, names: Sequence[str], hosts: Sequence[str], directory: Path
         raise click.UsageError(f"a {kind} certificate needs --host, the member's IP address or host name")
     with _failures():
         authority = read_pair(_authority_files(directory))
+        issued = {}
         for name in names:
             pair = certificates.issue(authority, Kind(kind), name, hosts, Period.from_now(_now(), days))
             if name.startswith(".") or "/" in name or "\0" in name or name.endswith("-key"):
                 raise PkiError(f"the name can't be used in a file name: {name!r}")
             files = PairFiles.of(directory / f"{kind}-{name}.pem")
+            if not force:
+                refuse_existing(files)
+            issued[files] = pair
+        for files, pair in issued.items():
             write_pair(files, pair, replace=force)
             _print(files.certificate, pair)
 
@@ -89,19 +103,26 @@ def renew(files: Sequence[Path], directory: Path, days: int | None) -> None:
 
     Names, usages and keys stay the same. Running members load the new files without a restart.
 
-    FILE is the authority's certificate, or one that it issued.
+    FILE has the authority's certificate, or one that it issued. The rest of the file stays, such as a key or a chain.
     """
     with _failures():
         authority = read_pair(_authority_files(directory))
-        for path in files:
-            old = read_certificate(path)
-            period = Period.from_now(_now(), days or (old.not_valid_after_utc - old.not_valid_before_utc).days)
-            if old.public_key() == authority.key.public_key():
-                renewed = certificates.renew_authority(authority, period)
-            else:
-                renewed = certificates.renew(authority, old, period)
-            write_certificate(path, renewed)
+        renewals = {path: _renewal(authority, path, days) for path in files}
+        for path, (old, renewed) in renewals.items():
+            replace_certificate(path, old, renewed)
             _print(path, KeyPair(renewed, authority.key))
+
+
+def _renewal(authority: KeyPair, path: Path, days: int | None) -> tuple[x509.Certificate, x509.Certificate]:
+    """The old certificate and the new one."""
+    old = certificates.to_renew(authority, read_certificates(path))
+    period = Period.from_now(_now(), days or max(1, (old.not_valid_after_utc - old.not_valid_before_utc).days))
+    try:
+        if old.public_key() == authority.key.public_key():
+            return old, certificates.renew_authority(KeyPair(old, authority.key), period)
+        return old, certificates.renew(authority, old, period)
+    except PkiError as error:
+        raise PkiError(f"{path}: {error}") from None
 
 
 @pki.command()
@@ -155,4 +176,4 @@ def _failures() -> Iterator[None]:
     except PkiError as error:
         raise click.ClickException(str(error)) from None
     except OSError as error:
-        raise click.ClickException(f"{error.filename}: {error.strerror}") from None
+        raise click.ClickException(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from None

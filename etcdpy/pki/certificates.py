@@ -18,6 +18,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from cluster.tls.certificate import extension
+
 MAX_COMMON_NAME = 64
 CLOCK_SKEW = datetime.timedelta(minutes=5)
 """A certificate is valid from a little before its creation, because clocks differ."""
@@ -82,8 +84,11 @@ def make_authority(common_name: str, period: Period) -> KeyPair:
 
 
 def renew_authority(authority: KeyPair, period: Period) -> x509.Certificate:
-    """The same authority, valid for longer. The certificates that it issued stay valid."""
-    return _sign_authority(authority.certificate.subject, authority.key, period)
+    """The same authority, valid for longer. The certificates that it issued stay valid. Raises PkiError."""
+    certificate = authority.certificate
+    if not _is_issued_by(certificate, certificate):
+        raise PkiError("this is an intermediate authority: only the authority above it can renew it")
+    return _dated(_copy(certificate).issuer_name(certificate.subject), period).sign(authority.key, hashes.SHA256())
 
 
 def issue(authority: KeyPair, kind: Kind, common_name: str, hosts: Sequence[str], period: Period) -> KeyPair:
@@ -97,15 +102,34 @@ def issue(authority: KeyPair, kind: Kind, common_name: str, hosts: Sequence[str]
 
 def renew(authority: KeyPair, certificate: x509.Certificate, period: Period) -> x509.Certificate:
     """The same certificate for the same key, valid for longer. Raises PkiError if this authority didn't issue it."""
+    if not _is_issued_by(certificate, authority.certificate):
+        raise PkiError("the certificate was not issued by this authority")
+    return _sign(_copy(certificate), authority, period)
+
+
+def to_renew(authority: KeyPair, certificates: Sequence[x509.Certificate]) -> x509.Certificate:
+    """The certificate of a file that a renewal is meant for: a file with a chain stands for the end of the chain, in
+    any order, and a file of authorities for this one."""
+    leaves = [each for each in certificates if _kind(each) != Kind.AUTHORITY]
+    own = (each for each in leaves or certificates if _is_issued_by(each, authority.certificate))
+    return next(own, (leaves or certificates)[0])
+
+
+def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
     try:
-        certificate.verify_directly_issued_by(authority.certificate)
-    except Exception as error:  # a bad signature, algorithm and name have exceptions of different types
-        raise PkiError("the certificate was not issued by this authority") from error
+        certificate.verify_directly_issued_by(issuer)
+    except Exception:  # a bad signature, algorithm and name have exceptions of different types
+        return False
+    return True
+
+
+def _copy(certificate: x509.Certificate) -> x509.CertificateBuilder:
+    """Everything but the issuer, the dates and the serial number."""
     builder = x509.CertificateBuilder().subject_name(certificate.subject).public_key(certificate.public_key())
-    for extension in certificate.extensions:
-        if not isinstance(extension.value, x509.AuthorityKeyIdentifier):
-            builder = builder.add_extension(extension.value, extension.critical)
-    return _sign(builder, authority, period)
+    for each in certificate.extensions:
+        if not isinstance(each.value, x509.AuthorityKeyIdentifier):
+            builder = builder.add_extension(each.value, each.critical)
+    return builder
 
 
 def self_signed(common_name: str, hosts: Sequence[str], period: Period) -> KeyPair:
@@ -207,7 +231,9 @@ def _sign(builder: x509.CertificateBuilder, authority: KeyPair, period: Period) 
     issuer = authority.certificate
     if issuer.not_valid_after_utc <= period.begin:
         raise PkiError("the certificate authority has expired; renew it first")
-    identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key())
+    key_id = extension(issuer, x509.SubjectKeyIdentifier)  # other tools compute it in other ways
+    key_id = key_id or x509.SubjectKeyIdentifier.from_public_key(authority.key.public_key())
+    identifier = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(key_id)
     builder = builder.issuer_name(issuer.subject).add_extension(identifier, critical=False)
     period = Period(period.begin, min(period.end, issuer.not_valid_after_utc))
     return _dated(builder, period).sign(authority.key, hashes.SHA256())

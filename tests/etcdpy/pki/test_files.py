@@ -47,17 +47,26 @@ def test_a_key_that_does_not_match_its_certificate_is_an_error(tmp_path: Path) -
 def test_an_old_certificate_is_never_on_disk_with_the_new_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     files = PairFiles.of(tmp_path / "ca.pem")
     write_pair(files, make_authority("old", YEAR))
-    monkeypatch.setattr("etcdpy.pki.files.write_certificate", Mock(side_effect=OSError("full")))
-    with pytest.raises(OSError, match="full"):
+    monkeypatch.setattr(os, "replace", Mock(side_effect=[None, OSError("killed")]))
+    with pytest.raises(OSError, match="killed"):
         write_pair(files, make_authority("new", YEAR), replace=True)
     assert not files.certificate.exists()
+
+
+@pytest.mark.parametrize("syncs", [0, 1])
+def test_a_full_disk_leaves_the_old_pair(syncs: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    write_pair(files := PairFiles.of(tmp_path / "ca.pem"), old := make_authority("old", YEAR))
+    monkeypatch.setattr(os, "fsync", Mock(side_effect=[None] * syncs + [OSError("full")]))
+    with pytest.raises(OSError, match="full"):
+        write_pair(files, make_authority("new", YEAR), replace=True)
+    assert (read_pair(files).certificate, set(tmp_path.iterdir())) == (old.certificate, set(files))
 
 
 def test_each_file_is_complete_on_disk_before_it_gets_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     files, synced = PairFiles.of(tmp_path / "ca.pem"), []
     monkeypatch.setattr(os, "fsync", lambda file: synced.append((os.fstat(file).st_size, sum(map(Path.exists, files)))))
     write_pair(files, make_authority("x", YEAR))
-    assert synced == [(files.key.stat().st_size, 0), (files.certificate.stat().st_size, 1)]
+    assert synced == [(files.key.stat().st_size, 0), (files.certificate.stat().st_size, 0)]
 
 
 def test_a_key_of_another_kind_is_an_error_that_says_so(tmp_path: Path) -> None:
@@ -104,6 +113,7 @@ def test_the_temporary_file_of_a_killed_run_is_no_obstacle(tmp_path: Path, monke
     files, pair = PairFiles.of(tmp_path / "ca.pem"), make_authority("x", YEAR)
     with monkeypatch.context() as killed:
         killed.setattr(os, "replace", Mock())
+        killed.setattr(Path, "unlink", Mock())
         write_pair(files, pair)
     write_pair(files, pair)
     assert read_pair(files).certificate == pair.certificate
