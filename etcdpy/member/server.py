@@ -145,7 +145,7 @@ class Server:
         add_regular_work(self.replica, self._state_machine, config, runtime)
         self.node = self.replica.node
         self._ports: Ports | tuple[()] = ()
-        self._acceptor = Acceptor()
+        self._acceptor = Acceptor(config.socket_reuse_port)
         self._watching: list[asyncio.Task[None]] = []
 
     async def start(self) -> None:
