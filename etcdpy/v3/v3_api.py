@@ -49,6 +49,7 @@ class V3Api:
         v2_administrator: V2Administrator,
         audit_log: AuditLog | None,
         *,
+        v2_logins: object = None,
         snapshot: SnapshotSource | None = None,
     ) -> None:
         service = Service(cluster, machine, quota)
