@@ -89,6 +89,7 @@ def open_ports(
         lambda: users.state.enabled,
         users.administrator,
         audit,
+        v2_logins=machine.v2,
         snapshot=download.for_v3,
     )
     figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota)
