@@ -82,8 +82,8 @@ def names_host(certificate: Certificate, host: str) -> bool:
 
 
 def names_one_of(certificate: Certificate, urls: Iterable[str]) -> bool:
-    """Whether the certificate is valid for the host of one of these URLs."""
-    return any(names_host(certificate, urlsplit(url).hostname or "") for url in urls)
+    """Whether the certificate is valid for the host of one of these URLs. That of a Unix socket may be localhost."""
+    return any(names_host(certificate, urlsplit(url).hostname or "localhost") for url in urls)
 
 
 def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:

@@ -54,6 +54,7 @@ _HINTS = {
     "digest algorithm too weak": "it is signed with SHA-1 or MD5",
     "unable to get local issuer": "its authority is not in the CA file",
     "alert unknown ca": "the other side does not trust our certificate",
+    "wrong version number": "the other side does not speak TLS: use http://",
     "PEM lib": "the certificate or the private key is missing or damaged",
 }
 
