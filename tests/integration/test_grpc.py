@@ -1,0 +1,98 @@
+"""A member's client port with a real gRPC client."""
+
+import asyncio
+
+import grpc
+import pytest
+
+from tests.support import in_process
+from tests.support.grpc_client import GrpcClient, GrpcError
+
+EVERYTHING = {"key": b"\0", "range_end": b"\0"}
+
+
+def with_client(directory, scenario, **settings):
+    def connected(member):
+        with GrpcClient(member.url) as client:
+            scenario(client)
+
+    in_process.run(directory, lambda cluster: asyncio.to_thread(connected, cluster.members[0]), size=1, **settings)
+
+
+def refusal(function, *arguments, **options):
+    with pytest.raises(GrpcError) as raised:
+        function(*arguments, **options)
+    return raised.value.args
+
+
+@pytest.mark.parametrize("fast_lane", [True, False])
+def test_calls_and_streams(tmp_path, fast_lane):
+    def scenario(client):
+        watch = client.stream("Watch", {"create_request": {"key": b"k", "prev_kv": True, "watch_id": 7}})
+        assert watch.receive()["created"]
+        lease = client.call("LeaseGrant", {"TTL": 60})["ID"]
+        client.call("Put", {"key": b"k", "value": b"v", "lease": lease}, compression=grpc.Compression.Gzip)
+        stored = {"key": b"k", "value": b"v", "lease": lease, "create_revision": 2, "mod_revision": 2, "version": 1}
+        assert client.call("Range", {"key": b"k"})["kvs"] == [stored]
+        assert watch.receive()["events"] == [{"kv": stored}]
+        renewals = client.stream("LeaseKeepAlive", *[{"ID": lease}] * 3)
+        renewals.end()
+        assert [response["TTL"] for response in renewals] == [60] * 3
+        assert client.call("DeleteRange", {"key": b"k"})["deleted"] == 1
+        deletion = watch.receive()
+        assert deletion["watch_id"] == 7
+        assert deletion["events"] == [{"type": 1, "kv": {"key": b"k", "mod_revision": 3}, "prev_kv": stored}]
+
+    with_client(tmp_path, scenario, fast_lane=fast_lane)
+
+
+def test_large_responses_arrive_whole(tmp_path):
+    def scenario(client):
+        values = {b"%04d" % number: bytes([number % 251]) * (1 << 20 if number < 3 else 50) for number in range(600)}
+        keys = list(values)
+        for some in (keys[:1], keys[1:2], keys[2:3], *(keys[first : first + 100] for first in range(3, 600, 100))):
+            client.call("Txn", {"success": [{"request_put": {"key": key, "value": values[key]}} for key in some]})
+        watches = [client.stream("Watch", {"create_request": {**EVERYTHING, "prev_kv": True}}) for _ in range(2)]
+        assert all(watch.receive()["created"] for watch in watches)
+        operations = [{"request_range": EVERYTHING}, {"request_delete_range": {**EVERYTHING, "prev_kv": True}}]
+        read, deleted = client.call("Txn", {"success": operations})["responses"]
+        found = [read["response_range"]["kvs"], deleted["response_delete_range"]["prev_kvs"]]
+        found += [[event["prev_kv"] for event in watch.receive()["events"]] for watch in watches]
+        for records in found:
+            assert {record["key"]: record["value"] for record in records} == values
+
+    with_client(tmp_path, scenario)
+
+
+def test_refusals_have_etcds_codes_and_texts(tmp_path):
+    def raw(client, path, data):
+        with pytest.raises(grpc.RpcError) as raised:
+            client.channel.unary_unary(path)(data, 20)
+        return raised.value.code().value[0], raised.value.details()
+
+    def scenario(client):
+        put = {"key": b"k", "value": bytes(1_600_000)}
+        assert refusal(client.call, "Put", put) == (3, "etcdserver: request is too large")
+        assert refusal(client.call, "Put", {**put, "value": bytes(3_000_000)})[0] == 8
+        assert refusal(client.call, "Put", {}) == (3, "etcdserver: key is not provided")
+        assert raw(client, "/etcdserverpb.KV/Other", b"") == (12, "unknown method Other for service etcdserverpb.KV")
+        assert raw(client, "/other.KV/Put", b"") == (12, "unknown service other.KV")
+        assert raw(client, "/etcdserverpb.KV/Put", b"\x0a\x05k")[0] == 13
+        assert raw(client, "/etcdserverpb.KV/Txn", b"\x12\x00" * 700_000)[1].endswith("operations in txn request")
+        assert client.channel.unary_unary("/etcdserverpb.KV/Put")(b"\x78\x01\x0a\x01k", 20)  # an unknown field
+        assert client.call("Range", {"key": b"k"})["count"] == 1
+
+    with_client(tmp_path, scenario)
+
+
+def test_the_stop_of_a_member_ends_its_streams(tmp_path):
+    async def scenario(cluster):
+        (member,) = cluster.members
+        with GrpcClient(member.url) as client:
+            watch = client.stream("Watch", {"create_request": {"key": b"k"}})
+            await asyncio.to_thread(watch.receive)
+            await member.stop()
+            assert await asyncio.to_thread(refusal, watch.receive) == (14, "etcdserver: server stopped")
+        await member.start()
+
+    in_process.run(tmp_path, scenario, size=1)
