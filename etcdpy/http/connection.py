@@ -73,6 +73,7 @@ class Exchange:
         self._transport = request.transport
         self.method, self.target = connection_of(request).line or (request.method, request.raw_path)
         self._stall_deadline: asyncio.TimerHandle
+        self._draining = asyncio.Lock()
         self._continue_is_due = False
 
     def check_head(self) -> None:
@@ -151,11 +152,12 @@ class Exchange:
 
         A timeout around `drain` would not work: after one cancellation, aiohttp cancels each further call."""
         if self.is_congested:
-            self._expect_progress()
-            try:
-                await self._request.writer.drain()
-            finally:
-                self._stall_deadline.cancel()
+            async with self._draining:  # both sides of a websocket may wait
+                self._expect_progress()
+                try:
+                    await self._request.writer.drain()
+                finally:
+                    self._stall_deadline.cancel()
 
     def _expect_progress(self) -> None:
         loop = asyncio.get_running_loop()
@@ -193,6 +195,7 @@ class Connection(web.RequestHandler):
         "_is_answering",
         "_is_paused",
         "_is_stream",
+        "_is_websocket",
         "_received",
         "_waiting",
         "line",
@@ -210,12 +213,13 @@ class Connection(web.RequestHandler):
         self._body = NO_BODY
         self._is_answering = False
         self._is_stream = False
+        self._is_websocket = False
 
     def data_received(self, data: bytes) -> None:
-        if data:
+        if data and not self._is_websocket:
             self._received += data
             self._feed()
-        else:  # aiohttp asks to continue with its buffered data
+        else:  # frames, or aiohttp asks to continue with its buffered data
             super().data_received(data)
 
     def _feed(self) -> None:
@@ -288,6 +292,14 @@ class Connection(web.RequestHandler):
         self._is_stream = True
         if self._has_ended:
             asyncio.get_running_loop().call_soon(self._close_stream)  # after the data that is there already
+
+    def websocket_begins(self) -> None:
+        """From now on, aiohttp gets all bytes, and does the flow control."""
+        self._is_websocket = True
+        self.stream_begins()
+        early = self._take(len(self._received))
+        self._limit_reading()
+        super().data_received(early)
 
     def _close_stream(self) -> None:
         if self._is_stream:

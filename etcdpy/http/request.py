@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
+from types import MappingProxyType
 from typing import NamedTuple
 
 from etcdpy.http.responses import Response
@@ -38,6 +39,9 @@ class Request(NamedTuple):
     """With `--client-cert-auth`, the name in the connection's verified client certificate."""
     address: str = ""
     """The client's host."""
+    headers: Mapping[str, str] = MappingProxyType({})
+    may_wait: Callable[[], None] = lambda: None
+    """Call this before a wait without a limit. Then a client that closes its sending side counts as disconnected."""
 
     @property
     def credentials(self) -> Credentials:
