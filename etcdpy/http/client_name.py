@@ -15,9 +15,9 @@ def common_name_of(transport: asyncio.BaseTransport | None) -> str | None:
 
 
 def address_of(transport: asyncio.BaseTransport | None) -> str:
-    """The client's host, or "" if it has disconnected."""
+    """The client's host, or "" if it has disconnected or uses a Unix socket."""
     peer = None if transport is None else transport.get_extra_info("peername")
-    return str(peer[0]) if peer else ""
+    return str(peer[0]) if isinstance(peer, tuple) else ""
 
 
 def is_plain_loopback(transport: asyncio.BaseTransport | None) -> bool:
@@ -25,4 +25,4 @@ def is_plain_loopback(transport: asyncio.BaseTransport | None) -> bool:
     if transport is None or transport.get_extra_info("sslcontext") is not None:
         return False
     own = transport.get_extra_info("sockname")
-    return bool(own) and ipaddress.ip_address(own[0].partition("%")[0]).is_loopback
+    return isinstance(own, tuple) and ipaddress.ip_address(own[0].partition("%")[0]).is_loopback
