@@ -2,7 +2,7 @@
 
 The server numbers the entries. The value of an entry begins with a unique mark of the client that put it there. To take
 an entry, a client writes its own mark into it and gives it a TTL. So both clients can check the result after a lost
-answer."""
+answer. When the taker knows the result, it deletes the entry, so that listings contain only waiting values."""
 
 from __future__ import annotations
 
@@ -13,13 +13,21 @@ from typing import Final
 
 from etcdpy.client.errors import CompareFailed, EtcdError, KeyNotFound, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, Sleep, now
-from etcdpy.client.keys import checked_value, get, post, put
+from etcdpy.client.keys import checked_value, delete, get, post, put
 from etcdpy.client.session import Session
-from etcdpy.client.values import Node
-from etcdpy.client.watching import await_change
+from etcdpy.client.signals import is_from_signal_handler
+from etcdpy.client.values import Event, Node
+from etcdpy.client.watching import Watching, await_change
 
 TAKEN_SECONDS: Final = 30
-"""The time for which the server remembers a taken entry."""
+"""The time for which the server remembers a taken entry that its taker doesn't delete."""
+
+DELETE_SECONDS: Final = 1.0
+HISTORY_EVENTS: Final = 900
+"""Members keep 1,000 events, and more arrive during a search."""
+
+MISSES_IN_A_ROW: Final = 8
+"""After this number of entries that others have taken, a new listing is cheaper than more attempts."""
 
 RETRY_SECONDS: Final = 0.2
 
@@ -34,23 +42,45 @@ class Queue:
 
     def put(self, value: str) -> Flow[None]:
         """Raises UnknownOutcome if the answer got lost and no entry is found, because it may still arrive."""
-        mark = secrets.token_hex(8)
+        mark, before = secrets.token_hex(8), self._index
         try:
             yield from post(self._session, self._path, f"{mark} {checked_value(value)}", None)
         except UnknownOutcome:
             with contextlib.suppress(EtcdError):  # such an error would say that nothing was changed
-                if any((node.value or "").startswith(mark) for node in (yield from self._read())):
+                if (yield from self._has_arrived(mark, before)):
                     return
             raise
+
+    def _has_arrived(self, mark: str, after: int) -> Flow[bool]:
+        """If another client has taken the entry already, only the history has it."""
+        if any((node.value or "").startswith(mark) for node in (yield from self._read())):
+            return True
+        last = self._index
+        after = max(after, last - HISTORY_EVENTS)
+        history = Watching(self._session, self._path, recursive=True, after=after, timeout=RETRY_SECONDS)
+        try:
+            while isinstance(event := (yield from history.next()), Event) and event.index <= last:
+                if (event.node.value or "").startswith(mark):
+                    return True
+        except TimeoutError as error:
+            if is_from_signal_handler(error):
+                raise
+        finally:
+            history.close()
+        return False
 
     def get(self, wait: float | None) -> Flow[str]:
         """Returns the oldest value. Raises TimeoutError if there is none within `wait` seconds."""
         deadline = float("inf") if wait is None else now() + wait
         while True:
-            while (entry := self._next_known()) is not None:
+            for _ in range(MISSES_IN_A_ROW):
+                if (entry := self._next_known()) is None:
+                    break
                 if (yield from self._take(entry)):
+                    with contextlib.suppress(EtcdError):  # its TTL removes the entry, too
+                        yield from delete(self._session, entry.key, DELETE_SECONDS)
                     return (entry.value or "").partition(" ")[2]
-            self._known.extend(node for node in (yield from self._read()) if node.ttl is None)
+            self._known = deque(node for node in (yield from self._read()) if node.ttl is None)
             if self._known:
                 continue
             if now() >= deadline:

@@ -83,11 +83,12 @@ def take(member: Dialogue, wait: float | None = 0) -> object:
     return member.play(queue.Queue(member.session, "/jobs").get(wait))
 
 
-def test_the_oldest_free_entry_is_taken_and_keeps_its_mark_for_a_while() -> None:
+def test_the_oldest_free_entry_is_taken_and_then_deleted() -> None:
     entries = [file("/jobs/10", "new c", 10), file("/jobs/9", "old a b", 9, 11), file("/jobs/8", "taken", 8, ttl=0)]
-    member = Dialogue(found(directory("/jobs", directory("/jobs/inner"), *entries)), TAKEN)
+    member = Dialogue(found(directory("/jobs", directory("/jobs/inner"), *entries)), TAKEN, TAKEN)
     assert take(member) == "a b"
     assert re.fullmatch(r"PUT /jobs/9 value=old\+taken\+by\+\w+&ttl=30&prevIndex=11", member.requests[1])
+    assert member.requests[2] == "DELETE /jobs/9"
 
 
 @pytest.mark.parametrize("taking", [(CHANGED, TAKEN), (GONE, GONE), (BROKEN, CHANGED, TAKEN)])
@@ -97,7 +98,7 @@ def test_a_value_that_another_client_has_taken_is_not_returned(taking: tuple[Rep
 
 
 def test_a_reader_without_an_answer_recognizes_its_own_mark_when_the_cluster_is_back() -> None:
-    member: Dialogue = Dialogue(JOBS, BROKEN, REFUSED, CHANGED, lambda: found(file("/jobs/1", member.written[0])))
+    member: Dialogue = Dialogue(JOBS, BROKEN, REFUSED, CHANGED, lambda: found(file("/jobs/1", member.written[0])), GONE)
     assert take(member) == "a b"
 
 
@@ -118,15 +119,40 @@ def test_a_reader_waits_for_the_first_change_after_its_listing() -> None:
 
 @pytest.mark.parametrize("failure", [REFUSED, stream(BROKEN), stream(None)])
 def test_a_reader_whose_watch_fails_reads_again_after_a_pause(failure: Step) -> None:
-    member = Dialogue(GONE, failure, JOBS, TAKEN)
+    member = Dialogue(GONE, failure, JOBS, TAKEN, REFUSED)
     assert take(member, wait=None) == "a b"
     assert 0 < member.seconds <= 15
 
 
 def test_a_writer_without_an_answer_looks_for_its_mark_and_not_for_its_value() -> None:
-    member = Dialogue(BROKEN, JOBS)
+    member = Dialogue(BROKEN, JOBS, stream(None))
     with pytest.raises(UnknownOutcome):
         member.play(queue.Queue(member.session, "/jobs").put("a b"))
+
+
+def test_a_writer_without_an_answer_finds_its_value_in_the_history_if_it_was_taken() -> None:
+    history = stream()
+
+    def taken() -> Reply:
+        history.left += [{"action": "create", "node": file("/jobs/5", member.written[0])}]
+        return found(directory("/jobs"))
+
+    member = Dialogue(BROKEN, taken, history)
+    member.play(queue.Queue(member.session, "/jobs").put("a b"))
+    assert not history.is_open
+
+
+def test_taken_values_are_not_listed_again(etcd: Client) -> None:
+    for number in range(5):
+        etcd.queue("/jobs").put(str(number))
+        assert etcd.queue("/jobs").get() == str(number)
+    assert etcd.ls("/jobs") == []
+
+
+def test_a_reader_with_an_old_listing_does_not_try_all_values_that_others_took() -> None:
+    old = found(directory("/jobs", *(file(f"/jobs/{number}", "mark old", number) for number in range(500))))
+    member = Dialogue(old, *[GONE, GONE] * queue.MISSES_IN_A_ROW, JOBS, TAKEN, TAKEN)
+    assert take(member) == "a b"
 
 
 def test_only_text_is_put() -> None:

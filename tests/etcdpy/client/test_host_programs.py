@@ -1,0 +1,210 @@
+"""The client inside other people's programs: forks, signal handlers, gevent and eventlet."""
+
+import contextlib
+import functools
+import signal
+import socket
+import subprocess
+import sys
+import textwrap
+import threading
+
+import pytest
+
+from etcdpy.client import Client
+from etcdpy.client.watching import SILENCE_SECONDS, Watching
+from etcdpy.testing import Cluster
+from tests.etcdpy.client.dialogue import GONE, Dialogue, file, stream
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(tls=True, flags=["--unsafe-no-fsync"]) as cluster:
+        yield cluster
+
+
+def run(cluster, *parts):
+    program = "\n".join(map(textwrap.dedent, parts))
+    ended = subprocess.run(
+        [sys.executable, "-c", program, cluster.endpoints[0], cluster.ca], capture_output=True, text=True, timeout=60
+    )
+    assert (ended.returncode, ended.stdout) == (0, "done\n"), ended.stderr
+
+
+CLIENT = """
+    import os, signal, subprocess, sys, threading, time
+    from etcdpy.client import Client
+    etcd = Client(sys.argv[1], ca=sys.argv[2])
+"""
+
+
+def test_a_forked_child_gives_up_nothing_of_its_parent(cluster):
+    program = """
+        from etcdpy.testing import Cluster
+
+        lock = etcd.lock("/fork/lock", ttl=60, wait=0)
+        election, lease = etcd.election("/fork/election", "a", ttl=60), etcd.lease("/fork/lease", "1", ttl=60)
+        with Cluster() as own, lock, election, lease:
+            if (child := os.fork()) == 0:
+                try:
+                    lock.__enter__()
+                except TimeoutError as error:
+                    sys.exit(7 if "is held by '" in str(error) and not lock.held else 1)
+            assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 7
+            assert lock.held and len([*etcd.get("/fork", recursive=True, quorum=True).files()]) == 3
+            assert own.members[0].data_dir.exists() and own.client().health()
+            if os.fork() == 0:  # it outlives its parent, and must not hold up its end
+                parent = os.getppid()
+                os.closerange(0, 3)
+                while os.getppid() == parent:
+                    time.sleep(0.05)
+                os._exit(0)
+        assert [*etcd.get("/fork", recursive=True).files()] == []
+        print("done")
+    """
+    run(cluster, CLIENT, program)
+
+
+def test_a_forked_child_gives_up_nothing_of_an_async_parent(cluster):
+    program = """
+        import asyncio, os, sys
+        from etcdpy.client import AsyncClient
+
+        async def main():
+            async with AsyncClient(sys.argv[1], ca=sys.argv[2]) as etcd, etcd.lock("/async", ttl=60) as lock:
+                if (child := os.fork()) == 0:
+                    async def leave():
+                        await lock.__aexit__(None, None, None)
+                        await etcd.ls("/async")
+                        await etcd.close()
+                    asyncio.run(leave())
+                    os._exit(lock.held)
+                assert os.waitpid(child, 0)[1] == 0
+                await etcd.set("/async-write", "on a connection that the child has inherited")
+                assert lock.held and len(await etcd.ls("/async")) == 1
+
+        asyncio.run(main())
+        print("done")
+    """
+    run(cluster, program)
+
+
+@pytest.mark.parametrize(
+    "patch", ["import eventlet; eventlet.monkey_patch()", "import gevent.monkey; gevent.monkey.patch_all()"]
+)
+def test_green_threads(cluster, patch):
+    program = """
+        order = []
+        def work():
+            with etcd.lock("/green/lock", ttl=60):
+                order.append("in")
+                etcd.counter("/green/counter").add()
+                order.append("out")
+        threads = [threading.Thread(target=work) for _ in range(4)]
+        [thread.start() for thread in threads]
+        [thread.join() for thread in threads]
+        assert order == ["in", "out"] * 4
+        assert signal.pthread_sigmask(signal.SIG_BLOCK, []) == set()
+        with etcd.lease("/green/lease", "", ttl=60):
+            assert subprocess.call(["sh", "-c", "kill $$"]) == -signal.SIGTERM
+
+        with etcd.watch("/green/key", timeout=0.01) as watch:
+            try:
+                next(watch)
+            except TimeoutError:
+                etcd.set("/green/key", "1")
+        watch, events = etcd.watch("/green/key"), []
+        reader = threading.Thread(target=lambda: [events.append(event) for event in watch])
+        reader.start()
+        etcd.set("/green/key", "2")
+        while not events:
+            time.sleep(0.01)
+        watch.close()
+        reader.join()
+        etcd.close()
+        print("done")
+    """
+    run(cluster, patch, CLIENT, program)
+
+
+def raising(error, *_):
+    raise error
+
+
+def with_deleted_arguments(error):
+    def handler(number, frame):
+        del number, frame
+        raise error
+
+    return handler
+
+
+def uninstalling(error):
+    def handler(number, frame):
+        signal.signal(number, signal.SIG_IGN)
+        raise error
+
+    return handler
+
+
+@pytest.fixture
+def alarm():
+    """Like SIGALRM, which pytest-timeout uses."""
+    main = threading.get_ident()
+    timer = threading.Timer(0.05, signal.pthread_kill, (main, signal.SIGUSR1))
+
+    def start(handler):
+        signal.signal(signal.SIGUSR1, handler)
+        timer.start()
+
+    yield start
+    timer.join()
+    signal.signal(signal.SIGUSR1, signal.SIG_DFL)
+
+
+@pytest.mark.parametrize(
+    "handler", [with_deleted_arguments, uninstalling, lambda error: functools.partial(raising, error)]
+)
+@pytest.mark.parametrize("kind", [TimeoutError, ConnectionResetError])
+def test_the_exception_of_a_signal_handler_ends_the_wait_of_a_watch(cluster, alarm, handler, kind):
+    error = kind("of the caller")
+    with cluster.client() as etcd, etcd.watch("/alarm") as watch:
+        with pytest.raises(kind, match="of the caller"):
+            alarm(handler(error)), next(watch)
+        assert etcd.set("/alarm", "1").index == next(watch).index
+
+
+@pytest.mark.parametrize(("scheme", "kind"), [("http", TimeoutError), ("https", OSError), ("https", ValueError)])
+def test_the_exception_of_a_signal_handler_ends_a_request(alarm, scheme, kind):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        etcd = Client(f"{scheme}://localhost:{silent.getsockname()[1]}", timeout=30)
+        with etcd, pytest.raises(kind, match="of the caller"):
+            alarm(uninstalling(kind("of the caller"))), etcd.get("/a")
+
+
+def test_a_watch_with_a_timeout_stays_usable(cluster, make_client):
+    etcd = make_client(cluster.endpoints, ca=cluster.ca)
+    with etcd.watch("/timed", timeout=0.01) as watch:
+        with pytest.raises(TimeoutError, match="/timed"):
+            next(watch)
+        index = etcd.set("/timed", "1").index
+        while True:
+            with contextlib.suppress(TimeoutError):
+                assert next(watch).index == index
+                break
+
+
+def test_short_timeouts_add_up_to_the_silence_after_which_a_stream_is_replaced():
+    member = Dialogue(stream(None, None, None), GONE, stream({"action": "set", "node": file("/a", "1", 8, 8)}))
+    watching = Watching(member.session, "/a", recursive=False, after=7, timeout=0.4 * SILENCE_SECONDS)
+    for _ in range(2):
+        with pytest.raises(TimeoutError):
+            member.play(watching.next())
+    assert member.play(watching.next()).index == 8
+    assert member.seconds == SILENCE_SECONDS
+
+
+@pytest.mark.parametrize("timeout", [-1, float("nan"), True])
+def test_an_invalid_timeout_is_named(timeout):
+    with pytest.raises(ValueError, match="timeout"):
+        Watching(Dialogue().session, "/a", recursive=False, after=1, timeout=timeout)
