@@ -50,30 +50,43 @@ def mirror(target: Target, source: str, destination: str, hidden: tuple[str, ...
     interruption, the same command continues.
 
     Ctrl-C or SIGTERM is the cut-over: the command copies the last changes, and compares both sides. The exit code is 0
-    if they are equal.
+    if their v2 keys are equal. During the first copy, these signals end the command instead.
+
+    v3 keys are not copied: `etcdctl snapshot save` and `etcdpyctl snapshot restore` take them.
     """
-    outcome = asyncio.run(_run(target, source, destination, hidden, passwords_file))
-    for warning in outcome.warnings:
+    try:
+        outcome = asyncio.run(_run(target, source, destination, hidden, passwords_file))
+    except asyncio.CancelledError:
+        raise click.ClickException("interrupted during the first copy. The same command resumes it") from None
+    for warning in filter(None, (*outcome.warnings, outcome.left_behind)):
         _log(f"Warning: {warning}")
     for line in outcome.differences[:MOST_LINES]:
         click.echo(line)
     if outcome.differences:
         click.echo(f"Not equal: {len(outcome.differences):,} differences")
         sys.exit(1)
-    click.echo(f"Equal: {outcome.keys:,} keys, at the source's index {outcome.source_index}")
+    verdict = "v3 keys were not copied. The v2 keys are equal" if outcome.left_behind else "Equal"
+    click.echo(f"{verdict}: {outcome.keys:,} keys, at the source's index {outcome.source_index}")
 
 
 async def _run(
     target: Target, source: str, destination: str, hidden: tuple[str, ...], passwords_file: Path | None
 ) -> Outcome:
     """Runs the mirror until its cut-over."""
-    from_ = target._replace(endpoints=tuple(source.split(",")), timeout=READ_SECONDS)
-    to = target._replace(endpoints=tuple(destination.split(",")))
+    from_, to = target._replace(timeout=READ_SECONDS).at(source), target.at(destination)
     async with async_client_of(from_) as reader, async_client_of(await _with_password(to, passwords_file)) as writer:
         mirror = Mirror(reader, writer, hidden=hidden, passwords_file=passwords_file, log=_log)
+        running = asyncio.create_task(mirror.run())
         for number in (signal.SIGINT, signal.SIGTERM):
-            asyncio.get_running_loop().add_signal_handler(number, mirror.cut_over)
-        return await mirror.run()
+            asyncio.get_running_loop().add_signal_handler(number, _interrupt, mirror, running)
+        return await running
+
+
+def _interrupt(mirror: Mirror, running: asyncio.Task[Outcome]) -> None:
+    if mirror.is_following:
+        mirror.cut_over()
+    else:
+        running.cancel()
 
 
 async def _with_password(target: Target, passwords_file: Path | None) -> Target:
@@ -82,7 +95,7 @@ async def _with_password(target: Target, passwords_file: Path | None) -> Target:
         return target
     async with async_client_of(target) as client:
         is_protected = await client.auth.enabled()
-    password = read_passwords(passwords_file).get(ROOT)
+    password = read_passwords(passwords_file, [ROOT]).get(ROOT)
     return target._replace(user=ROOT, password=password) if is_protected and password else target
 
 

@@ -12,18 +12,24 @@ import click
 
 from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Connection, Target
-from etcdpy.client import EtcdError
+from etcdpy.client import EtcdError, NoV2Api, membership
 from etcdpy.client.http import Request
 
 COLUMNS: Final = ("Member", "Role", "Reads/s", "Writes/s", "Mean ms", "Watchers", "Keys expire", "URL")
-_SAMPLE: Final = re.compile(r'^etcd_http_successful_duration_seconds_(count|sum)\{method="(\w+)"\} (\S+)$', re.M)
+_SAMPLE: Final = re.compile(r"^(\w+)(\{.*\})? (\S+)$", re.M)
+V2_LATENCY: Final = "etcd_http_successful_duration_seconds"
+V3_LATENCY: Final = "grpc_server_handling_seconds"
+V3_REQUESTS: Final = "grpc_server_handled_total"
+V3_READS: Final = ("Range", "LeaseTimeToLive", "LeaseLeases")
+V3_WRITES: Final = ("Put", "DeleteRange", "Txn", "Compact", "LeaseGrant", "LeaseRevoke")
 READS: Final = ("GET", "QGET", "HEAD")
 ANSWER_SECONDS: Final = 1.0
 """Without an answer in this time, a member is shown as down."""
 
 
 class Sample(NamedTuple):
-    """A member's counters at `time`. `seconds` is the sum of its response times."""
+    """A member's counters at `time`. `seconds` is the total latency of `timed` requests: etcd measures that of v3 only
+    with `--metrics=extensive`."""
 
     time: float
     role: str
@@ -32,6 +38,7 @@ class Sample(NamedTuple):
     seconds: float
     watchers: int
     expired: int
+    timed: float = 0.0
 
 
 class Row(NamedTuple):
@@ -50,7 +57,7 @@ class Row(NamedTuple):
 @click.option("--interval", default=1.0, show_default=True, help="Seconds between updates.")
 @connects
 def top(target: Target, once: bool, interval: float) -> None:
-    """Show the members, the leader, request rates, latencies and watchers.
+    """Show the members, the leader, request rates, latencies and watchers, of both APIs.
 
     The table is updated until Ctrl-C. Without a terminal, it is printed once, as plain text.
     """
@@ -84,7 +91,7 @@ def _tables(target: Target, interval: float) -> Iterator[list[Row]]:
     cluster = Connection(target, "simple")
     try:
         while True:
-            members = cluster.ask(Request("GET", "/v2/members")).json()["members"]
+            members = cluster.run(membership.listing(cluster.session)).members
             rows = []
             for member in members:
                 url = next(iter(member["clientURLs"]), "")
@@ -104,24 +111,42 @@ def _look(target: Target, url: str) -> Sample | None:
     """Asks the member itself. Returns None without an answer."""
     member = Connection(target._replace(endpoints=(url,), learns=False, timeout=ANSWER_SECONDS), "simple")
     try:
-        state = member.ask(Request("GET", "/v2/stats/self")).json()["state"]
-        store = member.ask(Request("GET", "/v2/stats/store")).json()
-        metrics = member.ask(Request("GET", "/metrics")).text()
+        try:
+            state = member.ask(Request("GET", "/v2/stats/self")).json()["state"]
+            store = member.ask(Request("GET", "/v2/stats/store")).json()
+        except NoV2Api:
+            state, store = "", {"watchers": 0, "expireCount": 0}
+        metrics = _Metrics(member.ask(Request("GET", "/metrics")).text())
     except EtcdError:
         return None
     finally:
         member.close()
-    counts: dict[str, float] = {}
-    seconds = 0.0
-    for kind, method, number in _SAMPLE.findall(metrics):
-        if kind == "count":
-            counts[method] = float(number)
-        else:
-            seconds += float(number)
-    reads = sum(counts.get(method, 0.0) for method in READS)
-    role = "leader" if state == "StateLeader" else "follower"
-    writes = sum(counts.values()) - reads
-    return Sample(time.monotonic(), role, reads, writes, seconds, store["watchers"], store["expireCount"])
+    leads = state == "StateLeader" if state else metrics.total("etcd_server_is_leader")
+    v2_requests, v2_reads = metrics.total(f"{V2_LATENCY}_count"), metrics.total(f"{V2_LATENCY}_count", READS)
+    v3_methods = V3_READS + V3_WRITES
+    return Sample(
+        time.monotonic(),
+        "leader" if leads else "follower",
+        v2_reads + metrics.total(V3_REQUESTS, V3_READS),
+        v2_requests - v2_reads + metrics.total(V3_REQUESTS, V3_WRITES),
+        metrics.total(f"{V2_LATENCY}_sum") + metrics.total(f"{V3_LATENCY}_sum", v3_methods),
+        store["watchers"] + int(metrics.total("etcd_debugging_mvcc_watcher_total")),
+        store["expireCount"] + int(metrics.total("etcd_debugging_server_lease_expired_total")),
+        v2_requests + metrics.total(f"{V3_LATENCY}_count", v3_methods),
+    )
+
+
+class _Metrics:
+    def __init__(self, text: str) -> None:
+        self._samples = _SAMPLE.findall(text)
+
+    def total(self, name: str, methods: tuple[str, ...] = ()) -> float:
+        """The sum of a metric's samples, or of those for these HTTP or gRPC methods."""
+        return sum(
+            float(number)
+            for found, labels, number in self._samples
+            if found == name and (not methods or any(f'method="{method}"' in labels for method in methods))
+        )
 
 
 def _has_restarted(before: Sample, now: Sample) -> bool:
@@ -135,7 +160,7 @@ def _row(name: str, url: str, before: Sample | None, now: Sample | None) -> Row:
     if before is None or _has_restarted(before, now):
         return Row(name, now.role, watchers=str(now.watchers), url=url)
     seconds = now.time - before.time
-    requests = now.reads + now.writes - before.reads - before.writes
+    requests = now.timed - before.timed
     mean = f"{(now.seconds - before.seconds) / requests * 1000:.2f}" if requests > 0 else ""
     return Row(
         name,

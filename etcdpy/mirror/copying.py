@@ -13,10 +13,14 @@ from etcdpy.mirror.destination import Destination
 from etcdpy.mirror.following import Arrival
 from etcdpy.mirror.record import KEY, spared
 from etcdpy.mirror.refused import Refused
-from etcdpy.mirror.source import look, read_tree
+from etcdpy.mirror.source import Sizes, look, read_tree
 from etcdpy.mirror.tree import Tree, is_listed, is_within, tree_of
+from etcdpy.mirror.writing import place_of
 
 KEYS_AT_ONCE: Final = 2000
+IN_ORDER_KEYS_AT_ONCE: Final = 200
+"""They are written one after the other, and TTLs are extended only between the blocks."""
+
 NAMES_AT_ONCE: Final = 200_000
 """The record has the names of the keys that are written next, up to this number of characters."""
 
@@ -41,6 +45,7 @@ class Copying:
         self.since = float("inf")
         """When the oldest of them arrived."""
         self._source = source
+        self._sizes = Sizes()
         self._looked_at = 0.0
         self.damaged: set[str] = set()
         """The roots that must be copied again, because a late removal has deleted newer keys."""
@@ -67,7 +72,7 @@ class Copying:
     async def write(self, changes: list[Change]) -> None:
         """Makes the changes at the destination. Removals must come first."""
         self.left = len(changes)
-        for block in _blocks(changes):
+        for block in _blocks(sorted(changes, key=place_of)):
             await self.destination.write(block, self.seen)
             self.left -= len(block)
             await self.keep_alive()
@@ -87,7 +92,7 @@ class Copying:
             keys = [key for key in due if is_listed(key, root)]
             if not keys:
                 continue
-            for block in _blocks(await self._renewals(keys)):
+            for block in _blocks(await self._renewals(root, keys)):
                 await self.destination.write(block, self.seen)
         self._looked_at = now()
 
@@ -109,6 +114,7 @@ class Copying:
             self.damaged.remove(root)
 
     async def _synchronise(self, root: str, source: Tree) -> None:
+        self._sizes.count(source)
         destination = await self.destination.read(root)
         foreign = self.destination.foreign(destination)
         await self.write(between(spared(source, foreign), spared(destination, foreign)))
@@ -130,13 +136,14 @@ class Copying:
                 "The destination keeps the data. To copy the source as it is now, use an empty destination."
             )
 
-    async def _renewals(self, keys: list[str]) -> list[Change]:
+    async def _renewals(self, root: str, keys: list[str]) -> list[Change]:
         try:
-            present = await look(self._source, keys)
+            present = await look(self._source, self._sizes.cover(keys, root))
         except EtcdError:
             held_until = now() + HOLD_SECONDS
             entries = {key: self.destination.lifetimes[key].entry for key in keys}
             return [Renew(key, one._replace(ends=max(one.ends or 0.0, held_until))) for key, one in entries.items()]
+        self._sizes.count(present)
         return [change for key in keys for change in self._renewal(key, present)]
 
     def _renewal(self, key: str, present: Tree) -> Iterator[Change]:
@@ -158,7 +165,8 @@ def _blocks(changes: Iterable[Change]) -> Iterator[list[Change]]:
     block: list[Change] = []
     names = 0
     for change in changes:
-        if block and (len(block) == KEYS_AT_ONCE or names + len(change.key) > NAMES_AT_ONCE):
+        most = IN_ORDER_KEYS_AT_ONCE if place_of(change) else KEYS_AT_ONCE
+        if block and (len(block) >= most or names + len(change.key) > NAMES_AT_ONCE):
             yield block
             block, names = [], 0
         block.append(change)

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import re
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from etcdpy.client import AsyncClient, Unavailable
 from etcdpy.client.flow import now
@@ -14,11 +13,8 @@ from etcdpy.mirror.copying import Copying
 from etcdpy.mirror.destination import RETRY_SECONDS
 from etcdpy.mirror.logins import Logins
 from etcdpy.mirror.record import spared
-from etcdpy.mirror.source import read_tree
-from etcdpy.mirror.tree import Reading, Tree
-
-IN_ORDER_KEY: Final = re.compile(r"/[0-9]{20}\Z")
-"""Such a key has an index of the source as its name. New keys at the destination may get lower numbers."""
+from etcdpy.mirror.source import read_tree, v3_keys_left
+from etcdpy.mirror.tree import IN_ORDER_KEY, Reading, Tree
 
 
 class Outcome(NamedTuple):
@@ -28,6 +24,8 @@ class Outcome(NamedTuple):
     """The source's index at the time of the comparison."""
     differences: tuple[str, ...]
     warnings: tuple[str, ...]
+    left_behind: str = ""
+    """The warning about the source's v3 keys. Empty if it has none."""
 
 
 class _Pass(NamedTuple):
@@ -54,9 +52,13 @@ async def cut_over(source: AsyncClient, copying: Copying, logins: Logins, deadli
     lines += [f"user {name}: has no password, because there is no --passwords-file" for name in without_password]
     warnings = [f"{account} exists only at the destination" for account in logins.foreign]
     if ordered := min(filter(IN_ORDER_KEY.search, found.source), default=""):
-        warnings.append(f"in-order keys, such as {ordered}, lose their order: empty these queues and locks before use")
+        warnings.append(
+            f"in-order keys, such as {ordered}, keep their order, but new ones may get lower names. "
+            "If a program sorts them by name instead of createdIndex, empty its queues and locks before use"
+        )
     await logins.enable()
-    return Outcome(len(found.source), copying.seen, tuple(lines), tuple(warnings))
+    left_behind = await source.run(v3_keys_left(source.session))
+    return Outcome(len(found.source), copying.seen, tuple(lines), tuple(warnings), left_behind)
 
 
 async def _bring_up_to_date(client: AsyncClient, copying: Copying, deadline: float) -> _Pass:

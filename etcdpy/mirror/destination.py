@@ -26,7 +26,7 @@ from etcdpy.mirror.lifetimes import Lifetimes
 from etcdpy.mirror.record import KEY, Record
 from etcdpy.mirror.refused import Refused
 from etcdpy.mirror.tree import Tree, read
-from etcdpy.mirror.writing import for_each, make, make_again, stages
+from etcdpy.mirror.writing import make, make_again, make_all
 
 T = TypeVar("T")
 
@@ -67,8 +67,7 @@ class Destination:
         """Makes these changes. `seen` is the largest index of the source so far."""
         changes = [*changes]
         await self.save(seen, [change.key for change in changes if not isinstance(change, Remove)])
-        for stage in stages(changes):
-            await for_each(stage, self._make)
+        await make_all(changes, self._make)
 
     async def save(self, seen: int, writing: Iterable[str] = ()) -> None:
         """Saves the record. Raises Refused if another mirror has saved one since."""

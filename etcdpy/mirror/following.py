@@ -9,6 +9,7 @@ from typing import NamedTuple
 from etcdpy.client import AsyncClient, EtcdError, Event, Resync
 from etcdpy.client.flow import now
 from etcdpy.client.watching import Watching
+from etcdpy.mirror.quiet_watch import QuietWatch
 from etcdpy.mirror.tree import is_listed, is_within
 
 
@@ -25,7 +26,7 @@ class Following:
 
     def __init__(self, source: AsyncClient, roots: tuple[str, ...]) -> None:
         self._source = source
-        self._watches = {root: Watching(source.session, root, recursive=True, after=0) for root in roots}
+        self._watches = {root: QuietWatch(source.session, root) for root in roots}
         self._tasks: list[asyncio.Task[None]] = []
         self._waiting: deque[Arrival] = deque()
         self._news = asyncio.Event()

@@ -38,7 +38,7 @@ class Logins:
             name = min([*present.users, *present.roles])
             raise Refused(f"the destination has users or roles that this mirror did not write, such as {name}")
         if self._file is not None:
-            read_passwords(self._file)
+            read_passwords(self._file, source.users)
 
     async def copy(self, destination: Destination) -> list[str]:
         """Returns the users that can't be copied, because there is no file for their passwords."""
@@ -46,11 +46,11 @@ class Logins:
         if await self._source.auth.enabled():
             source = source._replace(roles={GUEST.name: GUEST, **source.roles})
         present = await self._destination.run(read(self._destination.session))
-        passwords = read_passwords(self._file) if self._file else {}
+        passwords = read_passwords(self._file, source.users) if self._file else {}
         nameless = [name for name in source.users if name not in passwords]
         if self._file and nameless:
             add_passwords(self._file, nameless)
-            passwords = read_passwords(self._file)
+            passwords = read_passwords(self._file, source.users)
             for name in present.users.keys() & {*nameless}:  # the file with the old password is on another machine
                 await self._take(Step("users", name, {"password": passwords[name]}))
             nameless = []

@@ -21,7 +21,7 @@ from etcdpy.mirror.logins import Logins
 from etcdpy.mirror.progress import Progress
 from etcdpy.mirror.record import KEY, Record
 from etcdpy.mirror.refused import Refused
-from etcdpy.mirror.source import cluster_id
+from etcdpy.mirror.source import cluster_id, v3_keys_left
 from etcdpy.mirror.tree import tree_of
 
 ACCOUNTS_EVERY_SECONDS: Final = 30.0
@@ -51,6 +51,8 @@ class Mirror:
         self._logins = Logins(source, destination, passwords_file)
         self._log = log
         self._ends_at = float("inf")
+        self.is_following = False
+        """Whether the first copy is complete. Cancelling `run` does no harm at any time: a new mirror resumes."""
 
     async def run(self) -> Outcome:
         """Copies and follows the source until `cut_over` is called. Raises Refused, before it writes anything, if the
@@ -60,6 +62,7 @@ class Mirror:
             reports = asyncio.create_task(self._report(copying))
             try:
                 await copying.accept(arrivals)
+                self.is_following = True
                 self._log(f"All keys are copied. Following the source: {self._progress(copying)}")
                 await self._follow(copying)
             finally:
@@ -81,6 +84,8 @@ class Mirror:
         if present is not None and present.source != source:
             raise Refused(f"the destination is the mirror of another source: cluster {present.source}, not {source}")
         await self._logins.check(is_new=present is None)
+        if left_behind := await self._source.run(v3_keys_left(self._source.session)):
+            self._log(f"Warning: {left_behind}")
         arrivals = await self._following.start()
         process = secrets.token_hex(8)
         known = present._replace(process=process) if present else Record(source, process, seen=0)

@@ -2,21 +2,55 @@
 
 from __future__ import annotations
 
-import os
+from collections import Counter
 from collections.abc import Collection
 from typing import Final
 
 from etcdpy.client import AsyncClient, EtcdError
 from etcdpy.client.flow import Flow
+from etcdpy.client.gateway import count_keys
 from etcdpy.client.session import MEMBERS, Session
-from etcdpy.mirror.tree import Reading, Tree, read
+from etcdpy.mirror.tree import Reading, Tree, is_within, parents, read
 from etcdpy.mirror.writing import for_each
 
 CONNECT_SECONDS: Final = 5.0
 LOOK_SECONDS: Final = 2.0
 SINGLE_LOOKS: Final = 16
-"""More keys are read together with their directory. With authentication, etcd needs 50 ms to check a password, for each
-request."""
+"""This number of keys is read at the same time. More are read together with their directory, if it is small. With
+authentication, etcd needs 50 ms to check a password, for each request."""
+
+MOST_READ_PER_WANTED: Final = 4
+
+
+class Sizes:
+    """The largest number of keys that each directory of the source was seen to have."""
+
+    def __init__(self) -> None:
+        self._below: Counter[str] = Counter()
+
+    def count(self, tree: Tree) -> None:
+        """The tree may have only a part of a directory."""
+        self._below |= _count_below(tree)
+
+    def cover(self, keys: Collection[str], root: str) -> set[str]:
+        """What to read for these keys: each key itself, or a directory within `root` in which many keys are wanted
+        and few are not. So the cost doesn't grow with other keys."""
+        whole = {
+            directory
+            for directory, wanted in _count_below(keys).items()
+            if wanted > SINGLE_LOOKS
+            and self._below[directory] <= MOST_READ_PER_WANTED * wanted
+            and is_within(directory, root)
+        }
+        return {min(whole.intersection(("/", *parents(key))), key=len, default=key) for key in keys}
+
+
+def _count_below(keys: Collection[str]) -> Counter[str]:
+    counts = Counter({"/": len(keys)})
+    for directory, count in Counter(key.rpartition("/")[0] for key in keys).items():
+        for above in parents(f"{directory}/"):
+            counts[above] += count
+    return counts
 
 
 def cluster_id(session: Session) -> Flow[str]:
@@ -26,6 +60,18 @@ def cluster_id(session: Session) -> Flow[str]:
         urls = ",".join(one.url for one in session.endpoints.known)
         raise EtcdError(f"{urls} does not answer as etcd's v2 API does (etcd 3.4 and 3.5 need --enable-v2)")
     return answer.cluster_id.decode()
+
+
+def v3_keys_left(session: Session) -> Flow[str]:
+    """What to tell somebody who copies only v2's keys. Empty if the store has no others."""
+    count = yield from count_keys(session)
+    if count == 0:
+        return ""
+    keys = "any v3 keys, which this user can't count," if count is None else f"{count:,} v3 key{'s' * (count != 1)}"
+    return (
+        f"only v2 keys are copied, and {keys} will stay behind. "
+        "`etcdctl snapshot save` (API 3), then `etcdpyctl snapshot restore`, takes them"
+    )
 
 
 async def read_tree(client: AsyncClient, root: str) -> Reading:
@@ -39,5 +85,5 @@ async def look(client: AsyncClient, keys: Collection[str]) -> Tree:
     async def look_at(key: str) -> None:
         found.update((await client.run(read(client.session, key, LOOK_SECONDS))).tree)
 
-    await for_each([os.path.commonpath(keys)] if len(keys) > SINGLE_LOOKS else keys, look_at)
+    await for_each(keys, look_at, SINGLE_LOOKS)
     return found

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import NamedTuple, TypeAlias
 
@@ -9,6 +10,9 @@ from etcdpy.client import KeyNotFound, Node
 from etcdpy.client.flow import Flow, now
 from etcdpy.client.keys import get
 from etcdpy.client.session import Session
+
+IN_ORDER_KEY = re.compile(r"/[0-9]{20}\Z")
+"""The server names such a key after its index. Queues and locks consist of them."""
 
 READ_SECONDS = 60.0
 """The time for a whole tree. With a million keys, the answer has 200 MB."""
@@ -22,6 +26,8 @@ class Entry(NamedTuple):
     ends: float | None = None
     modified: int = 0
     """The index of the last change."""
+    place: int = 0
+    """For an in-order key, the index of its creation, which is its place in a queue. Otherwise 0."""
 
 
 Tree: TypeAlias = dict[str, Entry]
@@ -51,7 +57,9 @@ def tree_of(node: Node | None, time: float) -> Tree:
 
 def entry_of(node: Node, time: float) -> Entry:
     value = None if node.dir else node.value or ""
-    return Entry(value, None if node.ttl is None else time + node.ttl, node.modified_index)
+    in_order = None if node.dir else IN_ORDER_KEY.search(node.key)
+    place = node.created_index or int(in_order[0][1:]) if in_order else 0
+    return Entry(value, None if node.ttl is None else time + node.ttl, node.modified_index, place)
 
 
 def walk(top: Node) -> Iterator[Node]:

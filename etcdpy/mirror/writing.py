@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import suppress
 from itertools import groupby
 from typing import Final, TypeVar
 
-from etcdpy.client import CompareFailed, KeyNotFound, NotADirectory, NotAFile, UnknownOutcome, keys
+from etcdpy.client import CompareFailed, KeyExists, KeyNotFound, NotADirectory, NotAFile, UnknownOutcome, keys
 from etcdpy.client.flow import Flow, now
 from etcdpy.client.session import Session
 from etcdpy.mirror.changes import Change, Remove, Renew, Write, lasts_as_long
@@ -30,6 +32,8 @@ def make(session: Session, change: Change, known_index: int | None = None) -> Fl
             return (yield from _remove(session, key, known_index))
         case Write(key, Entry(value=None) as entry) | Renew(key, Entry(value=None) as entry):
             return (yield from _make_directory(session, key, _ttl(entry)))
+        case Write(key, entry) if entry.place:
+            return (yield from _write_in_place(session, key, entry))
         case Write(key, entry):
             return (yield from keys.put(session, key, entry.value or "", _ttl(entry))).index
         case Renew(key, entry):
@@ -46,7 +50,7 @@ def make_again(session: Session, change: Change, known_index: int | None) -> Flo
     return found.modified if found and found.value == change.entry.value and lasts_as_long(found, change.entry) else 0
 
 
-async def for_each(items: Iterable[T], work: Callable[[T], Awaitable[None]]) -> None:
+async def for_each(items: Iterable[T], work: Callable[[T], Awaitable[None]], at_once: int = AT_ONCE) -> None:
     """Does the work for several items at the same time. The first exception ends it."""
     waiting = iter(items)
 
@@ -54,7 +58,7 @@ async def for_each(items: Iterable[T], work: Callable[[T], Awaitable[None]]) -> 
         for item in waiting:
             await work(item)
 
-    workers = [asyncio.create_task(worker()) for _ in range(AT_ONCE)]
+    workers = [asyncio.create_task(worker()) for _ in range(at_once)]
     try:
         await asyncio.gather(*workers)
     finally:
@@ -62,8 +66,27 @@ async def for_each(items: Iterable[T], work: Callable[[T], Awaitable[None]]) -> 
             one.cancel()
 
 
+async def make_all(changes: Iterable[Change], work: Callable[[Change], Awaitable[None]]) -> None:
+    """Does the work for many changes at the same time, but for the in-order keys of a directory one after the other."""
+
+    async def in_turn(lane: list[Change]) -> None:
+        for change in lane:
+            await work(change)
+
+    for stage in stages(changes):
+        queues: defaultdict[str, list[Change]] = defaultdict(list)
+        for change in sorted(filter(place_of, stage), key=place_of):
+            queues[change.key.rpartition("/")[0]].append(change)
+        await for_each([*queues.values(), *([change] for change in stage if not place_of(change))], in_turn)
+
+
+def place_of(change: Change) -> int:
+    """0, unless the change writes an in-order key."""
+    return change.entry.place if isinstance(change, Write) else 0
+
+
 def stages(changes: Iterable[Change]) -> Iterator[list[Change]]:
-    """Changes in the same list can be made at the same time."""
+    """Each list of changes must be complete before the next one begins."""
     return ([*stage] for _, stage in groupby(sorted(changes, key=_stage), key=_stage))
 
 
@@ -81,6 +104,14 @@ def _remove(session: Session, key: str, known_index: int | None) -> Flow[int]:
         return (yield from keys.delete(session, key, None, **condition)).index
     except (KeyNotFound, NotADirectory, CompareFailed, NotAFile):
         return 0
+
+
+def _write_in_place(session: Session, key: str, entry: Entry) -> Flow[int]:
+    """A plain `set` would give an existing key a new createdIndex, and so move it to the end of its queue."""
+    for exists in ("false", "true"):
+        with suppress(KeyExists, KeyNotFound):
+            return (yield from keys.put(session, key, entry.value or "", _ttl(entry), prevExist=exists)).index
+    return (yield from keys.put(session, key, entry.value or "", _ttl(entry))).index
 
 
 def _make_directory(session: Session, key: str, ttl: int | None) -> Flow[int]:

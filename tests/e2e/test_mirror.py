@@ -275,3 +275,22 @@ def test_both_sides_may_be_away_for_a_while(etcd: Cluster, etcdpy: Cluster) -> N
         here.set("/c", "1")
         eventually(lambda: "/c" in contents(there), "copy")
         assert mirror.cut_over()[0] == 0
+
+
+def test_ctrl_c_ends_the_first_copy_and_the_same_command_resumes_it(etcd: Cluster, etcdpy: Cluster) -> None:
+    with etcd.client() as here, etcdpy.client() as there:
+        for number in range(500):
+            here.create_in_order("/jobs", str(number))
+        with there.watch("/jobs", recursive=True) as arrivals, Mirror(etcd, etcdpy) as mirror:
+            next(arrivals)
+            etcdpy.members[0].pause()
+            mirror.signal(signal.SIGINT)
+            assert mirror.end() == (1, "")
+            assert "The same command resumes it" in mirror.log
+            etcdpy.members[0].resume()
+        with Mirror(etcd, etcdpy) as mirror:
+            mirror.wait_until_it_follows()
+            assert mirror.cut_over()[0] == 0
+        assert [int(node.value) for node in sorted(there.ls("/jobs"), key=lambda node: node.created_index)] == [
+            *range(500)
+        ]

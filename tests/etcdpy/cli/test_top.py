@@ -147,3 +147,20 @@ def test_a_silent_member_does_not_delay_the_table(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr("etcdpy.cli.top.ANSWER_SECONDS", 0.01)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         assert "m1\tdown" in top("", f"http://127.0.0.1:{silent.getsockname()[1]}")
+
+
+def test_both_apis_are_counted() -> None:
+    def sample(count: int) -> list[Reply]:
+        state, store, metrics = counters("StateLeader", 0, count / 1000, GET=count)
+        lines = [f"etcd_debugging_server_lease_expired_total {count}", "etcd_debugging_mvcc_watcher_total 3"]
+        for method in ("Range", "Put", "DeleteRange", "MemberList"):
+            labels = f'{{grpc_method="{method}",grpc_type="unary"}}'
+            lines += [
+                f"grpc_server_handled_total{labels} {count}",
+                f"grpc_server_handling_seconds_count{labels} {count}",
+            ]
+            lines += [f"grpc_server_handling_seconds_sum{labels} {count * 0.005}"]
+        return [state, store, Reply("\n".join([metrics.body.decode(), *lines]).encode())]
+
+    with canned(*sample(0), *sample(10)) as member:
+        assert top("", member.url).splitlines()[1].split("\t")[2:7] == ["10", "10", "4.00", "10", "5/s"]

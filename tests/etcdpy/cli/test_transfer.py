@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -45,6 +46,10 @@ def test_a_key_keeps_its_ttl(etcd: Client) -> None:
         '{"key": 1, "value": ""}',
         '{"key": "/b", "dir": "no"}',
         "no JSON",
+        '{"key": "/b/../c", "value": ""}',
+        '{"key": "/b", "value": "\\ud800"}',
+        '{"key": "/b", "value": "", "nodes": [{"key": "/b/c", "value": ""}]}',
+        '{"key": "/b", "dir": true, "nodes": [{"key": "/b/c"}]}',
         '{"value": ""}',
         '{"key": "/b", "value": 1}',
         '{"key": "/b", "value": "", "ttl": "1"}',
@@ -52,7 +57,8 @@ def test_a_key_keeps_its_ttl(etcd: Client) -> None:
 )
 def test_a_file_with_an_invalid_line_changes_nothing(etcd: Client, line: str) -> None:
     done = CliRunner().invoke(commands, ["import"], input=f'{{"key": "/a", "value": "1"}}\n\n{line}\n')
-    assert (done.exit_code, done.stderr) == (1, f"Error: line 3 is not an exported key: {line}\n")
+    assert done.exit_code == 1
+    assert done.stderr.startswith(f"Error: line 3 is not an exported key: {line} (")
     assert etcd.ls("/") == []
 
 
@@ -63,7 +69,7 @@ def test_an_export_has_all_acknowledged_writes_and_their_indexes() -> None:
     root = Reply({"action": "get", "node": {"dir": True, "nodes": [{**directory, "nodes": [file]}]}})
     with canned(Reply({"members": []}), root) as member:
         exported = CliRunner().invoke(commands, ["export", "--endpoints", member.url]).stdout
-    assert {*member.received[-1].line.partition("?")[2].split("&")} == {"recursive=true", "sorted=true", "quorum=true"}
+    assert {*member.received[1].line.partition("?")[2].split("&")} == {"recursive=true", "sorted=true", "quorum=true"}
     assert exported.splitlines() == [json.dumps(one, ensure_ascii=False) for one in (directory, file)]
 
 
@@ -92,3 +98,52 @@ def test_a_terminal_shows_the_progress_of_an_import(etcd: Client) -> None:
     with open(screen, newline="\n") as shown, open(terminal, "w") as errors:
         assert run(ETCDPYCTL, "import", input='{"key": "/a", "value": ""}', stderr=errors).stdout == "Imported 1 keys\n"
         assert "100%" in shown.readline()
+
+
+TREE = {
+    "key": "/d",
+    "dir": True,
+    "nodes": [{"key": "/d/e", "dir": True, "nodes": [{"key": "/d/e/ü", "value": "grüße"}]}],
+}
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le"])
+@pytest.mark.parametrize("saved", [TREE, [TREE], {"action": "get", "node": {"dir": True, "nodes": [TREE]}}])
+@pytest.mark.parametrize("indent", [None, 2])
+def test_a_saved_response_is_imported_whole(etcd: Client, saved: object, indent: int | None, encoding: str) -> None:
+    content = json.dumps(saved, indent=indent, ensure_ascii=False).replace("\n", "\r\n").encode(encoding)
+    assert CliRunner().invoke(commands, ["import"], input=content).output == "Imported 3 keys\n"
+    assert etcd.get("/d/e/ü").value == "grüße"
+
+
+def test_a_file_in_another_encoding_is_refused(etcd: Client) -> None:
+    done = CliRunner().invoke(commands, ["import"], input='\n{"key": "/a", "value": "ü"}'.encode("latin-1"))
+    assert done.stderr == "Error: line 2 is not UTF-8 (byte 0xfc): save the file as UTF-8\n"
+
+
+def test_an_imported_queue_keeps_its_order(etcd: Client) -> None:
+    for number in range(80):
+        etcd.queue("/jobs").put(str(number))
+    exported = CliRunner().invoke(commands, ["export"]).stdout
+    etcd.delete("/jobs", recursive=True)
+    CliRunner().invoke(commands, ["import"], input=exported)
+    jobs = etcd.queue("/jobs")
+    assert [int(jobs.get(0)) for _ in range(80)] == [*range(80)]
+
+
+def test_text_is_utf8_in_every_locale(etcd: Client) -> None:
+    foreign = {
+        **os.environ,
+        "LC_ALL": "C",
+        "PYTHONUTF8": "0",
+        "PYTHONCOERCECLOCALE": "0",
+        "PYTHONIOENCODING": "latin-1",
+    }
+
+    def output(*words: str, input: str = "") -> str:
+        return subprocess.check_output([ETCDPYCTL, *words], input=input, env=foreign, encoding="utf-8")
+
+    output("import", input='{"key": "/ü/a", "value": "grüße €"}')
+    assert etcd.get("/ü/a").value == "grüße €"
+    assert "grüße €" in output("export", "/ü")
+    assert "└── a = grüße €" in output("tree", "/ü")

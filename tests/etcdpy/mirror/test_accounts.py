@@ -68,7 +68,25 @@ def test_an_empty_password_or_name_in_the_file_is_refused(tmp_path: Path, line: 
 
 def test_a_file_may_have_empty_lines_and_names_with_colons(tmp_path: Path) -> None:
     (tmp_path / "passwords").write_text("\nteam:ann:1\n")
-    assert read_passwords(tmp_path / "passwords")["team:ann"] == "1"
+    assert read_passwords(tmp_path / "passwords", ["team:ann"]) == {"team:ann": "1"}
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+def test_the_passwords_are_those_of_the_file_however_it_was_saved(tmp_path: Path, encoding: str, end: str) -> None:
+    file = tmp_path / "passwords"
+    file.write_bytes(end.join(["ann:se:cret", " ", "jörg:a\u2028 b"]).encode(encoding))
+    add_passwords(file, ["eve"])
+    found = read_passwords(file, ["ann", "jörg", "eve"])
+    assert len(found.pop("eve")) > 20
+    assert found == {"ann": "se:cret", "jörg": "a\u2028 b"}
+
+
+@pytest.mark.parametrize("line", [b"bob: 2", b"bob:2 ", b" bob:2", b"ann:2", b"bob:gr\xfc\xdfe"])
+def test_a_line_that_could_lock_its_user_out_is_refused(tmp_path: Path, line: bytes) -> None:
+    (tmp_path / "passwords").write_bytes(b"ann:1\r\n" + line)
+    with pytest.raises(ValueError, match="passwords, line 2"):
+        read_passwords(tmp_path / "passwords", ["ann", "bob"])
 
 
 @pytest.mark.parametrize("before", ["", "bob:1\n"])

@@ -10,7 +10,9 @@ from etcdpy.mirror.tree import Entry, Tree, is_within, parents
 FOLDER = Entry(None)
 names = st.sampled_from("abc")
 keys = st.lists(names, min_size=1, max_size=3).map(lambda parts: "/" + "/".join(parts))
-entries = st.builds(Entry, st.sampled_from(["1", "2", None]), st.sampled_from([None, 100.0, 200.0]), st.just(0))
+entries = st.builds(
+    Entry, st.sampled_from(["1", "2", None]), st.sampled_from([None, 100.0, 200.0]), st.just(0), st.just(0)
+)
 
 
 def put(tree: Tree, key: str, entry: Entry) -> None:

@@ -102,7 +102,7 @@ def test_the_warnings_name_foreign_roles_and_in_order_keys(sides: Sides, here: C
     there.roles.add("theirs")
     role, order = finish(sides, sides.copying(here)).warnings
     assert role == "role theirs exists only at the destination"
-    assert order.startswith(f"in-order keys, such as {job}, lose their order")
+    assert order.startswith(f"in-order keys, such as {job}, keep their order")
 
 
 def test_the_outcome_has_the_index_of_the_last_reading(sides: Sides, here: Client) -> None:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpy.client import Client, EtcdError
-from etcdpy.mirror.source import SINGLE_LOOKS, cluster_id, look
+from etcdpy.client import EtcdError
+from etcdpy.mirror.source import SINGLE_LOOKS, Sizes, cluster_id
+from etcdpy.mirror.tree import Entry
 from tests.etcdpy.client.script import Reply, Script, answer
-from tests.etcdpy.mirror.sides import Sides, session
+from tests.etcdpy.mirror.sides import session
 
 
 @pytest.mark.parametrize("reply", [answer({}, 404), answer({}, cluster="")])
@@ -16,11 +17,15 @@ def test_a_source_without_the_v2_api_is_named_with_the_flag_that_helps(reply: Re
         Script(lambda _: reply, {"http://a:2379": reply}).play(cluster_id(session()))
 
 
-@pytest.mark.parametrize(("count", "more"), [(SINGLE_LOOKS, set()), (SINGLE_LOOKS + 1, {"/dir", "/dir/other"})])
-def test_only_many_keys_are_read_together_with_their_directory(
-    sides: Sides, here: Client, count: int, more: set[str]
-) -> None:
-    for key in ("/dir/key0", "/dir/key1", "/dir/other", "/outside"):
-        here.set(key, "1")
-    found = sides.run(look(sides.source, [f"/dir/key{number}" for number in range(count)]))
-    assert found.keys() == {"/dir/key0", "/dir/key1", *more}
+def test_only_many_keys_are_read_together_and_only_with_few_others() -> None:
+    services = [f"/services/{number}/1" for number in range(SINGLE_LOOKS + 1)]
+    scattered = [f"/data/{number}" for number in range(SINGLE_LOOKS + 1)]
+    sizes = Sizes()
+    sizes.count(dict.fromkeys([*services, *(f"/data/{number}" for number in range(1000))], Entry("")))
+    assert sizes.cover([*services, *scattered], "/") == {"/services", *scattered}
+    assert sizes.cover(services[1:], "/") == {*services[1:]}
+
+
+def test_a_directory_above_a_hidden_root_is_not_read_in_its_place() -> None:
+    keys = [f"/a/_hidden/{number}" for number in range(SINGLE_LOOKS + 1)]
+    assert Sizes().cover(keys, "/a/_hidden") == {"/a/_hidden"}
