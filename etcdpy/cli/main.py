@@ -20,6 +20,7 @@ from etcdpy.golang.flags import FlagError, HelpRequested
 
 INVALID_COMMAND_LINE: Final = 2
 MORE_COMMANDS: Final = {
+    "dev": "run a cluster on this machine",
     "tree": "show a directory and everything in it",
     "top": "show the members with their request rates and latencies",
     "export": "write keys to a file, one JSON object per line",

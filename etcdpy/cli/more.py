@@ -11,6 +11,7 @@ import click
 from etcdpy.extras import advice
 
 MODULES: Final = {
+    "dev": "dev",
     "tree": "tree",
     "top": "top",
     "export": "transfer",

@@ -13,19 +13,20 @@ import json
 import os
 import shutil
 import signal
-import ssl
 import sys
 import tempfile
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, Self, TypeVar
 from weakref import WeakSet
 
 from etcdpy.client import AsyncClient, Client
+from etcdpy.client.signals import is_from_signal_handler
+from etcdpy.client.tls import make_context
+from etcdpy.testing.certificates import issue_certificates
 from etcdpy.testing.network import CONFIG, Network, between, bridge, open_network, ring
 from etcdpy.testing.ports import HOST, reserved_ports
 from etcdpy.testing.process import Process
@@ -56,7 +57,7 @@ class Member(Process):
         self.endpoint = endpoint
         self.peer_url = peer_url
         self.data_dir = directory / name
-        self._tls = None if ca is None else ssl.create_default_context(cafile=ca)
+        self._tls = None if ca is None else make_context(ca, None, None)
 
     def __repr__(self) -> str:
         return f"<Member {self.name} {self.endpoint}>"
@@ -89,6 +90,15 @@ class Member(Process):
 
     def ask(self, path: str) -> Any:
         """The JSON that this very member answers, or None if it answers with an error or not at all."""
+        status, body = self._get(path)
+        return json.loads(body) if status == 200 else None
+
+    def leads(self) -> bool:
+        """Whether it is the leader, and a majority confirms this. It needs neither the v2 API nor a login."""
+        return b"\netcd_server_is_leader 1" in self._get("/metrics")[1] and self.ask("/health") is not None
+
+    def _get(self, path: str) -> tuple[int, bytes]:
+        """The status is 0 if there is no response."""
         host = self.endpoint.partition("://")[2]
         connection: http.client.HTTPConnection
         if self._tls is None:
@@ -98,11 +108,25 @@ class Member(Process):
         try:
             connection.request("GET", path)
             response = connection.getresponse()
-            return json.load(response) if response.status == 200 else None
-        except (OSError, http.client.HTTPException):
-            return None
+            return response.status, response.read()
+        except (OSError, http.client.HTTPException) as error:
+            if is_from_signal_handler(error):
+                raise
+            return 0, b""
         finally:
             connection.close()
+
+    def flags_among(self, members: Iterable[Member]) -> list[str]:
+        """The flags that make it one of these members."""
+        return [
+            f"--name={self.name}",
+            f"--data-dir={self.data_dir}",
+            f"--listen-client-urls={self.endpoint}",
+            f"--advertise-client-urls={self.endpoint}",
+            f"--listen-peer-urls={self.peer_url}",
+            f"--initial-advertise-peer-urls={self.peer_url}",
+            "--initial-cluster=" + ",".join(f"{member.name}={member.peer_url}" for member in members),
+        ]
 
 
 class Cluster:
@@ -116,12 +140,13 @@ class Cluster:
     ) -> None:
         if members < 1:
             raise ValueError(f"members {members!r}: a cluster has at least one")
+        self._creator = os.getpid()
         with ExitStack() as resources:
             self.directory = Path(tempfile.mkdtemp(prefix="etcdpy-"))
             reaper().folder_made(self.directory)
             resources.callback(self._remove_files)
             ports = resources.enter_context(reserved_ports(2 * members))
-            security = _certificates(self.directory) if tls else []
+            security = issue_certificates(self.directory, (HOST,)) if tls else []
             self.ca = self.directory / "ca.pem" if tls else None
             """The path of the CA's file, with `tls=True`."""
             urls = [f"{'https' if tls else 'http'}://{HOST}:{port}" for port in ports]
@@ -132,10 +157,9 @@ class Cluster:
             )
             addresses = {member.name: member.peer_url.partition("://")[2] for member in self.members}
             self._network = resources.enter_context(open_network(self.directory, addresses)) if toxiproxy else None
-            initial = ",".join(f"{member.name}={member.peer_url}" for member in self.members)
             for member in self.members:
                 program = (*LAUNCHER, f"{self.directory}/{CONFIG}", member.name) if toxiproxy else PROGRAM
-                member.command = [*program, *_flags(member), f"--initial-cluster={initial}", *security, *QUICK, *flags]
+                member.command = [*program, *member.flags_among(self.members), *security, *QUICK, *flags]
             self._resources = resources.pop_all()
 
     def __enter__(self) -> Self:
@@ -148,6 +172,8 @@ class Cluster:
         return self
 
     def __exit__(self, kind: type[BaseException] | None = None, *_: object) -> None:
+        if self._creator != os.getpid():  # a forked child leaves the block, but the members are its parent's
+            return
         running.discard(self)
         if kind is not None:
             logs_of_failures.extend((member.name, member.log_text) for member in self.members)
@@ -245,6 +271,8 @@ class Cluster:
             for member in self.members
             if member.is_running and (answer := member.ask("/v2/members/leader"))
         )
+        if not votes:  # there is an election, or no v2 API
+            return next((member for member in self.members if member.is_running and member.leads()), None)
         for member in self.members:
             if member.is_running and votes[member.name] > len(self.members) // 2:
                 return member
@@ -253,37 +281,6 @@ class Cluster:
     def _remove_files(self) -> None:
         shutil.rmtree(self.directory, ignore_errors=True)
         reaper().folder_removed(self.directory)
-
-
-def _flags(member: Member) -> list[str]:
-    return [
-        f"--name={member.name}",
-        f"--data-dir={member.data_dir}",
-        f"--listen-client-urls={member.endpoint}",
-        f"--advertise-client-urls={member.endpoint}",
-        f"--listen-peer-urls={member.peer_url}",
-        f"--initial-advertise-peer-urls={member.peer_url}",
-    ]
-
-
-def _certificates(directory: Path) -> list[str]:
-    """Writes `ca.pem` and what the members need. Returns their flags."""
-    from etcdpy.pki.certificates import Kind, Period, issue, make_authority
-    from etcdpy.pki.files import PairFiles, write_pair
-
-    period = Period.from_now(datetime.now(UTC), 60)
-    authority = make_authority("tests", period)
-    write_pair(PairFiles.of(directory / "ca.pem"), authority)
-    for kind in (Kind.SERVER, Kind.PEER):
-        write_pair(PairFiles.of(directory / f"{kind}.pem"), issue(authority, kind, "member", (HOST,), period))
-    return [
-        f"--cert-file={directory}/server.pem",
-        f"--key-file={directory}/server-key.pem",
-        f"--peer-cert-file={directory}/peer.pem",
-        f"--peer-key-file={directory}/peer-key.pem",
-        f"--peer-trusted-ca-file={directory}/ca.pem",
-        "--peer-client-cert-auth",
-    ]
 
 
 def eventually(condition: Callable[[], Found | None], what: str, seconds: float = START_SECONDS) -> Found:

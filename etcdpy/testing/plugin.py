@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Generator, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -33,13 +33,13 @@ def etcd(_etcdpy_spares: Spares) -> Iterator[Client]:
         yield client
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    report = yield
+@pytest.hookimpl(hookwrapper=True)  # pluggy has `wrapper=True` only since 1.1
+def pytest_runtest_makereport() -> Generator[None, Any, None]:
+    outcome = yield
     cluster = sys.modules.get("etcdpy.testing.cluster")
-    if report.failed and cluster is not None:
-        logs = [(member.name, member.log_text) for one in cluster.running for member in one.members]
-        for name, text in logs + cluster.logs_of_failures:
-            report.sections.append((f"etcdpy member {name}", text[-LOG_CHARACTERS:]))
-        cluster.logs_of_failures.clear()
-    return report
+    if cluster is None or outcome.excinfo is not None or not (report := outcome.get_result()).failed:
+        return
+    logs = [(member.name, member.log_text) for one in cluster.running for member in one.members]
+    for name, text in logs + cluster.logs_of_failures:
+        report.sections.append((f"etcdpy member {name}", text[-LOG_CHARACTERS:]))
+    cluster.logs_of_failures.clear()

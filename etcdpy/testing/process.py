@@ -50,6 +50,11 @@ class Process:
         """Ends it without a warning, as `kill -9` does."""
         self._end(signal.SIGKILL)
 
+    def send(self, number: int) -> None:
+        """Sends a signal if the program is running, and returns at once."""
+        if self._process is not None:
+            self._process.send_signal(number)
+
     def _end(self, number: int) -> int:
         process = self._process
         if process is None:

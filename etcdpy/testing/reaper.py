@@ -39,6 +39,7 @@ class Reaper:
         command = [sys.executable, "-I", "-S", "-c", _PROGRAM]
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, text=True, start_new_session=True)
         atexit.register(self._end)
+        os.register_at_fork(after_in_child=self._leave_to_parent)
 
     def process_began(self, pid: int) -> None:
         self._tell(f"+ process {pid}")
@@ -55,6 +56,14 @@ class Reaper:
     def _tell(self, line: str) -> None:
         assert self._process.stdin is not None
         os.write(self._process.stdin.fileno(), f"{line}\n".encode())  # whole lines, also from several threads
+
+    def _leave_to_parent(self) -> None:
+        """A forked child must not keep the pipe open. If it starts members, they get a reaper of their own."""
+        assert self._process.stdin is not None
+        self._process.stdin.close()
+        self._process.poll()  # notices that the process is no child of this one
+        atexit.unregister(self._end)
+        reaper.cache_clear()
 
     def _end(self) -> None:
         assert self._process.stdin is not None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
@@ -12,6 +13,7 @@ from etcdpy.testing.cluster import Cluster, running
 
 class Spares:
     def __init__(self) -> None:
+        self._process = os.getpid()
         self._thread = ThreadPoolExecutor(1)
         self._next = self._start()
 
@@ -33,6 +35,8 @@ class Spares:
         return self
 
     def __exit__(self, *_: object) -> None:
+        if self._process != os.getpid():  # a forked child has no thread that would finish the start
+            return
         self._next.result().__exit__()
         self._thread.shutdown()
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
 import secrets
 from collections import defaultdict
@@ -277,11 +278,13 @@ def _share(toxicity: float) -> float:
 async def _temporarily(change: Callable[[], Work[T]], undo: Callable[[], Work[object]]) -> AsyncIterator[T]:
     """Undoes a change at the end. This is also necessary if the change has failed, because the server may have made it
     nevertheless."""
+    process = os.getpid()
     try:
         yield await _finished(change())
     finally:
         try:
-            await _finished(undo())
+            if os.getpid() == process:  # not in a forked child
+                await _finished(undo())
         except ToxiproxyError as error:
             if error.status != NOT_FOUND:  # the proxy or the toxic was deleted in the meantime
                 raise

@@ -16,7 +16,6 @@ def test_the_version_of_the_cluster_is_that_of_etcd_without_its_patch_level() ->
 def test_a_missing_package_is_named(tmp_path: Path) -> None:
     code = "import sys; sys.modules['uvloop'] = None; from etcdpy.__main__ import main; sys.exit(main([]))"
     ended = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True, timeout=30)
-    assert (ended.returncode, ended.stderr) == (
-        1,
-        "etcdpy: the server needs the package uvloop: pip install '.[server]'\n",
-    )
+    assert ended.returncode == 1
+    assert ended.stderr.startswith("etcdpy: the server needs packages of the extra `server` that are not installed")
+    assert ended.stderr.endswith(" -m pip install uvloop\n")
