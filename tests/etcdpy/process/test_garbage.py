@@ -1,13 +1,14 @@
 from __future__ import annotations
 
 import gc
+import sys
 import weakref
 from collections.abc import Iterator
 from unittest.mock import Mock
 
 import pytest
 
-from etcdpy.process.garbage import FULL_COLLECTION_SECONDS, GarbageCollection
+from etcdpy.process.garbage import FULL_COLLECTION_SECONDS, MAX_OLD_OBJECTS, GarbageCollection
 
 VISITED_AT_MOST = 15_000
 """Takes about 3 ms, in which the member answers no request."""
@@ -18,6 +19,7 @@ def collector() -> Iterator[None]:
     thresholds = gc.get_threshold()
     yield
     gc.set_threshold(*thresholds)
+    gc.unfreeze()
     gc.enable()
 
 
@@ -102,3 +104,28 @@ def test_the_loaded_data_is_left_out_of_all_collections_and_the_garbage_of_the_s
     del cycle
     GarbageCollection(lambda: 0.0)
     assert (garbage(), gc.get_referrers(data[0])) == (None, [])
+
+
+@pytest.mark.parametrize("at_once", [2_000, 200_000])
+def test_a_full_collection_does_not_visit_the_data(at_once: int) -> None:
+    collection = GarbageCollection(lambda: 0.0)
+    data: list[list[int]] = []
+    while len(data) < 200_000:
+        data += [[number] for number in range(at_once)]
+        for _ in range(5):
+            collection.check()
+    assert len(gc.get_objects()) <= MAX_OLD_OBJECTS + VISITED_AT_MOST
+
+
+@pytest.mark.parametrize(("data_bytes", "is_freed"), [(0, True), (10**10, False)])
+def test_frozen_cycles_are_freed_when_the_process_has_grown_without_its_data(
+    data_bytes: int, is_freed: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now, size, node = 0.0, 0, Node()
+    collection = GarbageCollection(lambda: now, lambda: size)
+    freed = weakref.ref(node)
+    del node
+    monkeypatch.setattr(sys, "getallocatedblocks", lambda: 10**8)
+    now, size = FULL_COLLECTION_SECONDS, data_bytes
+    collection.check()
+    assert (freed() is None) == is_freed
