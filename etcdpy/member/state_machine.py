@@ -9,6 +9,7 @@ blocks with their length before them, and ends with an empty block.
 from __future__ import annotations
 
 import struct
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Any, Final
@@ -75,11 +76,7 @@ class StateMachine:
         if self.v3.is_empty:
             yield from self.v2.dump()
             return
-        yield SEVERAL
-        for part in (self.v2.dump(), self.v3.dump_store(), rest_of_v3):
-            for piece in part:
-                yield _LENGTH.pack(len(piece)) + piece
-            yield _LENGTH.pack(0)
+        yield from _joined(self.v2.dump(), self.v3.dump_store(), rest_of_v3)
 
     def load(self, pieces: Iterable[bytes]) -> None:
         """Raises SnapshotFormatError."""
@@ -108,6 +105,39 @@ def summarize(pieces: Iterable[bytes]) -> Summary:
     return found._replace(keys=found.keys + len(versioned.store.keys.living))
 
 
+def has_secret(pieces: Iterable[bytes]) -> bool:
+    """Whether a saved state contains the secret that signs tokens. Raises SnapshotFormatError."""
+    reader, versioned = _Reader(pieces), VersionedStateMachine()
+    if reader.has_several_parts:
+        reader.parts(_skip, _skip, versioned.load)
+    return bool(versioned.auth.secret)
+
+
+def without_secret(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Turns a `dump` that `has_secret` into its `dump_backup`, without loading the stores."""
+    reader = _Reader(pieces)
+
+    def rest_of_v3() -> Iterator[bytes]:
+        versioned = VersionedStateMachine()
+        versioned.load(reader.blocks())
+        yield from versioned.dump_backup()
+
+    reader.take(len(SEVERAL))
+    return _joined(reader.blocks(), reader.blocks(), rest_of_v3())
+
+
+def _skip(blocks: Iterator[bytes]) -> None:
+    deque(blocks, maxlen=0)
+
+
+def _joined(*parts: Iterator[bytes]) -> Iterator[bytes]:
+    yield SEVERAL
+    for part in parts:
+        for piece in part:
+            yield _LENGTH.pack(len(piece)) + piece
+        yield _LENGTH.pack(0)
+
+
 def _is_versioned(command: Any) -> bool:
     op = command[-1] if command and isinstance(command, (list, tuple)) else None
     return isinstance(op, int) and op >= _FIRST_VERSIONED_OP
@@ -129,7 +159,7 @@ class _Reader:
 
     def parts(self, *loads: Callable[[Iterator[bytes]], Any]) -> list[Any]:
         """Calls each function with the blocks of its part, and returns the results. Raises SnapshotFormatError."""
-        self._take(len(SEVERAL))
+        self.take(len(SEVERAL))
         results = [self._part(load) for load in loads]
         if self._peek(1):
             raise SnapshotFormatError("data after the end of the snapshot")
@@ -144,7 +174,7 @@ class _Reader:
             self._buffer += piece
         return self._buffer[:size]
 
-    def _take(self, size: int) -> bytes:
+    def take(self, size: int) -> bytes:
         taken = self._peek(size)
         if len(taken) < size:
             raise SnapshotFormatError("incomplete snapshot")
@@ -152,7 +182,7 @@ class _Reader:
         return taken
 
     def _part(self, load: Callable[[Iterator[bytes]], Any]) -> Any:
-        blocks = self._blocks()
+        blocks = self.blocks()
         try:
             loaded = load(blocks)
         except ValueError as error:
@@ -161,6 +191,6 @@ class _Reader:
             raise SnapshotFormatError("data after the end of a part")
         return loaded
 
-    def _blocks(self) -> Iterator[bytes]:
-        while length := _LENGTH.unpack(self._take(_LENGTH.size))[0]:
-            yield self._take(length)
+    def blocks(self) -> Iterator[bytes]:
+        while length := _LENGTH.unpack(self.take(_LENGTH.size))[0]:
+            yield self.take(length)

@@ -2,22 +2,30 @@
 
 The log is copied before the snapshots. So each snapshot that the copied log mentions is there, or the member has
 removed it meanwhile: then the copy begins again. The copy is opened once, as a member would do it, which proves that
-it is complete."""
+it is complete. Then it loses the secret that signs the tokens of v3, like every backup."""
 
 from __future__ import annotations
 
 import os
 import shutil
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
+from cluster.codec import Kind, Payload, pack_payload, prefix_of, unpack_payload, with_prefix
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
-from cluster.storage.durable import open_storage, storage_exists
+from cluster.storage.durable import OpenedStorage, open_storage, storage_exists
 from cluster.storage.failures import DataCorrupt
 from cluster.storage.syncer import InlineSyncer
+from cluster.storage.wal.record import Mark
+from cluster.storage.wal.wal import WAL
+from etcdpy.member.state_machine import has_secret, without_secret
+from etcdpy.v3.commands import Op
+from raft.messages import Entry, EntryType
 
 ATTEMPTS: Final = 5
+
+_ALL: Final = 1 << 62
 
 
 class CannotBackUp(Exception):
@@ -39,7 +47,7 @@ def back_up(data_dir: Path, wal_dir: Path | None, backup_dir: Path, backup_wal_d
             try:
                 _copy(log, Path(copy.wal_dir), "*.wal")
                 _copy(data_dir / "member" / "snap", Path(copy.snap_dir), "*.snap")
-                open_storage(RealDisk(), copy.wal_dir, copy.snap_dir, InlineSyncer()).storage.close()
+                _remove_secret(open_storage(RealDisk(), copy.wal_dir, copy.snap_dir, InlineSyncer()), copy)
                 return
             except (FileNotFoundError, DataCorrupt):
                 if attempt == ATTEMPTS:
@@ -61,3 +69,46 @@ def _copy(source: Path, target: Path, pattern: str) -> None:
         (target / file.name).chmod(0o600)
         with (target / file.name).open("rb+") as copied:
             os.fsync(copied.fileno())
+
+
+def _remove_secret(files: OpenedStorage, copy: DataDir) -> None:
+    """Closes the files. If they contain a secret, it replaces them by the newest snapshot and the log after it."""
+    storage, saved = files.storage, files.snapshot
+    hard_state, first = storage.initial_state()[0], saved.snapshot.index + 1
+    entries = storage.entries(first, storage.last_index + 1, _ALL) if first <= storage.last_index else []
+    storage.close()
+    cleaned = [_entry_without_secret(entry) for entry in entries]
+    if has_secret(saved.pieces()):
+        files.snapshots.write(saved.snapshot, saved.header, without_secret(saved.pieces()))
+    elif cleaned == list(entries):
+        return
+    files.snapshots.remove([name for name in files.snapshots.names() if name.index != saved.snapshot.index])
+    for file in Path(copy.wal_dir).glob("*.wal"):
+        file.unlink()
+    wal = WAL.create(RealDisk(), copy.wal_dir, files.metadata, next_index=first)
+    try:
+        wal.write(wal.prepare(None, (), Mark(saved.snapshot.index, saved.snapshot.term, installed=True)), sync=False)
+        for entry in cleaned:
+            wal.write(wal.prepare(None, [entry]), sync=False)
+        wal.write(wal.prepare(hard_state, ()))
+    finally:
+        wal.close()
+
+
+def _entry_without_secret(entry: Entry) -> Entry:
+    if entry.type != EntryType.NORMAL or not entry.data:
+        return entry
+    kind, proposal_id, body = unpack_payload(entry.data)
+    if kind != Kind.COMMANDS or (commands := [_command_without_secret(command) for command in body]) == body:
+        return entry
+    return entry._replace(data=with_prefix(prefix_of(entry.data), pack_payload(Payload(kind, proposal_id, commands))))
+
+
+def _command_without_secret(command: list[Any]) -> list[Any]:
+    """A secret, and a command in another one, are the last field."""
+    op = command[-1]
+    if op in (Op.AUTH_ENABLE, Op.NEW_SECRET):
+        return [*command[:-2], b"", op]
+    if op in (Op.ADMITTED, Op.ON_BEHALF):
+        return [*command[:-2], _command_without_secret(command[-2]), op]
+    return command
