@@ -29,11 +29,12 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry test test-unit test-programs test-all programs test-compiled test-faults test-docker test-debian install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
+.PHONY: help run registry kube test test-unit test-programs test-all programs test-compiled test-faults test-docker test-debian install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
 	@echo 'make registry            find containers by name: a cluster, the registrar, DNS and two containers'
+	@echo 'make kube                run a Kubernetes control plane on the cluster'
 	@echo 'make test                run the tests; JOBS=4'
 	@echo 'make test-unit           run only the tests that start no process'
 	@echo 'make check               check format, style, types and imports, without changing files'
@@ -84,6 +85,9 @@ run: .venv/ready pki/issued
 
 registry: .venv/ready pki/issued
 	@exec $(BIN)/python -m examples.registry
+
+kube: .venv/ready pki/issued
+	@exec $(BIN)/python -m examples.kube
 
 # Four processes on two cores, because many tests wait. The tests of a file share their members, and stay together.
 test: .venv/ready-dev

@@ -1,0 +1,112 @@
+"""kube-apiserver and kube-controller-manager on three members, with the flags and certificates of kubeadm."""
+
+import itertools
+import json
+import re
+from urllib.error import HTTPError
+from urllib.parse import quote
+
+import pytest
+
+from tests.support.cluster import eventually
+from tests.support.kubernetes import kubeadm_client_flags, kubeadm_cluster, kubernetes
+
+pytestmark = pytest.mark.timeout(240)
+
+
+@pytest.fixture(scope="module")
+def directory(tmp_path_factory):
+    return tmp_path_factory.mktemp("kubernetes")
+
+
+@pytest.fixture(scope="module")
+def cluster(directory):
+    with kubeadm_cluster(directory) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def api(directory, cluster):
+    """Secrets have no watch cache, so their lists and watches reach the store."""
+    flags = [*kubeadm_client_flags(directory), "--event-ttl=2s", "--lease-reuse-duration-seconds=1"]
+    with kubernetes(directory / "plane", cluster.endpoints, *flags, "--watch-cache-sizes=secrets#0") as api:
+        yield api
+
+
+@pytest.fixture
+def namespace(api, request):
+    name = re.sub(r"[^a-z]", "", request.node.name)[-50:]
+    api.ask("/api/v1/namespaces", {"metadata": {"name": name}})
+    return name
+
+
+def create(api, path, name):
+    return api.ask(path, {"metadata": {"name": name}})["metadata"]
+
+
+def names(listed):
+    return [item["metadata"]["name"] for item in listed["items"] if item["metadata"]["name"].startswith("n")]
+
+
+def test_a_deployment_gets_its_pods(api, namespace):
+    api.kubectl("-n", namespace, "create", "deployment", "web", "--image=none", "--replicas=3")
+    eventually(lambda: len(api.ask(f"/api/v1/namespaces/{namespace}/pods")["items"]) == 3, "three Pods", 90)
+    api.kubectl("-n", namespace, "scale", "deployment", "web", "--replicas=1")
+    eventually(lambda: len(api.ask(f"/api/v1/namespaces/{namespace}/pods")["items"]) == 1, "one Pod", 90)
+
+
+@pytest.mark.parametrize("resource", ["secrets", "configmaps"])
+def test_the_pages_of_a_list_show_one_revision(api, namespace, resource):
+    path = f"/api/v1/namespaces/{namespace}/{resource}"
+    created = [create(api, path, f"n{number:02}")["name"] for number in range(25)]
+    page = api.ask(f"{path}?limit=10")
+    api.ask(f"{path}/n20", method="DELETE")
+    create(api, path, "n99")
+    found = names(page)
+    while token := page["metadata"].get("continue"):
+        page = api.ask(f"{path}?limit=10&continue={quote(token)}")
+        found += names(page)
+    assert found == created
+    assert names(api.ask(path)) == [*created[:20], *created[21:], "n99"]
+
+
+def test_consistent_lists_come_from_the_watch_cache(api):
+    """This needs progress requests, and a version that the API server trusts."""
+    api.ask("/api/v1/configmaps")
+    metrics = api.kubectl("get", "--raw=/metrics")
+    assert re.search(r'apiserver_watch_cache_consistent_read_total\{fallback="false".*success="true"\} [1-9]', metrics)
+
+
+def test_events_expire(api, namespace):
+    path = f"/api/v1/namespaces/{namespace}/events"
+    api.ask(path, {"metadata": {"name": "n1"}, "involvedObject": {"namespace": namespace}})
+    eventually(lambda: names(api.ask(path)) == [], "end of the Event")
+
+
+@pytest.mark.parametrize("resource", ["secrets", "configmaps"])
+def test_nothing_is_lost_and_no_event_is_missed_when_the_leader_is_killed(api, cluster, namespace, resource):
+    path = f"/api/v1/namespaces/{namespace}/{resource}"
+    begin = api.ask(path)["metadata"]["resourceVersion"]
+    acknowledged, leader = {}, cluster.leader
+    with api.open(f"{path}?watch=true&resourceVersion={begin}") as watch:
+        for number in itertools.count():
+            if number == 20:
+                leader.kill()
+            try:
+                created = create(api, path, f"n{number}")
+            except HTTPError as unknown_outcome:
+                unknown_outcome.close()
+                continue
+            acknowledged[created["name"]] = created["resourceVersion"]
+            if len(acknowledged) == 40:
+                break
+        stored = {item["metadata"]["name"]: item["metadata"]["resourceVersion"] for item in api.ask(path)["items"]}
+        seen = {}
+        while not stored.items() <= seen.items():
+            event = json.loads(watch.readline())
+            assert event["type"] == "ADDED", event
+            assert event["object"]["metadata"]["name"] not in seen
+            seen[event["object"]["metadata"]["name"]] = event["object"]["metadata"]["resourceVersion"]
+            stored.pop("kube-root-ca.crt", None)  # a controller may have added it before the watch began
+    assert acknowledged.items() <= stored.items()
+    cluster.start()
