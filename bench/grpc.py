@@ -68,7 +68,7 @@ def mutual_tls(product: Product, directory: Path, scale: Scale) -> Figures:
 def token(product: Product, directory: Path, scale: Scale) -> Figures:
     """Each call has the token of a user who is not root."""
     with run(plan(product, directory)) as cluster:
-        yield from _calls("grpc.token", cluster, scale, token=_token_of_a_new_user(cluster.leader().address))
+        yield from _calls("grpc.token", cluster, scale, token=token_of_a_new_user(cluster.leader().address))
 
 
 def pages(product: Product, directory: Path, scale: Scale) -> Figures:
@@ -142,9 +142,8 @@ def _calls(name: str, cluster: Cluster, scale: Scale, **flags: object) -> Iterat
 def _cpu_seconds(cluster: Cluster) -> float:
     """The sum of utime and stime of proc(5) for all members."""
     stats = [Path(f"/proc/{member.process.pid}/stat").read_text() for member in cluster.members]
-    return sum(int(ticks) for stat in stats for ticks in stat.rpartition(")")[2].split()[11:13]) / os.sysconf(
-        "SC_CLK_TCK"
-    )
+    ticks = sum(int(field) for stat in stats for field in stat.rpartition(")")[2].split()[11:13])
+    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 class _MutualCertificates(tls.Certificates):
@@ -156,7 +155,7 @@ class _MutualCertificates(tls.Certificates):
         return context
 
 
-def _token_of_a_new_user(address: Address) -> str:
+def token_of_a_new_user(address: Address) -> str:
     """Enable authentication. The user may read and write the prefix /registry/."""
     user = {"name": "bench", "password": "secret"}
     permission = {"permType": "READWRITE", "key": "L3JlZ2lzdHJ5Lw==", "range_end": "L3JlZ2lzdHJ5MA=="}

@@ -24,10 +24,10 @@ _DELETE: Final = tagged(1 << 3 | VARINT, 1)
 
 def send_events(call: Call, start: bytes, events: SharedEvents) -> None:
     """`start` has the other fields of the response."""
-    encoded: _Encoded | None = events.encoded.get(_ENCODING)
+    encoded: EncodedEvents | None = events.encoded.get(_ENCODING)
     held_bytes = 0
     if encoded is None:  # the memory counts for the first watch only
-        encoded = events.encoded[_ENCODING] = _Encoded(events.records, events.previous)
+        encoded = events.encoded[_ENCODING] = EncodedEvents(events.records, events.previous)
         held_bytes = encoded.held_bytes
     if encoded.whole is not None and call.has_room:
         call.send(start + encoded.whole)
@@ -35,7 +35,7 @@ def send_events(call: Call, start: bytes, events: SharedEvents) -> None:
         call.send_pieces(encoded.in_pieces(start), held_bytes)
 
 
-class _Encoded:
+class EncodedEvents:
     """The field `events`. `whole` is None if it is large. Then whichever watch needs the next slice encodes it."""
 
     def __init__(self, records: Sequence[Record], previous: Sequence[Record | None] | None) -> None:

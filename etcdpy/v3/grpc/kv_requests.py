@@ -66,8 +66,11 @@ class KvReader(Reader):
         keys_only, count_only = self.read_bool(8 << 3 | VARINT), self.read_bool(9 << 3 | VARINT)
         min_mod, max_mod = self.read_int64(10 << 3 | VARINT), self.read_int64(11 << 3 | VARINT)
         min_create, max_create = self.read_int64(12 << 3 | VARINT), self.read_int64(13 << 3 | VARINT)
-        options = (key, end, limit, revision, order, target, keys_only, count_only)
-        return _new(Range, (*options, min_mod, max_mod, min_create, max_create, _RANGE))
+        return _new(
+            Range,
+            (key, end, limit, revision, order, target, keys_only, count_only,
+             min_mod, max_mod, min_create, max_create, _RANGE),
+        )  # fmt: skip
 
     def _put(self) -> Any:
         key, value = self.read_bytes(1 << 3 | LENGTH), self.read_bytes(2 << 3 | LENGTH)

@@ -55,12 +55,14 @@ class Toy:
         call.on_cancel = lambda: self.cancelled.append(call.id)
 
     def large(self, call, data):
+        count = int(data) if data.isdigit() else 0
+
         def pieces():
-            for _ in range(int(data)):
+            for _ in range(count):
                 self.pieces_made += 1
                 yield PIECE
 
-        call.send_pieces(itertools.chain([prefix(int(data) * len(PIECE))], pieces()), 0)
+        call.send_pieces(itertools.chain([prefix(count * len(PIECE))], pieces()), 0)
         call.finish()
 
     async def connect(self, settings=None):

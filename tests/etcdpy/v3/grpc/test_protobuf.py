@@ -1,0 +1,131 @@
+"""Our own encoders and decoders, with the `protobuf` package as the oracle."""
+
+import random
+
+import pytest
+
+from etcdpy.grpc.framing import prefix
+from etcdpy.grpc.outbox import PIECE_BYTES
+from etcdpy.v3.commands import Op
+from etcdpy.v3.errors import TOO_MANY_OPERATIONS, RequestError
+from etcdpy.v3.grpc import codec
+from etcdpy.v3.grpc.events import EncodedEvents
+from etcdpy.v3.grpc.kv_requests import KvReader
+from etcdpy.v3.grpc.kv_responses import Headers, encode_result, result_in_pieces
+from etcdpy.v3.rpc.methods import METHODS
+from etcdpy.v3.schema import messages
+from etcdpy.v3.store.ranges import RangeResult
+from etcdpy.v3.store.record import Record
+from etcdpy.v3.store.transaction import DeleteResult, PutResult, TxnResult
+from tests.fuzz.grpc_targets import KV_METHODS, is_decoded_directly
+from tests.support.random_messages import NUMBERS, random_fields
+
+HEADER = {"cluster_id": 2**64 - 1, "member_id": 5, "revision": 300, "raft_term": 2}
+RESPONSES = {
+    "response_range": messages.RANGE_RESPONSE,
+    "response_put": messages.PUT_RESPONSE,
+    "response_delete_range": messages.DELETE_RANGE_RESPONSE,
+    "response_txn": messages.TXN_RESPONSE,
+}
+
+
+def test_each_message_survives_encoding():
+    dice = random.Random(1)
+    for message in [message for method in METHODS for message in (method.request, method.response)] * 5:
+        fields = random_fields(message, dice)
+        assert codec.decode(message, codec.encode(message, fields)) == fields
+
+
+@pytest.mark.parametrize("op", KV_METHODS)
+def test_requests_for_keys_are_decoded_alike_on_both_ways(op):
+    dice, request = random.Random(op), KV_METHODS[op].request
+    assert sum(is_decoded_directly(op, codec.encode(request, random_fields(request, dice))) for _ in range(500)) > 100
+
+
+@pytest.mark.parametrize("target", range(5))
+def test_each_usual_compare_is_decoded_directly(target):
+    name = ("version", "create_revision", "mod_revision", "value", "lease")[target]
+    compare = {"result": 3, "target": target, "key": b"a", name: b"" if name == "value" else 0, "range_end": b"b"}
+    assert is_decoded_directly(Op.TXN, codec.encode(messages.TXN_REQUEST, {"compare": [compare]}))
+
+
+def test_deep_nesting_and_long_lists_are_refused():
+    nested = b""
+    for _ in range(1000):
+        operation = codec.encode(messages.PUT_REQUEST, {"value": nested}).replace(b"\x12", b"\x22", 1) or b"\x22\0"
+        nested = codec.encode(messages.PUT_REQUEST, {"value": operation})  # the same bytes as `success`
+    for data in (nested, b"\x12\0" * (codec.MAX_VALUES + 1)):
+        with pytest.raises(RequestError) as raised:
+            KvReader(data).command(Op.TXN)
+        assert raised.value.kind == TOO_MANY_OPERATIONS
+        with pytest.raises(RequestError):
+            codec.decode(messages.TXN_REQUEST, data)
+
+
+def random_records(dice):
+    def record():
+        key, value = (dice.choice((b"k", b"k" * 130, b"v" * 2000, bytes(150_000))[: 2 if many else 4]) for _ in "kv")
+        numbers = [dice.choice((0, *NUMBERS)) for _ in range(3)]
+        return Record(key, dice.choice((value, b"")), *numbers, dice.choice((0, 7, -1, 2**63 - 1, -(2**63))))
+
+    many = dice.random() < 0.1
+    return [record() for _ in range(600 if many else dice.randrange(4))]
+
+
+def key_value(record, has_value=True):
+    fields = {field.name: getattr(record, field.name) for field in messages.KEY_VALUE.fields}
+    return fields if has_value else {**fields, "value": b""}
+
+
+def random_result(dice, depth=0):
+    """The result of the store, its name in a ResponseOp, and its fields without the header."""
+    records, number, flag, kind = random_records(dice), dice.choice((0, *NUMBERS)), dice.random() < 0.5, dice.random()
+    if kind < 0.25:
+        more = dice.random() < 0.5
+        fields = {"kvs": [key_value(record, not flag) for record in records], "count": number, "more": more}
+        return RangeResult(9, records, number, more, flag), "response_range", fields
+    if kind < 0.5:
+        previous = records[0] if records else None
+        return PutResult(9, previous), "response_put", {"prev_kv": previous and key_value(previous)}
+    if kind < 0.75 or depth > 2:
+        fields = {"deleted": number, "prev_kvs": [*map(key_value, records)]}
+        return DeleteResult(9, number, records), "response_delete_range", fields
+    inner = [random_result(dice, depth + 1) for _ in range(dice.randrange(4))]
+    responses = [{name: {**fields, "header": {"revision": result.revision}}} for result, name, fields in inner]
+    return TxnResult(0, flag, [one[0] for one in inner]), "response_txn", {"succeeded": flag, "responses": responses}
+
+
+def joined(pieces):
+    pieces = list(pieces)
+    assert max(map(len, pieces)) <= PIECE_BYTES
+    data = b"".join(pieces)
+    assert data[:5] == prefix(len(data) - 5)
+    return data[5:]
+
+
+def test_results_are_encoded_as_protobuf_does_at_once_and_in_pieces():
+    dice, header = random.Random(2), Headers(2**64 - 1, 5).field(300, 2)
+    for _ in range(150):
+        result, name, fields = random_result(dice)
+        expected = codec.class_of(RESPONSES[name])(header=HEADER, **fields)
+        data = encode_result(result, header)
+        assert expected.FromString(data) == expected
+        assert joined(result_in_pieces(result, header)) == data
+
+
+def test_events_are_encoded_as_protobuf_does_for_watches_that_take_turns():
+    dice = random.Random(3)
+    for _ in range(60):
+        records = random_records(dice)
+        previous = [dice.choice((None, *records[:2])) for _ in records]
+        events = [
+            {"type": int(not record.version), "kv": key_value(record), "prev_kv": before and key_value(before)}
+            for record, before in zip(records, previous, strict=True)
+        ]
+        expected = codec.encode(messages.WATCH_RESPONSE, {"events": events})
+        encoded = EncodedEvents(records, previous)
+        first, second = encoded.in_pieces(b"\x10\1"), encoded.in_pieces(b"")
+        begun = next(first)
+        assert joined(second) == expected
+        assert joined([begun, *first]) == b"\x10\1" + expected
+        assert encoded.whole in (None, expected)
