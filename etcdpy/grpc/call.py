@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable
 from typing import NamedTuple, Protocol, TypeAlias
 
 from etcdpy.grpc.head import Head
 from etcdpy.grpc.outbox import Outbox, Stream
-from etcdpy.grpc.status import StatusError
+from etcdpy.grpc.status import INTERNAL, StatusError
+
+log = logging.getLogger(__name__)
 
 
 class Call(Stream):
@@ -43,26 +46,39 @@ class Call(Stream):
         if self.read_on is not None:
             self.read_on(self)
         if self.on_drained is not None and not self.is_congested:
-            self.on_drained()
+            _call_back(self.on_drained)
 
     def cancel(self, error: StatusError) -> None:
         if self.is_open:
             self.finish(error)
-            self._tell_method()
+            self.cancelled()
+
+    def cancelled(self) -> None:
+        _call_back(self.on_cancel)
 
     def close(self) -> None:
-        """The stream is gone. The callbacks are dropped, because they refer back to the call."""
-        was_open = self.is_open
-        self.discard()
+        """The callbacks are dropped, because they refer back to the call."""
+        super().close()
         if self.timer is not None:
             self.timer.cancel()
-        if was_open:
-            self._tell_method()
         self.on_cancel = self.on_drained = self.read_on = self.timer = None
 
-    def _tell_method(self) -> None:
-        if self.on_cancel is not None:
-            self.on_cancel()
+
+def _call_back(callback: Callable[[], object] | None) -> None:
+    """The caller works for many calls, so a bug in one method must not interrupt it."""
+    try:
+        if callback is not None:
+            callback()
+    except Exception:
+        log.exception("unhandled exception in a gRPC call")
+
+
+def status_of(error: Exception) -> StatusError:
+    """Logs an exception that is not meant for the client."""
+    if isinstance(error, StatusError):
+        return error
+    log.error("unhandled exception in a gRPC call", exc_info=error)
+    return StatusError(INTERNAL, "internal server error")
 
 
 class Receiver(Protocol):

@@ -140,6 +140,7 @@ class Connection(Listener):
         self._shared.connections.discard(self)
         self._end()
         self._timer.cancel()
+        self._outbox.flushed = None  # without reference cycles, the memory is free at once
 
     # The work of one iteration of the event loop.
 
@@ -153,7 +154,7 @@ class Connection(Listener):
             elif self._unread:
                 data, self._unread = self._unread[:READ_BYTES], self._unread[READ_BYTES:]
                 http2.receive(data)
-                self._needs_flush = self._needs_flush or len(data) == READ_BYTES or not self._calls
+                self._needs_flush = self._needs_flush or len(data) == READ_BYTES
                 self._tick_later()
             else:
                 break
@@ -251,13 +252,14 @@ class Connection(Listener):
         self._needs_flush = self._needs_flush or self._outbox.is_waiting
 
     def ping_received(self, payload: bytes, is_response: bool) -> None:
-        """The response to a bandwidth probe may wait for the response of a call, which saves a write."""
+        """The response to a bandwidth probe waits for the next output, or for `tick`. That saves a write for each call,
+        and the client sends no other probe meanwhile."""
         if is_response:
             if payload == _STOP_PING and self._shared.is_stopping:
                 self.refuse_new_calls()
             return
-        self._needs_flush = self._needs_flush or payload != BANDWIDTH_PROBE
         has_responded, self._outbox.has_responded = self._outbox.has_responded, False
+        self._needs_flush = self._needs_flush or not has_responded or payload != BANDWIDTH_PROBE
         if not self._pings.allows(payload, self._keepalive.heard_at, has_responded):
             self._http2.fail(ENHANCE_YOUR_CALM, "too_many_pings")
 

@@ -6,17 +6,14 @@ congested, or while other large messages of the connection are on their way.
 
 from __future__ import annotations
 
-import logging
 import time
 from typing import Final
 
-from etcdpy.grpc.call import Call, Receiver
+from etcdpy.grpc.call import Call, Receiver, status_of
 from etcdpy.grpc.framing import PREFIX_BYTES, MessageReader, is_one_message
 from etcdpy.grpc.http2 import STREAM_WINDOW
 from etcdpy.grpc.outbox import TURN_SECONDS, Outbox
 from etcdpy.grpc.status import INTERNAL, StatusError
-
-log = logging.getLogger(__name__)
 
 MAX_ARRIVING_BYTES: Final = 4 << 20
 """A connection receives messages that are larger than a window only up to this sum, and at least one."""
@@ -52,7 +49,7 @@ class Inbox:
         try:
             self._requests[call.id] = _Requests(call, self._max_message_bytes, call.method.open(call))
         except Exception as error:
-            call.cancel(_status_of(error))
+            call.cancel(status_of(error))
 
     def receive(self, call: Call, data: bytes, is_last: bool) -> None:
         call.has_all_requests = is_last
@@ -64,7 +61,7 @@ class Inbox:
             try:
                 serve(call, data[PREFIX_BYTES:])
             except Exception as error:
-                call.cancel(_status_of(error))
+                call.cancel(status_of(error))
         else:
             requests = self._requests.get(call.id)
             if requests is None:
@@ -92,7 +89,7 @@ class Inbox:
                 self._deliver_end(requests)
         except Exception as error:
             is_waiting = False
-            call.cancel(_status_of(error))
+            call.cancel(status_of(error))
         if not call.is_open or (call.has_all_requests and not is_waiting):
             self.forget(call.id)
             return
@@ -163,10 +160,3 @@ class Inbox:
         self._http2.acknowledge(requests.call.id, requests.unacknowledged)
         requests.unacknowledged = 0
         self._outbox.flush_soon()
-
-
-def _status_of(error: Exception) -> StatusError:
-    if isinstance(error, StatusError):
-        return error
-    log.error("unhandled exception in a gRPC call", exc_info=error)
-    return StatusError(INTERNAL, "internal server error")

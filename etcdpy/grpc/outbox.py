@@ -66,16 +66,17 @@ class Flusher:
         if writes:
             write_all(writes)
         for outbox in due:
-            outbox.flushed()
+            if outbox.flushed is not None:
+                outbox.flushed()
 
 
 class Outbox:
-    """The sending side of a connection. `flushed` is called after each write."""
+    """The sending side of a connection. `flushed` is called after each write, and is None after the last."""
 
     def __init__(self, http2: Http2, output: Output, flusher: Flusher, flushed: Callable[[], None]) -> None:
         self.http2 = http2
         self.output = output
-        self.flushed = flushed
+        self.flushed: Callable[[], None] | None = flushed
         self.is_writable = True
         self.has_responded = False
         self.queued_bytes = 0
@@ -206,6 +207,9 @@ class Stream:
     def drained(self) -> None:
         """The stream is not congested any more."""
 
+    def cancelled(self) -> None:
+        """The stream has ended without `finish`."""
+
     def send(self, message: bytes) -> None:
         if self._backlog is not None:
             self.send_pieces(iter((prefix(len(message)), message)), len(message))
@@ -234,11 +238,10 @@ class Stream:
         else:
             self._trailers = OK_TRAILERS if error is None else trailers_of(error)
 
-    def discard(self) -> None:
-        """Frees all that is not sent, because the stream is closed."""
-        self.is_open = False
+    def close(self) -> None:
+        """Frees all that is not sent, because the stream is gone."""
         self._outbox.forget(self.id)
-        self._drop_backlog()
+        self._give_up()
 
     def advance(self) -> bool:
         """Does the next step that needed room. Returns whether there may be another."""
@@ -253,13 +256,12 @@ class Stream:
         try:
             piece = next(backlog[0][0], None)
         except StatusError as error:
-            self._drop_backlog()
-            self.is_open = False
+            self._give_up()
             self._end(error)
             return
         except Exception:  # a part of the message may be sent, so no status can follow
             log.exception("unhandled exception in a gRPC response")
-            self.discard()
+            self._give_up()
             self._outbox.http2.reset(self.id, _INTERNAL_ERROR)
             return
         if piece is None:
@@ -271,10 +273,13 @@ class Stream:
         elif piece:
             self._queue(piece)
 
-    def _drop_backlog(self) -> None:
+    def _give_up(self) -> None:
         if self._backlog is not None:
             self._outbox.backlog_bytes -= sum([held for _, held in self._backlog])
             self._backlog = None
+        if self.is_open:
+            self.is_open = False
+            self.cancelled()
 
     def _queue(self, data: bytes) -> None:
         self._send_headers()

@@ -42,26 +42,24 @@ class Keepalive:
         self._pinged_at = 0.0
         self._interval = interval
         self._timeout = timeout
-        self._ping = ping
-        self._close = close
         self._timer: asyncio.TimerHandle | None = None
         if interval > 0 and timeout > 0:
-            self._tick()
+            self._tick(ping, close)
 
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _tick(self) -> None:
+    def _tick(self, ping: Callable[[], None], close: Callable[[], None]) -> None:
         now = time.monotonic()
         if self._pinged_at <= self.heard_at <= now - self._interval:
             self._pinged_at = now
-            self._ping()
+            ping()
         if self._pinged_at <= self.heard_at:
             wait = self.heard_at + self._interval - now
         elif now < self._pinged_at + self._timeout:
             wait = min(self._interval, self._pinged_at + self._timeout - now)
         else:
-            self._close()
+            close()
             return
-        self._timer = asyncio.get_running_loop().call_later(wait, self._tick)
+        self._timer = asyncio.get_running_loop().call_later(wait, self._tick, ping, close)

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from etcdpy.config.config import Config
 from etcdpy.grpc import health
-from etcdpy.grpc.call import Call, ManyRequests, OneRequest
+from etcdpy.grpc.call import Call, ManyRequests, OneRequest, status_of
 from etcdpy.grpc.connection import Limits
 from etcdpy.grpc.framing import prefix
 from etcdpy.grpc.head import Head
@@ -71,7 +71,7 @@ class GrpcService:
         try:
             given.get(b"client-api-version", b"").decode()
         except UnicodeDecodeError:
-            raise _status_of(_INVALID_API_VERSION) from None
+            raise _to_status(_INVALID_API_VERSION) from None
         token = given.get(b"token", given.get(b"authorization"))
         caller = rpc.Call(
             None if token is None else token.decode("latin-1"),
@@ -151,7 +151,7 @@ class _Endpoint:
     def _refusal(self, error: RequestError) -> StatusError:
         if not self.method.streams_responses:  # a session counts its own end
             self.dispatch.refused(self.method, error.kind.code)
-        return _status_of(error.kind)
+        return _to_status(error.kind)
 
 
 class _Reply:
@@ -166,13 +166,17 @@ class _Reply:
         if not call.is_open:
             return
         if isinstance(response, RequestError):
-            call.finish(_status_of(response.kind))
+            call.finish(_to_status(response.kind))
             return
-        if isinstance(response, dict):
-            _send(call, endpoint.method.response, response)
+        try:
+            if isinstance(response, dict):
+                _send(call, endpoint.method.response, response)
+            else:
+                send_result(call, response, endpoint.headers.field(response.revision, endpoint.dispatch.term))
+        except Exception as error:  # the caller may be applying the log
+            call.finish(status_of(error))
         else:
-            send_result(call, response, endpoint.headers.field(response.revision, endpoint.dispatch.term))
-        call.finish()
+            call.finish()
 
 
 class _Stream:
@@ -222,8 +226,8 @@ class _Stream:
             await self._drained.wait()
 
     def finish(self, error: RequestError | None) -> None:
-        self._call.finish(None if error is None else _status_of(error.kind))
-        self._drained.set()
+        self._call.finish(None if error is None else _to_status(error.kind))
+        self._close()
 
     def pause_requests(self) -> None:
         self._call.pause()
@@ -240,5 +244,5 @@ def _send(call: Call, message: Message, fields: Fields) -> None:
         call.send_pieces(pieces_of([[prefix(len(data)), data]]), len(data))
 
 
-def _status_of(kind: ErrorKind) -> StatusError:
+def _to_status(kind: ErrorKind) -> StatusError:
     return StatusError(kind.code, kind.message)

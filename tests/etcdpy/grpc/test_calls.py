@@ -1,14 +1,17 @@
 """The gRPC transport with clients that keep to the protocol."""
 
 import asyncio
+import gc
 import gzip
 
 import ngh2
 import pytest
 
 from etcdpy.grpc import server
+from etcdpy.grpc.connection import Connection
 from etcdpy.grpc.inbox import MAX_ARRIVING_BYTES
 from etcdpy.grpc.pings import BANDWIDTH_PROBE
+from etcdpy.grpc.status import StatusError
 from tests.etcdpy.grpc.toy_server import PIECE, with_toy
 from tests.support.http2 import END_HEADERS, HEADERS, PING, PREFACE, SETTINGS, frame, head, literal, message
 from tests.support.waiting import until
@@ -114,6 +117,40 @@ async def test_a_large_response_is_made_as_the_client_reads_and_blocks_no_other_
     assert toy.pieces_made == 2 + 20
     client.read(stream)
     assert (await client.ended(stream)).messages == [PIECE * 100]
+
+
+@with_toy()
+async def test_a_response_that_fails_on_its_way_cancels_its_call(toy):
+    def pieces(error):
+        yield b""
+        raise error
+
+    client = await toy.connect()
+    refused, broken = (client.open("/chat", is_last=False) for _ in range(2))
+    await until(lambda: len(toy.held) == 2)
+    toy.held[0].send_pieces(pieces(StatusError(8, "too large")), 0)
+    toy.held[1].send_pieces(pieces(ValueError()), 0)
+    assert (await client.ended(refused)).status == (8, "too large")
+    assert await until(lambda: client.responses[broken].reset) == 2
+    assert toy.cancelled == [refused, broken]
+
+
+@with_toy()
+async def test_a_closed_connection_needs_no_garbage_collection(toy):
+    def connections():
+        return sum(type(each) is Connection for each in gc.get_objects())
+
+    gc.collect()
+    before, client = connections(), await toy.connect()
+    gc.disable()
+    try:
+        client.open("/chat", message(b"a"), is_last=False, headers={"grpc-timeout": "1H"})
+        await client.call("/large", b"3")
+        assert connections() == before + 1
+        client.transport.abort()
+        await until(lambda: connections() == before)
+    finally:
+        gc.enable()
 
 
 @with_toy()
