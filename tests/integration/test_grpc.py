@@ -64,6 +64,15 @@ def test_large_responses_arrive_whole(tmp_path):
     with_client(tmp_path, scenario)
 
 
+def test_a_lease_lists_thousands_of_keys(tmp_path):
+    def scenario(client):
+        lease, keys = client.call("LeaseGrant", {"TTL": 600})["ID"], [b"%05d" % number for number in range(2500)]
+        client.call("Txn", {"success": [{"request_put": {"key": key, "lease": lease}} for key in keys]})
+        assert sorted(client.call("LeaseTimeToLive", {"ID": lease, "keys": True})["keys"]) == keys
+
+    with_client(tmp_path, scenario, max_txn_ops=5000)
+
+
 def test_refusals_have_etcds_codes_and_texts(tmp_path):
     def raw(client, path, data):
         with pytest.raises(grpc.RpcError) as raised:
@@ -74,6 +83,7 @@ def test_refusals_have_etcds_codes_and_texts(tmp_path):
         put = {"key": b"k", "value": bytes(1_600_000)}
         assert refusal(client.call, "Put", put) == (3, "etcdserver: request is too large")
         assert refusal(client.call, "Put", {**put, "value": bytes(3_000_000)})[0] == 8
+        assert client.call("Txn", {"success": [{"request_range": {"key": put["value"]}}]})["succeeded"]
         assert refusal(client.call, "Put", {}) == (3, "etcdserver: key is not provided")
         assert raw(client, "/etcdserverpb.KV/Other", b"") == (12, "unknown method Other for service etcdserverpb.KV")
         assert raw(client, "/other.KV/Put", b"") == (12, "unknown service other.KV")

@@ -131,14 +131,4 @@ class GrpcStream:
 
 def _decode(message, data):
     """Without the server's limit for repeated fields."""
-    return _fields_of(codec.class_of(message).FromString(data))
-
-
-def _fields_of(parsed):
-    def plain(field, value):
-        return _fields_of(value) if field.message_type else value
-
-    return {
-        field.name: [plain(field, one) for one in value] if field.is_repeated else plain(field, value)
-        for field, value in parsed.ListFields()
-    }
+    return codec.decode(message, data, max_values=1 << 31)

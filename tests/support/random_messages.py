@@ -27,7 +27,7 @@ def _random_value(kind, dice, depth):
         return dice.choice([*range(len(kind.names) + 1)] * 5 + [-1, 1000])
     choices = {
         "bytes": (b"", b"\0", b"key", b"\xff" * 200),
-        "string": ("", "a", "üñ" * 70),
+        "string": ("", "a", "üñ" * 70, "not UTF-8: \udcff"),
         "bool": (False, True),
         "int64": (0, -1, -(2**63), *NUMBERS),
         "uint64": (0, 2**64 - 1, *NUMBERS),

@@ -2,73 +2,107 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from functools import cache
 from typing import Any, Final
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
+from google.protobuf.unknown_fields import UnknownFieldSet
 
 from etcdpy.v3.errors import INVALID_ARGUMENT, ErrorKind, RequestError
-from etcdpy.v3.schema.kinds import Enum, Field, Fields, Message
+from etcdpy.v3.schema.kinds import BYTES, STRING, Enum, Field, Fields, Message
 from etcdpy.v3.schema.messages import KEY_VALUE
 from etcdpy.v3.store.record import Record
 
 MAX_VALUES: Final = 50_000
 """The limit for the elements of all repeated fields of a request. Two bytes are enough for one, and each costs time."""
+VALUES_AT_ONCE: Final = 1000
 
 _INTERNAL: Final = 13
 _TOO_MANY_VALUES: Final = ErrorKind(INVALID_ARGUMENT, f"etcdserver: request has more than {MAX_VALUES} repeated values")
 _FieldDescription: Final = descriptor_pb2.FieldDescriptorProto
 
-_classes: Final[dict[Message, Any]] = {}
 
-
-def decode(message: Message, data: bytes) -> Fields:
+def decode(message: Message, data: bytes, max_values: int = MAX_VALUES) -> Fields:
     """Unknown fields are ignored. Raises RequestError."""
     try:
-        parsed = class_of(message).FromString(data)
+        return _Converter(max_values).fields_of(message, class_of(message).FromString(data))
     except DecodeError as error:
         raise RequestError(ErrorKind(_INTERNAL, f"grpc: error unmarshalling request: {error}")) from None
-    return _Converter().fields_of(parsed)
 
 
 def encode(message: Message, fields: Fields) -> bytes:
-    given = {name: _key_value(value) if type(value) is Record else value for name, value in fields.items()}
-    data: bytes = class_of(message)(**given).SerializeToString()
+    data: bytes = class_of(message)(**_plain(fields)).SerializeToString()
     return data
 
 
-def _key_value(record: Record) -> Fields:
-    return {field.name: getattr(record, field.name) for field in KEY_VALUE.fields}
+def slices_of(fields: Fields) -> Iterator[Fields]:
+    """Messages with short lists. Their encodings, one after the other, are an encoding of `fields`."""
+    long = {name: value for name, value in fields.items() if isinstance(value, list) and len(value) > VALUES_AT_ONCE}
+    yield {name: value for name, value in fields.items() if name not in long}
+    for name, values in long.items():
+        for first in range(0, len(values), VALUES_AT_ONCE):
+            yield {name: values[first : first + VALUES_AT_ONCE]}
+
+
+def _plain(value: Any) -> Any:
+    """Converts what the `protobuf` package doesn't take: records, and strings, which are bytes for it."""
+    if isinstance(value, dict):
+        return {name: one if type(one) is int else _plain(one) for name, one in value.items()}
+    if isinstance(value, list | tuple):
+        return [_plain(one) for one in value]
+    if isinstance(value, Record):
+        return {field.name: getattr(value, field.name) for field in KEY_VALUE.fields}
+    return value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
 
 
 class _Converter:
-    def __init__(self) -> None:
-        self._values = 0
+    def __init__(self, max_values: int) -> None:
+        self._remaining = max_values
 
-    def fields_of(self, parsed: Any) -> Fields:
+    def fields_of(self, message: Message, parsed: Any) -> Fields:
+        """For the `protobuf` package, a field of the wrong type is an unknown one. etcd refuses it."""
+        known = _by_number(message)
         fields: Fields = {}
-        for field, value in parsed.ListFields():
-            if not field.is_repeated:
-                fields[field.name] = self.fields_of(value) if field.message_type else value
-                continue
-            self._values += len(value)
-            if self._values > MAX_VALUES:
-                raise RequestError(_TOO_MANY_VALUES)
-            fields[field.name] = [self.fields_of(one) for one in value] if field.message_type else list(value)
+        for unknown in self._counted(UnknownFieldSet(parsed)):
+            if unknown.field_number in known:
+                name = known[unknown.field_number].name
+                raise DecodeError(f"proto: wrong wireType = {unknown.wire_type} for field {name}")
+        for description, value in parsed.ListFields():
+            field = known[description.number]
+            if field.is_repeated:
+                fields[field.name] = [self._value_of(field, one) for one in self._counted(value)]
+            else:
+                fields[field.name] = self._value_of(field, value)
         return fields
 
+    def _value_of(self, field: Field, value: Any) -> Any:
+        if isinstance(field.kind, Message):
+            return self.fields_of(field.kind, value)
+        return value.decode("utf-8", "surrogateescape") if field.kind == STRING else value
 
+    def _counted(self, values: Any) -> Any:
+        self._remaining -= len(values)
+        if self._remaining < 0:
+            raise RequestError(_TOO_MANY_VALUES)
+        return values
+
+
+@cache
+def _by_number(message: Message) -> dict[int, Field]:
+    return {field.number: field for field in message.fields}
+
+
+@cache
 def class_of(message: Message) -> Any:
     """The message's class in the `protobuf` package. It has a pool of its own, so a program may also import the
     generated modules of a client."""
-    found = _classes.get(message)
-    if found is None:
-        file = descriptor_pb2.FileDescriptorProto(name="etcd.proto", syntax="proto3")
-        _describe(message, file, set())
-        pool = descriptor_pool.DescriptorPool()
-        pool.Add(file)
-        found = _classes[message] = message_factory.GetMessageClass(pool.FindMessageTypeByName(_name_of(message)))
-    return found
+    file = descriptor_pb2.FileDescriptorProto(name="etcd.proto", syntax="proto3")
+    _describe(message, file, set())
+    pool = descriptor_pool.DescriptorPool()
+    pool.Add(file)
+    return message_factory.GetMessageClass(pool.FindMessageTypeByName(_name_of(message)))
 
 
 def _describe(message: Message, file: descriptor_pb2.FileDescriptorProto, described: set[Message]) -> None:
@@ -90,8 +124,8 @@ def _describe(message: Message, file: descriptor_pb2.FileDescriptorProto, descri
 
 
 def _type_of(field: Field) -> Any:
-    """On the wire, an enum is an int32."""
-    kind = field.kind
+    """An enum is an int32. A string is bytes, because etcd doesn't require UTF-8, for example in a password."""
+    kind = BYTES if field.kind == STRING else field.kind
     name = "message" if isinstance(kind, Message) else "int32" if isinstance(kind, Enum) else kind
     return _FieldDescription.Type.Value(f"TYPE_{name.upper()}")
 

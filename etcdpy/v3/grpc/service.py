@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
 from typing import Any, Final
 
 from etcdpy.config.config import Config
@@ -24,6 +25,7 @@ from etcdpy.v3.grpc.records import pieces_of
 from etcdpy.v3.grpc.wire import VARINT, Unusual, number_field
 from etcdpy.v3.rpc import call as rpc
 from etcdpy.v3.rpc.dispatch import Dispatch
+from etcdpy.v3.rpc.kv import is_read
 from etcdpy.v3.rpc.methods import DELETE_RANGE, METHODS, PUT, RANGE, TXN, Method
 from etcdpy.v3.schema.kinds import Fields, Message
 
@@ -114,8 +116,9 @@ class _Endpoint:
     def serve_kv(self, call: Call, data: bytes) -> None:
         reader = KvReader(data)
         try:
-            self._limit(data)
             command = reader.command(self._op)
+            if len(data) > self._max_bytes and not is_read(command):
+                raise RequestError(REQUEST_TOO_LARGE)
         except Unusual:
             self.serve(call, data)
             return
@@ -139,14 +142,11 @@ class _Endpoint:
     def decode(self, data: bytes) -> Fields:
         """Raises StatusError."""
         try:
-            self._limit(data)
+            if len(data) > self._max_bytes:
+                raise RequestError(REQUEST_TOO_LARGE)
             return codec.decode(self.method.request, data)
         except RequestError as error:
             raise self._refusal(error) from None
-
-    def _limit(self, data: bytes) -> None:
-        if len(data) > self._max_bytes:
-            raise RequestError(REQUEST_TOO_LARGE)
 
     def _refusal(self, error: RequestError) -> StatusError:
         if not self.method.streams_responses:  # a session counts its own end
@@ -237,11 +237,19 @@ class _Stream:
 
 
 def _send(call: Call, message: Message, fields: Fields) -> None:
-    data = codec.encode(message, fields)
-    if len(data) <= PIECE_BYTES:
+    first, *others = codec.slices_of(fields)
+    data = codec.encode(message, first)
+    if len(data) <= PIECE_BYTES and not others:
         call.send(data)
     else:
-        call.send_pieces(pieces_of([[prefix(len(data)), data]]), len(data))
+        call.send_pieces(_in_pieces(message, [data], others), len(data) + PIECE_BYTES * len(others))
+
+
+def _in_pieces(message: Message, parts: list[bytes], slices: list[Fields]) -> Iterator[bytes]:
+    for fields in slices:
+        parts.append(codec.encode(message, fields))
+        yield b""
+    yield from pieces_of([[prefix(sum([len(part) for part in parts])), *parts]])
 
 
 def _to_status(kind: ErrorKind) -> StatusError:

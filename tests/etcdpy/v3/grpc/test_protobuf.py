@@ -36,6 +36,19 @@ def test_each_message_survives_encoding():
         assert codec.decode(message, codec.encode(message, fields)) == fields
 
 
+def test_a_field_of_the_wrong_type_is_refused_and_an_unknown_one_is_ignored():
+    assert codec.decode(messages.DELETE_RANGE_REQUEST, b"\x0a\1k\x78\1") == {"key": b"k"}
+    with pytest.raises(RequestError, match="wrong wireType = 0 for field range_end"):
+        codec.decode(messages.DELETE_RANGE_REQUEST, b"\x0a\1k\x10\1")
+
+
+def test_the_slices_of_a_long_list_are_one_message():
+    fields = {"header": HEADER, "TTL": 5, "keys": [b"%d" % number for number in range(2500)]}
+    parts = [codec.encode(messages.LEASE_TIME_TO_LIVE_RESPONSE, some) for some in codec.slices_of(fields)]
+    assert len(parts) == 4
+    assert codec.decode(messages.LEASE_TIME_TO_LIVE_RESPONSE, b"".join(parts)) == fields
+
+
 @pytest.mark.parametrize("op", KV_METHODS)
 def test_requests_for_keys_are_decoded_alike_on_both_ways(op):
     dice, request = random.Random(op), KV_METHODS[op].request
