@@ -53,6 +53,8 @@ class Passwords:
         """Whether the password matches the hash, which is None for an unknown user. Waiting logins are served in turn,
         by `address` and `user`. Raises `Busy`."""
         hashed = password_hash.encode("utf-8", "surrogateescape") if password_hash is not None else self._dummy_hash
+        if hashed.startswith(b"$2a$"):  # only etcd makes these, and its version 3.4 ignored the rest
+            password = password[:MAX_PASSWORD_BYTES]
         try:
             check_length(password)
         except BadPassword:

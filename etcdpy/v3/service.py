@@ -1,4 +1,4 @@
-"""Executes requests of the v3 API, without HTTP: reads come from the store, and writes go through the log.
+"""What all services of the v3 API need of the cluster: headers, the ReadIndex, its version, and renewals of leases.
 
 All functions raise RequestError. Its text is that of etcd, because clients recognise errors by it.
 """
@@ -10,23 +10,22 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from cluster.errors import NotCapable, RequestTooLarge
+from cluster.errors import NotCapable, NotEnoughStartedMembers, RequestTooLarge, TooManyRequests
 from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import ClusterService, awaited
 from etcdpy.quota import Quota
-from etcdpy.v3.auth.tokens import caller_of
-from etcdpy.v3.commands import Alarm, AlarmKind, Caller, Command, LeaseRenew, OnBehalf
+from etcdpy.v3.commands import Alarm, AlarmKind, LeaseRenew
 from etcdpy.v3.errors import (
     NO_SPACE,
     NOT_CAPABLE,
     REQUEST_TOO_LARGE,
     UNAVAILABLE,
+    UNKNOWN,
     ErrorKind,
     RequestError,
 )
 from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.state_machine import VersionedStateMachine
-from etcdpy.v3.upkeep import TRIMMED_AT_ONCE
 
 FIRST_VERSION: Final = Version(0, 2)
 """Older members don't know the commands of this API."""
@@ -73,28 +72,19 @@ class Service:
         return self._is_capable
 
     async def check_version(self) -> None:
-        """The first requests wait a moment until `is_capable`. Raises RequestError."""
+        """A new cluster commits its version after its first election, and an upgraded one a moment after its last
+        member has started. So requests wait for these. Raises RequestError."""
+        if not self.is_capable:
+            await self.confirm()
         while not self.is_capable:
             self._first_refusal_at = self._first_refusal_at or time.monotonic() + START_SECONDS
             if time.monotonic() > self._first_refusal_at:
                 raise RequestError(NOT_CAPABLE)
             await asyncio.sleep(POLL_SECONDS)
 
-    def identify(self, token: str | None) -> Caller | None:
-        """The user with this token. None while authentication is off, and for clients without a token."""
-        return caller_of(self.machine.auth, token)
-
-    def propose(self, command: Command, caller: Caller | None, done: Callable[[Any], None]) -> None:
-        """Replicates the command. `done` gets its result as soon as this member has applied it, or a RequestError."""
-        full: Command = command if caller is None else OnBehalf(caller, command)
-        self.cluster.node.propose(full, lambda result: done(_result(result)))
-
-    async def write(self, command: Command, caller: Caller | None = None) -> Any:
-        return await awaited(lambda done: self.propose(command, caller, done))
-
     def read_index(self, done: Callable[[RequestError | None], None]) -> None:
         """Calls `done` when this member has applied everything that was committed before this call."""
-        self.cluster.node.read_index(lambda failure: done(_result(failure)))
+        self.cluster.node.read_index(lambda failure: done(result_of(failure)))
 
     async def confirm(self) -> None:
         await awaited(self.read_index)
@@ -102,11 +92,7 @@ class Service:
     def refuse_without_space(self, done: Callable[[RequestError], None]) -> None:
         """Raises the alarm for all members first."""
         alarm = Alarm(True, self._member_id, AlarmKind.NOSPACE)
-        self.propose(alarm, None, lambda _: done(RequestError(NO_SPACE)))
-
-    async def trimmed(self) -> None:
-        """Returns when the memory of compacted versions is free."""
-        await in_portions(lambda: self.machine.store.trim(TRIMMED_AT_ONCE))
+        self.cluster.node.propose(alarm, lambda _: done(RequestError(NO_SPACE)))
 
     async def renew_lease(self, id: int) -> int:
         """Returns its TTL, or 0 if there is no such lease."""
@@ -140,7 +126,7 @@ async def in_portions(step: Callable[[], bool]) -> None:
         await asyncio.sleep(0)
 
 
-def _result(result: Any) -> Any:
+def result_of(result: Any) -> Any:
     return as_request_error(result) if isinstance(result, Exception) else result
 
 
@@ -150,6 +136,8 @@ def as_request_error(failure: Exception) -> RequestError:
             return failure
         case NotCapable():
             return RequestError(NOT_CAPABLE)
+        case NotEnoughStartedMembers() | TooManyRequests():  # in etcd, these have no code
+            return RequestError(ErrorKind(UNKNOWN, str(failure)))
         case RequestTooLarge():
             return RequestError(REQUEST_TOO_LARGE)
     return RequestError(ErrorKind(UNAVAILABLE, str(failure)))

@@ -12,10 +12,11 @@ from etcdpy.http.fast_lane import Answer
 from etcdpy.login.passwords import Passwords
 from etcdpy.process.audit_log import AuditLog
 from etcdpy.quota import Quota
+from etcdpy.v3.auth.tokens import Tokens
 from etcdpy.v3.gateway.gateway import Gateway
 from etcdpy.v3.gateway.requests import Limits
 from etcdpy.v3.rpc import methods
-from etcdpy.v3.rpc.access import Access, V2Administrator
+from etcdpy.v3.rpc.access import Access, V2Administrator, V2Logins, V2Users
 from etcdpy.v3.rpc.audit import Audit
 from etcdpy.v3.rpc.auth import Auth
 from etcdpy.v3.rpc.cluster import Members
@@ -49,11 +50,12 @@ class V3Api:
         v2_administrator: V2Administrator,
         audit_log: AuditLog | None,
         *,
-        v2_logins: object = None,
+        v2_logins: V2Logins,
         snapshot: SnapshotSource | None = None,
     ) -> None:
         service = Service(cluster, machine, quota)
-        access = Access(service, v2_has_users, v2_administrator)
+        tokens = Tokens(machine.auth, cluster.node.now_ns, config.auth_token_ttl, config.auth_token_max_age)
+        access = Access(service, tokens, V2Users(v2_has_users, v2_administrator, v2_logins))
         self._passwords = Passwords(config.bcrypt_cost)
         self.logins = logins = Logins(machine.auth, self._passwords)
         keys = Keys(service, access, config.max_txn_ops)

@@ -12,7 +12,6 @@ from etcdpy.v3.gateway.json_codec import key_value
 from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.transaction import DeleteResult, PutResult, TxnResult
-from etcdpy.v3.store.watcher import Event
 
 _NAMES: Final[dict[type, str]] = {
     RangeResult: "response_range",
@@ -47,14 +46,13 @@ def result_parts(result: Any, header: str) -> Iterator[str]:
     yield "}"
 
 
-def event_parts(events: Sequence[Event]) -> Iterator[str]:
+def event_parts(records: Sequence[Record], previous: Sequence[Record | None] | None) -> Iterator[str]:
     """The elements of the list `events`."""
-    separator = ""
-    for event in events:
-        kind = "" if event.record.version else '"type":"DELETE",'
-        previous = "" if event.previous is None else f',"prev_kv":{key_value(event.previous, True)}'
-        yield f'{separator}{{{kind}"kv":{key_value(event.record, True)}{previous}}}'
-        separator = ","
+    for place, record in enumerate(records):
+        before = None if previous is None else previous[place]
+        kind = "" if record.version else '"type":"DELETE",'
+        prev_kv = "" if before is None else f',"prev_kv":{key_value(before, True)}'
+        yield f'{"," if place else ""}{{{kind}"kv":{key_value(record, True)}{prev_kv}}}'
 
 
 def _records(name: str, records: Sequence[Record], has_values: bool) -> Iterator[str]:

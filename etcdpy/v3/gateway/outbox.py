@@ -81,16 +81,16 @@ class Outbox:
         text = self._codec.encode(response if events is None else {**response, "events": None})
         if events is None:
             return [f'{{"result":{text}}}'.encode("utf-8", "surrogateescape")]
-        if "json" not in events.encodings:
-            events.encodings["json"] = _EventSlices(events)
-        return [f'{{"result":{text[:-1]},"events":['.encode(), *await events.encodings["json"].all(), b"]}}"]
+        if "json" not in events.encoded:
+            events.encoded["json"] = _EventSlices(events)
+        return [f'{{"result":{text[:-1]},"events":['.encode(), *await events.encoded["json"].all(), b"]}}"]
 
 
 class _EventSlices:
     """All streams that wait for these events work on the same encoding."""
 
     def __init__(self, events: SharedEvents) -> None:
-        self._parts = event_parts(events.events)
+        self._parts = event_parts(events.records, events.previous)
         self._slices: list[bytes] = []
         self._is_complete = False
         self._turn = asyncio.Lock()

@@ -8,54 +8,79 @@ If the v2 API has users and this one has none, only v2's root may use this one. 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import Final, TypeAlias
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
+from etcdpy.cluster_service import awaited
 from etcdpy.login.credentials import Credentials
-from etcdpy.v3.commands import Caller
-from etcdpy.v3.errors import EMPTY_USER, UNAUTHENTICATED, UNKNOWN, ErrorKind, RequestError
+from etcdpy.v3.admission import propose_admitted
+from etcdpy.v3.auth.tokens import Tokens
+from etcdpy.v3.commands import Caller, Command, OnBehalf
+from etcdpy.v3.errors import EMPTY_USER, ONLY_V2_ROOT, UNKNOWN, ErrorKind, RequestError
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.methods import Who
-from etcdpy.v3.service import Service
+from etcdpy.v3.service import Service, result_of
 
 V2Administrator: TypeAlias = Callable[[Credentials], Awaitable[str | None]]
 """Returns the name of a v2 user with the role root, or None."""
 
-ONLY_V2_ROOT: Final = ErrorKind(
-    UNAUTHENTICATED,
-    "etcdserver: the v2 API has authentication: log in as its user root, with HTTP Basic or --user,"
-    " or enable authentication in v3",
-)
+
+class V2Logins(Protocol):
+    def login_of(self, user: str) -> tuple[str, str]:
+        """The name, with a tag of the present password."""
+
+    def is_administrator(self, login: Sequence[str]) -> bool: ...
+
+
+class V2Users(NamedTuple):
+    is_enabled: Callable[[], bool]
+    administrator: V2Administrator
+    logins: V2Logins
 
 
 class Access:
-    def __init__(self, service: Service, v2_has_users: Callable[[], bool], v2_administrator: V2Administrator) -> None:
-        self._service = service
+    def __init__(self, service: Service, tokens: Tokens, v2: V2Users) -> None:
+        self._node = service.cluster.node
         self._auth = service.machine.auth
-        self._v2_has_users = v2_has_users
-        self.v2_administrator = v2_administrator
+        self._v2_has_users = v2.is_enabled
+        self._v2_logins = v2.logins
+        self.v2_administrator = v2.administrator
+        self.tokens = tokens
 
-    @property
     def is_restricted(self) -> bool:
         """Whether only v2's root is admitted."""
         return not self._auth.enabled and self._v2_has_users()
 
+    def shuts_out(self, call: Call) -> bool:
+        """Whether only v2's root is admitted, and this is somebody else."""
+        return self.is_restricted() and (call.v2_login is None or not self._v2_logins.is_administrator(call.v2_login))
+
     async def verified(self, call: Call) -> Call:
-        """The call, with `v2_user` if that matters and it is v2's root. Use the result before the next `await`."""
-        if not self.is_restricted and not call.v2_user:
+        """The call, with `v2_login` if that matters and it is v2's root."""
+        if not self.shuts_out(call):
             return call
         user = await self.v2_administrator(credentials_of(call))
-        return Call(call.token, call.common_name, call.address, call.requires_leader, call.is_gateway, user or "")
+        login = self._v2_logins.login_of(user) if user else None
+        return Call(call.token, call.common_name, call.address, call.requires_leader, call.is_gateway, login)
 
     def caller(self, call: Call) -> Caller | None:
         """None while authentication is off, and for a client that has not logged in. Raises RequestError."""
         if not self._auth.enabled:
-            if not call.v2_user and self._v2_has_users():
+            if self.shuts_out(call):
                 raise RequestError(ONLY_V2_ROOT)
             return None
         if call.token is None and call.common_name and not call.is_gateway:
             return Caller(call.common_name, self._auth.revision)
-        return self._service.identify(call.token)
+        return self.tokens.caller_of(call.token)
+
+    def propose(self, command: Command, call: Call, done: Callable[[Any], None]) -> None:
+        """Replicates a client's command. `done` gets its result or a RequestError. May raise that, too."""
+        caller = self.caller(call)
+        full: Command = command if caller is None else OnBehalf(caller, command)
+        propose_admitted(self._node, full, call.v2_login, self.is_restricted, lambda result: done(result_of(result)))
+
+    async def write(self, command: Command, call: Call) -> Any:
+        return await awaited(lambda done: self.propose(command, call, done))
 
     def name_of(self, call: Call) -> str:
         """The user's name, or "" for a client without a valid login."""
@@ -63,7 +88,9 @@ class Access:
             caller = self.caller(call)
         except RequestError:
             return ""
-        return call.v2_user if caller is None else caller.user
+        if caller is not None:
+            return caller.user
+        return "" if call.v2_login is None else call.v2_login[0]
 
     def authorize(self, who: Who, call: Call) -> None:
         """Raises RequestError."""

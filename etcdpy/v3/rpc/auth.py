@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import binascii
-import secrets
 from typing import Final
 
 from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import BadPassword, Busy, Passwords
 from etcdpy.v3.auth.model import AuthState
-from etcdpy.v3.auth.tokens import make_token
+from etcdpy.v3.auth.tokens import new_secret
 from etcdpy.v3.commands import (
     AuthChange,
     AuthDisable,
@@ -28,6 +28,7 @@ from etcdpy.v3.commands import (
 from etcdpy.v3.errors import (
     AUTH_FAILED,
     AUTH_NOT_ENABLED,
+    ONLY_V2_ROOT,
     PERMISSION_NOT_GIVEN,
     ROLE_NOT_FOUND,
     TOO_MANY_REQUESTS,
@@ -36,13 +37,14 @@ from etcdpy.v3.errors import (
     ErrorKind,
     RequestError,
 )
-from etcdpy.v3.rpc.access import ONLY_V2_ROOT, Access
+from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.logins import Logins
 from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 
-SECRET_BYTES: Final = 32
+SECRET_POLLS: Final = 100
+POLL_SECONDS: Final = 0.02
 
 
 class Auth:
@@ -60,13 +62,17 @@ class Auth:
 
     async def authenticate(self, request: Fields, call: Call) -> Fields:
         name, password = request.get("name", ""), request.get("password", "")
-        if self._access.is_restricted and not call.is_gateway:
+        if self._access.is_restricted() and not call.is_gateway:
             return {"header": self._service.header(), "token": await self._token_of_v2_root(name, password, call)}
         if not self._state.enabled:
             raise RequestError(AUTH_NOT_ENABLED)
+        for _ in range(SECRET_POLLS):
+            if self._state.secret:  # a restored cluster has none until its leader's first tick
+                break
+            await asyncio.sleep(POLL_SECONDS)
         if not await self._logins.is_right(name, password.encode(), call.address):
             raise RequestError(AUTH_FAILED)
-        return {"header": self._service.header(), "token": make_token(self._state, name)}
+        return {"header": self._service.header(), "token": self._access.tokens.issue(name)}
 
     async def _token_of_v2_root(self, name: str, password: str, call: Call) -> str:
         """gRPC clients can't send HTTP Basic, but they send their token back. So the token is that header."""
@@ -76,7 +82,7 @@ class Auth:
         return header.decode()
 
     async def enable(self, request: Fields, call: Call) -> Fields:
-        return await self._change(AuthEnable(secrets.token_bytes(SECRET_BYTES)), call)
+        return await self._change(AuthEnable(new_secret()), call)
 
     async def disable(self, request: Fields, call: Call) -> Fields:
         return await self._change(AuthDisable(), call)
@@ -159,7 +165,7 @@ class Auth:
         return await self._change(RoleRevokePermission(request.get("role", ""), key, end), call)
 
     async def _change(self, command: AuthChange, call: Call) -> Fields:
-        await self._service.write(command, self._access.caller(call))
+        await self._access.write(command, call)
         return {"header": self._service.header()}
 
     async def _hash(self, password: str) -> str:

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable
-from typing import Any, Protocol
+from typing import Protocol, TypeAlias
 
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.schema.kinds import Fields
-from etcdpy.v3.store.watcher import Event
+from etcdpy.v3.store.watches import Events
+
+SharedEvents: TypeAlias = Events
+"""The field `events` of a watch response. Equal watches get the same object, so a transport encodes it once."""
 
 
 class Call:
     """The metadata of a request. It never changes, so a transport may use it for many requests.
 
     `common_name` is that of a verified client certificate. As in etcd, it names no v3 user in the gateway.
-    `requires_leader` is the metadata `hasleader`. `v2_user` is set only by `Access.verified`.
+    `requires_leader` is the metadata `hasleader`. `v2_login` is set only by `Access.verified`.
     """
 
-    __slots__ = ("address", "common_name", "is_gateway", "requires_leader", "token", "v2_user")
+    __slots__ = ("address", "common_name", "is_gateway", "requires_leader", "token", "v2_login")
 
     def __init__(
         self,
@@ -26,29 +29,14 @@ class Call:
         address: str = "",
         requires_leader: bool = False,
         is_gateway: bool = False,
-        v2_user: str = "",
+        v2_login: tuple[str, str] | None = None,
     ) -> None:
         self.token = token or None
         self.common_name = common_name
         self.address = address
         self.requires_leader = requires_leader
         self.is_gateway = is_gateway
-        self.v2_user = v2_user
-
-
-class SharedEvents:
-    """The field `events` of a watch response. Watches with the same options get the same object, so a transport encodes
-    it once, and keeps the result in `encodings`. `size` is the approximate number of bytes."""
-
-    __slots__ = ("encoded", "encodings", "events", "previous", "records", "size")
-
-    def __init__(self, events: list[Event]) -> None:
-        self.events = events
-        self.size = sum([event.size for event in events])
-        self.records = [event.record for event in events]
-        self.previous = [event.previous for event in events]
-        self.encoded: dict[str, Any] = {}
-        self.encodings = self.encoded
+        self.v2_login = v2_login
 
 
 class Sink(Protocol):

@@ -16,9 +16,9 @@ from time import perf_counter
 from typing import Any, Final, TypeAlias
 
 from etcdpy.v3.commands import Operation
-from etcdpy.v3.errors import LEARNER_REFUSES, NO_LEADER, UNAVAILABLE, ErrorKind, RequestError
+from etcdpy.v3.errors import LEARNER_REFUSES, NO_LEADER, ONLY_V2_ROOT, UNAVAILABLE, ErrorKind, RequestError
 from etcdpy.v3.rpc import methods
-from etcdpy.v3.rpc.access import ONLY_V2_ROOT, Access
+from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.audit import Audit
 from etcdpy.v3.rpc.call import Call, Session, Sink
 from etcdpy.v3.rpc.counters import CANCELED, OK, SLOW_SECONDS, Counters, MethodCounters
@@ -130,7 +130,7 @@ class Dispatch:
     def refuse_early(self, method: Method, call: Call) -> None:
         """Raises RequestError if the client has no chance, so that the transport need not read its request."""
         is_anonymous = call.token is None and call.common_name is None
-        if is_anonymous and method.who is not Who.ANYONE and self._audit is None and self._access.is_restricted:
+        if is_anonymous and method.who is not Who.ANYONE and self._audit is None and self._access.is_restricted():
             raise RequestError(ONLY_V2_ROOT)
 
     def stop(self) -> None:

@@ -64,9 +64,7 @@ class Elections:
         machine = self._service.machine
         with Changes(machine.store, key, end, revision + 1) as changes:
             while records := await changes.next():
-                machine.auth.check(
-                    self._access.caller(await self._access.verified(call)), key, end, PermissionKind.READ
-                )
+                machine.auth.check(self._access.caller(call), key, end, PermissionKind.READ)
                 for record in records:
                     if leader is None or record.key == leader.key:
                         if not record.version:

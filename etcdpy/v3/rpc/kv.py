@@ -13,13 +13,16 @@ from typing import Any, Final, TypeAlias
 from etcdpy.cluster_service import awaited
 from etcdpy.v3.checks import check
 from etcdpy.v3.commands import Compact, Op, Operation, Put, Range, Txn
-from etcdpy.v3.errors import EMPTY_USER, INVALID_TOKEN, OLD_AUTH_REVISION, RequestError
-from etcdpy.v3.rpc.access import ONLY_V2_ROOT, Access
+from etcdpy.v3.errors import EMPTY_USER, INVALID_TOKEN, OLD_AUTH_REVISION, ONLY_V2_ROOT, RequestError
+from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
+from etcdpy.v3.rpc.large_reads import LargeReads
 from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 from etcdpy.v3.state_machine import check as check_permission
 from etcdpy.v3.store import ranges
+from etcdpy.v3.store.ranges import RangeResult
+from etcdpy.v3.store.transaction import TxnResult
 
 Done: TypeAlias = Callable[[Any], None]
 """Gets the result of the store, or a RequestError."""
@@ -29,6 +32,8 @@ PUT_BYTES: Final = 256
 
 SMALL_RECORDS: Final = 100
 SMALL_BYTES: Final = 2 << 20
+
+TRIM_POLL_SECONDS: Final = 0.01
 
 LOGIN_ATTEMPTS: Final = 3
 """How often a request is tried again, if users or roles change while it is on its way."""
@@ -40,6 +45,7 @@ class Keys:
         self._machine = service.machine
         self._access = access
         self._max_txn_operations = max_txn_operations
+        self.large_reads = LargeReads()
         self._tasks: set[asyncio.Task[None]] = set()
 
     def execute(self, command: Operation, serializable: bool, call: Call, done: Done) -> None:
@@ -53,9 +59,10 @@ class Keys:
 
     async def compact(self, request: Fields, call: Call) -> Fields:
         """With `physical`, waits until the old versions don't need any memory."""
-        await self._service.write(Compact(request.get("revision", 0)), self._access.caller(call))
-        if request.get("physical"):
-            await self._service.trimmed()
+        revision = request.get("revision", 0)
+        await self._access.write(Compact(revision), call)
+        while request.get("physical") and not self._machine.store.is_trimmed(revision):  # noqa: ASYNC110
+            await asyncio.sleep(TRIM_POLL_SECONDS)
         return {"header": self._service.header()}
 
     def has_small_result(self, command: Operation) -> bool:
@@ -72,11 +79,9 @@ class Keys:
         if end and command.op == Op.RANGE and command.revision:
             return SMALL_BYTES + 1
         records = ranges.between(self._machine.store.keys, command.key, end, 0, SMALL_RECORDS + 1)
-        return (
-            SMALL_BYTES + 1
-            if len(records) > SMALL_RECORDS
-            else sum([PUT_BYTES + len(one.key) + len(one.value) for one in records])
-        )
+        if len(records) > SMALL_RECORDS:
+            return SMALL_BYTES + 1
+        return sum([PUT_BYTES + len(one.key) + len(one.value) for one in records])
 
     def _attempt(self, request: _Request) -> None:
         command, service = request.command, self._service
@@ -92,7 +97,7 @@ class Keys:
             else:
                 assert not isinstance(command, Range)
                 check(command, self._max_txn_operations)
-                service.propose(command, self._access.caller(request.call), request.finish)
+                self._access.propose(command, request.call, request.finish)
         except RequestError as refusal:
             request.finish(refusal)
 
@@ -108,7 +113,7 @@ class Keys:
             caller = self._access.caller(call)
             if machine.auth.enabled:
                 check_permission(machine, read, caller)
-            return machine.store.txn(read) if read.op == Op.TXN else machine.store.range(read)
+            return machine.store.begin_txn(read) if read.op == Op.TXN else machine.store.begin_range(read)
         except RequestError as refusal:
             return refusal
 
@@ -153,6 +158,8 @@ class _Request:
         if isinstance(result, RequestError) and self.attempts < LOGIN_ATTEMPTS and self._may_pass_later(result):
             self.attempts += 1
             self.keys.attempt_later(self)
+        elif isinstance(result, (RangeResult, TxnResult)) and result.rest is not None:
+            self.keys.large_reads.complete(result, self.done)
         else:
             self.done(result)
 

@@ -18,6 +18,7 @@ from etcdpy.v3.rpc.methods import Who
 from etcdpy.v3.rpc.streams import run_for
 from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
+from etcdpy.v3.state_machine import check_lease
 
 _ELECTION_TIMEOUTS: Final = 1.5
 """The shortest TTL. With a shorter one, leases would end at each change of the leader."""
@@ -33,6 +34,7 @@ class Leases:
         self._shortest_ttl = math.ceil(_ELECTION_TIMEOUTS * election_timeout_ms / 1000)
 
     async def grant(self, request: Fields, call: Call) -> Fields:
+        self._access.authorize(Who.USERS, call)  # also for the service Lock
         id, ttl = request.get("ID", 0), request.get("TTL", 0)
         while not id:
             id = secrets.randbits(63)
@@ -40,11 +42,11 @@ class Leases:
             await awaited(self._service.refuse_without_space)
         grant = LeaseGrant(id, max(ttl, self._shortest_ttl))
         check(grant)
-        lease = await self._service.write(grant, self._access.caller(call))
+        lease = await self._access.write(grant, call)
         return {"header": self._service.header(), "ID": lease.id, "TTL": lease.ttl}
 
     async def revoke(self, request: Fields, call: Call) -> Fields:
-        await self._service.write(LeaseRevoke(request.get("ID", 0)), self._access.caller(call))
+        await self._access.write(LeaseRevoke(request.get("ID", 0)), call)
         return {"header": self._service.header()}
 
     def keep_alive(self, call: Call, sink: Sink) -> Session:
@@ -88,20 +90,18 @@ class Leases:
         }
 
     async def leases(self, request: Fields, call: Call) -> Fields:
-        leases = self._service.machine.store.keys.leases
-        for lease in leases:
-            self._check_keys(lease.id, call, PermissionKind.READ)
-        return {"header": self._service.header(), "leases": [{"ID": id} for id in leases.by_deadline()]}
+        listed: list[Fields] = []
+        for ids in self._service.machine.store.keys.leases.slices_by_deadline():
+            self._access.authorize(Who.USERS, call)
+            for id in ids:
+                self._check_keys(id, call, PermissionKind.READ)
+            listed += [{"ID": id} for id in ids]
+            await asyncio.sleep(0)
+        return {"header": self._service.header(), "leases": listed}
 
     def _check_keys(self, id: int, call: Call, kind: int) -> None:
         """Raises RequestError unless the client may use all keys of the lease."""
-        auth = self._service.machine.auth
-        caller = self._access.caller(call)
-        lease = self._service.machine.store.keys.leases.get(id)
-        if caller is None or lease is None or auth.is_administrator(caller.user):
-            return
-        for key in sorted(lease.keys):
-            auth.check(caller, key, b"", kind)
+        check_lease(self._service.machine, id, self._access.caller(call), kind)
 
 
 class _KeepAliveSession:

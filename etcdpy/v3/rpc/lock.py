@@ -115,11 +115,11 @@ class Changes:
                 self._news.clear()
                 await self._news.wait()
             try:
-                events = self._store.read_events(self._watcher).events
+                records = self._store.read_events(self._watcher).records
             except RequestError:
                 return []
-            if events:
-                return [event.record for event in events]
+            if records:
+                return records
             await asyncio.sleep(0)
 
 

@@ -53,7 +53,7 @@ class Maintenance:
             alarms = sorted(one for one in machine.alarms if not kind or one[1] == kind)
         else:
             self._access.authorize(Who.ROOT, call)
-            alarms = await self._service.write(Alarm(action == ACTIVATE, member, kind))
+            alarms = await self._access.write(Alarm(action == ACTIVATE, member, kind), call)
         listed = [{"memberID": one[0], "alarm": one[1]} for one in alarms]
         return {"header": self._service.header(), "alarms": listed}
 

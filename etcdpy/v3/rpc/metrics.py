@@ -40,6 +40,7 @@ class V3Metrics(Collector):
     def collect(self) -> Iterable[Family]:
         yield from self._of_calls()
         yield from self._of_store()
+        yield from self._of_operations()
         yield from self._of_watches()
 
     def _of_calls(self) -> Iterator[Family]:
@@ -70,15 +71,35 @@ class V3Metrics(Collector):
             "etcd_debugging_auth_revision", "Revision of users and roles.", self._machine.auth.revision
         )
 
+    def _of_operations(self) -> Iterator[Family]:
+        counted = self._machine.store.counters
+        for name, text, value in (
+            ("mvcc_range", "Ranges seen by this member.", counted.ranges),
+            ("mvcc_put", "Puts seen by this member.", counted.puts),
+            ("mvcc_delete", "Deletes seen by this member.", counted.deletes),
+            ("mvcc_txn", "Transactions seen by this member.", counted.txns),
+            ("debugging_mvcc_events", "Events sent by this member.", counted.events),
+            ("debugging_mvcc_db_compaction_keys", "Compacted versions of keys.", counted.compacted_versions),
+            ("debugging_lease_granted", "Granted leases.", counted.leases_granted),
+            ("debugging_lease_revoked", "Revoked leases.", counted.leases_revoked),
+            ("debugging_lease_renewed", "Renewals of leases.", counted.leases_renewed),
+            ("debugging_server_lease_expired", "Expired leases.", counted.leases_expired),
+        ):
+            yield CounterMetricFamily(f"etcd_{name}", text, value)
+        yield GaugeMetricFamily("etcd_debugging_mvcc_total_put_size_in_bytes", "Size of all puts.", counted.put_bytes)
+
     def _of_watches(self) -> Iterator[Family]:
         watches = self._watches
         for name, text, value in (
             ("watcher_total", "Number of watches.", self._machine.store.watches.count),
             ("watch_stream_total", "Number of watch streams.", len(watches.sessions)),
-            ("slow_watcher_total", "Number of watches whose events wait for their client.", watches.slow_watches),
+            (
+                "slow_watcher_total",
+                "Number of watches whose events wait for their client.",
+                self._machine.store.watches.count_slow(),
+            ),
         ):
             yield GaugeMetricFamily(f"etcd_debugging_mvcc_{name}", text, value)
-        yield CounterMetricFamily("etcd_debugging_mvcc_events", "Events sent to watches.", watches.fan_out.events)
 
 
 def _labels(method: Method) -> list[str]:

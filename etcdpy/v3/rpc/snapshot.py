@@ -29,7 +29,7 @@ class Snapshots:
 
     async def send(self, request: Fields, call: Call, sink: Sink) -> None:
         async def is_allowed() -> bool:
-            self._access.authorize(Who.MAINTAINERS, await self._access.verified(call))
+            self._access.authorize(Who.MAINTAINERS, call)
             return True
 
         if self._source is None:

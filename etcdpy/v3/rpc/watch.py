@@ -18,13 +18,14 @@ from typing import Any, Final
 from etcdpy.v3.commands import Caller, PermissionKind
 from etcdpy.v3.errors import COMPACTED, DENIED, TOO_MANY_REQUESTS, RequestError
 from etcdpy.v3.rpc.access import Access
-from etcdpy.v3.rpc.call import Call, Session, SharedEvents, Sink
+from etcdpy.v3.rpc.call import Call, Session, Sink
 from etcdpy.v3.rpc.counters import CODES
 from etcdpy.v3.rpc.fan_out import FanOut
 from etcdpy.v3.rpc.streams import run_for
 from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
-from etcdpy.v3.store.watcher import Watcher
+from etcdpy.v3.store.watcher import EVENT_BYTES, Watcher
+from etcdpy.v3.store.watches import Events
 
 NO_WATCH: Final = -1
 """The id in responses that concern no watch, or all of them."""
@@ -32,6 +33,7 @@ NO_WATCH: Final = -1
 NO_PUT: Final = 0
 NO_DELETE: Final = 1
 PROGRESS_SPREAD: Final = 0.1
+_FRAGMENTS: Final = "fragments"
 
 MAX_WATCHES = 100_000
 """The limit for all watches on one member."""
@@ -45,18 +47,13 @@ class WatchService:
         self.access = access
         self.fragment_bytes = fragment_bytes
         self.progress_seconds = progress_seconds
-        self.fan_out = FanOut(service.machine.store)
+        self.fan_out = FanOut()
         self.sessions: set[WatchSession] = set()
 
     def open(self, call: Call, sink: Sink) -> Session:
         session = WatchSession(self, call, sink)
         self.sessions.add(session)
         return session
-
-    @property
-    def slow_watches(self) -> int:
-        """The number of watches whose events wait for their client."""
-        return sum([len(session.due) for session in self.sessions if session.is_waiting])
 
 
 class _Watch:
@@ -122,10 +119,6 @@ class WatchSession:
         self._waiting: asyncio.Task[None] | None = None
         self.due: deque[_Watch] = deque()
 
-    @property
-    def is_waiting(self) -> bool:
-        return self._waiting is not None
-
     # Requests
 
     def receive(self, request: Fields) -> None:
@@ -135,7 +128,7 @@ class WatchSession:
             self._cancel(request["cancel_request"].get("watch_id", 0), {})
         elif "progress_request" in request and self._by_id:
             self._wants_progress = True
-            if self.due or self._access.is_restricted:
+            if self.due:
                 self.wake()
             else:
                 self._authorize_again()
@@ -215,7 +208,7 @@ class WatchSession:
         """Serves one watch. Returns whether the turn of this stream goes on: it has one for each watch that was due."""
         if not self._left_in_turn:
             self._left_in_turn = len(self.due)
-        if self._by_id and (self._sink.is_congested or self._access.is_restricted):
+        if self._by_id and self._sink.is_congested:
             self._is_scheduled, self._left_in_turn = False, 0
             self._waiting = run_for(self._sink, self._send_later())
             return False
@@ -229,11 +222,7 @@ class WatchSession:
         return False
 
     async def _send_later(self) -> None:
-        """Waits for the client. The password of v2's root may have changed, so it is verified before each response."""
         await self._sink.drained()
-        if self._access.is_restricted:
-            self._call = await self._access.verified(self._call)
-            self._send_next()
         self._waiting = None
         if self.due or self._wants_progress:
             self.wake()
@@ -257,25 +246,24 @@ class WatchSession:
 
     def _send_events(self, watch: _Watch) -> None:
         try:
-            batch = self._watches.fan_out.read(watch.watcher)
+            events = self._store.read_events(watch.watcher)
         except RequestError:
             header = self._service.header_without_revision()
             self._cancel(watch.id, {"header": header, "compact_revision": self._store.keys.compacted})
             return
         if watch.watcher.unread:
             watch.wake()
-        if not batch.events.events:
+        if not events.records:
             return
         if watch.timer is not None:
             watch.active_at = asyncio.get_running_loop().time()
-        header, events = self._service.header(batch.revision), batch.events
-        if watch.is_split and events.size > self._watches.fragment_bytes:
-            if "fragments" not in events.encodings:
-                events.encodings["fragments"] = list(_fragments(events, self._watches.fragment_bytes))
-            fragments: list[SharedEvents] = events.encodings["fragments"]
-            for fragment in fragments[:-1]:
+        header = self._service.header(events.revision)
+        if watch.is_split:
+            if _FRAGMENTS not in events.encoded:
+                events.encoded[_FRAGMENTS] = list(_fragments(events, self._watches.fragment_bytes))
+            *fragments, events = events.encoded[_FRAGMENTS]
+            for fragment in fragments:
                 self._sink.send({"header": header, "watch_id": watch.id, "fragment": True, "events": fragment})
-            events = fragments[-1]
         self._sink.send({"header": header, "watch_id": watch.id, "events": events})
 
     def _send_progress(self) -> None:
@@ -300,7 +288,7 @@ class WatchSession:
     def _auth_state(self) -> Any:
         """A value that changes when a user may have lost a permission."""
         auth = self._auth
-        return auth.enabled, auth.revision, auth.secret, self._access.is_restricted, self._call.v2_user
+        return auth.enabled, auth.revision, auth.secret, self._access.shuts_out(self._call)
 
     def _authorize_again(self) -> None:
         """Ends the watches that the client may not have any more. A token that has only expired ends none."""
@@ -319,13 +307,24 @@ class WatchSession:
                 self._cancel(watch.id, {"cancel_reason": DENIED.message})
 
 
-def _fragments(all_events: SharedEvents, limit: int) -> Iterator[SharedEvents]:
+def _fragments(events: Events, limit: int) -> Iterator[Events]:
     """Each one is smaller than the limit, unless it is a single event."""
-    events = all_events.events
-    begin = size = 0
-    for place, event in enumerate(events):
-        if size + event.size > limit and place > begin:
-            yield SharedEvents(events[begin:place])
-            begin, size = place, 0
-        size += event.size
-    yield SharedEvents(events[begin:])
+    records, previous = events.records, events.previous
+
+    def part(begin: int, end: int) -> Events:
+        return Events(records[begin:end], events.revision, None if previous is None else previous[begin:end])
+
+    begin = total = 0
+    for place, record in enumerate(records):
+        before = None if previous is None else previous[place]
+        size = (
+            EVENT_BYTES
+            + len(record.key)
+            + len(record.value)
+            + (0 if before is None else len(before.key) + len(before.value))
+        )
+        if total + size > limit and place > begin:
+            yield part(begin, place)
+            begin, total = place, 0
+        total += size
+    yield part(begin, len(records))
