@@ -45,12 +45,6 @@ def extension(certificate: x509.Certificate, kind: type[Extension]) -> Extension
         return None
 
 
-def is_authority(certificate: x509.Certificate) -> bool:
-    """Whether it may issue certificates. OpenSSL, unlike Go, is content with the key usage of a trusted certificate."""
-    constraints = extension(certificate, x509.BasicConstraints)
-    return constraints.ca if constraints else extension(certificate, x509.KeyUsage) is None
-
-
 def has_hosts(certificate: x509.Certificate | None) -> bool:
     names = certificate and extension(certificate, x509.SubjectAlternativeName)
     return any(isinstance(name, x509.DNSName | x509.IPAddress) for name in names or ())

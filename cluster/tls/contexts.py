@@ -31,7 +31,6 @@ from cluster.tls.certificate import (
     expires_at,
     has_hosts,
     host_names,
-    is_authority,
     names_host,
     names_one_of,
     shown_by,
@@ -93,8 +92,8 @@ def allowed_names(text: str) -> frozenset[str]:
 
 class Loaded(NamedTuple):
     """The loaded files. `trust` has the authorities that are not revoked. `expiries` has the first expiry in each file
-    of certificates, in seconds since the Unix epoch. `revoked` has the other certificates of the CA file, and `leaves`
-    those that may not issue certificates. `calling` is the certificate of outgoing connections."""
+    of certificates, in seconds since the Unix epoch. `revoked` has the other certificates of the CA file. `calling` is
+    the certificate of outgoing connections."""
 
     server: ssl.SSLContext
     client: ssl.SSLContext
@@ -102,7 +101,6 @@ class Loaded(NamedTuple):
     trust: frozenset[x509.Certificate]
     expiries: dict[str, float]
     revoked: frozenset[x509.Certificate] = frozenset()
-    leaves: frozenset[x509.Certificate] = frozenset()
     calling: x509.Certificate | None = None
 
 
@@ -122,9 +120,8 @@ def load(config: TlsConfig) -> Loaded:
     authorities = frozenset(read[config.trusted_ca_file] if config.trusted_ca_file else ())
     revoked = revocations.among(authorities)
     expiries = {path: min(each.not_valid_after_utc.timestamp() for each in found) for path, found in read.items()}
-    leaves = frozenset(each for each in authorities if not is_authority(each))
     calling = read[config.client_cert_file or config.cert_file][0]
-    return Loaded(server, client, revocations, authorities - revoked, expiries, revoked, leaves, calling)
+    return Loaded(server, client, revocations, authorities - revoked, expiries, revoked, calling)
 
 
 def _context(config: TlsConfig, protocol: int, verify: bool) -> ssl.SSLContext:
@@ -266,7 +263,7 @@ class Tls:
         certificate: Certificate = connection.getpeercert() or {}
         if not certificate:
             return "no certificate"
-        if reason := self._check_chain(connection):
+        if self.config.crl_file and (reason := self._check_revocations(connection)):
             return reason
         allowed_cn, allowed_hostname = self.config.allowed_cn, self.config.allowed_hostname
         if allowed_cn and common_name(certificate) not in allowed_names(allowed_cn):
@@ -275,18 +272,14 @@ class Tls:
             return f"host name not allowed: {','.join(host_names(certificate))[:MAX_NAME_LOGGED]!r}"
         return self._check_session(connection, certificate)
 
-    def _check_chain(self, connection: ssl.SSLObject) -> str | None:
+    def _check_revocations(self, connection: ssl.SSLObject) -> str | None:
         """OpenSSL's chain ends at the first trusted certificate. The authorities above it can be revoked, too."""
-        loaded = self._loaded
-        if not self.config.crl_file and not loaded.leaves:
-            return None
         try:
             chain, shown = chain_of(connection), shown_by(connection)
         except ValueError as error:
             return f"certificate cannot be read: {error}"
-        if loaded.revocations.affect([*chain, *shown[1:]]) or not loaded.revoked.isdisjoint(chain):
-            return "certificate revoked"
-        return None if loaded.leaves.isdisjoint(chain[1:]) else "its issuer is no authority (basicConstraints CA:TRUE)"
+        is_revoked = self._loaded.revocations.affect([*chain, *shown[1:]]) or self._loaded.revoked.intersection(chain)
+        return "certificate revoked" if is_revoked else None
 
     def _check_session(self, connection: ssl.SSLObject, certificate: Certificate) -> str | None:
         """Repeats the checks that OpenSSL skips for a resumed session."""

@@ -13,6 +13,10 @@ from etcdpy.golang.pem import for_openssl
 
 File = str | os.PathLike[str]
 
+_VERSION_3 = bytes.fromhex("a003020102")
+_BASIC_CONSTRAINTS = bytes.fromhex("0603551d13")
+"""How these parts of a certificate are encoded in DER."""
+
 
 def trust(context: ssl.SSLContext, ca_file: File | None) -> None:
     """Trusts each certificate of the file, also an intermediate authority or the other side's own certificate. Without
@@ -25,6 +29,9 @@ def trust(context: ssl.SSLContext, ca_file: File | None) -> None:
         return
     with _as_value_error(), for_openssl(ca_file) as path:
         context.load_verify_locations(path)
+    # OpenSSL lets a trusted certificate issue others if only its key usage says so. Go demands basic constraints.
+    if any(_VERSION_3 in der[:16] and _BASIC_CONSTRAINTS not in der for der in context.get_ca_certs(binary_form=True)):
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
 
 
 def show(
@@ -33,7 +40,7 @@ def show(
     """Shows this certificate to the other side. Without `key_file`, the key is in `cert_file`. Raises ValueError."""
     with _as_value_error(), ExitStack() as stack:
         cert = stack.enter_context(for_openssl(cert_file))
-        key = cert if key_file in (None, cert_file) else stack.enter_context(for_openssl(key_file or ""))
+        key = None if key_file is None or key_file == cert_file else stack.enter_context(for_openssl(key_file))
         context.load_cert_chain(cert, key, password)
 
 
@@ -53,6 +60,7 @@ _HINTS = {
     "md too weak": "it is signed with SHA-1 or MD5",
     "digest algorithm too weak": "it is signed with SHA-1 or MD5",
     "unable to get local issuer": "its authority is not in the CA file",
+    "invalid CA certificate": "its issuer lacks basicConstraints CA:TRUE",
     "alert unknown ca": "the other side does not trust our certificate",
     "wrong version number": "the other side does not speak TLS: use http://",
     "PEM lib": "the certificate or the private key is missing or damaged",

@@ -27,6 +27,10 @@ class UrlError(ValueError):
     """`str()` returns the error text of Go or etcd."""
 
 
+class UnusableUrl(UrlError):
+    """etcd accepts the URL, but it is no address that others could use."""
+
+
 class Url(NamedTuple):
     """The address of a member: a scheme, a host and a port, and nothing else. `host` has no brackets, even if it is an
     IPv6 address. For a Unix socket, `host` is the path of its file, and `port` is 0."""
@@ -72,16 +76,16 @@ def parse_url(text: str, schemes: str = "http or https") -> Url:
         raise UrlError(f"URL must not contain a path: {text}")
     host, _, port = address.rpartition(":")
     if not _HOST.fullmatch(host) or re.search("[@?#]", text):  # etcd accepts them; other members would use them
-        raise UrlError(f"URL must have only a scheme, a host and a port: {text}")
+        raise UnusableUrl(f"URL must have only a scheme, a host and a port: {text}")
     if not (port and len(port) <= 5 and int(port) <= MAX_PORT):
-        raise UrlError(f"URL must have a port up to {MAX_PORT}: {text}")
+        raise UnusableUrl(f"URL must have a port up to {MAX_PORT}: {text}")
     return Url(scheme, host.strip("[]"), int(port))
 
 
 def parse_socket_url(text: str) -> Url:
     """Like `parse_url`, but also for Unix sockets. As in etcd, the host and the path together are the name of the file:
     `unix://localhost:2379` and `unix://run/etcd.sock` are relative, and `unix:///run/etcd.sock` is absolute."""
-    text = text.strip()
+    text = re.sub(r"^(unixs?):(?!/)", r"\1://", text.strip())
     scheme, address, path = _parse_as_go(text)
     if scheme not in _UNIX:
         return parse_url(text, "http, https, unix, or unixs")

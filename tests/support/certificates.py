@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import inspect
 import ipaddress
 import ssl
 from pathlib import Path
@@ -85,6 +86,7 @@ class Authority:
         usages: tuple[x509.ObjectIdentifier, ...] = BOTH_ENDS,
         days: float = 1,
         since: datetime.timedelta = -HOUR,
+        extensions: tuple[x509.ExtensionType, ...] = (),
     ) -> Issued:
         """Writes NAME.pem and NAME-key.pem, and replaces existing files. `name` is the common name; it may be empty."""
         key = ec.generate_private_key(ec.SECP256R1())
@@ -92,12 +94,20 @@ class Authority:
         builder = builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         if hosts:
             builder = builder.add_extension(x509.SubjectAlternativeName(list(map(_host, hosts))), critical=not name)
+        for extension in extensions:
+            builder = builder.add_extension(extension, critical=False)
         certificate = builder.sign(self._key, hashes.SHA256())
         issued = Issued(self.folder / f"{name}.pem", self.folder / f"{name}-key.pem", certificate.serial_number)
         private = serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         issued.key_file.write_bytes(key.private_bytes(PEM, *private))
         issued.cert_file.write_bytes(certificate.public_bytes(PEM) + (self.pem if self.parent else b""))
         return issued
+
+    def misused(self, issued: Issued) -> Authority:
+        """Signs with the key of a certificate that is no authority."""
+        signer = Authority(self.folder / "misused", issued.cert_file.stem, profile=False)
+        signer._key = serialization.load_pem_private_key(issued.key_file.read_bytes(), None)
+        return signer
 
     def expired(self, name: str) -> Issued:
         return self.issue(name, days=-1 / 48, since=-2 * HOUR)
@@ -127,6 +137,11 @@ class Authority:
         """Mutual TLS with this certificate. It trusts this authority."""
         config = TlsConfig(*issued.files, str(self.path), verify_clients=True)
         return config._replace(**changes)
+
+
+def key_usage(*names: str) -> x509.KeyUsage:
+    known = inspect.signature(x509.KeyUsage).parameters
+    return x509.KeyUsage(**{name: name in names for name in known})
 
 
 def _subject(name: str) -> x509.Name:
