@@ -77,7 +77,8 @@ def _resolved(urls: Sequence[str], resolve: Callable[[str], str]) -> list[tuple[
 def _check_tls(config: Config) -> None:
     if any(url.is_tls for url in (*config.listen_client_urls, *config.listen_metrics_urls)):
         _check_pair(config.cert_file, config.key_file, "")
-    _check_pair(config.peer_client_cert_file, config.peer_client_key_file, "peer-client-")
+    if config.peer_cert_file:
+        _check_pair(config.peer_client_cert_file, config.peer_client_key_file, "peer-client-")
     _check_pair(config.peer_cert_file, config.peer_key_file, "peer-")
     _check_certificate("client", config.listen_client_urls, config.cert_file, config.auto_tls)
     _check_certificate("metrics", config.listen_metrics_urls, config.cert_file, config.auto_tls)

@@ -22,9 +22,8 @@ from etcdpy.config.fields import (
     MAX_WATCH_HISTORY,
     Config,
     Section,
-    Value,
 )
-from etcdpy.config.flag_values import advertised_urls, boolean, optional, progress_interval, text
+from etcdpy.config.flag_values import Value, advertised_urls, boolean, optional, progress_interval, text
 from etcdpy.config.flags import Flag, Given, Setting, read_flags
 from etcdpy.config.foreign_flags import FOREIGN, first_start_warnings
 from etcdpy.config.printed_config import DEFAULT, config_file_text

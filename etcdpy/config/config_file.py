@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from typing import Any, Final
 
-from etcdpy.config.flag_values import boolean, names, optional, text
+from etcdpy.config.flag_values import boolean, names, optional, text, unicode_text
 from etcdpy.config.flags import PREFIX, ConfigError, Flag, Given, find_flag, similar_name
 from etcdpy.golang.quote import quote
 
@@ -55,6 +55,7 @@ _BOOLEANS: Final = {
     **dict.fromkeys(("false", "no", "n", "off"), "false"),
 }
 _FLOAT: Final = re.compile(r"[-+]?[0-9]{1,20}(\.[0-9]{0,20})?([eE][-+]?[0-9]{1,2})?")
+_TEXTS: Final = (text, unicode_text, optional)
 _DEEPEST_MERGE: Final = 10
 _UNDECODED: Final = "\ufffd"
 
@@ -200,7 +201,7 @@ def _text(flag: Flag, name: str, node: Node, place: str) -> str:
     if node.id == "mapping":
         raise ConfigError(f"{place}: invalid value for {name}: must not be a mapping")
     texts = [str(each.value) for each in node.value]
-    if flag.parse in (text, optional) or any(each.id != "scalar" for each in node.value):
+    if flag.parse in _TEXTS or any(each.id != "scalar" for each in node.value):
         raise ConfigError(f"{place}: invalid value [{', '.join(texts)}] for {name}: must not be a list")
     if flag.parse is names:
         texts = ['"{}"'.format(each.replace('"', '""')) if "," in each or not each else each for each in texts]
@@ -211,6 +212,6 @@ def _plain(flag: Flag, value: str) -> str:
     """A value without quotes can be a boolean in YAML's words, or a whole number such as `8e+09` from a template."""
     if flag.parse is boolean:
         return _BOOLEANS.get(value.lower(), value)
-    if flag.parse in (text, optional, names) or value.isdecimal() or not _FLOAT.fullmatch(value):
+    if flag.parse in (*_TEXTS, names) or value.isdecimal() or not _FLOAT.fullmatch(value):
         return value
     return str(int(number)) if (number := Decimal(value)) == int(number) else value

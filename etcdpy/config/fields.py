@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from functools import partial
+from typing import Any
 
 from etcdpy.config.flag_values import (
+    Value,
     advertised_urls,
     allow_list,
     boolean,
     bounded,
     choice,
+    client_urls,
     comma_separated,
     duration,
     host_list,
@@ -35,6 +38,7 @@ from etcdpy.config.flag_values import (
     text,
     token_max_age,
     token_ttl,
+    unicode_text,
     with_synonyms,
 )
 from etcdpy.config.flags import Flag
@@ -44,8 +48,6 @@ MAX_REQUEST_BYTES = 32 << 20
 """A record of the log and a message between members hold up to twice as much."""
 DEFAULT_SNAPSHOT_COUNT = 100_000
 MAX_WATCH_HISTORY = 10_000_000
-
-Value = TypeVar("Value")
 
 
 class Section:
@@ -74,13 +76,15 @@ _unsafe = Section("Unsafe")
 
 DEFAULT_CLIENT_URL = "http://localhost:2379"
 DEFAULT_PEER_URL = "http://localhost:2380"
+_or_client_default = partial(with_synonyms, synonyms={"": DEFAULT_CLIENT_URL})
+_or_peer_default = partial(with_synonyms, synonyms={"": DEFAULT_PEER_URL})
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class Config:
     """A member's settings. `initial_cluster` maps each member's name to its peer URLs; `warnings` are for the log."""
 
-    name: str = _member("default", text, "Human-readable name of this member.")
+    name: str = _member("default", unicode_text, "Human-readable name of this member.")
     data_dir: str = _member("", text, "Directory for this member's data (default: ${name}.etcd).")
     wal_dir: str | None = _member("", optional, "Directory for the write-ahead log (default: in the data directory).")
     snapshot_count: int = _member("100000", integer(0), "Take a snapshot after this many log entries (0: the default).")
@@ -93,8 +97,12 @@ class Config:
         "Time without a leader before a member starts an election, in milliseconds.",
         "election-timeout",
     )
-    listen_peer_urls: tuple[Url, ...] = _member(DEFAULT_PEER_URL, listen_urls, "URLs to listen on for other members.")
-    listen_client_urls: tuple[Url, ...] = _member(DEFAULT_CLIENT_URL, listen_urls, "URLs to listen on for clients.")
+    listen_peer_urls: tuple[Url, ...] = _member(
+        DEFAULT_PEER_URL, _or_peer_default(listen_urls), "URLs to listen on for other members."
+    )
+    listen_client_urls: tuple[Url, ...] = _member(
+        DEFAULT_CLIENT_URL, _or_client_default(listen_urls), "URLs to listen on for clients."
+    )
     listen_client_http_urls: tuple[Url, ...] = _member(
         "", optional_listen_urls, "More URLs to listen on for clients. They are added to --listen-client-urls."
     )
@@ -106,7 +114,7 @@ class Config:
     max_wals: int = _member("5", maximum, "Maximum number of write-ahead log files to keep (0: unlimited).")
 
     initial_advertise_peer_urls: tuple[Url, ...] = _clustering(
-        DEFAULT_PEER_URL, advertised_urls, "This member's peer URLs, as the other members reach them."
+        DEFAULT_PEER_URL, _or_peer_default(advertised_urls), "This member's peer URLs, as the other members reach them."
     )
     initial_cluster: Mapping[str, tuple[str, ...]] = _clustering(
         f"default={DEFAULT_PEER_URL}",
@@ -117,7 +125,7 @@ class Config:
         "new", choice("new", "existing"), "'new' creates a cluster, 'existing' joins a running one."
     )
     initial_cluster_token: str = _clustering(
-        "etcd-cluster", text, "Give each new cluster its own token, so that members never mix clusters up."
+        "etcd-cluster", unicode_text, "Give each new cluster its own token, so that members never mix clusters up."
     )
     discovery_srv: str | None = _clustering(
         "", optional, "Domain whose DNS SRV records name all members, instead of --initial-cluster."
@@ -126,7 +134,7 @@ class Config:
         "", text, "Suffix of the records: with 'a', etcd-server-ssl-a instead of etcd-server-ssl."
     )
     advertise_client_urls: tuple[Url, ...] = _clustering(
-        DEFAULT_CLIENT_URL, advertised_urls, "This member's client URLs, as clients reach them."
+        DEFAULT_CLIENT_URL, _or_client_default(client_urls), "This member's client URLs, as clients reach them."
     )
     strict_reconfig_check: bool = _clustering(
         "true", boolean, "Reject membership changes that would cost the cluster its quorum."

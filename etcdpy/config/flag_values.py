@@ -10,20 +10,23 @@ import ipaddress
 import re
 import sys
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from etcdpy.golang.duration import parse_duration
 from etcdpy.golang.quote import quote
-from etcdpy.golang.url import Url, parse_socket_url
+from etcdpy.golang.url import UnusableUrl, Url, parse_socket_url
 
 _TRUE = frozenset(("1", "t", "T", "TRUE", "true", "True"))
 _FALSE = frozenset(("0", "f", "F", "FALSE", "false", "False"))
 _DIGITS = re.compile(r"[0-9][0-9a-zA-Z_]{0,99}")
 _OLD_OCTAL = re.compile(r"0[0-7_]+")
+_LISTEN_URL = re.compile(r"\s*(https?://)(?:[^/]*@)?([^/?#]*:)0*([0-9]*)(?:[?#].*)?\s*", re.IGNORECASE)
 _MAX_UINT = (1 << 64) - 1
 _MAX_UINT32 = (1 << 32) - 1
 _ETCD_TOKEN_SECONDS = 300
 DEFAULT_QUOTA_BYTES = 2 << 30
+
+Value = TypeVar("Value")
 
 
 class Adjusted(NamedTuple):
@@ -35,6 +38,11 @@ class Adjusted(NamedTuple):
 
 def text(value: str) -> str:
     return value
+
+
+def unicode_text(value: str) -> str:
+    """For text that is sent to other members: bytes that are not UTF-8 are replaced, as in Go's JSON."""
+    return value.encode(errors="surrogateescape").decode(errors="replace")
 
 
 def flag_or_text(value: str) -> str:
@@ -152,7 +160,7 @@ def choice(*values: str) -> Callable[[str], str]:
     return parse
 
 
-def with_synonyms(parse: Callable[[str], str], synonyms: Mapping[str, str]) -> Callable[[str], str]:
+def with_synonyms(parse: Callable[[str], Value], synonyms: Mapping[str, str]) -> Callable[[str], Value]:
     return lambda value: parse(synonyms.get(value, value))
 
 
@@ -215,13 +223,32 @@ def advertised_urls(value: str) -> tuple[Url, ...]:
     return urls
 
 
+def client_urls(value: str) -> Any:
+    """Like `advertised_urls`. A member works without them, so those that no client could use are only left out."""
+    urls: set[Url] = set()
+    reasons = []
+    for each in value.split(","):
+        try:
+            urls.update(advertised_urls(each))
+        except UnusableUrl as error:
+            reasons.append(str(error))
+    usable = tuple(sorted(urls, key=str))
+    return Adjusted(usable, f"not advertised: {'; '.join(reasons)}") if reasons else usable
+
+
 def listen_urls(value: str) -> tuple[Url, ...]:
     """URLs on which this member listens, separated by commas. Their hosts must be IP addresses or localhost."""
-    urls = _urls(value)
+    urls = _urls(",".join(map(_for_listening, value.split(","))))
     for url in urls:
         if not url.is_unix and url.host != "localhost" and not _is_address(url.host):
             raise ValueError(f"expected IP in URL for binding ({url})")
     return urls
+
+
+def _for_listening(url: str) -> str:
+    """As in Go, a user and a query don't matter, and without a port the system chooses one."""
+    parts = _LISTEN_URL.fullmatch(url)
+    return f"{parts[1]}{parts[2]}{parts[3] or 0}" if parts else url
 
 
 def optional_listen_urls(value: str) -> tuple[Url, ...]:
@@ -239,7 +266,7 @@ def _is_address(host: str) -> bool:
 def initial_cluster(value: str) -> Mapping[str, tuple[str, ...]]:
     """Parses `name=URL,name=URL` to the sorted peer URLs of each member. A member with two URLs appears twice."""
     members: dict[str, list[str]] = {}
-    for entry in comma_separated(value):
+    for entry in comma_separated(unicode_text(value)):
         name, _, url = entry.partition("=")
         if not name or not url:
             raise ValueError(f"{quote(entry)} does not have the form name=URL")

@@ -143,11 +143,9 @@ def test_a_three_member_cluster_from_the_environment() -> None:
     "urls",
     [
         "http://127.0.0.1",
-        "http://127.0.0.1:",
         "127.0.0.1:2379",
         "ftp://127.0.0.1:2379",
         "http://127.0.0.1:2379/",
-        "http://127.0.0.1:2379?a=b",
         "http://127.0.0.1:65536",
         "http://127.0.0.1:00000099999",
         "http://127.0.0.1:-1",
@@ -156,11 +154,10 @@ def test_a_three_member_cluster_from_the_environment() -> None:
         "http://[::1:2379",
         "http://::1:2379",
         "http://a b:2379",
-        "http://user@127.0.0.1:2379",
         "http://127.0.0.1:2379,",
         "http://127.0.0.1:2379 http://127.0.0.1:2380",
         "http://node1:2379",
-        "",
+        "unix://",
     ],
 )
 def test_bad_urls_to_listen_on(urls: str) -> None:
