@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import contextlib
 import datetime
 import ssl
 from pathlib import Path
@@ -11,8 +12,8 @@ from etcdpy.config.config import Config, parse
 from etcdpy.golang.url import Url
 from etcdpy.pki.certificates import Period, hosts_of, self_signed
 from etcdpy.pki.files import PairFiles, read_certificate, write_pair
-from etcdpy.pki.member_tls import AUTO_TLS_DAYS_LEFT, make_tls
-from tests.support.certificates import Authority
+from etcdpy.pki.member_tls import AUTO_TLS_DAYS_LEFT, make_tls, warnings
+from tests.support.certificates import SERVER, Authority, key_usage
 from tests.support.handshake import handshake
 
 
@@ -191,3 +192,53 @@ def test_only_the_client_port_offers_http_2_also_after_new_certificates(tmp_path
         assert (chosen(tls.clients, "h2"), chosen(tls.clients, "h2", "http/1.1")) == ("h2", "http/1.1")
         assert (chosen(tls.peers, "h2"), chosen(tls.metrics, "h2")) == (None, None)
         authority.issue("member")
+
+
+GCM, CBC = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA"
+
+
+@pytest.mark.parametrize(("suites", "served"), [((CBC, GCM), ["ECDHE-ECDSA-AES128-GCM-SHA256"]), ((CBC,), [])])
+def test_weak_cipher_suites_are_left_out_and_no_others_take_their_place(suites, served, tmp_path):
+    authority = Authority(tmp_path)
+    cert_file, key_file = authority.issue("server").files
+    config = Config(cert_file=cert_file, key_file=key_file, cipher_suites=suites)
+    assert warnings(config)[0].endswith(f"left out, because they lack forward secrecy or AEAD: {CBC}")
+    listening, client, agreed = make_tls(config, str(tmp_path)).clients.listening, authority.client(), []
+    assert handshake(client, listening).client.version() == "TLSv1.3"
+    client.maximum_version = ssl.TLSVersion.TLSv1_2
+    for offered in ("ECDHE-ECDSA-AES128-SHA", "ECDHE-ECDSA-AES128-GCM-SHA256", "ECDHE-ECDSA-AES256-GCM-SHA384"):
+        client.set_ciphers(offered)
+        with contextlib.suppress(ssl.SSLError):
+            agreed.append(handshake(client, listening).client.cipher()[0])
+    assert agreed == served
+
+
+@pytest.mark.parametrize("flag", ["--client-cert-allowed-cn", "--client-cert-allowed-hostname"])
+def test_allowed_names_of_clients_apply_or_give_a_warning(flag, tmp_path):
+    authority = Authority(tmp_path)
+    flags = [
+        *(f"--{name}-file={path}" for name, path in zip(("cert", "key"), authority.issue("s").files, strict=True)),
+        f"{flag}=a,b",
+    ]
+    assert "EVERY CLIENT IS ACCEPTED" in warnings(parse(flags, {}))[0]
+    tls = make_tls(parse([*flags, f"--trusted-ca-file={authority.path}"], {}), str(tmp_path)).clients
+    clients = [authority.client(authority.issue(name, hosts=(name,))) for name in "abc"]
+    assert [tls.check_client(handshake(each, tls.listening).server) is None for each in clients] == [True, True, False]
+
+
+def test_missing_files_of_a_client_port_without_tls_give_a_warning(tmp_path, caplog):
+    assert make_tls(Config(cert_file="none", key_file="none"), str(tmp_path)).clients is None
+    assert caplog.messages == ["TLS files are invalid, but no client URL uses them"]
+
+
+@pytest.mark.parametrize(
+    ("options", "lacks"),
+    [({"usages": SERVER}, "clientAuth"), ({"extensions": (key_usage("key_encipherment"),)}, "digitalSignature")],
+)
+def test_a_member_says_why_the_others_will_refuse_its_certificate(options, lacks, tmp_path, caplog):
+    cert_file, key_file = (authority := Authority(tmp_path)).issue("member", **options).files
+    make_tls(
+        Config(peer_cert_file=cert_file, peer_key_file=key_file, peer_trusted_ca_file=str(authority.path)),
+        str(tmp_path),
+    )
+    assert [cert_file in message and lacks in message for message in caplog.messages] == [True]
