@@ -26,6 +26,7 @@ from etcdpy.http.responses import (
     redirect_response,
 )
 from etcdpy.http.stream import Stream
+from etcdpy.http.websocket import WebSocketHandler, wants_websocket
 from etcdpy.http.wire import HttpDate, cors_headers, encode, encode_stream_head, ends_with_connection
 
 log = logging.getLogger(__name__)
@@ -42,6 +43,7 @@ class Route(NamedTuple):
     """For paths that are not clean. It depends on the version of Go with which etcd was built."""
     any_host: bool = False
     """The route shows no data, so it answers under every host name."""
+    websocket: WebSocketHandler | None = None
 
 
 class Mux:
@@ -101,8 +103,12 @@ class App:
         cors = ""
         if not is_secret:
             cors = self.cors_without_origin or (cors_headers(origin) if origin in self._origins else "")
-        if self._guard is not None and (refusal := _refusal(self._guard, request, exchange.method, route)):
+        websocket = route.websocket if route is not None and wants_websocket(request) else None
+        method = exchange.method if websocket is None else "POST"  # browsers apply no CORS to websockets
+        if self._guard is not None and (refusal := _refusal(self._guard, request, method, route)):
             return await self._send(exchange, refusal, cors)
+        if websocket is not None:
+            return await websocket.run(request, self._request(request, target, exchange), exchange)
         answer = await self._answer(request, target, exchange)
         if isinstance(answer, Response):
             return await self._send(exchange, answer, cors)
@@ -130,18 +136,21 @@ class App:
             return NOT_FOUND
         if route.methods and method not in route.methods:
             return method_not_allowed(route.methods)
-        return await route.handler(
-            Request(
-                method,
-                path,
-                query,
-                request.headers.get("Content-Type"),
-                request.content_length,
-                request.headers.get("Authorization"),
-                exchange.read,
-                common_name_of(request.transport) if self._names_from_certificates else None,
-                address_of(request.transport),
-            )
+        return await route.handler(self._request(request, target, exchange))
+
+    def _request(self, request: web.BaseRequest, target: Target, exchange: Exchange) -> Request:
+        return Request(
+            exchange.method,
+            target.path,
+            target.query,
+            request.headers.get("Content-Type"),
+            request.content_length,
+            request.headers.get("Authorization"),
+            exchange.read,
+            common_name_of(request.transport) if self._names_from_certificates else None,
+            address_of(request.transport),
+            request.headers,
+            exchange.stream_begins,
         )
 
     async def _send(self, exchange: Exchange, response: Response, cors: str) -> web.StreamResponse:
