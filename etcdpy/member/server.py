@@ -150,7 +150,7 @@ class Server:
 
     async def start(self) -> None:
         """Takes part in the cluster, and opens the ports. Raises OSError if an address is not available."""
-        self.replica.at_each_tick(GarbageCollection(time.monotonic).check)
+        self.replica.at_each_tick(GarbageCollection(time.monotonic, self._state_machine.used_bytes).check)
         self.replica.at_each_tick(self._sources.event_loop.check)
         self.replica.start()
         for warning in warnings(self._config):
