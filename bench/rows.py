@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import itertools
 import statistics
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from . import grpc
 from .scale import PACE, WATCHERS, Scale
 from .workloads import Figures
 
@@ -115,7 +117,24 @@ def table(scale: Scale) -> tuple[Row, ...]:
             "ms",
             DURING_SNAPSHOTS,
         ),
+        *_grpc_rows(scale),
     )
+
+
+def _grpc_rows(scale: Scale) -> Iterator[Row]:
+    works = {"put": "Put", "txn": "Txn with a compare and a put", "range": "linearizable Range of one key"}
+    for part, how in (("grpc", ""), ("grpc.tls", " with mutual TLS"), ("grpc.token", " with a token")):
+        for work, (connections, calls) in itertools.product(grpc.WORKS, grpc.SHAPES):
+            shape = f"{connections} connections" + (f" with {calls} calls each" if calls > 1 else "")
+            yield Row(
+                f"gRPC{how}: {works[work]}, {shape}", f"{part}.{work}.{connections}x{calls}.rate", "/s", at_least(2)
+            )
+    yield Row(f"gRPC: {grpc.listed_keys(scale):,} keys of 2 KB in pages of 500", "grpc.list.ms", "ms", at_most(1))
+    for connections, watches in grpc.WATCH_SHAPES:
+        work = f"gRPC: 1 put to {WATCHERS:,} watches on {'one stream' if connections == 1 else 'as many connections'}"
+        yield Row(work, f"grpc.watch.{connections}x{watches}.ms", "ms", at_most(1))
+    work = "gRPC: maximum latency of a write when the leader is killed"
+    yield Row(work, "grpc.failover.longest.s", "s", at_most(3, against_etcd=False))
 
 
 def at_least(bound: float, *, against_etcd: bool = True) -> Goal:

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from . import paced, tls, watchers, wrk
+from . import grpc, paced, tls, watchers, wrk
 from .address import Address
 from .errors import BenchError
 from .loader import load
@@ -126,7 +126,8 @@ def _enable_auth(address: Address) -> str:
 
 
 PARTS: dict[str, Part] = {"traffic": traffic, "https": https, "auth": auth, "watch": watch, "store": store, "v3": v3}
-AGAINST_ETCD_V3 = frozenset({"v3"})
+PARTS |= grpc.PARTS
+AGAINST_ETCD_V3 = frozenset({"v3", *grpc.PARTS})
 """These parts compare with etcd 3.5.36."""
 HEADLINES = frozenset({"traffic", "https"})
 """These parts also measure plain Python."""
