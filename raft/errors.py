@@ -19,6 +19,10 @@ class InvalidMessage(RaftError):
     """A message that a correct member never sends. It was ignored, and the caller should log it."""
 
 
+StepRefused = InvalidMessage
+"""The name in version 0.1."""
+
+
 class ReadyOutstanding(RaftError):
     """`ready()` was called before `advance()` for the last Ready, or `advance()` with another Ready."""
 

@@ -108,6 +108,11 @@ class RawNode:
         return self._raft.received_commit
 
     @property
+    def commit_told(self) -> int:
+        """The name of `received_commit` in version 0.1."""
+        return self.received_commit
+
+    @property
     def applied(self) -> int:
         return self._raft.log.applied
 
