@@ -8,7 +8,7 @@ waits for them only on the member that proposed the entry.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from cluster.codec import Kind, pack_value, prefix_of, unpack_payload, unpack_value
 from cluster.members.cluster_version import FIRST, ClusterVersion, Version
@@ -18,6 +18,8 @@ from cluster.state_machine import Position, StateMachine, UnknownCommand
 from raft import confchange
 from raft.errors import ConfChangeRefused
 from raft.messages import ConfChange, ConfChangeType, ConfState, Entry, EntryType, Snapshot
+
+_KINDS: Final = frozenset(int(kind) for kind in Kind)
 
 
 class SavedState(Protocol):
@@ -31,17 +33,17 @@ class SavedState(Protocol):
         """The pieces from the state machine's `dump`."""
 
 
-def is_readable(entry: Entry) -> bool:
+def is_readable(entry: Entry, accepts: Callable[[int, Any], bool] | None = None) -> bool:
     """Whether an `Applier` can decode the entry. In the log, any other entry would stop all members, at every start.
-    Commands and unknown kinds are not checked."""
+    `accepts` judges the content: it gets the kind and the body of a NORMAL entry."""
     try:
         if entry.type == EntryType.CONF_CHANGE:
-            _decode_conf_change(entry.data)
-        else:
-            _decode_proposal(entry.data)
+            change, _, member = decode_conf_change(entry.data)
+            return change.node_id == member.id
+        kind, _, body = _decode_proposal(entry.data)
     except (ValueError, TypeError, AttributeError, ConfChangeRefused):
         return False
-    return True
+    return kind in _KINDS and (accepts is None or accepts(kind, body))
 
 
 def _decode_proposal(data: bytes) -> tuple[int, int, Any]:
@@ -58,7 +60,8 @@ def _decode_proposal(data: bytes) -> tuple[int, int, Any]:
     return kind, proposal_id, body
 
 
-def _decode_conf_change(data: bytes) -> tuple[ConfChange, int, Member]:
+def decode_conf_change(data: bytes) -> tuple[ConfChange, int, Member]:
+    """The change, the proposal's id, and the member."""
     change = confchange.decode(data)
     proposal_id, fields = unpack_value(change.context)
     if not isinstance(proposal_id, int):
@@ -129,7 +132,7 @@ class Applier:
         self._proposals.answer(proposal_id, results)
 
     def _apply_conf_change(self, entry: Entry) -> None:
-        change, proposal_id, member = _decode_conf_change(entry.data)
+        change, proposal_id, member = decode_conf_change(entry.data)
         result = self._change_membership(change, member, entry)
         self._configure(change if result is None else None)
         self._proposals.answer(proposal_id, [result])

@@ -13,8 +13,10 @@ from typing import NamedTuple
 from cluster.codec import pack_value
 from cluster.members.membership import Member, Membership
 from cluster.storage.data_dir import DataDir
+from cluster.storage.directory_file import Origin
 from cluster.storage.disk import Disk
 from cluster.storage.durable import create_storage
+from cluster.storage.failures import REBUILD
 from cluster.storage.wal.repair import Metadata
 from raft.messages import ConfState, Snapshot
 
@@ -29,15 +31,18 @@ class InitialCluster(NamedTuple):
 
 
 class CannotJoin(Exception):
-    """The cluster has no member with the configured peer URLs."""
+    """The cluster has no member with the configured peer URLs, or that member has run before."""
 
 
-def create_first_member(disk: Disk, directory: DataDir, initial: InitialCluster, empty_state: Iterable[bytes]) -> None:
-    """Creates a member of a new cluster. `empty_state` is the dump of an empty state machine."""
+def create_first_member(
+    disk: Disk, directory: DataDir, initial: InitialCluster, empty_state: Iterable[bytes], *, restored: bool = False
+) -> None:
+    """Creates a member of a new cluster. `empty_state` is the dump of an empty state machine, or with `restored` that
+    of a backup."""
     membership = Membership.bootstrap(initial.peer_urls, initial.token)
     own = next(member for member in membership.members if member.name == initial.name)
     first = Snapshot(1, 1, ConfState(membership.voters))
-    _create(disk, directory, membership, own, first, empty_state)
+    _create(disk, directory, membership, own, first, empty_state, Origin.RESTORED if restored else Origin.FOUNDED)
 
 
 def create_joining_member(
@@ -49,7 +54,11 @@ def create_joining_member(
     own = next((member for member in cluster.members if sorted(member.peer_urls) == urls), None)
     if own is None:
         raise CannotJoin(f"no member with the peer URLs {' '.join(urls)} has been added to the cluster")
-    _create(disk, directory, cluster, own, Snapshot(0, 0, ConfState()), empty_state)
+    if own.has_started:
+        raise CannotJoin(
+            f"member {own.id:x} has already been bootstrapped, but {directory.wal_dir} has no data: {REBUILD}"
+        )
+    _create(disk, directory, cluster, own, Snapshot(0, 0, ConfState()), empty_state, Origin.OTHER)
 
 
 def _create(
@@ -59,7 +68,8 @@ def _create(
     own: Member,
     first: Snapshot,
     empty_state: Iterable[bytes],
+    origin: Origin,
 ) -> None:
     header = pack_value([membership.pack(), 0])
     metadata = Metadata(membership.cluster_id, own.id)
-    create_storage(disk, directory.wal_dir, directory.snap_dir, metadata, first, header, empty_state)
+    create_storage(disk, directory.wal_dir, directory.snap_dir, metadata, first, header, empty_state, origin)

@@ -66,3 +66,9 @@ class NotCapable(ClusterError):
         self.args = (
             f"{self.text}: this needs version {needed} on all members, and the cluster still has version {current}",
         )
+
+
+class LearnerNotReady(ClusterError):
+    """The leader refused a promotion, because the learner is behind or doesn't respond. It had no effect."""
+
+    text = "etcdserver: can only promote a learner member which is in sync with leader"

@@ -6,11 +6,14 @@ import asyncio
 from collections.abc import Sequence
 
 from cluster.members.membership import Membership
+from cluster.storage.failures import REBUILD
 from cluster.transport.dial import DialError, Dialler
 from cluster.transport.questions import ask_members
 
 TIMEOUT_SECONDS = 5.0
 RETRY_SECONDS = 0.1
+REPLACED_SECONDS = 1.0
+"""A member that has run at the same URLs may just have been replaced. The peers get this long to learn it."""
 
 
 class NoPeerAnswers(Exception):
@@ -18,8 +21,8 @@ class NoPeerAnswers(Exception):
 
 
 async def fetch_membership(peer_urls: Sequence[str], own_urls: Sequence[str], dialler: Dialler) -> Membership:
-    """Asks until an answer contains the member with `own_urls`, because the peers may be starting, too, or learn about
-    a new member a little late. After a timeout, it returns the last answer. Raises NoPeerAnswers."""
+    """Asks until an answer contains a new member with `own_urls`, because the peers may be starting, too, or learn
+    about it a little late. After a timeout, it returns the last answer. Raises NoPeerAnswers."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + TIMEOUT_SECONDS
     answer: Membership | None = None
@@ -31,9 +34,15 @@ async def fetch_membership(peer_urls: Sequence[str], own_urls: Sequence[str], di
             except DialError as error:
                 reasons[url] = str(error)
                 continue
-            if any(sorted(member.peer_urls) == sorted(own_urls) for member in answer.members):
-                return answer
+            for member in answer.members:
+                if sorted(member.peer_urls) == sorted(own_urls):
+                    if not member.has_started:
+                        return answer
+                    deadline = min(deadline, loop.time() + REPLACED_SECONDS)
         await asyncio.sleep(RETRY_SECONDS)
     if answer is None:
-        raise NoPeerAnswers("cannot fetch the cluster's members from any peer: " + "; ".join(reasons.values()))
+        raise NoPeerAnswers(
+            f"cannot fetch the cluster's members from any peer: {'; '.join(reasons.values())}."
+            f" If this member has lost its data, start the others and {REBUILD}"
+        )
     return answer

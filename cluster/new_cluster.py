@@ -49,6 +49,8 @@ async def force_new_cluster(files: OpenedStorage, state_machine: StateMachine, v
         log.warning(
             "this member is now a new cluster with one member", extra={"fields": {"raft_index": snapshot.index}}
         )
+    if files.directory_file is not None:  # the operator accepts what this member has lost
+        files.directory_file.save_soon(files.directory_file.saved._replace(loss=None))
     storage.close()
 
 

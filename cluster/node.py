@@ -13,11 +13,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster.applier import Applier, is_readable
-from cluster.clock import ClusterClock
+from cluster.applier import Applier, decode_conf_change, is_readable
+from cluster.clock import ClusterClock, pack_reading, unpack_reading
 from cluster.codec import PREFIX_SIZE, Kind, Payload, pack_payload, pack_value, prefix_of, with_prefix
 from cluster.errors import (
     ClusterError,
+    LearnerNotReady,
     NoSpace,
     RequestTimeout,
     RequestTimeoutLeaderFailure,
@@ -26,7 +27,7 @@ from cluster.errors import (
 )
 from cluster.members.cluster_version import ClusterVersion, Version
 from cluster.members.membership import Member, Membership, MembershipError, pack_member
-from cluster.members.reconfiguration import check_reconfiguration
+from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES, check_reconfiguration
 from cluster.proposals import MAX_COMMAND_BYTES, Done, Proposals
 from cluster.reads import ReadDone, Reads
 from cluster.ready import StoragePort, TransportPort, process_ready
@@ -45,6 +46,9 @@ ANNOUNCE_SECONDS: Final = 0.001
 
 TELL_TIME: Final = frozenset({MessageType.HEARTBEAT, MessageType.VOTE_RESP})
 """Messages that contain the cluster time."""
+
+TELL_NEW_TIME: Final = frozenset({MessageType.APP, *TELL_TIME})
+"""The same for a new leader. A follower must not get its entries and keep the time of the previous leader."""
 
 
 class NodeConfig(NamedTuple):
@@ -86,10 +90,14 @@ class ClusterNode:
         monotonic: Callable[[], float],
         call_later: Callable[[float, Callable[[], None]], Timer],
         on_applied: Callable[[], None],
+        on_elected: Callable[[], None] | None = None,
     ) -> None:
         """`on_applied` is called after each `Ready` is processed. Then it is possible to begin a snapshot or to change
-        peers."""
+        peers. What `on_elected` proposes is replicated together with the new leader's first entry.
+
+        `peer_commits` has the highest commit index in the messages of each peer. The peer had these entries on disk."""
         self.membership = membership
+        self.peer_commits: dict[int, int] = {}
         self.leader_changes = 0
         self.lead_elected_at = 0.0
         self.heartbeats_late = 0
@@ -105,6 +113,9 @@ class ClusterNode:
         self._monotonic = monotonic
         self._call_later = call_later
         self._on_applied = on_applied
+        self._on_elected = on_elected
+        self._led_term = 0
+        self._heard_at: dict[int, float] = {}
         self._reads = Reads()
         self._messages: list[Message] = []
         self._actions: list[Callable[[], object]] = []
@@ -182,12 +193,23 @@ class ClusterNode:
             if len(change.context) > MAX_COMMAND_BYTES:
                 raise RequestTooLarge
             self.membership.check(change, member)
+            if self.is_leader and self._is_early_promotion(change):
+                raise LearnerNotReady
             if self._config.strict_reconfig:
                 check_reconfiguration(change, self.membership.voters, self.reachable())
         except (MembershipError, ClusterError) as refusal:
             done(refusal)
             return
         self._propose_alone(proposal_id, change, done)
+
+    def _is_early_promotion(self, change: ConfChange) -> bool:
+        """Whether an operator promotes a learner that is behind or silent. Only the leader can tell."""
+        learner = self.membership.get(change.node_id)
+        if change.type != ConfChangeType.ADD_VOTER or learner is None or not learner.stays_learner:
+            return False
+        heard_at = self._heard_at.get(learner.id)
+        is_silent = heard_at is None or self._last_tick - heard_at > self._config.election_timeout
+        return is_silent or self.follower_lags().get(learner.id, 0) > CAUGHT_UP_ENTRIES
 
     def _propose_alone(self, proposal_id: int, payload: bytes | ConfChange, done: Done) -> None:
         if self.stopping:
@@ -345,21 +367,29 @@ class ClusterNode:
             self.leader_changes += 1
         self.lead_elected_at = self._monotonic()
         self._reads.ask_new_leader()
-        if self.is_leader:
-            self._clock.become_leader()
+        if self._raw.role == Role.CANDIDATE:
+            self._clock.begin_election()
 
     def _with_time(self, ready: Ready) -> Ready:
         """Adds the cluster time to heartbeats, so that followers know it. Also adds it to votes, because a new leader
         may not have received a heartbeat since its start."""
-        if not any(message.type in TELL_TIME for message in ready.messages + ready.persisted_messages):
+        types = TELL_NEW_TIME if self._applier.applied_term < self._raw.term else TELL_TIME
+        if not any(message.type in types for message in ready.messages + ready.persisted_messages):
             return ready
         return ready._replace(
-            messages=self._stamped(ready.messages), persisted_messages=self._stamped(ready.persisted_messages)
+            messages=self._stamped(ready.messages, types),
+            persisted_messages=self._stamped(ready.persisted_messages, types),
         )
 
-    def _stamped(self, messages: tuple[Message, ...]) -> tuple[Message, ...]:
-        now = self._clock.now_ns() if self.is_leader or self._clock.is_known else 0
-        return tuple(message._replace(stamp_ns=now) if message.type in TELL_TIME else message for message in messages)
+    def _stamped(self, messages: tuple[Message, ...], types: frozenset[MessageType]) -> tuple[Message, ...]:
+        return tuple([self._with_stamp(message) if message.type in types else message for message in messages])
+
+    def _with_stamp(self, message: Message) -> Message:
+        if self.is_leader:
+            return message._replace(stamp_ns=self._clock.stamp_ns())
+        reading = self._clock.reading
+        context = pack_reading(reading) if message.type == MessageType.VOTE_RESP else message.context
+        return message._replace(stamp_ns=reading.now_ns if reading.is_known else 0, context=context)
 
     def _take_inputs(self) -> None:
         if self._ticked:
@@ -375,9 +405,18 @@ class ClusterNode:
             self._ticked = False
             self._raw.tick()
         if self._raw.lead != NONE:
+            self._begin_to_lead()
             self._propose_due()
-            if len(self._reads):
+            if self._reads.is_round_due:
                 self._raw.read_index(self._reads.begin_round(self._monotonic()))
+
+    def _begin_to_lead(self) -> None:
+        """Does nothing unless this member has just won an election."""
+        if self._led_term != self._raw.term and self.is_leader:
+            self._led_term = self._raw.term
+            self._clock.become_leader(self._led_term)
+            if self._on_elected is not None:
+                self._on_elected()
 
     def _count_late_heartbeats(self) -> None:
         """Call this before each tick, and before the messages, which may be from a new leader. A heartbeat is late
@@ -408,34 +447,62 @@ class ClusterNode:
     # Messages from peers
 
     def _step(self, message: Message) -> None:
+        raw, sender = self._raw, message.sender
         if message.type == MessageType.PROP:
-            self._step_forwarded(message)
+            if message.reject:
+                self._promotion_refused(message)
+            else:
+                self._step_forwarded(message)
             return
+        if message.type == MessageType.VOTE_RESP and raw.role == Role.CANDIDATE and message.term == raw.term:
+            self._clock.set_by_voter(message.stamp_ns, unpack_reading(message.context))
         try:
-            self._raw.step(message)
+            raw.step(message)
         except InvalidMessage as refusal:
             log.warning(
-                "invalid message from a peer dropped",
-                extra={"fields": {"from": f"{message.sender:x}", "why": str(refusal)}},
+                "invalid message from a peer dropped", extra={"fields": {"from": f"{sender:x}", "why": str(refusal)}}
             )
-        if message.stamp_ns and message.sender == self._raw.lead and message.term == self._raw.term:
-            self._clock.set_by_leader(message.stamp_ns)
-        elif message.stamp_ns and message.type == MessageType.VOTE_RESP and message.term == self._raw.term:
-            self._clock.set_by_voter(message.stamp_ns)
+            return
+        self._heard_at[sender] = self._last_tick
+        if message.commit > self.peer_commits.get(sender, 0):
+            self.peer_commits[sender] = message.commit
+        if message.stamp_ns and sender == raw.lead and message.term == raw.term:
+            self._clock.set_by_leader(message.stamp_ns, message.term)
 
     def _step_forwarded(self, message: Message) -> None:
         """Proposes a follower's entries, with the leader's time. Ignores those for another term (see `proposals`)."""
         if not self.is_leader:
             return
+        self._begin_to_lead()
         for entry in message.entries:
-            if not is_readable(entry):
+            if not is_readable(entry, self._can_apply):
                 log.warning("malformed proposal from a peer dropped", extra={"fields": {"from": f"{message.sender:x}"}})
                 continue
             if entry.type == EntryType.NORMAL:
                 if prefix_of(entry.data) != self._raw.term:
                     continue
                 entry = entry._replace(data=with_prefix(self._clock.stamp_ns(), entry.data[PREFIX_SIZE:]))
+            elif self._refuses_promotion(message.sender, entry.data):
+                continue
             try:
                 self._raw.step(Message(MessageType.PROP, self._config.member_id, message.sender, entries=(entry,)))
             except (ProposalDropped, InvalidMessage):
                 log.debug("forwarded proposal dropped")
+
+    def _can_apply(self, kind: int, body: Any) -> bool:
+        if kind == Kind.COMMANDS:
+            return self._version.can_apply(body, is_current=self._applier.applied_term == self._raw.term)
+        return kind != Kind.VERSION or Version.parse(body) <= self._version.own
+
+    def _refuses_promotion(self, proposer: int, conf_change: bytes) -> bool:
+        """If so, tells the proposer, with a PROP message that has `reject` and the proposal's id."""
+        change, proposal_id, _ = decode_conf_change(conf_change)
+        if not self._is_early_promotion(change):
+            return False
+        refusal = Message(MessageType.PROP, proposer, self._config.member_id, self._raw.term, reject=True)
+        self._transport.send([refusal._replace(context=pack_value(proposal_id))])
+        return True
+
+    def _promotion_refused(self, message: Message) -> None:
+        if message.term == self._raw.term and message.sender == self._raw.lead:
+            self._proposals.refuse_change(message.context, LearnerNotReady())

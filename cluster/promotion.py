@@ -8,12 +8,10 @@ from __future__ import annotations
 
 from cluster.errors import ClusterError
 from cluster.members.membership import MembershipError
+from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES
 from cluster.node import ClusterNode
 from raft.messages import ConfChangeType, Role
 from raft.rawnode import RawNode
-
-CAUGHT_UP_ENTRIES = 100
-"""A learner is promoted when it lacks at most this many entries. It gets the rest with the next messages."""
 
 
 class Promotion:

@@ -168,6 +168,12 @@ class Proposals:
         for done, result in zip(proposal.waiters, results, strict=True):
             done(result)
 
+    def refuse_change(self, packed_id: bytes, error: ClusterError) -> None:
+        """Ends a waiting membership change that the leader has refused."""
+        for proposal in list(self._waiting.values()):
+            if isinstance(proposal.payload, ConfChange) and pack_value(proposal.id) == packed_id:
+                self._fail(self._waiting.pop(proposal.id).waiters, error)
+
     def expire(self, begun_before: float, error: Callable[[float], ClusterError]) -> None:
         """Ends all writes that were requested before this time. `error` gets the time of a request."""
         for begun, waiters in self._take_old(begun_before):

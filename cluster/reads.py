@@ -1,8 +1,9 @@
 """Linearizable reads (Raft thesis, section 6.4). One ReadIndex request, a *round*, answers all waiting reads.
 
 A read waits for the next round. The round waits until a majority has confirmed the leader, and then until this member
-has applied the entry at its index. A round may get lost with a message or a leader. Then its reads are repeated, which
-is safe. But a round that times out may only be slow, so its repetition has no timeout: raft reports if it is lost.
+has applied the entry at its index. A round may get lost with a message, or may only be slow. So after a timeout,
+another round begins, and the first one stays open. A confirmation also counts for all earlier rounds, because their
+reads arrived before it was requested.
 """
 
 from __future__ import annotations
@@ -28,7 +29,6 @@ class Reading:
 class _Round(NamedTuple):
     sent: float
     readings: list[Reading]
-    is_repetition: bool
 
 
 class Reads:
@@ -44,6 +44,10 @@ class Reads:
         """The number of reads that wait for a round."""
         return len(self._waiting)
 
+    @property
+    def is_round_due(self) -> bool:
+        return bool(self._waiting) or self._is_repetition_due
+
     def ask(self, done: ReadDone, now: float) -> None:
         self._waiting.append(Reading(done, now))
 
@@ -51,20 +55,20 @@ class Reads:
         """Starts a round for all waiting reads. Returns the context for the ReadIndex request."""
         self._count += 1
         context = self._count.to_bytes(8, "big")
-        self._rounds[context] = _Round(now, self._waiting, self._is_repetition_due)
+        self._rounds[context] = _Round(now, self._waiting)
         self._waiting = []
         self._is_repetition_due = False
         return context
 
     def confirm(self, read_states: Iterable[ReadState]) -> None:
         for state in read_states:
-            round_ = self._rounds.pop(state.context, None)
-            if round_ is None:
+            if state.context not in self._rounds:
                 continue
             if state.index:
-                self._confirmed.append((state.index, round_.readings))
+                for context in [context for context in self._rounds if context <= state.context]:
+                    self._confirmed.append((state.index, self._rounds.pop(context).readings))
             else:  # repeated later, because immediate repetitions could be dropped forever
-                self._dropped.extend(round_.readings)
+                self._dropped.extend(self._rounds.pop(state.context).readings)
 
     def answer(self, applied_index: int) -> None:
         """Ends the reads whose index this member has applied."""
@@ -77,14 +81,12 @@ class Reads:
                 reading.done(None)
 
     def ask_again(self, sent_before: float) -> None:
-        """Makes the reads of dropped rounds, and of first rounds that were sent before this time, wait for a new round.
-        Call this regularly."""
+        """Makes the reads of dropped rounds wait for a new round. One is also due if reads are unconfirmed, and the
+        newest round was sent before this time. Call this regularly."""
         self._waiting.extend(self._dropped)
         self._dropped.clear()
-        for context, round_ in list(self._rounds.items()):
-            if round_.sent < sent_before and not round_.is_repetition:
-                self._waiting.extend(self._rounds.pop(context).readings)
-                self._is_repetition_due = True
+        rounds = list(self._rounds.values())
+        self._is_repetition_due = any(round_.readings for round_ in rounds) and rounds[-1].sent < sent_before
 
     def ask_new_leader(self) -> None:
         """Makes all unconfirmed reads wait for a new round."""

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, Protocol
 
 from cluster.applier import Applier
 from cluster.clock import ClusterClock
+from cluster.data_loss import DataLossCheck
 from cluster.errors import ClusterError
 from cluster.first_election import FirstElection
 from cluster.leaving import Leaving
@@ -28,7 +29,9 @@ from cluster.ready import TransportPort
 from cluster.runtime import Runtime
 from cluster.snapshot_schedule import SnapshotSchedule, head_start
 from cluster.state_machine import StateMachine
-from cluster.storage.durable import OpenedStorage
+from cluster.storage.directory_file import Origin
+from cluster.storage.durable import LAST_FIRST_INDEX, OpenedStorage
+from cluster.transport.introduction import DataCheck
 from cluster.transport.transport import TransportListener
 from cluster.upgrade import Upgrade
 from raft.config import Config as RaftConfig
@@ -46,7 +49,7 @@ class ReplicaConfig(NamedTuple):
     """`name` and `client_urls` are published to the other members. Without a leader, an election begins after
     `election_ticks` to twice as many ticks. `strict_reconfig` refuses membership changes that would lose the quorum. A
     snapshot is created after `snapshot_count` commands. `version` is this program's, and `since` returns the first
-    version that knows a command."""
+    version that knows a command. If it raises ValueError for a peer's command, the leader refuses that."""
 
     name: str = ""
     client_urls: tuple[str, ...] = ()
@@ -62,6 +65,8 @@ class ReplicaConfig(NamedTuple):
 class ReplicaTransport(TransportPort, PeersPort, Protocol):
     """`cluster.transport.transport.Transport`, or a simulated network."""
 
+    data_check: DataCheck | None
+
     def start(self, listener: TransportListener) -> None: ...
 
     async def stop(self) -> None: ...
@@ -71,7 +76,7 @@ class Replica:
     """Replicates the commands that are proposed to `node`, and applies them to the state machine.
 
     `start` begins its work, and `stop` ends it. `ended` is set when the member must stop: it was removed from the
-    cluster, or its work has failed.
+    cluster, it has lost data, or its work has failed.
     """
 
     def __init__(
@@ -82,7 +87,7 @@ class Replica:
         runtime: Runtime,
         config: ReplicaConfig = ReplicaConfig(),  # noqa: B008 - immutable
     ) -> None:
-        """Restores the state from the newest snapshot. Raises CorruptSnapshot, ProgramTooOld."""
+        """Restores the state from the newest snapshot. Raises CorruptSnapshot, DataLost, ProgramTooOld."""
         self.id = files.metadata.member_id
         self.ended = asyncio.Event()
         self.removed = False
@@ -95,12 +100,18 @@ class Replica:
         self._clock_file = files.clock_file
         self._checks: list[Callable[[], object]] = []
         self._synced_membership = -1
+        self._must_publish = False
+        self._is_founder = files.directory_file is not None and files.directory_file.saved.origin != Origin.OTHER
 
         newest = files.snapshot.snapshot
-        self._raw = RawNode(
-            RaftConfig(id=self.id, random=runtime.random, applied=newest.index, election_ticks=config.election_ticks),
-            self.storage,
+        raft_config = RaftConfig(
+            id=self.id,
+            random=runtime.random,
+            applied=newest.index,
+            election_ticks=config.election_ticks,
+            read_ticks=int(config.request_timeout_seconds / config.tick_seconds),
         )
+        self._raw = RawNode(raft_config, self.storage)
         proposals = Proposals(first_id=runtime.random.getrandbits(64))
         self._applier = Applier(
             state_machine, self.membership, proposals, self._raw.apply_conf_change, files.snapshots.open_reader, version
@@ -127,6 +138,7 @@ class Replica:
             monotonic=runtime.monotonic,
             call_later=runtime.call_later,
             on_applied=self._after_ready,
+            on_elected=self._elected,
         )
         self._snapshots = SnapshotSchedule(
             applier=self._applier,
@@ -140,9 +152,13 @@ class Replica:
         )
         self._first_election = FirstElection(self.node)
         self._promotion = Promotion(self.node, self._raw)
-        self._upgrade = Upgrade(self.node, version)
+        self._upgrade = Upgrade(self.node, version, self._founds)
         self._leaving = Leaving(self._raw, self.membership, self._applier)
         self.unknown_peers = UnknownPeers(self.id, self.membership, transport, runtime.monotonic)
+        self._data_loss: DataLossCheck | None = None
+        if files.directory_file is not None:
+            self._data_loss = DataLossCheck(files.directory_file, self.storage, self.node, runtime, self._data_lost)
+        transport.data_check = self._data_loss
 
     # Start and stop
 
@@ -161,8 +177,10 @@ class Replica:
             task.add_done_callback(lambda _: self.ended.set())
 
     async def wait(self) -> None:
-        """Returns when `ended` is set. Raises the exception that ended the work or the ticks."""
+        """Returns when `ended` is set. Raises the exception that ended the work or the ticks, or DataLost."""
         await self.ended.wait()
+        if self._data_loss is not None and self._data_loss.error is not None:
+            raise self._data_loss.error
         for task in (self._work, self._ticking):
             if task.done():
                 task.result()
@@ -179,11 +197,12 @@ class Replica:
         await self._snapshots.stop()
         await self.transport.stop()
         self._clock_file.save(self._clock.ahead_of_wall_ns)
+        self._save_peers()
         self.storage.close()
 
     async def _hand_over(self) -> None:
         """Without this, the cluster would have no leader for an election timeout."""
-        if self.removed or not self.node.transfer_leadership():
+        if self.removed or self.node.stopping or not self.node.transfer_leadership():
             return
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(HAND_OVER_SECONDS):
@@ -192,7 +211,11 @@ class Replica:
 
     def _publish(self) -> None:
         """Publishes at each start, as in etcd. A comparison with the membership would be wrong, because the log may
-        contain newer values, and is not applied yet."""
+        contain newer values, and is not applied yet. A new member waits for its first entries, so that a published
+        member without entries has certainly lost them."""
+        self._must_publish = self.storage.last_index <= LAST_FIRST_INDEX
+        if self._must_publish:
+            return
         own = Member(self.id, self._config.name, (), self._config.client_urls)
         self.node.publish(own, self._published)
 
@@ -220,10 +243,24 @@ class Replica:
             check()
         self.storage.probe()
         self._clock_file.update(self._clock.ahead_of_wall_ns)
+        if self._data_loss is not None:
+            self._data_loss.tick()
+
+    def _elected(self) -> None:
+        self._upgrade.propose()
+
+    def _founds(self) -> bool:
+        """Whether this program has founded the cluster. False until the log of earlier leaders is applied."""
+        applier = self._applier
+        is_applied = applier.applied_index >= self.storage.last_index or applier.applied_term == self._raw.term
+        return self._is_founder and is_applied
 
     def _after_ready(self) -> None:
         if self.membership.version != self._synced_membership:
             self._sync_peers()
+            self._save_peers()
+        if self._must_publish:
+            self._publish()
         if self._leaving.check():
             self.report_removed()
         self._promotion.check()
@@ -232,6 +269,14 @@ class Replica:
     def _sync_peers(self) -> None:
         self._synced_membership = self.membership.version
         sync_peers(self.transport, self.membership, self.id)
+
+    def _save_peers(self) -> None:
+        if self._data_loss is not None:
+            self._data_loss.save()
+
+    def _data_lost(self) -> None:
+        self.node.stop()
+        self.ended.set()
 
     # Reports of the transport
 
@@ -246,7 +291,7 @@ class Replica:
 
     def report_removed(self) -> None:
         """A leader that was removed first informs a majority. Then it is no leader any more (see `Leaving`)."""
-        if self.node.is_leader:
+        if self.node.is_leader or self.node.stopping:
             return
         if not self.removed:
             log.warning("this member was removed from the cluster and stops; its data directory can be deleted")

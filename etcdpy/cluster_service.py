@@ -12,7 +12,7 @@ from typing import Any, Final, Protocol
 
 from cluster.errors import NotEnoughStartedMembers, RequestTimeout
 from cluster.members.membership import Member, Membership, compute_member_id
-from cluster.promotion import CAUGHT_UP_ENTRIES
+from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES
 from raft.messages import ConfChangeType
 
 TRANSFER_SECONDS: Final = 5.0
@@ -127,6 +127,7 @@ class ClusterService:
         return bool(member.name) and is_connected and self.node.follower_lags().get(member.id, 0) <= CAUGHT_UP_ENTRIES
 
     async def promote_member(self, member: Member) -> None:
+        """Raises `LearnerNotReady` if the leader finds the member behind or silent."""
         await self._change(ConfChangeType.ADD_VOTER, member)
 
     async def update_member(self, member_id: int, peer_urls: Sequence[str]) -> None:

@@ -16,7 +16,8 @@ class Config:
     """Durations are in ticks, sizes in bytes of entry data.
 
     `random` is used for election timeouts, so members must not share a seed (hashicorp/raft issue 50). `applied` is the
-    last index that the caller's state machine has applied already. Raises ValueError for invalid values.
+    last index that the caller's state machine has applied already. A follower waits at least `read_ticks` for the
+    leader's response to a read, and at least an election timeout. Raises ValueError for invalid values.
     """
 
     id: int
@@ -32,6 +33,7 @@ class Config:
     max_uncommitted_bytes: int = 64 * MIB
     max_committed_bytes_per_ready: int = 8 * MIB
     max_waiting_reads: int = 4096
+    read_ticks: int = 0
 
     def __post_init__(self) -> None:
         if self.id == NONE:

@@ -18,7 +18,7 @@ HEARTBEAT_RESP: Final = MessageType.HEARTBEAT_RESP
 
 def tick(raft: Raft) -> None:
     raft.election_elapsed += 1
-    raft.drop_contexts(raft.forwarded_reads.tick(raft.config.election_ticks))
+    raft.drop_contexts(raft.forwarded_reads.tick(max(raft.config.read_ticks, raft.config.election_ticks)))
     if raft.election_elapsed < raft.election_timeout:
         return
     if raft.is_promotable:

@@ -53,7 +53,7 @@ class ClusterVersion:
     `program` its full text."""
 
     def __init__(self, program: str = str(FIRST), since: Callable[[Any], Version] = known_from_the_start) -> None:
-        """`since` returns the first version with a command."""
+        """`since` returns the first version with a command. It raises ValueError for one that no version can apply."""
         self.program = program
         self.own = Version.parse(program)
         self.current = FIRST
@@ -70,6 +70,15 @@ class ClusterVersion:
             return None
         needed = self._since(command)
         return NotCapable(str(needed), str(self.current)) if needed > self.current else None
+
+    def can_apply(self, commands: list[Any], *, is_current: bool) -> bool:
+        """Whether all members can apply commands from a peer. Unless `is_current`, the log may still raise the
+        version, up to that of this program."""
+        newest = self.current if is_current else self.own
+        try:
+            return max([FIRST, *map(self._since, commands)]) <= newest
+        except ValueError:
+            return False
 
     def change(self, text: str) -> None:
         """Sets the version from an entry or a snapshot. Raises ProgramTooOld."""

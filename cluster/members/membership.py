@@ -24,6 +24,11 @@ class Member(NamedTuple):
     stays_learner: bool = False
     """This learner is promoted only on request. Version 0.1 doesn't know the field."""
 
+    @property
+    def has_started(self) -> bool:
+        """A member publishes its client URLs only after it has entries on disk."""
+        return bool(self.client_urls)
+
 
 class MembershipError(Exception):
     """The membership change is not possible."""

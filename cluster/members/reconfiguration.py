@@ -12,6 +12,9 @@ from collections.abc import Collection
 from cluster.errors import NotEnoughStartedMembers
 from raft.messages import ConfChange, ConfChangeType
 
+CAUGHT_UP_ENTRIES = 100
+"""A learner may be promoted when it lacks at most this many entries. It gets the rest with the next messages."""
+
 
 def check_reconfiguration(change: ConfChange, voters: Collection[int], reachable: Collection[int]) -> None:
     """`reachable` includes this member itself. Raises NotEnoughStartedMembers."""

@@ -21,6 +21,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from cluster.storage.clock_file import ClockFile
+from cluster.storage.directory_file import Directory, DirectoryFile, Origin, directory_path, write_directory
 from cluster.storage.disk import Disk
 from cluster.storage.etcd_programs import keep_etcd_out, refuse_etcds_log
 from cluster.storage.failures import DiskFull, StorageFailed
@@ -285,13 +286,14 @@ _DONE: Final = _Done()
 
 class OpenedStorage(NamedTuple):
     """`snapshot` is the newest one, from which the state is restored. `snapshots` has the files of all
-    snapshots."""
+    snapshots. Without `directory_file`, a member can't detect that it has lost data."""
 
     storage: DurableStorage
     metadata: Metadata
     snapshot: SnapshotReader
     snapshots: Snapshotter
     clock_file: ClockFile
+    directory_file: DirectoryFile | None = None
 
 
 def storage_exists(disk: Disk, wal_dir: str) -> bool:
@@ -307,6 +309,7 @@ def create_storage(
     first: Snapshot,
     header: bytes,
     pieces: Iterable[bytes],
+    origin: Origin = Origin.OTHER,
 ) -> None:
     """Creates the files of a new member: a snapshot of its initial state at index 0 or 1, and an empty log.
 
@@ -320,6 +323,7 @@ def create_storage(
     if any(name.index > LAST_FIRST_INDEX for name in snapshotter.names()):
         raise CorruptLog(wal_dir, 0, "the log is missing, but there are snapshots of a member")
     snapshotter.write(first, header, pieces)
+    write_directory(disk, directory_path(snap_dir), Directory(origin))
     WAL.create(disk, wal_dir, metadata, next_index=first.index + 1).close()
 
 
@@ -340,6 +344,7 @@ def open_storage(
     snapshotter = Snapshotter(disk, snap_dir)
     snapshotter.clean()
     snapshotter.take_back()
+    directory_file = DirectoryFile(disk, directory_path(snap_dir), syncer)
     reader, replayed, tail = _choose_snapshot(disk, wal_dir, snapshotter)
     snapshot = reader.snapshot
     wal = WAL.resume(disk, wal_dir, replayed, tail, segment_bytes=config.segment_bytes)
@@ -351,7 +356,7 @@ def open_storage(
     memory.save(hard_state._replace(commit=max(hard_state.commit, snapshot.index)), replayed.entries, snapshot)
     storage = DurableStorage(wal, snapshotter, syncer, memory, pause, config)
     clock_file = ClockFile(disk, os.path.join(os.path.dirname(snap_dir), "clock"), syncer)
-    return OpenedStorage(storage, replayed.metadata, reader, snapshotter, clock_file)
+    return OpenedStorage(storage, replayed.metadata, reader, snapshotter, clock_file, directory_file)
 
 
 def _choose_snapshot(disk: Disk, wal_dir: str, snapshotter: Snapshotter) -> tuple[SnapshotReader, ReplayedLog, Tail]:

@@ -35,3 +35,15 @@ class DiskFull(Exception):
 
 class DataCorrupt(_AtOffset, ValueError):
     """A file is damaged. `offset` is the beginning of the first damaged part."""
+
+
+REBUILD = "run `etcdpyctl member rebuild`, which replaces the member by one with a new id"
+"""What an operator must do about a member that has lost data."""
+
+
+class DataLost(DataCorrupt):
+    """The files are valid, but they lack data that this member once had."""
+
+    def __init__(self, file: str, reason: str) -> None:
+        super().__init__(file, 0, reason)
+        self.args = (f"{reason}. This member must not vote again: {REBUILD}",)

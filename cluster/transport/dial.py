@@ -67,16 +67,22 @@ class Dialler:
     async def request(self, url: str, method: str, path: str, headers: Mapping[str, str], *, expect: int) -> Connection:
         """Sends a request head to a peer URL. Returns the connection if the peer answers with the status `expect`.
         Otherwise, it closes the connection and raises DialError. The caller limits the time with `asyncio.timeout`."""
+        return (await self.exchange_heads(url, method, path, headers, expect=expect))[0]
+
+    async def exchange_heads(
+        self, url: str, method: str, path: str, headers: Mapping[str, str], *, expect: int
+    ) -> tuple[Connection, dict[str, str]]:
+        """Like `request`, and also returns the headers of the response, with names in lower case."""
         connection = await self._open(url)
         try:
             connection.writer.write(_head(url, method, path, headers))
-            status, reason = await read_head(connection.reader)
+            status, reason, theirs = await _read_whole_head(connection.reader)
             if status != expect:
                 raise DialError(f"{status} {reason}", status)
         except BaseException:
             connection.abort()
             raise
-        return connection
+        return connection, theirs
 
     async def get(self, url: str, path: str) -> Answer:
         """The answer to a GET request. Raises DialError unless its status is 200. The caller limits the time."""
@@ -120,12 +126,17 @@ def _head(url: str, method: str, path: str, headers: Mapping[str, str]) -> bytes
 
 async def read_head(reader: asyncio.StreamReader) -> tuple[int, str]:
     """Reads a response head. Returns its status and reason phrase. Raises DialError."""
+    return (await _read_whole_head(reader))[:2]
+
+
+async def _read_whole_head(reader: asyncio.StreamReader) -> tuple[int, str, dict[str, str]]:
     try:
-        head = await reader.readuntil(b"\r\n\r\n")
-        version, status, reason = head.split(b"\r\n", 1)[0].decode("latin-1").split(" ", 2)
+        first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
+        version, status, reason = first.split(" ", 2)
         if version != "HTTP/1.1" or len(status) != 3:
             raise ValueError(version)
-        return int(status), "".join(filter(str.isprintable, reason))[:200]
+        headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines if line)}
+        return int(status), "".join(filter(str.isprintable, reason))[:200], headers
     except asyncio.IncompleteReadError:
         raise DialError("connection closed before an answer") from None
     except (ValueError, asyncio.LimitOverrunError):

@@ -38,7 +38,8 @@ async def _stream(transport: Transport, request: web.BaseRequest) -> web.StreamR
     verdict = transport.check(request.headers, request.remote, request.get_extra_info("peercert"))
     if isinstance(verdict, Refusal):
         return _refuse(verdict)
-    response = web.StreamResponse(status=101, headers={"Connection": "Upgrade", "Upgrade": UPGRADE})
+    headers = {"Connection": "Upgrade", "Upgrade": UPGRADE, **transport.response_headers(verdict)}
+    response = web.StreamResponse(status=101, headers=headers)
     with contextlib.suppress(ConnectionResetError):
         await response.prepare(request)
     connection = request.transport

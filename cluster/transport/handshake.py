@@ -29,7 +29,9 @@ class Refusal(NamedTuple):
     reason: str
 
 
+CONFLICT = 409
 GONE = 410
+MISMATCH = 412
 MAX_STATED_URLS = 16
 MAX_VERSION_CHARACTERS = 32
 _PEER_URLS = "X-PeerURLs"
@@ -75,7 +77,7 @@ def check(
     if protocol != PROTOCOL_VERSION:
         return Refusal(412, "incompatible protocol version")
     if cluster_id != identity.cluster_id:
-        return Refusal(412, "cluster ID mismatch")
+        return Refusal(MISMATCH, "cluster ID mismatch")
     if to != identity.member_id:
         return Refusal(412, "to field mismatch")
     if sender in removed:

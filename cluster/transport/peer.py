@@ -13,8 +13,10 @@ import random
 from collections.abc import Callable, Sequence
 
 from cluster.transport.dial import Connection, DialError, Dialler, describe
-from cluster.transport.handshake import STREAM_PATH, UPGRADE, Identity, request_headers
+from cluster.transport.handshake import CONFLICT, GONE, MISMATCH, STREAM_PATH, UPGRADE, Identity, request_headers
+from cluster.transport.introduction import DataCheck, Introduction, as_header, from_headers
 from cluster.transport.outbound import Outbound
+from cluster.transport.questions import ask_members
 from cluster.transport.stats import TransportStats
 
 HANDSHAKE_SECONDS = 5.0
@@ -31,7 +33,7 @@ class Peer:
     """Another member. The task `run` keeps the connection for `outbound` open.
 
     `on_unreachable` is called when the connection is lost or messages were dropped, `on_refused` with the HTTP status
-    when the member rejects the connection.
+    when the member rejects the connection. `data_check` must accept each connection before it is used.
     """
 
     def __init__(
@@ -45,6 +47,7 @@ class Peer:
         random: random.Random,
         on_unreachable: Callable[[], None],
         on_refused: Callable[[int], None],
+        data_check: DataCheck | None = None,
     ) -> None:
         self.member_id = member_id
         self.urls = tuple(urls)
@@ -55,6 +58,7 @@ class Peer:
         self._random = random
         self._on_unreachable = on_unreachable
         self._on_refused = on_refused
+        self._data_check = data_check
         self._wakeup = asyncio.Event()
         self._logged: set[tuple[str, int]] = set()
 
@@ -95,17 +99,53 @@ class Peer:
             "Connection": "Upgrade",
             "Upgrade": UPGRADE,
             **request_headers(self._identity, self.member_id),
+            **(as_header(self._data_check.introduce(self.member_id)) if self._data_check else {}),
         }
         try:
             async with asyncio.timeout(HANDSHAKE_SECONDS):
-                return await self._dialler.request(url, "GET", STREAM_PATH, headers, expect=101)
+                connection, response = await self._dialler.exchange_heads(url, "GET", STREAM_PATH, headers, expect=101)
         except DialError as error:
             self._warn_once(url, error.status, str(error))
+            if error.status in (GONE, MISMATCH):
+                await self._compare_members(url, is_refused=True)
             if error.status:
                 self._on_refused(error.status)
         except TimeoutError:
             self._warn_once(url, 0, "no answer in time")
+        else:
+            if await self._meet(connection, from_headers(response), url):
+                return connection
         return None
+
+    async def _meet(self, connection: Connection, theirs: Introduction | None, url: str) -> bool:
+        """Checks the peer's introduction, and stores it. Returns whether the connection may be used."""
+        check = self._data_check
+        if check is None:
+            return True
+        is_accepted = False
+        try:
+            if theirs is None and not await self._compare_members(url, is_refused=False):
+                return False
+            if not check.accepts(self.member_id, theirs):
+                self._warn_once(url, CONFLICT, "the data directories don't belong together")
+                return False
+            if theirs is not None:
+                await check.remember(self.member_id, theirs)
+            is_accepted = True
+            return True
+        finally:
+            if not is_accepted:
+                connection.abort()
+
+    async def _compare_members(self, url: str, *, is_refused: bool) -> bool:
+        """Without an introduction, a blank member asks whether it has run before. False if it gets no response."""
+        if self._data_check is not None and self._data_check.is_blank:
+            try:
+                self._data_check.compare(self.member_id, await ask_members([url], self._dialler), is_refused=is_refused)
+            except DialError as error:
+                self._warn_once(url, error.status, str(error))
+                return False
+        return True
 
     async def _hold(self, connection: Connection, url: str) -> float:
         """Uses the connection until it is lost. Returns how many seconds it lasted. When cancelled, it first sends the

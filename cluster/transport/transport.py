@@ -15,8 +15,9 @@ from typing import Any, Final, Protocol
 from cluster.members.membership import Member, Membership
 from cluster.tls.certificate import Certificate, names_one_of
 from cluster.transport.dial import DialError, Dialler
-from cluster.transport.handshake import GONE, Identity, Refusal, check, stated_urls, stated_version
+from cluster.transport.handshake import CONFLICT, GONE, Identity, Refusal, check, stated_urls, stated_version
 from cluster.transport.inbound import InboundStream
+from cluster.transport.introduction import DataCheck, as_header, from_headers
 from cluster.transport.peer import Peer
 from cluster.transport.questions import ask_members
 from cluster.transport.snapshots import ByteReader, SnapshotError, SnapshotFiles, receive_snapshot, send_snapshot
@@ -51,7 +52,7 @@ class TransportListener(Protocol):
 
 
 class Transport:
-    """The connections between this member and all others."""
+    """The connections between this member and all others. Set `data_check` before the first `add_peer`."""
 
     def __init__(
         self, identity: Identity, *, dialler: Dialler, snapshots: SnapshotFiles, random: random.Random
@@ -59,6 +60,7 @@ class Transport:
         self.identity = identity
         self.stats = TransportStats()
         self.informs_removed = True
+        self.data_check: DataCheck | None = None
         self._dialler = dialler
         self._snapshots = snapshots
         self._random = random
@@ -94,6 +96,7 @@ class Transport:
             random=self._random,
             on_unreachable=lambda: self._soon(self._listener.report_unreachable, member_id),
             on_refused=self._refused_by_peer,
+            data_check=self.data_check,
         )
         if self._loop is not None:
             self._start_stream(self._loop, member_id)
@@ -188,7 +191,7 @@ class Transport:
             return Refusal(503, "not running")
         verdict = check(headers, self.identity, self._peers, self._removed)
         if isinstance(verdict, int):
-            verdict = self._admit(verdict, stated_urls(headers), certificate)
+            verdict = self._admit(verdict, headers, certificate)
         elif verdict.status == GONE and not self.informs_removed:
             verdict = Refusal(404, "sender is not a member")
         if isinstance(verdict, int):
@@ -199,17 +202,25 @@ class Transport:
             self._refused.add((remote, verdict.status))
         return verdict
 
-    def _admit(self, member_id: int, stated: Sequence[str], certificate: Certificate | None) -> int | Refusal:
+    def _admit(self, member_id: int, headers: Mapping[str, str], certificate: Certificate | None) -> int | Refusal:
         """Checks the certificate against the known URLs, not against those that the caller states. An unknown caller is
         refused, and may be accepted when it calls again."""
-        known = self._peers.get(member_id)
+        known, theirs = self._peers.get(member_id), from_headers(headers)
         if known is None:
+            if self.data_check is not None and theirs is not None:
+                self.data_check.hear_stranger(member_id, theirs)
             if len(self._peers) < MAX_PEERS:
-                self._soon(self._listener.report_unknown_peer, member_id, stated)
+                self._soon(self._listener.report_unknown_peer, member_id, stated_urls(headers))
             return Refusal(404, "sender is not a member")
         if certificate and not names_one_of(certificate, known.urls):
             return Refusal(403, "certificate is not valid for the member's host")
+        if self.data_check is not None and not self.data_check.accepts(member_id, theirs):
+            return Refusal(CONFLICT, "the data directories don't belong together")
         return member_id
+
+    def response_headers(self, caller: int) -> dict[str, str]:
+        """The headers for a caller that `check` has accepted."""
+        return {} if self.data_check is None else as_header(self.data_check.introduce(caller))
 
     def accept_stream(
         self, sender: int, transport: asyncio.Transport, http_protocol: asyncio.Protocol

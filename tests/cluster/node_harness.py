@@ -71,11 +71,15 @@ class Network:
         self.nodes: dict[int, ClusterNode] = {}
         self.cut: set[int] = set()
         self.is_lost: Callable[[Message], object] = lambda message: False
+        self.delay_seconds = 0.0
         self.dropped = 0
 
     def send(self, messages: Iterable[Message]) -> None:
         for message in messages:
-            asyncio.get_running_loop().call_soon(self._deliver, message)
+            if self.delay_seconds:
+                asyncio.get_running_loop().call_later(self.delay_seconds, self._deliver, message)
+            else:
+                asyncio.get_running_loop().call_soon(self._deliver, message)
 
     def active_since(self, member_id: int) -> float | None:
         return None if member_id in self.cut else 0.0
@@ -115,8 +119,15 @@ class Cluster:
             node.stop()
         await asyncio.gather(*self._tasks)
 
+    def start(self, id_: int) -> None:
+        """Starts a member that was added."""
+        self.disks[id_], self.ledgers[id_] = Disk(self.ids), Ledger()
+        self.nodes[id_] = self._node(id_)
+        self._tasks.insert(0, asyncio.create_task(self.nodes[id_].run()))
+
     def _node(self, id_: int) -> ClusterNode:
-        raw = RawNode(Config(id=id_, random=random.Random(id_)), self.disks[id_].stored)
+        config = Config(id=id_, random=random.Random(id_), read_ticks=int(self._request_timeout / TICK_SECONDS))
+        raw = RawNode(config, self.disks[id_].stored)
         membership = Membership(7, [Member(i, "", (f"http://m{i}:1",)) for i in self.ids])
         proposals, version = Proposals(first_id=id_ << 32), ClusterVersion()
         applier = Applier(self.ledgers[id_], membership, proposals, raw.apply_conf_change, self._no_snapshot, version)

@@ -225,5 +225,5 @@ def test_a_change_of_a_known_member_is_an_event_of_the_state_machine(type_: Conf
 
 
 def test_valid_entries_of_all_kinds_are_readable() -> None:
-    valid = [entry(3, Kind.ATTRIBUTES, [A.id, "new", []]), entry(3, Kind.VERSION, "0.2.0"), entry(3, 99, None)]
+    valid = [entry(3, Kind.ATTRIBUTES, [A.id, "new", []]), entry(3, Kind.VERSION, "0.2.0")]
     assert all(map(is_readable, [*valid, commands(3, 500, "x"), conf_change(3, ConfChangeType.REMOVE, A)]))

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from cluster.clock import ClusterClock
+import itertools
+
+import pytest
+
+from cluster.clock import ClusterClock, Reading, pack_reading, unpack_reading
 
 
 class Time:
@@ -65,14 +69,45 @@ def test_a_member_without_a_leader_keeps_the_saved_difference() -> None:
 
 def test_a_new_leader_without_a_time_uses_that_of_its_voters() -> None:
     time = Time(wall=1_000_000)
-    assert not time.clock.is_known
     time.clock.set_by_voter(500)
-    assert (time.clock.is_known, time.clock.now_ns()) == (True, 500)
-    time.monotonic += 10
-    time.clock.set_by_voter(505)
-    assert time.clock.now_ns() == 510, "that one is late"
-    time.clock.set_by_voter(520)
-    assert time.clock.now_ns() == 520
+    time.passes(10)
+    time.clock.become_leader(2)
+    assert (time.clock.is_known, time.clock.now_ns()) == (True, 510)
+
+
+RIGHT, FAST, SLOW = Reading(True, 13_000, 1, 12_000), Reading(True, 16_000, 1, 1_000), Reading(True, 9_000, 1, 1_000)
+RESTARTED = Reading(False, 13_000)
+
+
+@pytest.mark.parametrize(
+    ("readings", "now_ns"),
+    [
+        ((RIGHT, FAST), 13_000),
+        ((RIGHT, FAST, FAST), 13_000),
+        ((RESTARTED, FAST), 13_000),
+        ((RIGHT, SLOW), 12_000),
+        ((RIGHT, Reading(False, 5)), 12_000),
+        ((RIGHT, Reading(False, 99_000)), 13_000),
+        ((RIGHT, Reading(True, 11_500, 2, 11_000)), 11_500),
+    ],
+)
+def test_no_wrong_clock_sets_a_new_leader_ahead_or_far_back(readings: tuple[Reading, ...], now_ns: int) -> None:
+    for own, *votes in itertools.permutations(readings):
+        time = Time(wall=own.now_ns)
+        if own.is_known:
+            time.clock.set_by_leader(own.heard_ns, own.heard_term)
+            time.passes(own.now_ns - own.heard_ns)
+        for vote in votes:
+            time.clock.set_by_voter(0, unpack_reading(pack_reading(vote)))
+        time.clock.become_leader(3)
+        assert time.clock.stamp_ns() == now_ns
+
+
+def test_a_follower_goes_back_to_the_time_of_a_new_leader() -> None:
+    time = Time(wall=0)
+    time.clock.set_by_leader(50_000, 2)
+    time.clock.set_by_leader(40_000, 3)
+    assert time.clock.reading == Reading(True, 40_000, 3, 40_000)
 
 
 def test_a_time_from_the_wall_clock_counts_once_an_entry_with_it_is_applied() -> None:

@@ -11,9 +11,17 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.codec import Kind, pack_value, prefix_of, with_prefix
-from cluster.errors import NoSpace, RequestTimeout, RequestTimeoutLeaderFailure, RequestTooLarge, Stopped
+from cluster.errors import (
+    LearnerNotReady,
+    NoSpace,
+    RequestTimeout,
+    RequestTimeoutLeaderFailure,
+    RequestTooLarge,
+    Stopped,
+)
 from cluster.members.cluster_version import Version
 from cluster.members.membership import Member
+from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES
 from cluster.node import MAX_WAITING_MESSAGES, ClusterNode
 from cluster.proposals import MAX_COMMAND_BYTES
 from cluster.storage.wal.record import MAX_PAYLOAD_BYTES
@@ -764,5 +772,56 @@ def test_a_command_may_have_numbers_as_keys() -> None:
         async with Cluster(1) as cluster:
             await until(partial(len, propose(await cluster.elect(), {1: "x"})))
             assert cluster.ledgers[1].commands == [{1: "x"}]
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("delay_ticks", [6, 12])
+def test_a_follower_answers_reads_over_a_link_that_is_slower_than_an_election(delay_ticks: int) -> None:
+    async def scenario() -> None:
+        async with Cluster(3, request_timeout=70 * TICK_SECONDS) as cluster:
+            await cluster.elect()
+            for ticks in range(1, delay_ticks + 1):  # gradually, so that the leader stays
+                cluster.network.delay_seconds = ticks * TICK_SECONDS
+                await asyncio.sleep(5 * TICK_SECONDS)
+            answers = read(cluster.follower())
+            await until(partial(len, answers))
+            assert answers == [None]
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("through", ["leader", "follower"])
+@pytest.mark.parametrize("fault", ["behind", "silent"])
+def test_the_leader_decides_whether_a_learner_may_be_promoted(through: str, fault: str) -> None:
+    learner = Member(9, "", ("http://m9:1",), stays_learner=True)
+
+    async def change(node: ClusterNode, change_type: ConfChangeType) -> Any:
+        answers: list[Any] = []
+        node.change_membership(change_type, learner, answers.append)
+        await until(partial(len, answers))
+        return answers[0]
+
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            leader = await cluster.elect()
+            asked = leader if through == "leader" else cluster.follower()
+            await until(partial(len, propose(asked, "first")))
+            assert await change(asked, ConfChangeType.ADD_LEARNER) is None
+            cluster.start(learner.id)
+            await until(lambda: cluster.ledgers[learner.id].commands)
+            if fault == "silent":
+                cluster.network.cut.add(learner.id)
+                await asyncio.sleep(12 * TICK_SECONDS)
+            else:
+                cluster.network.is_lost = lambda message: (message.to, message.type) == (learner.id, MessageType.APP)
+                for number in range(CAUGHT_UP_ENTRIES + 1):
+                    await until(partial(len, propose(leader, number)))
+            assert isinstance(await change(asked, ConfChangeType.ADD_VOTER), LearnerNotReady)
+            cluster.network.cut.clear()
+            cluster.network.is_lost = lambda message: False
+            await asyncio.sleep(5 * TICK_SECONDS)
+            assert await change(asked, ConfChangeType.ADD_VOTER) is None
+            assert learner.id in asked.membership.voters
 
     in_simulated_time(scenario())

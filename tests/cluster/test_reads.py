@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from cluster.reads import Reads
 from raft.messages import ReadState
 
@@ -55,18 +57,17 @@ def test_a_dropped_round_is_repeated_after_a_pause() -> None:
     assert answers == [None]
 
 
-def test_a_late_confirmation_of_a_repeated_round_is_ignored() -> None:
+@pytest.mark.parametrize("order", [(0, 1), (1, 0)])
+def test_the_first_confirmation_of_a_slow_round_or_of_its_repetition_answers_the_read(order: tuple[int, int]) -> None:
     reads = Reads()
     answers = asked(reads, 1)
-    old = reads.begin_round(now=0.0)
+    contexts = [reads.begin_round(now=0.0)]
     reads.ask_again(sent_before=1.0)
-    new = reads.begin_round(now=1.0)
-    reads.confirm([ReadState(3, old)])
-    reads.answer(applied_index=9)
-    assert answers == []
-    reads.confirm([ReadState(3, new)])
-    reads.answer(applied_index=9)
-    assert answers == [None]
+    contexts.append(reads.begin_round(now=1.0))
+    for number in order:
+        reads.confirm([ReadState(3, contexts[number])])
+        reads.answer(applied_index=9)
+        assert answers == [None]
 
 
 def test_all_waiting_reads_can_time_out() -> None:
@@ -96,17 +97,17 @@ def test_a_repeated_read_is_answered_once_and_then_forgotten() -> None:
     assert reads.take_expired(begun_before=1.0) == []
 
 
-def test_a_round_is_repeated_when_it_is_old_and_its_repetition_is_not() -> None:
+def test_a_round_is_repeated_after_each_timeout_while_a_read_waits() -> None:
     reads = Reads()
-    for _ in range(2):
-        asked(reads, 1)
-        reads.begin_round(now=5.0)
-        for sent_before, waiting in ((5.0, 0), (5.1, 1)):
+    asked(reads, 1)
+    for now in (5.0, 6.0):
+        reads.begin_round(now)
+        for sent_before, is_due in ((now, False), (now + 0.1, True)):
             reads.ask_again(sent_before)
-            assert len(reads) == waiting
-        reads.begin_round(now=6.0)
-        reads.ask_again(sent_before=99.0)
-        assert len(reads) == 0
+            assert reads.is_round_due == is_due
+    reads.take_expired(begun_before=1.0)
+    reads.ask_again(sent_before=99.0)
+    assert not reads.is_round_due
 
 
 def test_a_new_leader_is_asked_once_for_each_open_or_dropped_read() -> None:

@@ -33,7 +33,8 @@ from cluster import (
     peer_handler,
     real_runtime,
 )
-from cluster.codec import pack_commands, pack_value, with_prefix
+from cluster.clock import Reading, pack_reading
+from cluster.codec import Kind, pack_commands, pack_value, with_prefix
 from cluster.errors import NotCapable, NotEnoughStartedMembers, Stopped
 from cluster.members import membership
 from cluster.members.cluster_version import Version
@@ -128,7 +129,7 @@ def test_three_replicas_count_together(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_a_member_that_starts_long_before_the_others_tries_again_to_publish_its_name() -> None:
+def test_a_member_publishes_its_name_once_it_has_an_entry_and_until_it_succeeds() -> None:
     async def scenario() -> None:
         disk, initial = FakeDisk(), InitialCluster("a", {"a": ("http://a:1",), "b": ("http://b:1",)}, "counters")
         create_first_member(disk, DataDir("/", WAL_DIR, SNAP_DIR, []), initial, Counter().dump())
@@ -138,6 +139,10 @@ def test_a_member_that_starts_long_before_the_others_tries_again_to_publish_its_
         runtime = real_runtime(asyncio.get_running_loop())._replace(random=random.Random(1))
         replica = Replica(files, Counter(), transport, runtime, ReplicaConfig(name="a", request_timeout_seconds=0.2))
         replica.start()
+        await asyncio.sleep(1)
+        assert replica.node.proposals_pending + replica.node.proposals_failed == 0
+        leader = next(id_ for id_ in replica.membership.voters if id_ != replica.id)
+        replica.receive(Message(MessageType.APP, replica.id, leader, 2, 1, 1, (Entry(2, 2),)))
         await until(lambda: replica.node.proposals_failed, "the first attempt times out")
         await until(lambda: replica.node.proposals_pending, "another attempt")
         await replica.stop()
@@ -274,7 +279,7 @@ def test_each_start_has_its_own_proposal_ids() -> None:
 
     async def scenario(seed: int) -> None:
         async with alone.running(seed):
-            await alone.hear(MessageType.HEARTBEAT)
+            await alone.hear(MessageType.APP, log_term=1, index=1, entries=(Entry(2, 2),))
 
     for seed in (1, 2):
         in_simulated_time(scenario(seed))
@@ -479,7 +484,7 @@ def test_only_a_strict_member_refuses_a_removal_that_loses_the_majority(strict: 
             for member in (NEWCOMER, membership.Member(replica.id, "", ())):
                 replica.node.change_membership(ConfChangeType.REMOVE, member, answers.append)
             assert [type(answer) for answer in answers] == [membership.MemberNotFound, *refusals]
-            assert replica.node.proposals_pending == 1 + (not strict), "the first one publishes its name"
+            assert replica.node.proposals_pending == (not strict)
 
     in_simulated_time(scenario())
 
@@ -530,13 +535,15 @@ def test_no_request_waits_for_a_tick() -> None:
 
 @pytest.mark.parametrize(("term", "now_ns"), [(2, 10**15), (1, 0)])
 def test_a_candidate_takes_the_time_from_the_votes_of_its_election(term: int, now_ns: int) -> None:
+    vote = {"stamp_ns": 10**15, "context": pack_reading(Reading(True, 10**15, 1, 10**15))}
+
     async def scenario() -> None:
         async with (alone := Alone()).running() as replica:
             replica.node.campaign()
             await asyncio.sleep(0.001)
             await alone.hear(MessageType.PRE_VOTE_RESP)
-            replica.receive(Message(MessageType.VOTE_RESP, replica.id, alone.other, term, stamp_ns=10**15))
-            await asyncio.sleep(0.001)
+            replica.receive(Message(MessageType.VOTE_RESP, replica.id, alone.other, term, **vote))
+            await alone.hear(MessageType.VOTE_RESP)
             assert replica.node.now_ns() == now_ns
 
     in_simulated_time(scenario())
@@ -616,3 +623,64 @@ def test_reads_in_quick_succession_do_not_delay_a_new_commit_index() -> None:
             assert index in [message.commit for message in alone.sent if message.type == MessageType.APP]
 
     in_simulated_time(scenario())
+
+
+def since_of_counter(command: Any) -> Version:
+    if not isinstance(command, int):
+        raise ValueError(command)
+    return Version(0, 2) if command < 0 else Version(0, 1)
+
+
+@pytest.mark.parametrize(
+    "payload",
+    [
+        [99, 5, None],
+        [Kind.COMMANDS, 5],
+        [Kind.COMMANDS, 5, [1], "more"],
+        [Kind.COMMANDS, 5, [1, "no number"]],
+        [Kind.COMMANDS, 5, [-1]],  # the other member doesn't know it yet
+        [Kind.VERSION, 5, "9.9.0"],
+        [Kind.ATTRIBUTES, 5, [1, "a"]],
+    ],
+)
+def test_the_leader_refuses_a_proposal_that_a_member_could_not_apply(payload: list[Any]) -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running(version="0.2.0", since=since_of_counter) as replica:
+            replica.membership.publish(alone.other, "b", ("http://b:2",))
+            await alone.lead()
+            for fields, added in ((payload, 0), ([Kind.COMMANDS, 6, [1]], 1)):
+                before = replica.storage.last_index
+                await alone.hear(MessageType.PROP, entries=(Entry(0, 0, data=with_prefix(2, pack_value(fields))),))
+                assert replica.storage.last_index == before + added
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("has_started", "version"), [(False, "0.2.0"), (True, "0.1.0")])
+def test_the_first_commit_of_a_new_cluster_has_its_version(has_started: bool, version: str) -> None:
+    """Only an absent member that has run before holds it down."""
+
+    async def scenario() -> None:
+        async with (alone := Alone()).running(version="0.2.0") as replica:
+            replica.membership.publish(alone.other, "b", ("http://b:2",) if has_started else ())
+            await alone.win()
+            first = next(message for message in alone.sent if message.type == MessageType.APP)
+            await alone.hear(MessageType.APP_RESP, index=first.entries[-1].index)
+            assert replica.node.cluster_version == version
+
+    in_simulated_time(scenario())
+
+
+def test_a_member_that_holds_the_version_down_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+    alone = Alone()
+    alone.disk.unlink("/member/identity")  # an older release has founded the cluster
+
+    async def scenario() -> None:
+        async with alone.running(version="0.2.0", election_ticks=50) as replica:
+            await alone.lead()
+            await asyncio.sleep(3)
+            assert replica.node.cluster_version == "0.1.0"
+
+    in_simulated_time(scenario())
+    [fields] = [record.fields for record in caplog.records if "version down" in record.message]
+    assert (fields["name"], fields["member"]) == ("b", f"{alone.other:x}")

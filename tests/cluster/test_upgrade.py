@@ -18,6 +18,8 @@ def raised(*others: str | None, leads: bool = True, own: str = "0.3.1", current:
     version.change(current)
     node = SimpleNamespace(
         is_leader=leads,
+        status=SimpleNamespace(lead=1),
+        membership={},
         member_versions=lambda: dict(enumerate([own, *others])),
         raise_version=lambda version, done: proposed.append(version),
     )

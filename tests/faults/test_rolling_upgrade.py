@@ -1,12 +1,18 @@
-"""Members of this release and of the previous one in one cluster."""
+"""Members of this release and of earlier ones in one cluster."""
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 import json
 import re
+import shutil
 import subprocess
+import threading
 from collections.abc import Iterator, Sequence
-from functools import cache, partial
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from http.client import HTTPException
 from pathlib import Path
 from urllib.request import Request, urlopen
 
@@ -17,28 +23,21 @@ from tests.support.cluster import Cluster, Member, eventually
 from tests.support.v3 import Refused, call
 
 ROOT = Path(__file__).parents[2]
-PREVIOUS = "0.1.0"
-PREVIOUS_COMMIT = "0aa309b"
+COMMITS = {"0.1.0": "0aa309b", "0.2.0": "44ec591"}
 
 
-@cache
-def previous_source() -> bytes | None:
-    """The previous release as a tar file. None if this clone lacks its commit, as a shallow one does."""
-    done = subprocess.run(["git", "archive", PREVIOUS_COMMIT], cwd=ROOT, capture_output=True, check=False)
-    return done.stdout if done.returncode == 0 else None
-
-
-pytestmark = pytest.mark.skipif(
-    previous_source() is None, reason=f"this clone lacks the previous release ({PREVIOUS}, commit {PREVIOUS_COMMIT})"
-)
+@pytest.fixture(params=COMMITS)
+def release(request: pytest.FixtureRequest) -> str:
+    return request.param
 
 
 @pytest.fixture
-def previous(tmp_path: Path) -> Path:
-    """A checkout of the previous release."""
-    source = previous_source()
-    assert source is not None
-    subprocess.run(["tar", "--extract"], input=source, cwd=tmp_path, check=True)
+def previous(release: str, tmp_path: Path) -> Path:
+    """A checkout of an earlier release. A shallow clone lacks it."""
+    source = subprocess.run(["git", "archive", COMMITS[release]], cwd=ROOT, capture_output=True, check=False)
+    if source.returncode:
+        pytest.skip(f"this clone lacks release {release} (commit {COMMITS[release]})")
+    subprocess.run(["tar", "--extract"], input=source.stdout, cwd=tmp_path, check=True)
     return tmp_path
 
 
@@ -90,21 +89,26 @@ def has_cluster_version(member: Member, version: str) -> bool:
 
 
 @pytest.mark.timeout(180)
-def test_a_rolling_upgrade_with_a_way_back_until_all_members_are_upgraded(cluster: Cluster, previous: Path) -> None:
+def test_a_rolling_upgrade_with_a_way_back_until_all_members_are_upgraded(
+    cluster: Cluster, previous: Path, release: str
+) -> None:
     for member in cluster.members:
         use(member, previous)
     cluster.start()
     write(cluster.members)
     first, second, last = *cluster.followers, cluster.leader
     restart(cluster, first, ROOT)
-    eventually(partial(shows_versions, first, PREVIOUS, PREVIOUS, __version__), "versions of all members")
+    eventually(partial(shows_versions, first, release, release, __version__), "versions of all members")
     restart(cluster, second, ROOT)
     restart(cluster, first, previous)
     restart(cluster, first, ROOT)
-    eventually(partial(shows_versions, first, PREVIOUS, __version__, __version__), "versions of all members")
-    assert has_cluster_version(first, PREVIOUS)
-    with pytest.raises(Refused, match="not capable"):
-        call(first, "kv/put", {"key": "a"})
+    eventually(partial(shows_versions, first, release, __version__, __version__), "versions of all members")
+    assert has_cluster_version(first, release)
+    holder = re.compile(f"holds the cluster's version down.*{last.name}.*{release}")
+    eventually(lambda: holder.search(first.log_text), "the old member in the log")
+    if release == "0.1.0":
+        with pytest.raises(Refused, match="not capable"):
+            call(first, "kv/put", {"key": "a"})
 
     restart(cluster, last, ROOT)
     for member in cluster.members:
@@ -138,6 +142,68 @@ def test_a_member_of_the_previous_release_joins_by_a_snapshot_of_this_one(cluste
     cluster.start()
     assert "snapshot received" in joining.log_text
     check_writes(cluster)
+
+
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("release", ["0.2.0"])
+def test_a_rolling_upgrade_under_writes_loses_nothing(cluster: Cluster, previous: Path) -> None:
+    for member in cluster.members:
+        use(member, previous)
+    cluster.start()
+    eventually(partial(has_cluster_version, cluster.leader, "0.2.0"), "version of the old cluster")
+    v2, v3, ended = set(), set(), threading.Event()
+
+    def keep_writing(member: Member) -> None:
+        keys = (f"{member.name}-{number}" for number in itertools.count())
+        while not ended.wait(0.002):
+            with contextlib.suppress(OSError, HTTPException, Refused):
+                if member.put(f"/w/{(key := next(keys))}", value=key).status == 201:
+                    v2.add(key)
+                call(member, "kv/put", {"key": key, "value": key})
+                v3.add(key)
+
+    def wait_for_writes_on_all_members() -> None:
+        before = v3.copy()
+        eventually(lambda: len({key.partition("-")[0] for key in v3.copy() - before}) == 3, "writes on all members")
+
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(keep_writing, member) for member in cluster.members]
+        try:
+            for member in [cluster.leader, *cluster.followers]:
+                wait_for_writes_on_all_members()
+                assert member.stop() == 0
+                use(member, ROOT)
+                cluster.start()
+            for member in cluster.members:
+                eventually(partial(has_cluster_version, member, __version__), "new version of the cluster")
+            wait_for_writes_on_all_members()
+        finally:
+            ended.set()
+    for writer in writers:
+        writer.result()
+    cluster.kill()
+    cluster.start()
+    for member in cluster.members:
+        assert v2 <= {node["value"] for node in member.get("/w", quorum="true").node["nodes"]}
+        assert v3 <= {found["value"] for found in call(member, "kv/range", {"key": "m", "range_end": "n"})["kvs"]}
+
+
+@pytest.mark.parametrize("peers", ["old", "upgraded"])
+def test_a_member_that_is_upgraded_with_an_empty_disk_stops(cluster: Cluster, previous: Path, peers: str) -> None:
+    """Its old directory had no id."""
+    for member in cluster.members:
+        use(member, previous)
+    cluster.start()
+    check_writes(cluster)
+    *others, wiped = cluster.members
+    cluster.kill()
+    shutil.rmtree(wiped.data_dir)
+    for member in [wiped, *others] if peers == "upgraded" else [wiped]:
+        use(member, ROOT)
+    for member in (wiped, others[0]):
+        member.start()
+    assert wiped.wait() == 1
+    assert "etcdpyctl member rebuild" in wiped.log_text
 
 
 def add_member(member: Member, peer_url: str) -> None:

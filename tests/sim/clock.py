@@ -18,6 +18,11 @@ class MemberClock:
     def monotonic_ns(self, now_ns: int) -> int:
         return self.monotonic_base_ns + now_ns + now_ns * self.rate_ppm // MILLION
 
+    def set_rate(self, rate_ppm: int, now_ns: int) -> None:
+        """Changes the rate from now on, without a jump."""
+        before, self.rate_ppm = self.monotonic_ns(now_ns), rate_ppm
+        self.monotonic_base_ns += before - self.monotonic_ns(now_ns)
+
     def wall_ns(self, now_ns: int) -> int:
         return EPOCH_NS + now_ns + self.wall_offset_ns
 

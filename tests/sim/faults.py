@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import copy
 import errno
 from random import Random
 from typing import TYPE_CHECKING
 
 from raft.messages import ConfChangeType, Message, MessageType
+from tests.support.disk import SimDisk
 
 from .member import DOWN, RUNNING, SimMember
 from .plan import MILLISECOND, SECOND, Fault
@@ -15,6 +17,7 @@ if TYPE_CHECKING:
     from .world import World
 
 DISK_CALLS_AHEAD = 40
+FAST_PPM = 250_000
 
 
 class Faults:
@@ -23,6 +26,7 @@ class Faults:
         self._doomed_children: set[SimMember] = set()
         self._stranding = 0, Random(0)
         self._stranded: list[tuple[int, int]] = []
+        self._fast: tuple[SimMember, int] | None = None  # with its usual rate
 
     def strike(self, fault: Fault) -> None:
         getattr(self, f"_{fault.kind}")(Random(f"{self._world.seed}/fault/{fault.number}"))
@@ -81,6 +85,36 @@ class Faults:
         if member := self._running(random):
             member.clock.wall_offset_ns += random.randint(-60 * SECOND, 60 * SECOND)
 
+    def _fast_clock(self, random: Random) -> None:
+        """A follower's clock runs fast while it is cut off. When it is back, the leader is killed. Only one clock is
+        fast at a time, and never that of a leader."""
+        world = self._world
+        followers = [member for member in world.running() if not member.is_leader]
+        if self._fast is not None or not followers or any(len(each.raw.conf_state.voters) < 3 for each in followers):
+            return
+        member = random.choice(followers)
+        self._fast = member, member.clock.rate_ppm
+        member.clock.set_rate(FAST_PPM, world.now)
+        world.trace(f"the clock of {member} runs fast")
+        others = [other for other in world.members if other != member.id]
+        links = [(a, member.id) for a in others] + [(member.id, a) for a in others]
+        for link in links:
+            world.network.cut_link(*link)
+
+        def come_back() -> None:
+            for leader in world.leaders() if world.healing_since is None else ():
+                self._stop(leader, random, power=False)
+            for link in links:
+                world.network.restore_link(*link)
+            world.after(3 * SECOND, "clock", None, self._end_fast_clock, member)
+
+        world.after(random.choice((1, 3)) * SECOND, "links up", None, come_back)
+
+    def _end_fast_clock(self, member: SimMember) -> None:
+        if self._fast is not None and self._fast[0] is member:
+            member.clock.set_rate(self._fast[1], self._world.now)
+            self._fast = None
+
     def _kill_child(self, random: Random) -> None:
         if member := self._running(random):
             self._doomed_children.add(member)
@@ -117,6 +151,7 @@ class Faults:
             self._strand(leader, random)
 
     def elected(self, leader: SimMember) -> None:
+        self._end_fast_clock(leader)
         rounds, random = self._stranding
         if rounds > 0:
             self._stranding = rounds - 1, random
@@ -204,6 +239,36 @@ class Faults:
             where = member.disk.rot()
             member.rotten = member.disk_is_read = True
             self._world.trace(f"bit rot at {member}: {where}")
+
+    def _wiped_disk(self, random: Random) -> None:
+        """The only founder of a cluster is spared: with an empty disk, it would be a majority without data."""
+        member = self._running(random)
+        if member is not None and (self._world.plan.members > 1 or member.short != "m1"):
+            self._lose_data(member, None, 0, random)
+
+    def _older_copy(self, random: Random) -> None:
+        """Copies the disk of a stopped member, starts the member, and later puts the copy back."""
+        member = self._running(random)
+        if member is None or member.rotten or len(member.raw.conf_state.voters) < 3:
+            return
+        member.crash(power=True)
+        member.disk.on_sync = None
+        disk, member.disk.on_sync = copy.deepcopy(member.disk), member.synced
+        self._world.start_later(member, 200 * MILLISECOND)
+        self._world.after(2 * SECOND, "fault", None, self._lose_data, member, disk, member.life, random)
+
+    def _lose_data(self, member: SimMember, older_copy: SimDisk | None, life: int, random: Random) -> None:
+        """Only if the cluster can lose a member, and all others can tell. Often, they restart, too."""
+        world = self._world
+        world.churn.set_up()
+        if world.healing_since is not None or member.state != RUNNING or not world.churn.may_lose_one():
+            return
+        if world.network.handshakes.all_know(member, life):
+            for stopped in world.running() if random.random() < 0.5 else [member]:
+                self._stop(stopped, random, power=True)
+            member.lose_data(older_copy)
+            world.network.handshakes.forget(member)
+            world.trace(f"{member} gets {'an older copy of its' if older_copy else 'an empty'} disk")
 
     def _needless_snapshot(self, random: Random, tries: int = 40) -> None:
         """Sends a snapshot that the receiver doesn't need. Prefers members that have all its entries, but don't know

@@ -22,9 +22,11 @@ from cluster.node import ClusterNode
 from cluster.proposals import Proposals
 from cluster.replica import Replica
 from cluster.runtime import Runtime
+from cluster.storage.directory_file import Directory, directory_path, write_directory
 from cluster.storage.durable import OpenedStorage, StorageConfig, open_storage
 from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
 from cluster.storage.syncer import InlineSyncer
+from cluster.transport.introduction import DataCheck
 from cluster.transport.transport import TransportListener
 from etcdpy.member.ticks import add_regular_work
 from etcdpy.v2.service import Service
@@ -56,7 +58,7 @@ DIAL_TICKS = 10
 DISK_FULL_PAUSE_NS = 100 * MILLISECOND
 
 RUNNING, DOWN, REMOVED, LOST = "running", "down", "removed", "lost"
-"""`lost` means that the member can't start because of damaged files, and must be replaced."""
+"""`lost` means that the member can't start because of damaged or lost files, and must be replaced."""
 
 
 @dataclass(frozen=True)
@@ -79,6 +81,7 @@ class SimTransport:
 
     uses_certificates = False
     informs_removed = False
+    data_check: DataCheck
 
     def __init__(self, member: SimMember) -> None:
         self._member: SimMember | None = member
@@ -136,7 +139,8 @@ class SimMember:
     all objects for one life, and `_die` removes them.
 
     `disk_is_read` means that `durable` has the content from before the damage to the disk. `last_handed` has the
-    entries of the last save, and `clock_saving` the numbers that may be in the clock file.
+    entries of the last save, and `clock_saving` the numbers that may be in the clock file. `rotten` is also set
+    if the member `has_lost_data`: its disk was emptied, or replaced by an older copy.
     """
 
     replica: Replica
@@ -161,12 +165,13 @@ class SimMember:
         self.clock = clock
         self.random = Random(f"{world.seed}/member/{short}")
         self.disk = SimDisk(Random(f"{world.seed}/disk/{short}"))
-        self.disk.on_sync = self._synced
+        self.disk.on_sync = self.synced
         self.durable = DurableLog(self.disk, WAL_DIR, SNAP_DIR)
         self.state = DOWN
         self.life = 0
         self.paused_until = 0
-        self.rotten = self.disk_is_read = False
+        self.rotten = self.disk_is_read = self.has_lost_data = False
+        self._create: Callable[[], None]
         self.last_handed: Sequence[Entry] = ()
         self.clock_saving: list[int] = [0]
         self.disk_delay_ns = 1
@@ -189,10 +194,37 @@ class SimMember:
     # Files of a new member
 
     def create_first(self, initial: InitialCluster) -> None:
-        create_first_member(self.disk, _Directory(), initial, self._empty_state())  # type: ignore[arg-type]
+        def create() -> None:
+            create_first_member(self.disk, _Directory(), initial, self._empty_state())
+
+        self._create = create
+        create()
+        if self.world.plan.is_upgrade:  # the old release has founded the cluster
+            write_directory(self.disk, directory_path(SNAP_DIR), Directory())
 
     def create_joining(self, initial: InitialCluster, cluster: Membership) -> None:
-        create_joining_member(self.disk, _Directory(), initial, cluster, self._empty_state())  # type: ignore[arg-type]
+        def create() -> None:
+            create_joining_member(self.disk, _Directory(), initial, cluster, self._empty_state())
+
+        self._create = create
+        create()
+
+    def lose_data(self, older_copy: SimDisk | None) -> None:
+        """Replaces the disk of a stopped member. Without a copy, it creates its files again as at its first start."""
+        self.rotten = self.has_lost_data = True
+        self.disk = older_copy or SimDisk(Random(f"{self.world.seed}/new disk/{self}"))
+        if older_copy is None:
+            self._create()
+        self.disk.on_sync = self.synced
+        self.durable = DurableLog(self.disk, WAL_DIR, SNAP_DIR)
+        self.last_handed = ()
+
+    def stop_if_lost(self) -> None:
+        """Ends the process if a peer has told it that it has lost data."""
+        if self.state == RUNNING and (lost := self.transport.data_check.error) is not None:
+            self.world.trace(f"{self} has lost data and stops")
+            self._die()
+            self._be_lost(lost)
 
     def _empty_state(self) -> Iterable[bytes]:
         return EtcdStateMachine(Store()).dump()
@@ -211,6 +243,7 @@ class SimMember:
             self.crash(power=False)
         except DataCorrupt as damage:
             self.world.trace(f"{self} refuses to start: {type(damage).__name__}")
+            self._die()
             self._be_lost(damage)
         else:
             self.world.started(self)
@@ -221,7 +254,7 @@ class SimMember:
         self.disk.kill_process()
         self.state = LOST
 
-    def _synced(self) -> None:
+    def synced(self) -> None:
         if self.state == RUNNING:
             self.world.watch.read_disk(self)
 
@@ -251,6 +284,7 @@ class SimMember:
         self.program = OLD if self.life < self.old_lives else NEW
         self.life += 1
         self._ticks = 0
+        runs = files.directory_file.saved.runs
         machine = WatchedStateMachine(self, self.store)
         self.v3 = machine.v3
         with self._watched_parts():
@@ -259,8 +293,9 @@ class SimMember:
                 machine,
                 self.transport,
                 self._runtime(),
-                plan.replica_config._replace(version=self.program, since=since),
+                plan.replica_config._replace(version=self.program, since=since, client_urls=(f"http://{self}:2379",)),
             )
+        self.has_stored_run = files.directory_file.saved.runs != runs
         add_regular_work(self.replica, machine, plan.config, self._runtime())
         self.service = Service(self.node, self.store)
         self.replica.connect()

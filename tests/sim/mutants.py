@@ -371,7 +371,7 @@ def apply_has_its_own_clock(put: Put) -> None:
 
 @_mutant("each leader uses its own wall clock (etcd 2508, 9768)", seeds=200)
 def leaders_go_by_their_wall_clocks(put: Put) -> None:
-    put(clock.ClusterClock, "set_by_leader", lambda self, stamp_ns: None)
+    put(clock.ClusterClock, "set_by_leader", lambda self, stamp_ns, term=0: None)
 
 
 @_mutant("watchers miss the events that a snapshot contains (etcd 15271)", seeds=300)

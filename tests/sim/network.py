@@ -14,6 +14,7 @@ from cluster.members.membership import Membership
 from cluster.storage.failures import DiskFull, StorageFailed
 from raft.messages import Message, MessageType
 
+from .handshakes import Handshakes
 from .member import RUNNING, SimMember
 
 if TYPE_CHECKING:
@@ -38,6 +39,7 @@ class Network:
         self._world = world
         self._random = Random(f"{world.seed}/network")
         self._sending: set[tuple[int, int, int]] = set()
+        self.handshakes = Handshakes(world)
         self.cut: dict[tuple[int, int], int] = {}
         self.loss = plan.loss
         self.duplication = plan.duplication
@@ -123,7 +125,7 @@ class Network:
         if sender.id not in to.transport.peers:
             to.replica.report_unknown_peer(sender.id, sender.peer_urls)
             return False
-        return True
+        return self.handshakes.connect(sender, to)
 
     def ask_members(self, asker: SimMember, other: int, answered: Callable[[Membership | None], None]) -> None:
         delay = self._delay() + self._delay()
@@ -141,8 +143,12 @@ class Network:
         message."""
         for peer in sorted(member.transport.peers):
             to = self.reached(member.id, peer)
-            if to is not None and to.paused_until <= self._world.now and member.id in to.transport.removed:
+            if to is None or to.paused_until > self._world.now:
+                continue
+            if member.id in to.transport.removed:
                 self._inform_removed(to, member)
+            elif member.id in to.transport.peers:
+                self.handshakes.connect(member, to)
 
     def _inform_removed(self, to: SimMember, sender: SimMember) -> None:
         if to.transport.informs_removed:

@@ -42,11 +42,14 @@ FAULTS = {
     "pause": 4,
     "pause_leader": 3,
     "wall_jump": 2,
+    "fast_clock": 3,
     "fsync_error": 1,
     "write_error": 1,
     "disk_full": 1,
     "slow_disk": 2,
     "bit_rot": 2,
+    "wiped_disk": 2,
+    "older_copy": 2,
     "transfer": 4,
     "change_and_transfer": 2,
     "kill_child": 1,
@@ -62,15 +65,15 @@ FAULTS = {
 }
 
 
-V3_SEEDS = 1_000_000
-"""From this seed on, there are also clients of the v3 API."""
+V3_EVERY = 3
+"""The multiples of this seed also have clients of the v3 API."""
 
 
 class Plan:
     def __init__(self, seed: int, steps: int) -> None:
         random = Random(f"{seed}/plan")
         self.steps = steps
-        self.has_v3 = seed >= V3_SEEDS
+        self.has_v3 = seed % V3_EVERY == 0
         self.members = random.choice((1, 2, 3, 3, 3, 3, 4, 5, 5, 7))
         self.tick_ns = 100 * MILLISECOND
         self.election_ticks = random.choice((5, 10, 10))
@@ -97,6 +100,7 @@ class Plan:
         self.strict_reconfig = random.random() < 0.5
         self.promotes = random.random() < 0.5
         self.wall_skew_ns = random.choice((0, 1, 30)) * SECOND
+        self.is_upgrade = random.random() < 0.6
         self.config = Config(
             election_timeout_ms=self.election_ticks * self.tick_ns // MILLISECOND,
             auto_compaction_mode="revision",

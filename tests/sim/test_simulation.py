@@ -11,13 +11,12 @@ from pathlib import Path
 import pytest
 
 from tests.sim.__main__ import run_seed
-from tests.sim.plan import V3_SEEDS
 from tests.sim.shrinking import shrink
 from tests.sim.tuning import small
 from tests.sim.world import World
 
 ROOT = Path(__file__).parents[2]
-SEEDS, STEPS = [*range(1, 11), *range(V3_SEEDS, V3_SEEDS + 6)], 1500
+SEEDS, STEPS = range(1, 17), 1500
 
 
 @pytest.mark.parametrize("seed", SEEDS)

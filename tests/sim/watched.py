@@ -141,10 +141,10 @@ class WatchedClock(ClusterClock):
         self._member = member
         member.cluster_clock = self
 
-    def become_leader(self) -> None:
-        knew = self._offset_ns is not None or self._assumed_ns is not None
-        super().become_leader()
-        if not knew:
+    def become_leader(self, term: int = 0) -> None:
+        had_assumed = self._assumed_ns is not None
+        super().become_leader(term)
+        if not self.is_known and not had_assumed:
             self._member.world.watch.assumed_time(self._member, self.now_ns())
 
     def stamp_ns(self) -> int:

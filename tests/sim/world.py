@@ -65,9 +65,14 @@ class World:
         initial_urls = {name: (f"http://{name}:2380",) for name in names}
         for name in names:
             member = self._new_member(Member(compute_member_id(initial_urls[name], TOKEN), name, initial_urls[name]))
-            member.old_lives = Random(f"{self.seed}/releases/{name}").choice((0, 0, 1, 1, 2))
+            random = Random(f"{self.seed}/releases/{name}")
+            if self.plan.is_upgrade:
+                member.old_lives = random.choice((0, 1, 1, 2))
             member.create_first(InitialCluster(name, initial_urls, TOKEN))
-            member.start()
+            if random.random() < 0.15:
+                self.start_later(member)
+            else:
+                member.start()
 
     def _new_member(self, configured: Member) -> SimMember:
         plan = self.plan

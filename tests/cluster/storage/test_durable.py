@@ -601,7 +601,7 @@ def test_a_first_member_begins_in_the_term_of_its_snapshot_and_its_log_after_it(
     disk = FakeDisk()
     disk.put(f"{SNAP_DIR}/unfinished.tmp", b"")
     create_storage(disk, WAL_DIR, SNAP_DIR, METADATA, Snapshot(1, 1, VOTERS), b"", ())
-    assert disk.paths() == [snap_path(1), f"{WAL_DIR}/{0:016x}-{2:016x}.wal"]
+    assert disk.paths() == ["/member/identity", snap_path(1), f"{WAL_DIR}/{0:016x}-{2:016x}.wal"]
     assert open_storage(disk, WAL_DIR, SNAP_DIR, InlineSyncer()).storage.initial_state()[0] == HardState(1, 0, 1)
 
 

@@ -1,6 +1,7 @@
 """No key expires early (etcd's documentation: a TTL is a lower bound), with any faults of leaders, members and clocks.
-The full TTL must pass in true time after the request of the last renewal. There is one exception: if a majority has
-forgotten the time, the leader reads its wall clock. At the end, with a leader, all due keys are expired."""
+The full TTL must pass in true time after the request of the last renewal, less the rate error of the leaders' clocks. A
+fast clock of another member doesn't count. There is one exception: if a majority has forgotten the time, the leader
+reads its wall clock. At the end, with a leader, all due keys are expired."""
 
 from __future__ import annotations
 
@@ -8,7 +9,6 @@ from collections.abc import Sequence
 from typing import Any
 
 from cluster.state_machine import Position
-from raft.messages import Message, Role
 
 SECOND = 1_000_000_000
 OVERDUE_NS = SECOND
@@ -22,24 +22,7 @@ class Ttl:
         self._asked: dict[str, int] = {}  # value -> time of the request
         self._set: dict[str, int] = {}  # key -> time of the request for its present value
         self._renewed: dict[str, int] = {}  # key -> time of the request for its last acknowledged renewal
-        self._heard: dict[Any, int] = {}  # member -> when it last had the time of a leader
-        self._elections: list[tuple[int, int]] = []  # when, and how long a voter had not heard a leader
         self._seen = 0
-
-    def ticked(self, member: Any, raft: Any) -> None:
-        if raft.role == Role.LEADER:
-            self._heard[member] = self._world.now
-
-    def stepped(self, member: Any, raft: Any, message: Message) -> None:
-        if message.stamp_ns and message.sender == raft.lead:
-            self._heard[member] = self._world.now
-
-    def moved(self, member: Any, raft: Any, role: int) -> None:
-        """A new leader may use the time of a voter whose clock has drifted since it last heard a leader."""
-        if raft.role == Role.LEADER and role != Role.LEADER:
-            now = self._world.now
-            silent = max(now - self._heard.get(other, 0) for other in self._world.running())
-            self._elections.append((now, silent))
 
     def asked(self, operation: Any) -> None:
         if operation.ttl_ns and operation.kind == "set":
@@ -69,8 +52,7 @@ class Ttl:
         if renewed <= self._watch.time_lost_at:
             return
         ttl, rate = self._world.plan.ttl_ns, self._world.plan.rate_ppm
-        drifting = ttl + max([silent for elected, silent in self._elections if elected > renewed], default=0)
-        allowed = renewed + ttl - drifting * 2 * rate // 1_000_000 - TOLERANCE_NS
+        allowed = renewed + ttl - ttl * 2 * rate // 1_000_000 - TOLERANCE_NS
         if self._world.now < allowed:
             early = (allowed - self._world.now) / 1e9
             self._world.fail("ttl", f"{key} expired {early:.3f} s early, as {member} applies it")

@@ -1,0 +1,166 @@
+"""Stops a member whose data directory was emptied, or put back from an older copy, before its vote counts.
+
+Raft is safe only if a member remembers its votes and the entries that it has acknowledged. The member itself can't know
+what it has forgotten, but its peers can. Each member keeps three facts about each peer on disk:
+
+- The random id of the peer's data directory. An emptied directory gets another one.
+- The peer's last *run*: a random number for each start. A copy lacks the runs that began after it was made.
+- An index that the peer's log has reached. It comes from the peer's messages. For a peer that this member has never
+  met, it comes from the log, in which each member publishes that it has started.
+
+In each handshake, both sides state these facts, and each side checks those about *itself*. So a statement that was
+delayed can't look like a loss. A member sends messages only on a connection that it has opened, and only after it has
+checked the response and stored the peer's id. So two members that exchange votes or entries know each other.
+
+The verdict is stored, too. Otherwise, the next start could meet a peer that knows less.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from cluster.members.membership import Membership
+from cluster.node import ClusterNode
+from cluster.runtime import Runtime
+from cluster.storage.directory_file import DirectoryFile, KnownPeer, Loss, Origin
+from cluster.storage.durable import LAST_FIRST_INDEX, DurableStorage
+from cluster.storage.failures import DataLost
+from cluster.transport.introduction import Introduction
+
+RUNS_KEPT: Final = 100
+SAVE_SECONDS: Final = 5.0
+"""While the peers' logs grow, their indexes are saved this often."""
+
+_RANDOM_BITS: Final = 32
+"""A run has the number of the start in its high bits, and this many random ones."""
+
+_BOOTSTRAPPED: Final = "knows that this member has already been bootstrapped, but its data directory is new"
+
+
+class DataLossCheck:
+    """Implements `cluster.transport.introduction.DataCheck`. `error` is set before `on_lost` is called."""
+
+    def __init__(
+        self,
+        file: DirectoryFile,
+        storage: DurableStorage,
+        node: ClusterNode,
+        runtime: Runtime,
+        on_lost: Callable[[], None],
+    ) -> None:
+        """Begins a new run. Raises DataLost if an earlier run has found a loss."""
+        saved = file.saved
+        if saved.loss is not None:
+            raise DataLost(file.path, saved.loss.reason)
+        number = (saved.runs[-1] >> _RANDOM_BITS) + 1 if saved.runs else 1
+        runs = (*saved.runs, number << _RANDOM_BITS | runtime.random.getrandbits(_RANDOM_BITS))
+        file.write(saved._replace(id=saved.id or runtime.random.randrange(1, 1 << 64), runs=runs[-RUNS_KEPT:]))
+        self.error: DataLost | None = None
+        self._directory = file.saved  # peers hear of the new run only if it is on disk
+        self._file = file
+        self._storage = storage
+        self._node = node
+        self._monotonic = runtime.monotonic
+        self._on_lost = on_lost
+        self._saved_at = runtime.monotonic()
+
+    @property
+    def is_blank(self) -> bool:
+        return self._storage.last_index <= LAST_FIRST_INDEX
+
+    @property
+    def _is_in_restored_cluster(self) -> bool:
+        return self._directory.origin == Origin.RESTORED and not self.is_blank
+
+    # What this member knows about its peers
+
+    def introduce(self, peer: int) -> Introduction:
+        own = self._directory
+        return Introduction(own.id, own.runs[-1] if own.runs else 0, self._is_in_restored_cluster, *self._known(peer))
+
+    def _known(self, peer: int) -> KnownPeer:
+        node, known = self._node, self._directory.peers.get(peer, KnownPeer())
+        member, lag = node.membership.get(peer), node.follower_lags().get(peer)
+        started = LAST_FIRST_INDEX + 1 if member is not None and member.has_started else 0
+        acknowledged = 0 if lag is None else node.raft_index - lag
+        return known._replace(last_index=max(known.last_index, started, acknowledged, node.peer_commits.get(peer, 0)))
+
+    async def remember(self, peer: int, theirs: Introduction) -> None:
+        known = self._known(peer)._replace(directory_id=theirs.directory_id, run=theirs.run)
+        self._directory = self._directory._replace(peers={**self._directory.peers, peer: known})
+        if self._file.saved.peers.get(peer, KnownPeer())[:2] != known[:2]:
+            await self._file.save(self._directory)
+
+    def tick(self) -> None:
+        if self._monotonic() - self._saved_at >= SAVE_SECONDS:
+            self.save()
+
+    def save(self) -> None:
+        """Saves what this member has learned since the handshakes. Returns immediately."""
+        membership = self._node.membership
+        peers = {*self._directory.peers, *(member.id for member in membership.members)}
+        peers -= {self._node.status.member_id, *membership.removed}
+        self._directory = self._directory._replace(peers={peer: self._known(peer) for peer in sorted(peers)})
+        self._saved_at = self._monotonic()
+        if self._directory != self._file.saved:
+            self._file.save_soon(self._directory)
+
+    # What its peers know about this member
+
+    def accepts(self, peer: int, theirs: Introduction | None) -> bool:
+        if theirs is None or self.error is not None:
+            return self.error is None
+        reason = self._lack(theirs)
+        if reason and self._is_in_restored_cluster and theirs.your_directory_id != self._directory.id:
+            return False  # the peer is left over from before the restore, and stops
+        if not reason and theirs.is_restored and self._known(peer).directory_id not in (0, theirs.directory_id):
+            reason = "was restored from a backup together with the cluster, and this data directory is from before that"
+        if reason:
+            self._lose(peer, reason)
+        return not reason
+
+    def _lack(self, theirs: Introduction) -> str:
+        """What the peer knows and this directory lacks, as the end of a sentence about the peer."""
+        own, last_index = self._directory, self._storage.last_index
+        if theirs.your_directory_id not in (0, own.id):
+            return "knew this member with another data directory, so its data was deleted or replaced"
+        if theirs.your_last_index > last_index:
+            if self.is_blank:
+                return _BOOTSTRAPPED
+            return (
+                f"knows that this member had entries up to index {theirs.your_last_index}, but its log ends at"
+                f" {last_index}, so the data directory is an older copy or has lost writes"
+            )
+        is_forgotten = bool(own.runs) and theirs.your_run >> _RANDOM_BITS < own.runs[0] >> _RANDOM_BITS
+        if theirs.your_run and theirs.your_run not in own.runs and not is_forgotten:
+            return "knows a later start of this member, so the data directory is an older copy"
+        return ""
+
+    def hear_stranger(self, peer: int, theirs: Introduction) -> None:
+        """An emptied member founds its cluster again, with the first members. It doesn't know those that joined later.
+        Any other member ignores strangers."""
+        own = self._directory
+        has_met_peers = any(known.directory_id for known in own.peers.values())
+        if own.origin == Origin.FOUNDED and not has_met_peers and theirs.your_directory_id not in (0, own.id):
+            self._lose(peer, self._lack(theirs))
+
+    def compare(self, peer: int, theirs: Membership, *, is_refused: bool) -> None:
+        """A member that had joined later computes other ids from its flags, so only its URLs identify it."""
+        own = self._node.membership.get(self._node.status.member_id)
+        if own is None or not self.is_blank or (is_refused and self._directory.origin != Origin.FOUNDED):
+            return
+        for member in theirs.members:
+            is_own = sorted(member.peer_urls) == sorted(own.peer_urls) if is_refused else member.id == own.id
+            if is_own and member.has_started:
+                self._lose(peer, _BOOTSTRAPPED, (theirs.cluster_id, member.id))
+
+    def _lose(self, peer: int, reason: str, ids: tuple[int, int] | None = None) -> None:
+        if self.error is not None:
+            return
+        cluster_id, member_id = ids or (self._node.membership.cluster_id, self._node.status.member_id)
+        loss = Loss(f"peer {peer:x} {reason}", cluster_id, member_id)
+        self.error = DataLost(self._file.path, loss.reason)
+        self._directory = self._directory._replace(loss=loss)
+        self._on_lost()
+        self._file.save_soon(self._directory)

@@ -1,0 +1,63 @@
+"""What two members tell each other about their data directories, in one header of the handshake and of its response.
+
+The transport only carries it. `cluster/data_loss.py` decides what follows from it. Version 0.2 sends no such header,
+and ignores it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import NamedTuple, Protocol
+
+from cluster.members.membership import Membership
+
+HEADER = "x-etcdpy-directory"
+_NUMBER = re.compile("[0-9a-f]{1,16}")
+
+
+class Introduction(NamedTuple):
+    """The sender's directory, and the sender's knowledge of the receiver's. 0 means unknown. `is_restored` is set if
+    the sender has taken part in a cluster that was restored from a backup."""
+
+    directory_id: int
+    run: int
+    is_restored: int
+    your_directory_id: int
+    your_run: int
+    your_last_index: int
+
+
+class DataCheck(Protocol):
+    """Decides whether the data of this member and of a peer fit together."""
+
+    @property
+    def is_blank(self) -> bool:
+        """Whether this member has never had an entry."""
+
+    def introduce(self, peer: int) -> Introduction: ...
+
+    def accepts(self, peer: int, theirs: Introduction | None) -> bool:
+        """Whether this member may use a connection with the peer."""
+
+    def hear_stranger(self, peer: int, theirs: Introduction) -> None:
+        """The caller has this cluster's id, but this member doesn't know it."""
+
+    def compare(self, peer: int, theirs: Membership, *, is_refused: bool) -> None:
+        """Checks the members that a peer knows. `is_refused` if the peer doesn't count this member's ids among them."""
+
+    async def remember(self, peer: int, theirs: Introduction) -> None:
+        """Stores the directory of a peer that has accepted this member's introduction."""
+
+
+def as_header(introduction: Introduction) -> dict[str, str]:
+    return {HEADER: ",".join(f"{number:x}" for number in introduction)}
+
+
+def from_headers(headers: Mapping[str, str]) -> Introduction | None:
+    """None if the header is missing or malformed. A later version may append numbers."""
+    count = len(Introduction._fields)
+    numbers = headers.get(HEADER, "").split(",")[:count]
+    if len(numbers) < count or not all(map(_NUMBER.fullmatch, numbers)):
+        return None
+    return Introduction(*(int(number, 16) for number in numbers))
