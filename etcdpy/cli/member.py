@@ -9,6 +9,7 @@ from pathlib import Path
 
 import click
 
+from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.client.tls import make_context
 
 _file = click.Path(path_type=Path, exists=True, dir_okay=False)
@@ -50,7 +51,11 @@ def rebuild_command(
     from etcdpy.offline.rebuild import CannotRebuild, give_to_owner, rebuild
 
     with _failures():
-        api = MembersApi(endpoints.split(","), _tls(cacert, cert, key), _credentials(user))
+        urls = Target((), str(cacert or ""), str(cert or ""), str(key or "")).at(endpoints).endpoints
+        try:
+            api = MembersApi(urls, _tls(cacert, cert, key), _credentials(user))
+        except ValueError as error:
+            raise click.UsageError(str(error)) from None
         directory = DataDir.open(str(data_dir), None if wal_dir is None else str(wal_dir))
         try:
             added = rebuild(RealDisk(), directory, api, name, click.echo)
@@ -67,10 +72,7 @@ def rebuild_command(
 def _tls(cacert: Path | None, cert: Path | None, key: Path | None) -> ssl.SSLContext:
     if (cert is None) != (key is None):
         raise click.UsageError("--cert and --key must both be given, or neither")
-    try:
-        return make_context(cacert, cert, key)
-    except ValueError as error:
-        raise click.UsageError(str(error)) from None
+    return make_context(cacert, cert, key)
 
 
 def _credentials(user: str | None) -> tuple[str, str] | None:

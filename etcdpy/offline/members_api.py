@@ -1,21 +1,23 @@
-"""A blocking client for `/v2/members`, which lists, adds and removes a cluster's members."""
+"""Lists, adds and removes a cluster's members for a rebuild. The client uses v3 if the cluster has no v2 API."""
 
 from __future__ import annotations
 
-import base64
-import json
 import ssl
-import urllib.error
-import urllib.request
 from collections.abc import Sequence
-from http.client import HTTPException
-from typing import Any, NamedTuple
+from contextlib import closing
+from typing import NamedTuple, TypeVar
 
 from cluster.members.json_form import read_members
 from cluster.members.membership import Member
+from etcdpy.client import membership
+from etcdpy.client.blocking.connections import Connections
+from etcdpy.client.errors import EtcdError
+from etcdpy.client.flow import Flow
+from etcdpy.client.session import Session
 
 ANSWER_SECONDS = 15.0
-_GONE = (404, 410)
+
+Result = TypeVar("Result")
 
 
 class ApiError(Exception):
@@ -27,69 +29,35 @@ class ClusterMembers(NamedTuple):
     members: list[Member]
 
 
-class _Answer(NamedTuple):
-    status: int
-    cluster_id: int
-    body: bytes
-
-
 class MembersApi:
-    """Sends each request to the endpoints in order, until one answers."""
+    """Uses only the given endpoints: the cluster's list has the broken member, too."""
 
     def __init__(
         self, endpoints: Sequence[str], tls: ssl.SSLContext | None = None, user: tuple[str, str] | None = None
     ) -> None:
-        """`user` is name and password."""
-        self._endpoints = [endpoint.rstrip("/") for endpoint in endpoints]
-        no_proxy = urllib.request.ProxyHandler({})
-        self._opener = urllib.request.build_opener(no_proxy, urllib.request.HTTPSHandler(context=tls))
-        self._headers = {"Content-Type": "application/json"}
-        if user is not None:
-            credentials = base64.b64encode(":".join(user).encode()).decode()
-            self._headers["Authorization"] = f"Basic {credentials}"
+        """`user` is name and password. Raises ValueError for an invalid endpoint."""
+        name, password = user or (None, None)
+        self._session = Session(endpoints, name, password, ANSWER_SECONDS, learns=False)
+        self._tls = tls
 
     def members(self) -> ClusterMembers:
-        answer = self._ask("GET", "", None)
-        if answer.status != 200:
-            raise _rejected("list the members", answer)
-        return ClusterMembers(answer.cluster_id, read_members(json.loads(answer.body)["members"]))
+        found = self._run("list the members", membership.listing(self._session))
+        return ClusterMembers(found.cluster_id, read_members(found.members))
 
     def remove(self, member_id: int) -> None:
         """Removes the member, if it is still there."""
-        answer = self._ask("DELETE", f"/{member_id:x}", None)
-        if answer.status != 204 and answer.status not in _GONE:
-            raise _rejected(f"remove member {member_id:x}", answer)
+        try:
+            self._run(f"remove member {member_id:x}", membership.remove(self._session, f"{member_id:x}"))
+        except ApiError:
+            if any(member.id == member_id for member in self.members().members):
+                raise
 
     def add(self, peer_urls: Sequence[str]) -> Member:
-        answer = self._ask("POST", "", {"peerURLs": list(peer_urls)})
-        if answer.status != 201:
-            raise _rejected("add the member", answer)
-        return read_members([json.loads(answer.body)])[0]
+        return read_members([self._run("add the member", membership.add(self._session, peer_urls))])[0]
 
-    def _ask(self, method: str, suffix: str, body: Any) -> _Answer:
-        reasons = []
-        data = None if body is None else json.dumps(body).encode()
-        for endpoint in self._endpoints:
+    def _run(self, purpose: str, flow: Flow[Result]) -> Result:
+        with closing(Connections(self._session.credentials, self._tls)) as connections:
             try:
-                request = urllib.request.Request(f"{endpoint}/v2/members{suffix}", data, self._headers, method=method)
-                return self._open(request)
-            except (OSError, HTTPException, ValueError) as error:
-                reasons.append(f"{endpoint}: {getattr(error, 'reason', error)}")
-        raise ApiError("no endpoint answered: " + "; ".join(reasons))
-
-    def _open(self, request: urllib.request.Request) -> _Answer:
-        try:
-            with self._opener.open(request, timeout=ANSWER_SECONDS) as response:
-                return _Answer(response.status, _cluster_id(response.headers), response.read())
-        except urllib.error.HTTPError as error:
-            with error:
-                return _Answer(error.code, _cluster_id(error.headers), error.read())
-
-
-def _cluster_id(headers: Any) -> int:
-    return int(headers.get("X-Etcd-Cluster-Id", "0"), 16)
-
-
-def _rejected(request: str, answer: _Answer) -> ApiError:
-    text = answer.body.decode(errors="replace").strip()
-    return ApiError(f"the cluster rejected the request to {request}: {answer.status} {text}")
+                return connections.run(flow)
+            except EtcdError as error:
+                raise ApiError(f"cannot {purpose}: {error}") from None

@@ -19,9 +19,12 @@ from typing import Final
 from cluster.bootstrap import InitialCluster, create_first_member
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
-from etcdpy.offline.snapshot_file import load_for_new_cluster
+from etcdpy.etcd_snapshot.file import Progress
+from etcdpy.offline.snapshot_file import load_for_new_cluster, no_progress
 
 UNFINISHED: Final = ".restoring"
+HIGHEST_REVISION: Final = 1 << 62
+"""Leaves room for new revisions in the API's 64 bits."""
 
 
 class CannotRestore(Exception):
@@ -29,47 +32,84 @@ class CannotRestore(Exception):
 
 
 def restore(
-    file: Path, initial: InitialCluster, data_dir: Path, wal_dir: Path | None = None, *, verifies: bool = True
-) -> None:
-    """`wal_dir` may be inside `data_dir`. Without `verifies`, wrong checksums are ignored. Raises CannotRestore,
-    InvalidSnapshot, OSError and the storage's errors, and then leaves nothing behind."""
+    file: Path,
+    initial: InitialCluster,
+    data_dir: Path,
+    wal_dir: Path | None = None,
+    *,
+    verifies: bool = True,
+    bump_revision: int = 0,
+    progress: Progress = no_progress,
+) -> int:
+    """Returns the v3 revision of the new cluster. `data_dir` may exist if it is empty, and `wal_dir` may be inside it.
+    Without `verifies`, wrong checksums are ignored. Raises CannotRestore, InvalidSnapshot, OSError and the storage's
+    errors, and then leaves nothing behind."""
     data_dir = Path(os.path.abspath(data_dir))
     wal_dir = Path(os.path.abspath(wal_dir)) if wal_dir else None
     has_own_place = wal_dir is not None and not wal_dir.is_relative_to(data_dir)
     places = [wal_dir, data_dir] if wal_dir is not None and has_own_place else [data_dir]
     for place in places:
-        if os.path.lexists(place):
+        if os.path.lexists(place) and not (place == data_dir and _is_empty(place)):
             raise CannotRestore(f"{place} already exists")
-    state = load_for_new_cluster(file, verifies=verifies)
+    if not 0 <= bump_revision <= HIGHEST_REVISION:
+        raise CannotRestore(f"--bump-revision is {bump_revision}, but must be between 0 and {HIGHEST_REVISION}")
+    state = load_for_new_cluster(file, verifies=verifies, bump_revision=bump_revision, progress=progress)
+    if state.v3.store.revision > HIGHEST_REVISION:
+        raise CannotRestore(
+            f"the revision would be {state.v3.store.revision}, but at most {HIGHEST_REVISION} is allowed"
+        )
     with _unfinished(places) as unfinished:
         data = unfinished[-1]
         wal = unfinished[0] if has_own_place else wal_dir and data / wal_dir.relative_to(data_dir)
         directory = DataDir.open(str(data), str(wal) if wal else None)
         try:
-            create_first_member(RealDisk(), directory, initial, state.dump())
+            create_first_member(RealDisk(), directory, initial, _reported(state.dump(), progress))
         finally:
             directory.close()
+    return state.v3.store.revision
+
+
+def _is_empty(place: Path) -> bool:
+    return place.is_dir() and set(os.listdir(place)) <= {UNFINISHED}
+
+
+def _reported(pieces: Iterable[bytes], progress: Progress) -> Iterator[bytes]:
+    done = 0
+    for piece in pieces:
+        progress("Writing", done, 0)
+        done += len(piece)
+        yield piece
 
 
 @contextmanager
 def _unfinished(places: list[Path]) -> Iterator[list[Path]]:
-    """Temporary directories, which get their names only at the end. The data directory comes last."""
-    unfinished = [place.with_name(place.name + UNFINISHED) for place in places]
+    """Temporary directories, which get their names only at the end. The data directory comes last. If it exists, it
+    may be a mount point: then the temporary directory is inside it."""
+    unfinished = [one / UNFINISHED if one.is_dir() else one.with_name(one.name + UNFINISHED) for one in places]
     _remove(unfinished)  # those of an earlier run that was killed
     missing = [parent for place in places for parent in place.parents if not parent.exists()]
     renamed = []
     try:
         yield unfinished
         for temporary, place in zip(unfinished, places, strict=True):
-            temporary.rename(place)
-            renamed.append(place)
-            RealDisk().fsync_dir(str(place.parent))
+            for old, new in _renames(temporary, place):
+                old.rename(new)
+                renamed.append(new)
+                RealDisk().fsync_dir(str(new.parent))
     except BaseException:
         _remove([*unfinished, *renamed])
         for parent in missing:
             with suppress(OSError):  # another process may use it meanwhile
                 parent.rmdir()
         raise
+    _remove(unfinished)
+
+
+def _renames(temporary: Path, place: Path) -> list[tuple[Path, Path]]:
+    if temporary.parent != place:
+        return [(temporary, place)]
+    folders = sorted(filter(Path.is_dir, temporary.iterdir()), key=lambda folder: folder.name == "member")
+    return [(folder, place / folder.name) for folder in folders]
 
 
 def _remove(directories: Iterable[Path]) -> None:

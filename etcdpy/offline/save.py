@@ -1,7 +1,8 @@
 """Saves a snapshot of a running cluster to a file.
 
 The file gets its name when it is complete, checked and synced. Before that, it has no name, so nothing stays if this
-process is killed. On file systems that can't do this, such as NFS, it has a temporary name instead.
+process is killed. On file systems that can't do this, such as NFS, and without /proc, it has a temporary name
+instead.
 """
 
 from __future__ import annotations
@@ -10,16 +11,21 @@ import base64
 import errno
 import json
 import os
+import secrets
 import ssl
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
-from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
 from typing import IO, Final
 
 from cluster.storage.disk import RealDisk
+from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.endpoints import Endpoint
-from etcdpy.offline.snapshot_file import InvalidSnapshot, Status, read_status
+from etcdpy.client.http import ConnectionFailed
+from etcdpy.client.schemes import explain
+from etcdpy.client.sockets import connect, failure_of
+from etcdpy.offline.snapshot_file import InvalidSnapshot, Status, is_from_etcd, read_status
 
 PATH: Final = "/snapshot"
 ANSWER_SECONDS: Final = 10.0
@@ -28,6 +34,7 @@ SILENCE_SECONDS: Final = 60.0
 
 PIECE_BYTES: Final = 256 << 10
 OWNER_ONLY: Final = 0o600
+OWN_FILES: Final = Path("/proc/self/fd")
 _REFUSED: Final = (401, 403)
 
 
@@ -49,19 +56,23 @@ def save(
     user: tuple[str, str] | None,
     file: Path,
     progress: Callable[[str, int], object],
+    *,
+    for_etcd: bool = False,
 ) -> Status:
     """Asks the endpoints in order, until one has sent a whole snapshot. `user` is name and password. `progress` gets
-    the endpoint and the number of bytes received so far. Raises CannotSave, ValueError for an invalid endpoint, and
-    OSError if the file can't be written."""
+    the endpoint and the number of bytes received so far. `for_etcd` asks for etcd's format. Raises CannotSave,
+    ValueError for an invalid endpoint, and OSError if the file can't be written."""
     reasons = []
     for endpoint in map(Endpoint, endpoints):
         try:
             with _new_file(file) as (output, path):
                 progress(endpoint.url, 0)
-                for piece in _download(endpoint, tls, user):
+                for piece in _download(endpoint, f"{PATH}?format=etcd" if for_etcd else PATH, tls, user):
                     output.write(piece)
                     progress(endpoint.url, output.tell())
                 output.flush()
+                if for_etcd and not is_from_etcd(path):
+                    raise _NoSnapshot("this member can't send etcd's format: upgrade it")
                 return read_status(path)
         except InvalidSnapshot:
             reasons.append(f"{endpoint.url}: the snapshot was damaged on its way")
@@ -72,27 +83,37 @@ def save(
     raise CannotSave("; ".join(reasons))
 
 
-def _download(endpoint: Endpoint, tls: ssl.SSLContext | None, user: tuple[str, str] | None) -> Iterator[bytes]:
+def _download(
+    endpoint: Endpoint, target: str, tls: ssl.SSLContext | None, user: tuple[str, str] | None
+) -> Iterator[bytes]:
     """Raises _NoSnapshot."""
-    if endpoint.is_tls:
-        connection: HTTPConnection = HTTPSConnection(endpoint.host, endpoint.port, timeout=ANSWER_SECONDS, context=tls)
-    else:
-        connection = HTTPConnection(endpoint.host, endpoint.port, timeout=ANSWER_SECONDS)
-    credentials = "" if user is None else base64.b64encode(":".join(user).encode()).decode()
-    with closing(connection):
-        try:
-            connection.request("POST", PATH, headers={"Authorization": f"Basic {credentials}"} if credentials else {})
-            socket = connection.sock  # `connection` forgets it if the answer has "Connection: close"
+    credentials = "" if user is None else base64.b64encode(":".join(user).encode("utf-8", "surrogateescape")).decode()
+    headers = {"Authorization": f"Basic {credentials}"} if credentials else {}
+    is_sent = has_answered = False
+    try:
+        with connect(endpoint, tls, ANSWER_SECONDS) as socket, closing(HTTPConnection(endpoint.name)) as connection:
+            connection.sock, is_sent = socket, True
+            connection.request("POST", target, headers=headers)
             with connection.getresponse() as response:
+                has_answered = True
                 if response.status != 200:
                     raise _NoSnapshot(_reason(response), is_final=response.status in _REFUSED)
                 socket.settimeout(SILENCE_SECONDS)
                 while piece := response.read(PIECE_BYTES):
                     yield piece
-        except HTTPException:
+    except (OSError, HTTPException) as error:
+        if has_answered and isinstance(error, HTTPException):
             raise _NoSnapshot("the connection ended before the snapshot was complete") from None
-        except OSError as error:
-            raise _NoSnapshot(error.strerror or str(error)) from None
+        raise _NoSnapshot(_failure(endpoint, error, is_sent=is_sent, has_answered=has_answered)) from None
+
+
+def _failure(endpoint: Endpoint, error: Exception, *, is_sent: bool, has_answered: bool) -> str:
+    """Also finds out whether the URL has the wrong scheme."""
+    failure = failure_of(ConnectionResetError() if isinstance(error, HTTPException) else error, sent=is_sent)
+    if has_answered or not isinstance(failure, ConnectionFailed):
+        return str(failure)
+    with closing(Connections("", None)) as connections:
+        return str(connections.run(explain(endpoint, failure)))
 
 
 def _reason(response: HTTPResponse) -> str:
@@ -106,15 +127,11 @@ def _reason(response: HTTPResponse) -> str:
 @contextmanager
 def _new_file(file: Path) -> Iterator[tuple[IO[bytes], Path]]:
     """Yields the file, and a path to read it. It replaces an older file, unless there is an exception."""
-    temporary = file.with_name(f"{file.name}.{os.getpid()}.part")
-    try:
-        handle = os.open(file.parent, os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, OWNER_ONLY)
-        path = Path(f"/proc/self/fd/{handle}")
-    except OSError as error:
-        if error.errno not in (errno.EOPNOTSUPP, errno.EISDIR):
-            raise
-        handle = os.open(temporary, os.O_CREAT | os.O_EXCL | os.O_RDWR | os.O_CLOEXEC, OWNER_ONLY)
-        path = temporary
+    temporary = file.with_name(f"{file.name}.{secrets.token_hex(4)}.part")
+    handle, path = _without_name(file.parent) or (
+        os.open(temporary, os.O_CREAT | os.O_EXCL | os.O_RDWR | os.O_CLOEXEC, OWNER_ONLY),
+        temporary,
+    )
     try:
         with open(handle, "r+b") as output:
             yield output, path
@@ -128,9 +145,23 @@ def _new_file(file: Path) -> Iterator[tuple[IO[bytes], Path]]:
         raise
 
 
+def _without_name(directory: Path) -> tuple[int, Path] | None:
+    """A new file, and a path to read it. None if this system can't create such a file, or can't name it later."""
+    try:
+        handle = os.open(directory, os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, OWNER_ONLY)
+    except OSError as error:
+        if error.errno not in (errno.EOPNOTSUPP, errno.EISDIR):
+            raise
+        return None
+    if os.access(OWN_FILES / str(handle), os.R_OK):
+        return handle, OWN_FILES / str(handle)
+    os.close(handle)
+    return None
+
+
 def _name(handle: int, path: Path) -> None:
     """Gives a file its first name (open(2), O_TMPFILE)."""
-    files = os.open("/proc/self/fd", os.O_RDONLY | os.O_CLOEXEC)
+    files = os.open(OWN_FILES, os.O_RDONLY | os.O_CLOEXEC)
     try:
         os.link(str(handle), path, src_dir_fd=files, follow_symlinks=True)
     finally:

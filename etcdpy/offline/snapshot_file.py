@@ -1,17 +1,25 @@
-"""Reads the snapshots that `etcdpyctl snapshot save` writes, and those in a member's `member/snap`."""
+"""Reads snapshot files of both formats: ours, from `etcdpyctl snapshot save` or a member's `member/snap`, and
+etcd's."""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from cluster.codec import unpack_value
 from cluster.storage.disk import RealDisk
 from cluster.storage.failures import DataCorrupt
 from cluster.storage.snapshot_format import SnapshotReader
+from etcdpy.bbolt.reader import is_bbolt
+from etcdpy.etcd_snapshot import reading, summary
+from etcdpy.etcd_snapshot.file import Progress, SnapshotFile
 from etcdpy.member.state_machine import StateMachine, summarize
-from etcdpy.v2.store.store import Store
+from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
+
+_OWN_BEGINNING: Final = b"etcdpy "
 
 
 class InvalidSnapshot(Exception):
@@ -19,7 +27,8 @@ class InvalidSnapshot(Exception):
 
 
 class Status(NamedTuple):
-    """`revision` is the store's index, and `hash` the file's last checksum."""
+    """In our format, `revision` is the v2 index, and `hash` the file's last checksum. In etcd's format, they are the
+    v3 revision and the hash that etcdutl prints."""
 
     hash: int
     revision: int
@@ -37,28 +46,69 @@ class ReadOnlyDisk:
         return getattr(RealDisk(), name)
 
 
-def read_status(path: Path) -> Status:
+def no_progress(step: str, done: int, total: int) -> None:
+    pass
+
+
+def is_from_etcd(path: Path) -> bool:
+    """Whether the file has etcd's format. Raises InvalidSnapshot."""
+    with _reading(path), path.open("rb") as file:
+        return file.read(len(_OWN_BEGINNING)) != _OWN_BEGINNING and is_bbolt(file)
+
+
+def read_status(path: Path, progress: Progress = no_progress) -> Status:
     """Checks the whole file. Raises InvalidSnapshot."""
-    try:
+    with _reading(path):
+        if is_from_etcd(path):
+            with path.open("rb") as file:
+                opened = SnapshotFile(file, progress)
+                if opened.has_hash:
+                    opened.verify_hash()
+                return Status(*summary.summarize(opened))
         reader = SnapshotReader(ReadOnlyDisk(), str(path))
-        index, keys = summarize(reader.pieces())
-    except (DataCorrupt, ValueError) as error:
-        raise _invalid(path, error) from None
-    return Status(reader.checksum, index, keys, path.stat().st_size)
+        index, keys = summarize(_reported(reader.pieces(), path, progress))
+        return Status(reader.checksum, index, keys, path.stat().st_size)
 
 
-def load_for_new_cluster(path: Path, *, verifies: bool = True) -> StateMachine:
-    """The state with which a new cluster begins. It depends only on the file. Raises InvalidSnapshot."""
+def load_for_new_cluster(
+    path: Path, *, verifies: bool = True, bump_revision: int = 0, progress: Progress = no_progress
+) -> StateMachine:
+    """The state with which a new cluster begins. It depends only on the file and on `bump_revision`, by which the v3
+    revision rises at least. Raises InvalidSnapshot."""
     machine = StateMachine(Store())
-    try:
-        reader = SnapshotReader(ReadOnlyDisk(), str(path), verifies=verifies)
-        _, saved_ns, *_ = unpack_value(reader.header)
-        machine.load(reader.pieces())
-    except (DataCorrupt, ValueError, TypeError, LookupError, AttributeError) as error:
-        raise _invalid(path, error) from None
-    machine.begin_again(saved_ns)
+    with _reading(path):
+        if is_from_etcd(path):
+            with path.open("rb") as file:
+                opened = SnapshotFile(file, progress)
+                if verifies:
+                    opened.verify_hash()
+                reading.load(opened, machine.v2, machine.v3)
+            if bump_revision:
+                machine.v3.store.begin_again(bump_revision)
+        else:
+            reader = SnapshotReader(ReadOnlyDisk(), str(path), verifies=verifies)
+            _, saved_ns, *_ = unpack_value(reader.header)
+            machine.load(_reported(reader.pieces(), path, progress))
+            machine.begin_again(saved_ns, max(bump_revision, RESTORED_INDEX_STEP))
     return machine
 
 
-def _invalid(path: Path, error: Exception) -> InvalidSnapshot:
-    return InvalidSnapshot(str(error) if isinstance(error, DataCorrupt) else f"{path}: damaged snapshot: {error}")
+def _reported(pieces: Iterable[bytes], path: Path, progress: Progress) -> Iterator[bytes]:
+    done, total = 0, path.stat().st_size
+    for piece in pieces:
+        progress("Reading", done, total)
+        done += len(piece)
+        yield piece
+
+
+@contextmanager
+def _reading(path: Path) -> Iterator[None]:
+    """Without checksums, damage can cause any of these errors in the code that loads a state."""
+    try:
+        yield
+    except DataCorrupt as error:
+        raise InvalidSnapshot(str(error)) from None
+    except OSError as error:
+        raise InvalidSnapshot(f"{path}: cannot be read: {error.strerror}") from None
+    except (ValueError, TypeError, LookupError, AttributeError, OverflowError) as error:
+        raise InvalidSnapshot(f"{path}: damaged snapshot: {error}") from None

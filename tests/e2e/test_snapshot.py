@@ -26,6 +26,8 @@ from tests.support import forking
 from tests.support.cluster import Cluster, catch_up, clean_environment, eventually
 from tests.support.forking import ETCDPYCTL
 from tests.support.mirror import etcd_cluster
+from tests.support.terminal import Terminal
+from tests.support.v3 import call
 
 ETCDCTL: Final = shutil.which("etcdctl")
 LONGEST_WAIT_SECONDS: Final = 0.5
@@ -170,10 +172,10 @@ def test_damage_and_existing_directories_are_refused_and_nothing_is_left(tmp_pat
     assert ctl("snapshot", "restore", file, "--data-dir", *inside).returncode == 0
     assert list((new / "wal").glob("*.wal"))
 
-    target.mkdir()
+    (target / "other").mkdir(parents=True)
     done = ctl("snapshot", "restore", file, "--data-dir", target)
     assert (done.returncode, done.stderr) == (1, f"Error: {target} already exists\n")
-    assert not list(target.iterdir())
+    assert os.listdir(target) == ["other"]
 
 
 def test_the_last_line_names_the_file_as_it_was_given(tmp_path: Path) -> None:
@@ -254,7 +256,7 @@ def test_only_root_may_take_one_and_web_pages_never(tmp_path: Path) -> None:
 
 
 def test_the_authentication_of_v3_protects_snapshots_too(tmp_path: Path) -> None:
-    """Everybody can become root in v2 while its authentication is off. That must not reveal the keys of v3."""
+    """A snapshot needs the role root in each API that has authentication."""
     with Cluster(1, flags=["--bcrypt-cost=4"]) as cluster:
         for path, body in (
             ("user/add", {"name": "root", "password": "v3"}),
@@ -267,9 +269,10 @@ def test_the_authentication_of_v3_protects_snapshots_too(tmp_path: Path) -> None
         save = ["snapshot", "save", f"{tmp_path}/backup.db", "--endpoints", cluster.endpoints[0]]
         assert post(cluster, {}) == (401, None)
         assert [ctl(*save, f"--user={user}").returncode for user in ("ann:1", "root:no", "root:v3")] == [1, 1, 0]
+        with cluster.client(username="root", password="v3") as root_of_v3:
+            root_of_v3.users.add("root", "v2")
+            root_of_v3.auth.enable()
         with cluster.client(username="root", password="v2") as root:
-            root.users.add("root", "v2")
-            root.auth.enable()
             assert [ctl(*save, f"--user={user}").returncode for user in ("root:v2", "root:v3")] == [1, 1]
             root.users.set_password("root", "v3")
         assert ctl(*save, "--user=root:v3").returncode == 0
@@ -301,3 +304,21 @@ def test_the_forms_of_the_status_are_those_of_etcdctl(tmp_path: Path) -> None:
     same = Status(found["hash"], found["revision"], found["totalKey"], found["totalSize"])
     assert {form: f"{write(same)}\n" for form, write in FORMS.items()} == {form: of_etcdctl(form) for form in FORMS}
     assert re.fullmatch(r"[0-9a-f]+, \d+, \d+, \d+ kB\n", of_etcdctl("simple"))
+
+
+def test_restore_takes_the_flags_of_etcdutl_and_says_when_the_revision_can_go_back(tmp_path: Path) -> None:
+    file = tmp_path / "etcd.db"
+    with Cluster(1) as cluster:
+        call(cluster.members[0], "kv/put", {"key": "a"})
+        assert ctl("--endpoints", cluster.endpoints[0], "snapshot", "save", "--format=etcd", file).returncode == 0
+    assert (status(file)["revision"], status(file)["totalKey"]) == (2, 1)
+    restore = partial(ctl, "snapshot", "restore", file, "--initial-memory-map-size=0", "-w", "simple", "--data-dir")
+    assert re.search(r"revision is 2, as in the file.*--bump-revision", restore(tmp_path / "kept").stderr)
+    done = restore(tmp_path / "raised", "--bump-revision", "1000", "--mark-compacted")
+    assert (done.returncode, "--bump-revision" in done.stderr) == (0, False)
+    for flag in ("--bump-revision=5", "--mark-compacted"):
+        done = restore(tmp_path / "refused", flag)
+        assert (done.returncode, "--mark-compacted is required" in done.stderr) == (1, True)
+    with Terminal([str(ETCDPYCTL), "snapshot", "restore", str(file), f"--data-dir={tmp_path}/seen"]) as terminal:
+        assert terminal.wait() == 0
+        assert "Checking etcd.db: 0% of" in terminal.shown

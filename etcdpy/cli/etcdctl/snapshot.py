@@ -1,4 +1,4 @@
-"""`snapshot save`, `status` and `restore`, with the flags and the output of `ETCDCTL_API=3 etcdctl`."""
+"""`snapshot save`, `status` and `restore`, with the flags and the output of `ETCDCTL_API=3 etcdctl` and etcdutl."""
 
 from __future__ import annotations
 
@@ -25,14 +25,18 @@ UNITS: Final = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 
 def save(etcd: Connection, options: Options) -> None:
     file = _file(options)
+    if options["format"] not in ("", "etcdpy", "etcd"):
+        raise Failure(1, f"Error: unsupported --format {options['format']}: choose etcdpy or etcd")
+    for_etcd = options["format"] == "etcd"
     with _one_line_errors():
         from etcdpy.offline.save import save as save_snapshot
 
         target = etcd.target
         tls = make_context(target.ca, target.cert, target.key)
         user = None if target.user is None else (target.user, target.password or "")
-        status = save_snapshot(target.endpoints, tls, user, file, _show_progress)
-    print(f"{status.keys} keys, {size(status.bytes)}, index {status.revision}", file=sys.stderr)
+        status = save_snapshot(target.endpoints, tls, user, file, _show_progress, for_etcd=for_etcd)
+    position = f"{'revision' if for_etcd else 'index'} {status.revision}"
+    print(f"{status.keys} keys, {size(status.bytes)}, {position}", file=sys.stderr)
     print(f"Snapshot saved at {options.arguments[0]}")
 
 
@@ -44,15 +48,34 @@ def _show_progress(endpoint: str, received: int) -> None:
         print(f"Saving a snapshot of {endpoint}", file=sys.stderr)
 
 
+@contextmanager
+def _progress_line(file: Path) -> Iterator[Callable[[str, int, int], None]]:
+    """On a terminal, shows how far the work on a file is, and clears the line at the end."""
+    is_terminal, shown = sys.stderr.isatty(), ""
+
+    def show(step: str, done: int, total: int) -> None:
+        nonlocal shown
+        line = f"{step} {file.name}: {100 * done // total}% of {size(total)}" if total else f"{step}: {size(done)}"
+        if is_terminal and line != shown:
+            print(f"\r\033[K{line} ", end="", file=sys.stderr, flush=True)
+            shown = line
+
+    try:
+        yield show
+    finally:
+        if shown:
+            print("\r\033[K", end="", file=sys.stderr, flush=True)
+
+
 def status(etcd: Connection, options: Options) -> None:
     file = _file(options)
     form = FORMS.get(etcd.output)
     if form is None:
         raise Failure(1, f"Error: unsupported output format {etcd.output}: choose {', '.join(FORMS)}")
-    with _one_line_errors():
+    with _one_line_errors(), _progress_line(file) as progress:
         from etcdpy.offline.snapshot_file import read_status
 
-        found = read_status(file)
+        found = read_status(file, progress)
     print(form(found))
 
 
@@ -110,10 +133,23 @@ def restore(_: Connection, options: Options) -> None:
     initial = _initial_cluster(options)
     data_dir = Path(options["data-dir"] or f"{initial.name}.etcd")
     wal_dir = Path(options["wal-dir"]) if options["wal-dir"] else None
-    with _one_line_errors():
+    bump, verifies = options["bump-revision"], not options["skip-hash-check"]
+    if bool(bump) != options["mark-compacted"]:
+        raise Failure(1, "Error: --mark-compacted is required if --bump-revision is above 0, and not allowed otherwise")
+    with _one_line_errors(), _progress_line(file) as progress:
         from etcdpy.offline.restore import restore as restore_member
+        from etcdpy.offline.snapshot_file import is_from_etcd
 
-        restore_member(file, initial, data_dir, wal_dir, verifies=not options["skip-hash-check"])
+        keeps_revision = is_from_etcd(file) and not bump
+        revision = restore_member(
+            file, initial, data_dir, wal_dir, verifies=verifies, bump_revision=bump, progress=progress
+        )
+    if keeps_revision:
+        print(
+            f"The v3 revision is {revision}, as in the file. If clients have seen later revisions, the revision goes"
+            " back for them: restore with --bump-revision 1000000000 --mark-compacted instead.",
+            file=sys.stderr,
+        )
     print(f"Restored {file} to {data_dir}. Now start {initial.name} with this data directory.", file=sys.stderr)
 
 
@@ -132,7 +168,7 @@ def _initial_cluster(options: Options) -> InitialCluster:
         raise Failure(1, f"Error: --{flag}: {error}") from None
     if name not in members:
         raise Failure(1, f"Error: --initial-cluster has no member with the name {name} (--name)")
-    if urls and urls != members[name]:
+    if urls and sorted(urls) != sorted(members[name]):
         raise Failure(1, f"Error: --initial-cluster has other URLs for {name} than --initial-advertise-peer-urls")
     return InitialCluster(name, members, options["initial-cluster-token"] or "etcd-cluster")
 
@@ -161,8 +197,16 @@ def _one_line_errors() -> Iterator[None]:
 
 
 SNAPSHOT: Final = {
-    "save": Command(save, "store a snapshot of the cluster in a file", "FILE", global_flags_anywhere=True),
-    "status": Command(status, "show the content of a snapshot file", "FILE", global_flags_anywhere=True),
+    "save": Command(
+        save,
+        "store a snapshot of the cluster in a file",
+        "FILE",
+        (Flag(("format",), str, "etcdpy, or etcd for a file that etcd's tools restore too (default: etcdpy)"),),
+        global_flags_anywhere=True,
+    ),
+    "status": Command(
+        status, "show the content of a snapshot file of etcdpy or etcd", "FILE", global_flags_anywhere=True
+    ),
     "restore": Command(
         restore,
         "create the data directory of a member of a new cluster",
@@ -174,7 +218,12 @@ SNAPSHOT: Final = {
             Flag(("initial-cluster",), str, "all members of the new cluster: NAME=URL,NAME=URL"),
             Flag(("initial-cluster-token",), str, "the same for all members (default: etcd-cluster)"),
             Flag(("initial-advertise-peer-urls",), str, f"peer URLs of this member (default: {DEFAULT_PEER_URL})"),
-            Flag(("skip-hash-check",), bool, "ignore wrong checksums, to save what is left of a damaged file"),
+            Flag(
+                ("skip-hash-check",), bool, "ignore checksums: for a copy of etcd's member/snap/db, or a damaged file"
+            ),
+            Flag(("bump-revision",), int, "raise the v3 revision by this number; needs --mark-compacted"),
+            Flag(("mark-compacted",), bool, "compact the history at the raised revision, so that watches start again"),
+            Flag(("initial-memory-map-size",), int, "accepted as in etcdutl, and without effect"),
         ),
         global_flags_anywhere=True,
     ),

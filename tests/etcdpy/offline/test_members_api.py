@@ -25,31 +25,27 @@ def test_the_first_endpoint_that_answers_counts_and_no_proxy_is_used(monkeypatch
     assert [(one.line, one.body) for one in member.received] == [("GET /v2/members", b"")]
 
 
-@pytest.mark.parametrize("status", [204, 404, 410])
-def test_a_member_that_is_gone_counts_as_removed(status: int) -> None:
-    with canned(Reply(status=status)) as member:
-        MembersApi([member.url]).remove(0xA1)
-    assert [one.line for one in member.received] == ["DELETE /v2/members/a1"]
-
-
 def test_a_rejected_change_is_an_error_and_is_not_sent_again() -> None:
-    with canned(Reply(b"\xff unhealthy\n", 500)) as member:
+    refusal = Reply({"message": "unhealthy cluster"}, 500)
+    with canned(refusal, Reply({"members": [MEMBER]}), refusal) as member:
         api = MembersApi([member.url] * 2)
-        with pytest.raises(ApiError, match=r"remove member a1: 500 . unhealthy\Z"):
+        with pytest.raises(ApiError, match=r"cannot remove member a1: .*unhealthy cluster"):
             api.remove(0xA1)
-        with pytest.raises(ApiError, match=r"add the member: 500 . unhealthy\Z"):
+        with pytest.raises(ApiError, match=r"cannot add the member: .*unhealthy cluster"):
             api.add(["http://m1:1"])
-    assert len(member.received) == 2
+    assert [one.line.split()[0] for one in member.received] == ["DELETE", "GET", "POST"]
 
 
-def test_a_member_is_added_and_removed_over_https() -> None:
+@pytest.mark.parametrize("has_v2", ["true", "false"])
+def test_a_member_is_added_and_removed_over_https(has_v2: str) -> None:
     urls = ("https://127.0.0.1:1", "https://127.0.0.1:2")
-    with Cluster(1, tls=True) as cluster:
+    with Cluster(1, tls=True, flags=[f"--enable-v2={has_v2}"]) as cluster:
         api = MembersApi([f"{cluster.endpoints[0]}/"], ssl.create_default_context(cafile=cluster.ca))
         before, added = api.members(), api.add(urls)
         assert added.peer_urls == urls
-        assert added in api.members().members
+        assert added.id in [one.id for one in api.members().members]
         api.remove(added.id)
+        api.remove(added.id)  # a member that is gone counts as removed
         assert [one.id for one in api.members().members] == [one.id for one in before.members]
 
 
@@ -60,7 +56,8 @@ def test_any_password_arrives_unchanged() -> None:
 
 
 def test_without_an_answer_the_error_has_the_reason_of_each_endpoint(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.offline.members_api.ANSWER_SECONDS", 0.01)
+    monkeypatch.setattr("etcdpy.offline.members_api.ANSWER_SECONDS", 0.6)
     with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(ApiError) as failed:
-        MembersApi(["m1", "http://m2:port", f"http://127.0.0.1:{silent.getsockname()[1]}"]).members()
-    assert failed.match("^no endpoint answered: m1: unknown url .*; http://m2:port: nonnumeric .*; .*: timed out$")
+        MembersApi([NOWHERE, f"http://127.0.0.1:{silent.getsockname()[1]}"]).members()
+    assert failed.match("^cannot list the members: .*no answer in time")
+    assert failed.match(f"{NOWHERE}: Connection refused")

@@ -83,3 +83,20 @@ def test_the_names_of_both_directories_are_on_disk(file: Path, tmp_path: Path, m
     monkeypatch.setattr(os, "fsync", lambda handle: synced.append((os.fstat(handle).st_ino, data.exists())))
     restore(file, INITIAL, data, tmp_path / "disk" / "log")
     assert synced[-2:] == [((tmp_path / "disk").stat().st_ino, False), (tmp_path.stat().st_ino, True)]
+
+
+@pytest.mark.parametrize("log", [None, "data/logs/m1"])
+def test_an_empty_data_directory_is_filled_but_not_replaced(file: Path, tmp_path: Path, log: str | None) -> None:
+    data = tmp_path / "data"
+    (data / ".restoring" / "left").mkdir(parents=True)
+    mount_point = data.stat().st_ino
+    restore(file, INITIAL, data, tmp_path / log if log else None)
+    assert (data.stat().st_ino, sorted(os.listdir(data))) == (mount_point, ["logs", "member"] if log else ["member"])
+    assert {one.parent for one in tmp_path.rglob("0*.wal")} == {tmp_path / (log or "data/member/wal")}
+    with pytest.raises(CannotRestore, match="already exists"):
+        restore(file, INITIAL, data)
+
+
+def test_the_revision_of_our_own_backup_rises_by_at_least_the_bump(file: Path, tmp_path: Path) -> None:
+    small, large = (restore(file, INITIAL, tmp_path / str(bump), bump_revision=bump) for bump in (5, 10**12))
+    assert (small, large) == (1 + 10**9, 1 + 10**12)

@@ -16,6 +16,7 @@ import pytest
 
 from etcdpy.offline.save import CannotSave, save
 from tests.support.canned import Reply, canned
+from tests.support.cluster import Cluster
 from tests.support.passwords import basic
 
 
@@ -74,7 +75,7 @@ def test_a_member_that_does_not_answer_is_given_up(
 ) -> None:
     monkeypatch.setattr("etcdpy.offline.save.ANSWER_SECONDS", 0.01)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(CannotSave, match=r"timed out$"):
+    with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(CannotSave, match=r"no answer in time$"):
         save([f"{scheme}://127.0.0.1:{silent.getsockname()[1]}"], tls, None, tmp_path / "file", Mock())
 
 
@@ -98,7 +99,7 @@ def test_a_member_that_stops_in_the_middle_is_given_up(tmp_path: Path, monkeypat
     monkeypatch.setattr("etcdpy.offline.save.SILENCE_SECONDS", 0.01)
     with (
         answering(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n") as url,
-        pytest.raises(CannotSave, match="timed out"),
+        pytest.raises(CannotSave, match="no answer in time"),
     ):
         save([url], None, None, tmp_path / "file", Mock())
 
@@ -132,3 +133,24 @@ def test_on_nfs_the_file_of_a_killed_run_is_no_obstacle(
     with canned(Reply(snapshot)) as member:
         save([member.url], None, None, tmp_path / "file", Mock())
     assert (tmp_path / "file").read_bytes() == snapshot
+
+
+def test_a_snapshot_is_saved_without_proc(snapshot: bytes, file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.offline.save.OWN_FILES", Path("/not/mounted"))
+    with canned(Reply(snapshot)) as member:
+        save([member.url], None, None, file, Mock())
+    assert (list(file.parent.iterdir()), file.read_bytes(), file.stat().st_mode & 0o777) == ([file], snapshot, 0o600)
+
+
+def test_an_older_member_s_own_format_is_not_taken_for_etcd_s(snapshot: bytes, file: Path) -> None:
+    with canned(Reply(snapshot)) as member, pytest.raises(CannotSave, match="can't send etcd's format"):
+        save([member.url], None, None, file, Mock(), for_etcd=True)
+    assert file.read_text() == "older"
+
+
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_the_wrong_scheme_is_named(tmp_path: Path, has_tls: bool) -> None:
+    with Cluster(1, tls=has_tls) as cluster:
+        url = f"{'http' if has_tls else 'https'}://127.0.0.1:{cluster.members[0].port}"
+        with pytest.raises(CannotSave, match=r"use http://|to an HTTPS server"):
+            save([url], ssl.create_default_context(), None, tmp_path / "file", Mock())

@@ -1,0 +1,208 @@
+"""A state survives the way through etcd's format, and the oddities of etcd's files are understood.
+tests/programs/test_etcd_snapshots.py does the same with real etcd."""
+
+import hashlib
+import io
+import os
+from functools import partial
+from random import Random
+
+import pytest
+
+from cluster.bootstrap import InitialCluster
+from cluster.state_machine import Position
+from etcdpy.bbolt import writer
+from etcdpy.bbolt.reader import Database
+from etcdpy.etcd_snapshot import buckets
+from etcdpy.etcd_snapshot.writing import encoded
+from etcdpy.member.state_machine import StateMachine
+from etcdpy.offline.restore import CannotRestore, restore
+from etcdpy.offline.snapshot_file import InvalidSnapshot, load_for_new_cluster, read_status
+from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
+from etcdpy.v3 import commands as v3
+from etcdpy.v3.auth.model import User
+
+SECOND = 10**9
+NOW = 1_800_000_000 * SECOND
+INITIAL = InitialCluster("m1", {"m1": ("http://127.0.0.1:1",)}, "token")
+
+
+@pytest.fixture
+def file(tmp_path):
+    return tmp_path / "etcd.db"
+
+
+def apply(machine, *commands):
+    return [machine.v3.apply_one(command, NOW) for command in commands]
+
+
+def export(machine, file):
+    file.write_bytes(b"".join(encoded(machine.v2, machine.v3, NOW)))
+    return file
+
+
+def random_command(dice, machine):
+    key, other = (bytes([letter]) for letter in dice.sample(b"abcdefg\xff", 2))
+    lease = dice.choice((0, 0, 1, 2, -5))
+    put = v3.Put(key, dice.randbytes(dice.choice((0, 5, 5000))), lease)
+    return dice.choice(
+        (
+            *(put, put, put, v3.DeleteRange(key), v3.DeleteRange(key, other)),
+            v3.Txn((), (put, v3.DeleteRange(other)), ()),
+            v3.Txn((), (put, v3.Put(other)), ()),
+            *(v3.LeaseGrant(lease or 1, 30), v3.LeaseRevoke(lease)),
+            v3.Compact(machine.v3.store.revision - dice.choice((0, 1, 10))),
+        )
+    )
+
+
+@pytest.mark.parametrize("seed", range(60))
+def test_any_history_comes_back_the_same(seed, file):
+    dice, machine = Random(seed), StateMachine(Store())
+    for _ in range(dice.choice((0, 3, 20, 80))):
+        apply(machine, random_command(dice, machine))
+        machine.v3.store.trim(dice.choice((1, 2)))
+    restored = load_for_new_cluster(export(machine, file))
+    apply(restored, v3.LeaseRenew(()))  # lets the leases go on
+    assert b"".join(restored.v3.dump_store()) == b"".join(machine.v3.dump_store())
+    assert read_status(file).keys == len(machine.v3.store.keys.living)
+
+
+def test_users_roles_and_alarms_come_back_but_no_secret(file):
+    machine, secret = StateMachine(Store()), b"the secret that signs tokens"
+    results = apply(
+        machine,
+        *(v3.UserAdd(name, hashed) for name, hashed in (("root", "$2b$04$x"), ("cert", ""), ("\udcffä", "$2a$y"))),
+        *(v3.RoleAdd("app"), v3.RoleAdd("empty"), v3.UserGrantRole("root", "root"), v3.UserGrantRole("cert", "app")),
+        *(v3.RoleGrantPermission("app", kind, bytes([97 + kind]), end) for kind, end in enumerate((b"", b"z", b"\0"))),
+        v3.Alarm(True, 2**64 - 1, v3.AlarmKind.NOSPACE),
+        v3.AuthEnable(secret),
+    )
+    assert not any(isinstance(result, Exception) for result in results)
+    restored, auth = load_for_new_cluster(export(machine, file)).v3, machine.v3.auth
+    assert (restored.auth.users, restored.auth.roles, restored.alarms) == (auth.users, auth.roles, machine.v3.alarms)
+    assert (restored.auth.enabled, restored.auth.revision, restored.auth.secret) == (True, auth.revision, b"")
+    assert secret not in file.read_bytes()
+
+
+def test_v2_comes_back_with_a_higher_index_and_its_ttls(file):
+    machine = StateMachine(Store())
+    machine.v2.store.set("/large", "x" * 200_000, False, None, False, NOW)
+    machine.v2.store.set("/short", "lived", False, 60 * SECOND, False, NOW)
+    restored = load_for_new_cluster(export(machine, file))
+    restored.v2.apply([], Position(1, 1, NOW + 3600 * SECOND))
+    nodes = restored.v2.store.root.children
+    assert (nodes["large"].value, nodes["short"].expiration_ns) == ("x" * 200_000, NOW + 3660 * SECOND)
+    assert restored.v2.store.index == machine.v2.store.index + RESTORED_INDEX_STEP
+    assert read_status(file).keys == 2
+
+
+def test_a_raised_revision_stays_in_the_next_file(file):
+    machine = StateMachine(Store())
+    apply(machine, v3.Put(b"a", b"1"), v3.Put(b"a", b"2"))
+    raised = load_for_new_cluster(export(machine, file), bump_revision=1000)
+    keys = load_for_new_cluster(export(raised, file)).v3.store.keys
+    assert (keys.revision, keys.compacted, keys.living[b"a"].mod_revision, len(keys.living)) == (1003, 1003, 3, 1)
+    assert read_status(file)[1:3] == (1003, 1)
+
+
+# Files as etcd leaves them
+
+
+def place(revision):
+    return buckets.REVISION.pack(revision, b"_", 0)
+
+
+def put(revision, key, **fields):
+    fields = {"create_revision": revision, "mod_revision": revision, "version": 1, **fields}
+    return place(revision), buckets.KeyValue(key=key, **fields).SerializeToString()
+
+
+def delete(revision, key):
+    return place(revision) + b"t", buckets.KeyValue(key=key).SerializeToString()
+
+
+def lease(id, **fields):
+    return buckets.NUMBER.pack(id), buckets.Lease(id=id, **fields).SerializeToString()
+
+
+def etcd_file(file, **content):
+    items = {name.encode(): partial(iter, items) for name, items in {"key": [], "meta": [], **content}.items()}
+    data = b"".join(writer.encoded(items))
+    file.write_bytes(data + hashlib.sha256(data).digest())
+    return file
+
+
+def test_a_compaction_that_etcd_has_not_finished_counts(file):
+    meta = [(buckets.FINISHED_COMPACTION, place(2)), (buckets.SCHEDULED_COMPACTION, place(9))]
+    versions = [delete(4, b"gone"), put(5, b"a"), put(6, b"b"), delete(7, b"b"), put(10, b"c")]
+    keys = load_for_new_cluster(etcd_file(file, key=versions, meta=meta)).v3.store.keys
+    assert (keys.compacted, keys.revision, sorted(one.key for one in keys.living.values())) == (9, 10, [b"a", b"c"])
+
+
+def test_the_revision_of_a_compacted_deletion_stays(file):
+    etcd_file(file, key=[put(2, b"a")], meta=[(buckets.FINISHED_COMPACTION, place(7))])
+    assert load_for_new_cluster(file).v3.store.revision == read_status(file).revision == 7
+
+
+def test_a_key_whose_lease_is_missing_can_be_changed(file):
+    machine = load_for_new_cluster(etcd_file(file, key=[put(2, b"a", lease=99)]))
+    apply(machine, v3.DeleteRange(b"a"))
+    assert (machine.v3.store.revision, len(machine.v3.store.keys.living)) == (3, 0)
+
+
+def test_a_lease_begins_with_its_checkpoint_or_its_whole_ttl(file):
+    machine = load_for_new_cluster(etcd_file(file, lease=[lease(1, ttl=60), lease(2, ttl=60, remaining_ttl=7)]))
+    apply(machine, v3.LeaseRenew(()))
+    assert [(one.ttl, one.remaining_seconds(NOW)) for one in machine.v3.store.keys.leases] == [(60, 60), (60, 7)]
+    stored = Database(io.BytesIO(export(machine, file).read_bytes())).items(buckets.LEASES)
+    assert list(stored) == [lease(1, ttl=60), lease(2, ttl=60)]
+
+
+def test_a_user_without_a_password_gets_none(file):
+    user = buckets.User(name=b"cert", password=b"$2a$ignored by etcd", options={"no_password": True})
+    machine = load_for_new_cluster(etcd_file(file, authUsers=[(b"cert", user.SerializeToString())]))
+    assert machine.v3.auth.users == {"cert": User("")}
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        ({"key": [put(2, b"a"), put(4, b"b")]}, "revision 3 is missing"),
+        ({"key": [put(2, b"a"), (place(50), b"")]}, "revision 3 is missing"),
+        ({"key": [delete(2, b"a")]}, "deletes the key b'a'"),
+        ({"key": [put(2, b"a", mod_revision=3)]}, "b'a' has numbers that don't fit its revision 2"),
+        ({"key": [(b"short", b"")]}, "is not a revision"),
+        ({"key": [(place(2), b"\xff")]}, "of the bucket 'key' is not valid protobuf"),
+        ({"lease": [lease(1, ttl=-1)]}, "TTL -1"),
+        ({"auth": [(buckets.AUTH_ENABLED, b"\2")]}, "authEnabled is '02'"),
+        ({"etcdpy_v2": [(b"0", bytes(8)), (b"1", b"\x01")]}, "not a store snapshot"),
+    ],
+)
+def test_damage_inside_the_buckets_is_named_and_leaves_no_directory(file, content, cause):
+    with pytest.raises(InvalidSnapshot, match=cause):
+        restore(etcd_file(file, **content), INITIAL, file.parent / "new" / "data")
+    assert os.listdir(file.parent) == [file.name]
+
+
+def test_another_program_s_database_is_refused(file):
+    file.write_bytes(b"".join(writer.encoded({b"containers": tuple})))
+    with pytest.raises(InvalidSnapshot, match="not from etcd"):
+        load_for_new_cluster(file, verifies=False)
+
+
+def test_the_hash_must_be_there_and_right_unless_it_is_skipped(file):
+    data = etcd_file(file, key=[put(2, b"a", value=b"value")]).read_bytes()
+    for content, cause in ((data[:-32], "use --skip-hash-check"), (data.replace(b"value", b"VALUE"), "mismatch")):
+        file.write_bytes(content)
+        with pytest.raises(InvalidSnapshot, match=cause):
+            load_for_new_cluster(file)
+        assert load_for_new_cluster(file, verifies=False).v3.store.revision == 2
+    with pytest.raises(InvalidSnapshot, match="mismatch"):
+        read_status(file)
+
+
+@pytest.mark.parametrize("bump", [-1, 2**62, 2**64])
+def test_a_revision_beyond_64_bits_is_refused(file, bump):
+    with pytest.raises(CannotRestore, match="revision"):
+        restore(etcd_file(file), INITIAL, file.parent / "data", bump_revision=bump)
