@@ -1,0 +1,88 @@
+"""etcd's snapshot files: `etcdctl snapshot save` from a running cluster, and a restore of that file."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import re
+import subprocess
+import time
+from collections.abc import Generator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
+
+from . import paced
+from .errors import BenchError
+from .files import ETCD_V3
+from .loader import load
+from .requests import V3_KEYS_AT_ONCE, v3_put, v3_put_many
+from .scale import Scale
+from .servers import Member, Product, plan, run
+
+_OTHER_CLIENT_PACE = 200
+_LOOK_SECONDS = 0.5
+_MIB = 2**20
+
+
+def move(product: Product, directory: Path, scale: Scale) -> Generator[tuple[str, float], None, None]:
+    """With a tenth of the keys, and with all. A `growth` compares the cost per key: 1 is linear."""
+    sizes = {"tenth": scale.most_stored // 10, "all": scale.most_stored}
+    found: dict[str, float] = {}
+    with run(plan(product, directory)) as cluster:
+        for name, (first, last) in zip(sizes, itertools.pairwise((0, *sizes.values())), strict=True):
+            leader = cluster.leader()
+            load(leader.address, first // V3_KEYS_AT_ONCE, last // V3_KEYS_AT_ONCE, v3_put_many)
+            found |= _save(leader, directory / f"{name}.db", f"move.{name}.out")
+    for name in sizes:
+        file = directory / f"{name}.db"
+        words = [_restoring_program(product), "snapshot", "restore", file, "--data-dir", directory / name]
+        found[f"move.{name}.in.s"], found[f"move.{name}.in.MiB"] = _measured(words)
+    yield from found.items()
+    for figure in ("out.s", "out.MiB", "in.s", "in.MiB"):
+        yield f"move.{figure}.growth.part", found[f"move.all.{figure}"] / found[f"move.tenth.{figure}"] / 10
+
+
+def _restoring_program(product: Product) -> Path:
+    ours = Path(product.program).with_name("etcdpyctl")
+    return ours if Path(product.program).name.startswith("etcdpy") else ETCD_V3.with_name("etcdutl")
+
+
+def _save(member: Member, file: Path, name: str) -> dict[str, float]:
+    """Another client writes meanwhile."""
+    words = [ETCD_V3.with_name("etcdctl"), "--endpoints", member.address.url, "snapshot", "save", file]
+    with ThreadPoolExecutor() as threads:
+        saving = threads.submit(_measured, words)
+        memory = threads.submit(_peak_mib, member, saving)
+        writes = paced.run(member.address, _OTHER_CLIENT_PACE, lambda _: saving.done(), v3_put)
+    return {f"{name}.s": saving.result()[0], f"{name}.MiB": memory.result(), f"{name}.longest.ms": writes.longest_ms}
+
+
+def _measured(words: Sequence[str | Path]) -> tuple[float, float]:
+    """Runs a program. Returns its seconds, and its peak resident memory in MiB."""
+    begun = time.monotonic()
+    with subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
+        assert process.stderr is not None
+        errors = process.stderr.read()
+        _, status, usage = os.wait4(process.pid, 0)
+    if status:
+        raise BenchError(f"{words[0]} failed: {errors[-500:]}")
+    return time.monotonic() - begun, usage.ru_maxrss / 1024
+
+
+def _peak_mib(member: Member, until: Future[tuple[float, float]]) -> float:
+    """The memory of the member and its forked children. A shared page counts once."""
+    pid, peak = member.process.pid, 0
+    while True:
+        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+        peak = max(peak, sum(map(_proportional_bytes, (str(pid), *children))))
+        if until.done():
+            return peak / _MIB
+        time.sleep(_LOOK_SECONDS)
+
+
+def _proportional_bytes(pid: str) -> int:
+    with contextlib.suppress(OSError):  # a child has ended
+        if found := re.search(r"^Pss:\s+(\d+) kB", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.MULTILINE):
+            return int(found.group(1)) * 1024
+    return 0
