@@ -5,9 +5,9 @@ from __future__ import annotations
 
 import resource
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from etcdpy import __version__
 from etcdpy.cluster_service import ClusterService
@@ -26,8 +26,16 @@ PATH: Final = "/etcdpy/figures"
 READS: Final = frozenset(("GET", "HEAD", "QGET"))
 
 
+class V3Figures(NamedTuple):
+    """The durations of successful requests, and the number of watches."""
+
+    reads: Histogram
+    writes: Histogram
+    watchers: Callable[[], int]
+
+
 class Figures:
-    """`fsyncs` are those of the write-ahead log."""
+    """`fsyncs` are those of the write-ahead log. The requests of both APIs are counted together."""
 
     def __init__(
         self,
@@ -37,6 +45,7 @@ class Figures:
         requests: RequestCounters,
         fsyncs: Histogram,
         quota: Quota,
+        v3: V3Figures | None = None,
     ) -> None:
         self._cluster = cluster
         self._health = health
@@ -44,6 +53,7 @@ class Figures:
         self._requests = requests
         self._fsyncs = fsyncs
         self._quota = quota
+        self._v3 = v3
 
     async def serve(self, request: Request) -> Response:
         return json_response(await self.now())
@@ -65,18 +75,23 @@ class Figures:
             "bytes": self._quota.used_bytes(),
             "quota": self._quota.limit_bytes,
             "index": store.index,
-            "watchers": store.hub.count,
+            "watchers": store.hub.count + (self._v3.watchers() if self._v3 else 0),
             "memory": _memory_bytes(),
         }
 
     def _durations(self, *, reads: bool) -> Json:
         """The durations of successful requests."""
         total = Histogram(REQUEST_BUCKETS)
-        for method, durations in self._requests.durations.items():
-            if (method in READS) is reads:
-                total.counts = [one + other for one, other in zip(total.counts, durations.counts, strict=True)]
+        parts = [durations for method, durations in self._requests.durations.items() if (method in READS) is reads]
+        if self._v3:
+            parts.append(self._v3.reads if reads else self._v3.writes)
+        for durations in parts:
+            total.counts = [one + other for one, other in zip(total.counts, durations.counts, strict=True)]
         return total.cumulative()
 
 
-def _memory_bytes() -> int:
-    return int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize()
+def _memory_bytes() -> int | None:
+    try:
+        return int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize()
+    except OSError:  # /proc is not mounted
+        return None

@@ -35,7 +35,7 @@ class Overview:
 
     def __init__(self, cluster: ClusterService, own: Figures, ask: Ask) -> None:
         self._cluster = cluster
-        self._own = own
+        self.own = own
         self._ask = ask
         self._asked_at = 0.0
         self._answers: asyncio.Task[list[Heard]] | None = None
@@ -52,7 +52,7 @@ class Overview:
 
     async def _figures_of(self, member: Member) -> Mapping[str, Any] | None:
         if member.id == self._cluster.node.status.member_id:
-            return await self._own.now()
+            return await self.own.now()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(ANSWER_SECONDS):
                 for url in member.peer_urls:
@@ -93,6 +93,11 @@ def describe(answers: Sequence[Heard], lead: int) -> list[Mapping[str, Any]]:
         }
         for member, known in answers
     ]
+
+
+def without_figures(member: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Only what `describe` says of a member itself."""
+    return {name: member[name] for name in ("id", "name", "role", "isLearner", "healthy", "urls")}
 
 
 def _role(member: Member, known: Mapping[str, Any] | None, leader: int) -> str:

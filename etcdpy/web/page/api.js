@@ -2,8 +2,8 @@
 
 const ANSWER_MS = 5000;
 
-// Only here, and so only as long as the page is open.
-let authorization = null;
+// Only here, and so only as long as the page is open. `apis` are those that know this name and password.
+let login = null;
 
 /** The server refused the request, or didn't answer (`status` 0). `code` is etcd's. */
 export class Refused extends Error {
@@ -14,30 +14,36 @@ export class Refused extends Error {
   }
 }
 
-/** Uses this name and password from now on. Throws `Refused` if they are wrong. */
+/** Uses this name and password from now on, in each API that accepts them. Throws `Refused` if none does. */
 export async function logIn(name, password) {
   const bytes = new TextEncoder().encode(`${name}:${password}`);
-  const before = authorization;
-  authorization = `Basic ${btoa(String.fromCharCode(...bytes))}`;
-  try {
-    await ask("/ui/members");
-  } catch (error) {
-    authorization = before;
-    throw error;
+  const authorization = `Basic ${btoa(String.fromCharCode(...bytes))}`;
+  const apis = [];
+  for (const api of ["v2", "v3"]) {
+    try {
+      const state = await ask("/ui/members", { as: { authorization, apis: [api] } });
+      if ((api === "v2" ? state.login : state.v3_login).user) apis.push(api);
+    } catch (error) {
+      if (error.status !== 401) throw error;
+    }
   }
+  if (!apis.length) throw new Refused(401);
+  login = { authorization, apis };
 }
 
 export function logOut() {
-  authorization = null;
+  login = null;
 }
 
 /** Sends a request. Throws `Refused`. */
-export async function send(path, { method = "GET", form, signal = AbortSignal.timeout(ANSWER_MS) } = {}) {
-  const headers = authorization ? { Authorization: authorization } : {};
+export async function send(path, { method = "GET", query, form, as = login, signal = AbortSignal.timeout(ANSWER_MS) } = {}) {
+  const isOwn = path.startsWith("/ui/");
+  const headers = as && (isOwn || as.apis.includes("v2")) ? { Authorization: as.authorization } : {};
+  const parameters = String(new URLSearchParams({ ...query, ...(as && isOwn && { login: as.apis }) }));
   const body = form && new URLSearchParams(form);
   let response;
   try {
-    response = await fetch(path, { method, headers, body, signal, cache: "no-store" });
+    response = await fetch(parameters ? `${path}?${parameters}` : path, { method, headers, body, signal, cache: "no-store" });
   } catch (error) {
     if (signal.aborted && error.name === "AbortError") throw error;
     throw new Refused(0, { message: "no answer" });

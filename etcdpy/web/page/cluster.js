@@ -14,24 +14,46 @@ export function useCluster() {
   const [cluster, setCluster] = useState(UNKNOWN);
   const refresh = useCallback(async () => {
     try {
-      const { members, login } = await ask("/ui/members");
-      setCluster((last) => next(last, number(members), login));
+      const state = await ask("/ui/members");
+      setCluster((last) => next(last, { ...state, members: number(state.members) }));
+      return state;
     } catch (error) {
       setCluster((last) => (error.status === 401 ? { ...UNKNOWN, mustLogIn: true } : { ...last, isLost: true }));
       if (error.status === 401) throw error;
+      return {};
     }
   }, []);
   useEffect(() => repeat(refresh, PAUSE_MS), []);
   return [cluster, refresh];
 }
 
-function next(last, members, login) {
-  return { members, login, isLost: false, history: remember(last.history, last.members ?? [], members) };
+function next(last, state) {
+  return { ...state, isLost: false, history: remember(last.history, last.members ?? [], state.members) };
 }
 
 /** Each member keeps its colour, in the table and in the graphs. */
 function number(members) {
   return members.map((member, i) => ({ ...member, number: i % COLOURS }));
+}
+
+/** The response of a route, asked for again and again: `{ data }` or `{ error }`. It is empty at first, and whenever one
+    of `identity` changes. After a change of the query alone, the old response stays until the new one is there. */
+export function usePolled(path, query, pause, identity = []) {
+  const [state, setState] = useState({});
+  useEffect(() => setState({}), [path, ...identity]);
+  useEffect(() => {
+    let isOver = false;
+    const poll = async () => {
+      const next = await ask(path, { query }).then((data) => ({ data }), (error) => ({ error }));
+      if (!isOver) setState(next);
+    };
+    const end = repeat(poll, pause);
+    return () => {
+      isOver = true;
+      end();
+    };
+  }, [path, JSON.stringify(query), ...identity]);
+  return state;
 }
 
 /** Calls `work` again and again, with a pause after each call, but not while the page is hidden. Returns a function that

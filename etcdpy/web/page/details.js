@@ -5,8 +5,7 @@ import { ask, pathOf } from "./api.js";
 import { DeleteDirectory, Editor, NewKey } from "./editing.js";
 import { mayWrite } from "./permissions.js";
 import { duration, oneLine, parentOf } from "./text.js";
-
-const SHOWN_CHARACTERS = 100_000;
+import { Value, formatted, fromServer, fromText, isBinary } from "./value.js";
 
 /** `place` is the chosen node, or null: then the directory counts. `version` changes with the key, and is null when it's gone. */
 export function Details({ place, directory, version, login, onClose }) {
@@ -16,10 +15,16 @@ export function Details({ place, directory, version, login, onClose }) {
       ${isUseful ? html`<${NewKey} directory=${directory} />` : html`<p class="note">Choose a key to see its value.</p>`}
     </aside>`;
   }
+  return html`<${Panel} title=${place.key} onClose=${onClose}>
+    ${place.dir ? html`<${Folder} key=${place.key} place=${place} login=${login} />` : html`<${File} key=${place.key} place=${place} version=${version} login=${login} />`}
+  <//>`;
+}
+
+export function Panel({ title, onClose, children }) {
   return html`<aside class="details" aria-label="Details" onKeyDown=${(event) => event.key === "Escape" && onClose()}>
     <a class="close" href=${location.hash} onClick=${(event) => (event.preventDefault(), onClose())}>Close</a>
-    <h2>${oneLine(place.key, Infinity)}</h2>
-    ${place.dir ? html`<${Folder} key=${place.key} place=${place} login=${login} />` : html`<${File} key=${place.key} place=${place} version=${version} login=${login} />`}
+    <h2>${oneLine(title, Infinity)}</h2>
+    ${children}
   </aside>`;
 }
 
@@ -45,7 +50,7 @@ function File({ place, version, login }) {
   if (version === null) return html`<p class="note">This key doesn't exist any more.</p>`;
   if (!node) return html`<p class="note">${error ? error.message : "Loading…"}</p>`;
   return html`
-    ${mayWrite(login, node.key) ? html`<${Editor} node=${node} onSaved=${show} />` : html`<${Value} text=${node.value} />`}
+    <${Content} node=${node} isEditable=${mayWrite(login, node.key)} onSaved=${show} />
     <dl>
       ${node.ttl && html`<dt>Expires in</dt><dd><${Countdown} until=${node.expiration} /></dd>`}
       <dt>Created</dt><dd>index ${node.createdIndex}</dd>
@@ -54,10 +59,19 @@ function File({ place, version, login }) {
     </dl>`;
 }
 
-function Value({ text }) {
-  if (!text) return html`<p class="note">The value is empty.</p>`;
-  return html`<pre tabindex="0" aria-label="Value">${text.slice(0, SHOWN_CHARACTERS)}</pre>
-    ${text.length > SHOWN_CHARACTERS && html`<p class="note">These are the first ${SHOWN_CHARACTERS.toLocaleString("en")} of ${text.length.toLocaleString("en")} characters.</p>`}`;
+/** The API has replaced bytes that are not UTF-8, so the real ones need another request. */
+function Content({ node, isEditable, onSaved }) {
+  const [exact, setExact] = useState(null);
+  const isReplaced = node.value.includes("\ufffd");
+  useEffect(() => {
+    if (isReplaced) ask("/ui/value", { query: { key: node.key } }).then((value) => setExact(fromServer(value)), () => {});
+  }, [node.key, node.modifiedIndex]);
+  const value = isReplaced ? exact : fromText(node.value);
+  if (!value) return html`<p class="note">Loading…</p>`;
+  if (!isEditable) return html`<${Value} value=${value} />`;
+  if (isReplaced || node.value.includes("\r") || isBinary(value)) return html`<${Value} value=${value} /><p class="note">This value isn't plain text, so it can't be changed here.</p>`;
+  const { kind, text } = formatted(value);
+  return html`<${Editor} node=${node} onSaved=${onSaved} />${kind === "JSON" && html`<pre tabindex="0" aria-label="Formatted JSON">${text}</pre>`}`;
 }
 
 function Countdown({ until }) {

@@ -13,7 +13,6 @@ export function Editor({ node, onSaved }) {
   const [draft, setDraft] = useState(null);
   const [message, setMessage] = useState("");
   const { value, ttl, basedOn } = draft ?? { value: node.value, ttl: node.ttl ?? "", basedOn: node.modifiedIndex };
-  if (/[\r\ufffd]/.test(node.value)) return html`<pre tabindex="0" aria-label="Value">${node.value}</pre><p class="note">This value isn't plain text, so it can't be changed here.</p>`;
 
   const edit = (change) => setDraft({ value, ttl, basedOn, ...change });
   const change = async (method, form, done) => {

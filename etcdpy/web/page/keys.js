@@ -1,22 +1,17 @@
-// The keys: a tree to browse and search, which is always up to date, and the details of one key.
+// The keys of v2: a tree to browse and search, which is always up to date, and the details of one key.
 
-import { html, useEffect, useLayoutEffect, useState } from "../libraries/htm/standalone.module.js";
-import { ask } from "./api.js";
-import { repeat } from "./cluster.js";
+import { html, useLayoutEffect, useState } from "../libraries/htm/standalone.module.js";
 import { Details } from "./details.js";
 import { useKeys } from "./livekeys.js";
-import { mayRead } from "./permissions.js";
+import { SearchBox, foundNote, useSearch } from "./search.js";
 import { lastPart, oneLine, parentOf, plural } from "./text.js";
 import { Tree } from "./tree.js";
 
-const TYPING_MS = 150;
-const REPEAT_MS = 1000;
-
-export function Keys({ directory, login }) {
+export function Keys({ directory, login, choice, hasV3 }) {
   const live = useKeys(directory, login);
   const [text, setText] = useState("");
   const [chosen, setChosen] = useState(null);
-  const found = useSearch(directory, text, live);
+  const found = useSearch("/ui/search", { below: directory }, text, live);
   useLayoutEffect(() => {
     setChosen(null);
     setText("");
@@ -30,10 +25,11 @@ export function Keys({ directory, login }) {
   };
   return html`
     <div class="tools">
+      ${choice}
       <${Path} directory=${directory} />
-      <input type="search" aria-label="Search" placeholder="Search keys and values" value=${text} onInput=${(event) => setText(event.target.value)} />
+      <${SearchBox} text=${text} onText=${setText} />
     </div>
-    <p class="note" aria-live="polite">${note({ live, found, rows, login, directory })}</p>
+    <p class="note" aria-live="polite">${note({ live, found, rows, login, directory, hasV3 })}</p>
     <div class="keys">
       <${Tree} rows=${rows} chosen=${chosen?.key} onChoose=${setChosen} onToggle=${toggle} />
       <${Details} place=${chosen} directory=${directory} version=${versionOf(chosen, live, found)} login=${login} onClose=${() => setChosen(null)} />
@@ -61,13 +57,13 @@ function Path({ directory }) {
   </nav>`;
 }
 
-function note({ live, found, rows, login, directory }) {
+function note({ live, found, rows, login, directory, hasV3 }) {
   if (live?.error?.status === 404) return "There is no such key.";
   if (live?.error?.status === 401) return html`You may not read ${directory}. <${Readable} login=${login} />`;
   if (live?.error) return `The keys can't be read: ${live.error.message}`;
-  if (found?.is_cut) return `The first ${found.nodes.length} results. There are more: type more letters.`;
-  if (found) return plural(rows.length, "result");
+  if (found) return foundNote(found);
   if (!live?.tree.top) return "Loading…";
+  if (!rows.length && hasV3) return html`The v2 API has no keys. <a href="#/v3/">Show those of the v3 API.</a>`;
   return rows.length ? plural(rows.length, "key") : "This directory is empty.";
 }
 
@@ -78,30 +74,4 @@ function Readable({ login }) {
 
 function asRow(node, i, { length }) {
   return { node: { ...node, place: parentOf(node.key) }, name: lastPart(node.key), level: 1, position: i + 1, size: length, isOpen: false };
-}
-
-/** The results for `text`, searched again after changes. Null without a text. */
-function useSearch(directory, text, live) {
-  const [found, setFound] = useState(null);
-  useEffect(() => {
-    setFound((last) => (text ? last : null));
-    if (!text || !live) return undefined;
-    let seen = -1;
-    let end = () => {};
-    const search = async () => {
-      if (seen === live.changes) return;
-      seen = live.changes;
-      const question = new URLSearchParams({ below: directory, text });
-      const results = await ask(`/ui/search?${question}`);
-      if (!isOver) setFound(results);
-    };
-    let isOver = false;
-    const timer = setTimeout(() => (end = repeat(search, REPEAT_MS)), TYPING_MS);
-    return () => {
-      isOver = true;
-      clearTimeout(timer);
-      end();
-    };
-  }, [directory, text, live]);
-  return text ? found : null;
 }

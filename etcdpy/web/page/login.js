@@ -14,8 +14,8 @@ export function Login({ refresh }) {
       setMessage(error.status === 401 ? "Wrong name or password. After several attempts, the next one has to wait." : error.message);
       return;
     }
-    await refresh();
-    if (location.hash === "#/login") location.hash = "#/keys/";
+    const { first_api } = await refresh();
+    if (location.hash === "#/login") location.hash = first_api === "v3" ? "#/v3/" : "#/keys/";
   };
   return html`<form class="card login" onSubmit=${submit}>
     <h1>Log in</h1>
@@ -27,12 +27,18 @@ export function Login({ refresh }) {
 }
 
 /** Who is logged in. Nothing while authentication is off. */
-export function Session({ login, refresh }) {
+export function Session({ cluster: { login, v3_login }, refresh }) {
   const leave = () => {
     logOut();
     refresh().catch(() => {});
   };
-  if (!login?.is_enabled) return null;
-  if (!login.user) return html`<a class="session" href="#/login">Log in</a>`;
-  return html`<span class="session">${login.user} <button onClick=${leave}>Log out</button></span>`;
+  if (!login?.is_enabled && !v3_login?.is_enabled) return null;
+  const user = login.user || v3_login.user;
+  if (!user) return html`<a class="session" href="#/login">Log in</a>`;
+  return html`<span class="session">${user} <button onClick=${leave}>Log out</button></span>`;
+}
+
+/** In place of v3's data, for a client that may not see it. */
+export function V3Closed({ login }) {
+  return html`<p class="note">${login.is_enabled ? "The v3 API has authentication. Log in as one of its users." : "Only the v2 API has authentication. Log in as its user root to see v3."}</p>`;
 }

@@ -6,13 +6,14 @@ import { bytes, plural, round } from "./text.js";
 import { verdict } from "./verdict.js";
 
 export function Members({ cluster }) {
-  const { members, history } = cluster;
+  const { members, history, alarms } = cluster;
   const { level, title, detail } = verdict(cluster);
   return html`
     <section class="verdict ${level}">
       <h1>${title}</h1>
       <p>${detail}</p>
     </section>
+    ${alarms.length > 0 && html`<${Alarms} alarms=${alarms} members=${members} />`}
     <section class="card">
       <table aria-label="Members">
         <thead>
@@ -22,12 +23,27 @@ export function Members({ cluster }) {
       </table>
     </section>
     <section class="charts">
-      <${Chart} title="Reads a second" unit="" field="reads" ...${{ history, members }} />
-      <${Chart} title="Writes a second" unit="" field="writes" ...${{ history, members }} />
-      <${Chart} title="Time of a write" unit=" ms" field="writing" ...${{ history, members }} />
-      <${Chart} title="Time to save on disk" unit=" ms" field="syncing" ...${{ history, members }} />
+      <${Chart} title="Reads per second" unit="" field="reads" ...${{ history, members }} />
+      <${Chart} title="Writes per second" unit="" field="writes" ...${{ history, members }} />
+      <${Chart} title="Write latency, p99" unit=" ms" field="writing" ...${{ history, members }} />
+      <${Chart} title="fsync latency, p99" unit=" ms" field="syncing" ...${{ history, members }} />
     </section>
-    <p class="note">Times are 99th percentiles: one request in a hundred takes longer.</p>`;
+    <p class="note">The graphs count the requests of both APIs.</p>`;
+}
+
+const ALARMS = {
+  NOSPACE: "The v3 API refuses puts. Delete keys and compact, then run etcdctl alarm disarm.",
+  CORRUPT: "The v3 API refuses writes. Rebuild this member, then run etcdctl alarm disarm.",
+};
+
+function Alarms({ alarms, members }) {
+  const nameOf = (id) => members.find((member) => member.id === id)?.name ?? id;
+  return html`<section class="card">
+    <table aria-label="Alarms">
+      <thead><tr><th>Alarm</th><th>Member</th><th>What to do</th></tr></thead>
+      <tbody>${alarms.map(({ member, kind }) => html`<tr key=${member + kind}><th scope="row" class="bad whole">${kind}</th><td>${nameOf(member)}</td><td>${ALARMS[kind] ?? ""}</td></tr>`)}</tbody>
+    </table>
+  </section>`;
 }
 
 function Row({ member, activity }) {

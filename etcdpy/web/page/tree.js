@@ -8,12 +8,15 @@ const ROW_PIXELS = 32;
 const PORTION = 100;
 const PORTIONS_AROUND = 3;
 
-/** `rows` are those of a `KeyTree`. `chosen` is the key whose details are shown. */
+/** `rows` are those of a `KeyTree` or a `PagedTree`. `chosen` is the key whose details are shown. */
 export function Tree({ rows, chosen, onChoose, onToggle }) {
   const tree = useRef();
   const [active, setActive] = useState(null);
   const visible = useVisiblePortion(tree);
-  const activeAt = Math.max(rows.findIndex(({ node }) => node.key === active), 0);
+  const lastAt = useRef(0); // the row that takes the place of the active one becomes active
+  const foundAt = rows.findIndex(({ node }) => node.key === active);
+  const activeAt = foundAt >= 0 ? foundAt : lastAt.current < rows.length ? lastAt.current : 0;
+  lastAt.current = activeAt;
 
   // If the tree has the focus, then its active row has it, also after that row was moved or has disappeared.
   const hasFocus = tree.current?.contains(document.activeElement);
@@ -23,6 +26,7 @@ export function Tree({ rows, chosen, onChoose, onToggle }) {
 
   const go = (to) => setActive(rows[Math.min(Math.max(to, 0), rows.length - 1)].node.key);
   const choose = (row) => {
+    if (row.load) return row.load();
     onChoose(row.node);
     if (row.node.dir) onToggle(row);
   };
@@ -45,12 +49,20 @@ export function Tree({ rows, chosen, onChoose, onToggle }) {
 }
 
 function Row({ row, isActive, isChosen, onFocus, onClick }) {
-  const { node, name, level, position, size, isOpen } = row;
-  return html`<div role="treeitem" class="row" tabindex=${isActive ? 0 : -1} style=${{ "--level": level }} onFocus=${onFocus} onClick=${onClick}
+  const { node, name, level, position, size, isOpen, load } = row;
+  const element = useRef();
+  useEffect(() => {
+    if (!load) return undefined;
+    const observer = new IntersectionObserver(([{ isIntersecting }]) => isIntersecting && load());
+    observer.observe(element.current);
+    return () => observer.disconnect();
+  }, [Boolean(load)]);
+  return html`<div role="treeitem" class="row" ref=${element} tabindex=${isActive ? 0 : -1} style=${{ "--level": level }} onFocus=${onFocus} onClick=${onClick}
     aria-level=${level} aria-posinset=${position} aria-setsize=${size} aria-selected=${isChosen} aria-expanded=${node.dir ? isOpen : undefined}>
     <span class="name">${oneLine(name)}</span>${" "}
-    ${!node.dir && html`<span key=${node.modifiedIndex} class=${node.isChanged ? "value changed" : "value"}>${oneLine(node.value ?? "")}</span>`}
-    ${node.place && html`<span class="place">${" "}${node.place}</span>`}
+    ${!node.dir && !load && html`<span key=${node.modifiedIndex} class=${node.isChanged ? "value changed" : "value"}>${oneLine(node.value ?? "")}</span>`}
+    ${node.note && html`<span class="value">${node.note}</span>`}
+    ${node.place && html`<span class="place">${" "}${oneLine(node.place)}</span>`}
   </div>`;
 }
 

@@ -1,12 +1,17 @@
-// Users and roles.
+// Users and roles. Each API has its own.
 
 import { html, useEffect, useState } from "../libraries/htm/standalone.module.js";
 import { ask } from "./api.js";
 import { repeat } from "./cluster.js";
+import { V3Users } from "./v3users.js";
 
 const PAUSE_MS = 1500;
 
-export function Users({ login }) {
+export function Users({ cluster: { login, v3_login, serves_v2 } }) {
+  return html`${serves_v2 && html`<${V2Users} login=${login} />`}<${V3Users} login=${v3_login} v2Login=${login} />`;
+}
+
+function V2Users({ login }) {
   const [known, setKnown] = useState(null);
   useEffect(() => {
     if (!login.is_administrator) return undefined;
@@ -14,8 +19,8 @@ export function Users({ login }) {
   }, [login.is_administrator]);
   return html`
     <section class="verdict ${login.is_enabled ? "good" : "warning"}">
-      <h1>${login.is_enabled ? "Authentication is on" : "Authentication is off"}</h1>
-      <p>${login.is_enabled ? "Roles decide who may read and change keys." : "Every client that reaches the cluster may read and change all keys."}</p>
+      <h1>v2: ${login.is_enabled ? "Authentication is on" : "Authentication is off"}</h1>
+      <p>${login.is_enabled ? "Roles decide who may read and change keys." : "Every client that reaches the cluster may read and change all keys of v2."}</p>
     </section>
     ${login.is_administrator ? known && html`<${Tables} ...${known} />` : html`<${Own} login=${login} />`}`;
 }

@@ -5,7 +5,7 @@ import { plural } from "./text.js";
 const QUOTA_WARNING = 0.8;
 
 /** `level` is `good`, `warning` or `bad`. */
-export function verdict({ members, isLost }) {
+export function verdict({ members, alarms, isLost }) {
   if (isLost) return { level: "bad", title: "No answer", detail: "This member doesn't answer. The page shows its last state, and tries again." };
   const voters = members.filter((member) => !member.isLearner);
   const healthy = voters.filter((member) => member.healthy).length;
@@ -13,6 +13,7 @@ export function verdict({ members, isLost }) {
   if (!members.some((member) => member.role === "leader") || healthy < majority) {
     return { level: "bad", title: "No leader", detail: "Nothing can be written until a majority of the members is back." };
   }
+  if (alarms.length) return { level: "bad", title: `Alarm: ${kindsOf(alarms)}`, detail: "The v3 API refuses some requests until the alarm is disarmed." };
   const spare = healthy - majority;
   const ill = members.filter((member) => !member.healthy).map((member) => member.name);
   if (ill.length) {
@@ -24,7 +25,11 @@ export function verdict({ members, isLost }) {
   return { level: "good", title: "All is well", detail: spare ? `The cluster keeps working if ${plural(spare, "member fails", "members fail")}.` : "" };
 }
 
-export function summary({ members, isLost }) {
+export function summary({ members, alarms, isLost }) {
   if (isLost) return "No answer from this member";
-  return `${members.filter((member) => member.healthy).length} of ${members.length} members healthy`;
+  return `${members.filter((member) => member.healthy).length} of ${members.length} members healthy${alarms.length ? `, alarm ${kindsOf(alarms)}` : ""}`;
+}
+
+function kindsOf(alarms) {
+  return [...new Set(alarms.map(({ kind }) => kind))].join(", ");
 }

@@ -15,7 +15,8 @@ from cluster.errors import RequestTimeout
 from etcdpy import __version__
 from etcdpy.v2.store.store import Store
 from etcdpy.web import figures
-from etcdpy.web.keys import SLICE_SECONDS, keys_below
+from etcdpy.web.keys import keys_below
+from etcdpy.web.pacing import SLICE_SECONDS
 from etcdpy.web.services import instances
 from raft.messages import Role
 from tests.support.http_fakes import Api, request_bytes, run
@@ -48,7 +49,7 @@ def test_a_member_tells_the_others_its_figures() -> None:
 
 def test_other_clients_have_a_turn_after_each_slice_of_a_visit(monkeypatch: pytest.MonkeyPatch) -> None:
     """Here, a slice has time for about ten keys."""
-    monkeypatch.setattr("etcdpy.web.keys.time", Mock(monotonic=count(step=SLICE_SECONDS / 10).__next__))
+    monkeypatch.setattr("etcdpy.web.pacing.time", Mock(monotonic=count(step=SLICE_SECONDS / 10).__next__))
     store = store_with({f"/{number}": "" for number in range(100)})
 
     async def visit() -> int:

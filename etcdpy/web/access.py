@@ -1,0 +1,138 @@
+"""Decides what a request of the web UI may see, in both APIs.
+
+The member first catches up with the cluster. A result is released only if no user or role has changed while it was
+computed. So the state that decides is never older than the data.
+
+The two APIs have separate users, and the web UI has one login. The parameter `login=v2,v3` names the APIs that know it,
+so that the other one doesn't count a wrong password with every request.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from typing import Final, NamedTuple, TypeAlias
+
+from cluster.errors import ClusterError
+from etcdpy.cluster_service import ClusterService
+from etcdpy.golang.form import FormError, parse_query
+from etcdpy.http.request import Handler, Request
+from etcdpy.http.responses import JSON_TYPE, Response, message_response
+from etcdpy.login.credentials import Credentials, parse_basic
+from etcdpy.v2.auth.access_control import AccessControl
+from etcdpy.v3.auth.model import AuthState
+
+CATCH_UP_SECONDS: Final = 1.0
+ATTEMPTS: Final = 3
+
+IsRight: TypeAlias = Callable[[str, bytes, str], Awaitable[bool]]
+"""Verifies the name and password of a v3 user, who has this address."""
+
+
+class Refusal(Exception):
+    def __init__(self, status: int = 401, message: str = "Insufficient credentials") -> None:
+        super().__init__(message)
+        self.status = status
+
+
+class Viewer(NamedTuple):
+    """The user's name in each API: "" for a guest, and while that API has no authentication. `is_current` is false
+    if the member had to catch up for this request, and could not."""
+
+    v2: str
+    v3: str
+    is_current: bool
+
+
+View: TypeAlias = Callable[[Viewer, Mapping[str, str]], Awaitable[object]]
+"""Gets the parameters of the query, and returns JSON. Raises Refusal."""
+
+
+class Access:
+    def __init__(self, cluster: ClusterService, v2: AccessControl, v3: AuthState, is_right_in_v3: IsRight) -> None:
+        self._cluster = cluster
+        self._v2 = v2
+        self._v3 = v3
+        self._is_right_in_v3 = is_right_in_v3
+        self._has_caught_up = False
+        self._v2_changes = 0
+        v2.state.on_change.append(self._count_v2_change)
+
+    def for_data(self, view: View) -> Handler:
+        """Without a majority, the member shows its own state."""
+
+        async def checked(viewer: Viewer, query: Mapping[str, str]) -> object:
+            self._require_caught_up()
+            return await view(viewer, query)
+
+        async def handle(request: Request) -> Response:
+            return await self._respond(checked, request, await self._catch_up())
+
+        return handle
+
+    def for_members(self, view: View) -> Handler:
+        """Operators need this view most when there is no majority. Only `--auth-guest=none` restricts it."""
+
+        async def users_only(viewer: Viewer, query: Mapping[str, str]) -> object:
+            if not (self._v2.state.enabled or self._v3.enabled):
+                self._require_caught_up()
+            elif not (viewer.v2 or viewer.v3):
+                raise Refusal
+            return await view(viewer, query)
+
+        async def handle(request: Request) -> Response:
+            if self._v2.guest_is_open:
+                return await self._respond(view, request, True)
+            return await self._respond(users_only, request, await self._catch_up())
+
+        return handle
+
+    async def _respond(self, view: View, request: Request, is_current: bool) -> Response:
+        try:
+            query = parse_query(request.query)
+            for _ in range(ATTEMPTS):
+                version = self._version
+                viewer = await self._identify(request.credentials, query.get("login", "v2,v3").split(","), is_current)
+                result = await view(viewer, query)
+                if version == self._version:
+                    return Response(200, f"Cache-Control: no-store\r\n{JSON_TYPE}", json.dumps(result).encode())
+        except FormError as error:
+            return message_response(400, str(error))
+        except Refusal as refusal:
+            return message_response(refusal.status, str(refusal))
+        return message_response(503, "users or roles keep changing: try again")
+
+    async def _identify(self, credentials: Credentials, apis: list[str], is_current: bool) -> Viewer:
+        """Raises Refusal for a login that no API accepts. As in the gateway, a certificate names no v3 user."""
+        v2: str | None = ""
+        v3: str | None = ""
+        if self._v2.state.enabled and "v2" in apis:
+            v2 = await self._v2.user_of(credentials)
+        if self._v3.enabled and "v3" in apis and credentials.authorization:
+            login = parse_basic(credentials.authorization)
+            v3 = login.user if login and await self._is_right_in_v3(*login, credentials.address) else None
+        if None in (v2, v3) and not (v2 or v3):
+            raise Refusal
+        return Viewer(v2 or "", v3 or "", is_current)
+
+    async def _catch_up(self) -> bool:
+        if self._cluster.node.status.lead:
+            with suppress(ClusterError, TimeoutError):
+                await asyncio.wait_for(self._cluster.check_linearizable(), CATCH_UP_SECONDS)
+                self._has_caught_up = True
+                return True
+        return False
+
+    def _require_caught_up(self) -> None:
+        """After a start, the member may be at a point of the log where authentication was still off."""
+        if not self._has_caught_up:
+            raise Refusal(503, "this member has not caught up with the cluster yet")
+
+    @property
+    def _version(self) -> object:
+        return self._v2_changes, self._v3.enabled, self._v3.revision
+
+    def _count_v2_change(self) -> None:
+        self._v2_changes += 1

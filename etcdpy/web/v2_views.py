@@ -1,0 +1,61 @@
+"""What the web UI needs of v2, beyond the public API."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from etcdpy.v2.auth.access_control import AccessControl
+from etcdpy.v2.auth.check import may_administrate, permissions_of
+from etcdpy.v2.commands import Access
+from etcdpy.v2.store.key_node import File
+from etcdpy.v2.store.store import Store
+from etcdpy.web import values
+from etcdpy.web.access import Refusal, Viewer
+from etcdpy.web.keys import node_at
+from etcdpy.web.search import search
+from etcdpy.web.services import instances
+
+
+class V2Views:
+    def __init__(self, store: Store, access_control: AccessControl) -> None:
+        self._store = store
+        self._access_control = access_control
+
+    def login(self, viewer: Viewer) -> Mapping[str, Any]:
+        """What the user may do."""
+        state = self._access_control.state
+        permissions = permissions_of(state, viewer.v2)
+        return {
+            "is_enabled": state.enabled,
+            "user": viewer.v2,
+            "is_administrator": may_administrate(state, viewer.v2),
+            "read": permissions.read,
+            "write": permissions.write,
+        }
+
+    def has_keys_for(self, viewer: Viewer) -> bool:
+        """True also for a user with single permissions, who must not learn whether there are other keys."""
+        if self._may_read(viewer)("/"):
+            return bool(self._store.root.children)
+        return bool(permissions_of(self._access_control.state, viewer.v2).read)
+
+    async def search(self, viewer: Viewer, query: Mapping[str, str]) -> object:
+        """`?below=/services&text=web`"""
+        return await search(self._store, query.get("below", "/"), query.get("text", ""), self._may_read(viewer))
+
+    async def services(self, viewer: Viewer, query: Mapping[str, str]) -> object:
+        return await instances(self._store, self._may_read(viewer))
+
+    async def value(self, viewer: Viewer, query: Mapping[str, str]) -> object:
+        """`?key=/a`. The API's JSON replaces bytes that are not UTF-8."""
+        key = "/" + "/".join(filter(None, query.get("key", "").split("/")))
+        if not self._may_read(viewer)(key):
+            raise Refusal
+        node = node_at(self._store, key)
+        if not isinstance(node, File):
+            raise Refusal(404, "Key not found")
+        return values.content(node.value.encode("utf-8", "surrogateescape"))
+
+    def _may_read(self, viewer: Viewer) -> Callable[[str], bool]:
+        return lambda key: self._access_control.allows(Access(viewer.v2, key, recursive=False, write=False))

@@ -1,0 +1,78 @@
+"""v3's flat keys as a tree by `/`: one page of a directory, the keys that have changed, and the search."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from etcdpy.v3.store.keyspace import Keyspace
+from etcdpy.v3.store.record import Record
+from etcdpy.v3.store.store import Store
+from etcdpy.web import values
+from etcdpy.web.pacing import Pacing
+from etcdpy.web.search import MAX_FOUND
+from etcdpy.web.v3.readable import Readable, Span
+
+PAGE_ROWS: Final = 500
+MAX_CHANGES: Final = 2000
+
+
+async def page(store: Store, readable: Readable, prefix: bytes, part: Span) -> Mapping[str, Any]:
+    """The first keys and directories directly below `prefix` that are within `part`. `next` is where the following page
+    begins, or None. A directory costs one step, however many keys it has."""
+    rest: Span | None = Span.of_prefix(prefix).within(part)
+    nodes: list[Mapping[str, Any]] = []
+    pacing = Pacing()
+    while rest is not None and (record := next(readable.records(store.keys.living, rest), None)):
+        name, slash, _ = record.key[len(prefix) :].partition(b"/")
+        row = Span.of_prefix(prefix + name + slash) if slash else Span(record.key, record.key + b"\0")
+        if len(nodes) == PAGE_ROWS:
+            return {"nodes": nodes, "next": row.begin.hex()}
+        nodes.append(
+            {"key": row.begin.hex(), "count": readable.count(store.keys.living, row)} if slash else _row(record)
+        )
+        rest = None if row.end is None else Span(row.end, rest.end)
+        if pacing.is_due:
+            await pacing.pause()
+    return {"nodes": nodes, "next": None}
+
+
+def changed_keys(keys: Keyspace, readable: Readable, prefix: bytes, since: int) -> list[str] | None:
+    """The keys that have changed after the revision `since`. None if they are too many, or no longer known."""
+    if not max(keys.compacted, 1, keys.revision - MAX_CHANGES) <= since <= keys.revision:
+        return None
+    changes: list[Record] = []
+    for revision in range(since + 1, keys.revision + 1):
+        changes += keys.history.at(revision)[: MAX_CHANGES + 1]
+        if len(changes) > MAX_CHANGES:
+            return None
+    return sorted({one.key.hex() for one in changes if one.key.startswith(prefix) and one.key in readable})
+
+
+async def search(store: Store, readable: Readable, prefix: bytes, text: str) -> Mapping[str, Any]:
+    """The keys with `text` in the rest of their name or in their value, in any case. `is_cut` says that there are
+    more."""
+    text = text.lower()
+    found: list[Mapping[str, Any]] = []
+    rest, pacing = Span.of_prefix(prefix), Pacing()
+    while True:
+        for record in readable.records(store.keys.living, rest):
+            name = record.key if "/" in text else record.key[len(prefix) :]
+            if _contains(name, text) or _contains(record.value, text):
+                if len(found) == MAX_FOUND:
+                    return {"nodes": found, "is_cut": True}
+                found.append(_row(record))
+            if pacing.is_due:
+                rest = Span(record.key + b"\0", rest.end)
+                break
+        else:
+            return {"nodes": found, "is_cut": False}
+        await pacing.pause()
+
+
+def _contains(data: bytes, text: str) -> bool:
+    return text.encode() in data.lower() if text.isascii() else text in data.decode("utf-8", "replace").lower()
+
+
+def _row(record: Record) -> Mapping[str, Any]:
+    return {"key": record.key.hex(), "revision": record.mod_revision, **values.preview(record.value)}

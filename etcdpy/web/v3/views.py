@@ -1,0 +1,108 @@
+"""The routes below `/ui/v3`: who may use them, and their parameters."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from etcdpy.v2.auth import model as v2
+from etcdpy.v2.auth.check import may_administrate
+from etcdpy.v3.state_machine import VersionedStateMachine, alarm_name
+from etcdpy.web.access import Refusal, Viewer
+from etcdpy.web.v3 import leases, revisions, tree
+from etcdpy.web.v3.readable import Readable, Span
+
+
+class V3Views:
+    """While only v2 has authentication, only its root may see v3, as in the API. `now_ns` is the cluster's time."""
+
+    def __init__(self, machine: VersionedStateMachine, v2_users: v2.AuthState, now_ns: Callable[[], int]) -> None:
+        self._machine = machine
+        self._v2_users = v2_users
+        self._now_ns = now_ns
+
+    def login(self, viewer: Viewer) -> Mapping[str, Any]:
+        return {"is_enabled": self._machine.auth.enabled, "user": viewer.v3, "is_admitted": self._admits(viewer)}
+
+    def has_keys_for(self, viewer: Viewer) -> bool:
+        """True also for a guest who might see keys after a login."""
+        if not self._admits(viewer):
+            return self._machine.auth.enabled
+        return next(self._readable(viewer).records(self._machine.store.keys.living, Span()), None) is not None
+
+    def alarms(self) -> list[Mapping[str, str]]:
+        """They are no secret: `/health` names them."""
+        return [{"member": f"{member:x}", "kind": alarm_name(kind)} for member, kind in sorted(self._machine.alarms)]
+
+    async def keys(self, viewer: Viewer, query: Mapping[str, str]) -> object:
+        """`?prefix=KEY&from=KEY&to=KEY`"""
+        part = Span(_key(query, "from"), _key(query, "to") or None)
+        return await tree.page(self._machine.store, self._readable(viewer), _key(query, "prefix"), part)
+
+    async def changes(self, viewer: Viewer, query: Mapping[str, str]) -> object:
+        """`?prefix=KEY&since=REVISION`. With another `access`, the user may see other keys."""
+        readable, keys, prefix = self._readable(viewer), self._machine.store.keys, _key(query, "prefix")
+        return {
+            "keys": tree.changed_keys(keys, readable, prefix, _number(query, "since")),
+            "count": readable.count(keys.living, Span.of_prefix(prefix)),
+            "revision": keys.revision,
+            "access": self._machine.auth.revision,
+        }
+
+    async def search(self, viewer: Viewer, query: Mapping[str, str]) -> object:
+        """`?prefix=KEY&text=web`"""
+        return await tree.search(
+            self._machine.store, self._readable(viewer), _key(query, "prefix"), query.get("text", "")
+        )
+
+    async def revisions(self, viewer: Viewer, query: Mapping[str, str]) -> object:
+        """`?key=KEY&newest=REVISION&chosen=REVISION`"""
+        key = _key(query, "key")
+        if key not in self._readable(viewer):
+            raise Refusal(403, "permission denied")
+        return revisions.revisions(self._machine.store.keys, key, _number(query, "newest"), _number(query, "chosen"))
+
+    async def leases(self, viewer: Viewer, query: Mapping[str, str]) -> object:
+        """`?text=694d&skip=100`"""
+        readable, machine = self._readable(viewer), self._machine
+        now_ns = 0 if machine.is_stopped else self._now_ns()
+        text = query.get("text", "").lower()
+        return await leases.page(machine.store.keys.leases, readable, text, _number(query, "skip"), now_ns)
+
+    async def users(self, viewer: Viewer, query: Mapping[str, str]) -> object:
+        """A user without the role root sees only itself and its roles."""
+        self._admit(viewer)
+        auth = self._machine.auth
+        sees_all = not auth.enabled or auth.is_administrator(viewer.v3)
+        users = {name: user.roles for name, user in sorted(auth.users.items()) if sees_all or name == viewer.v3}
+        roles = [
+            {"role": name, "permissions": [[one.kind, one.key.hex(), one.end.hex()] for one in permissions]}
+            for name, permissions in sorted(auth.roles.items())
+            if sees_all or name in users.get(viewer.v3, ())
+        ]
+        return {"users": list(users.items()), "roles": roles, "sees_all": sees_all}
+
+    def _admits(self, viewer: Viewer) -> bool:
+        return bool(viewer.v3) if self._machine.auth.enabled else may_administrate(self._v2_users, viewer.v2)
+
+    def _admit(self, viewer: Viewer) -> None:
+        if not self._admits(viewer):
+            raise Refusal
+
+    def _readable(self, viewer: Viewer) -> Readable:
+        self._admit(viewer)
+        return Readable.of_user(self._machine.auth, viewer.v3)
+
+
+def _key(query: Mapping[str, str], name: str) -> bytes:
+    try:
+        return bytes.fromhex(query.get(name, ""))
+    except ValueError:
+        raise Refusal(400, f"{name} is {query[name]!r}, expected a key in hexadecimal") from None
+
+
+def _number(query: Mapping[str, str], name: str) -> int:
+    text = query.get(name) or "0"
+    if not (text.isascii() and text.isdigit() and len(text) < 20):
+        raise Refusal(400, f"{name} is {text!r}, expected a number")
+    return int(text)
