@@ -33,9 +33,9 @@ from etcdpy.v2.api.gate import Gate, OtherUsers
 from etcdpy.v2.api.v2_api import V2Api
 from etcdpy.v3.grpc.service import grpc_server
 from etcdpy.v3.v3_api import V3Api
-from etcdpy.web.figures import Figures
+from etcdpy.web.figures import Figures, V3Figures
 from etcdpy.web.overview import Overview
-from etcdpy.web.routes import Page
+from etcdpy.web.web_ui import WebUi
 
 CLOSE_SECONDS = 1.0
 
@@ -92,8 +92,10 @@ def open_ports(
         v2_logins=machine.v2,
         snapshot=download.for_v3,
     )
-    figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota)
-    page = Page(store, v2.access_control, Overview(cluster, figures, peers.ask), figures)
+    v3_figures = V3Figures(v3.counters.reads, v3.counters.writes, lambda: machine.v3.store.watches.count)
+    figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota, v3_figures)
+    overview = Overview(cluster, figures, peers.ask)
+    page = WebUi(cluster, overview, store, users, machine.v3, v3.logins.is_right, serves_v2=config.enable_v2)
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
     metrics = exposition(v2.metrics, v3.metrics, health, MemberMetrics(cluster, sources), connections)
     routes = {
