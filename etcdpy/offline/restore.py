@@ -63,7 +63,7 @@ def restore(
         wal = unfinished[0] if has_own_place else wal_dir and data / wal_dir.relative_to(data_dir)
         directory = DataDir.open(str(data), str(wal) if wal else None)
         try:
-            create_first_member(RealDisk(), directory, initial, _reported(state.dump(), progress))
+            create_first_member(RealDisk(), directory, initial, _reported(state.dump(), progress), restored=True)
         finally:
             directory.close()
     return state.v3.store.revision
