@@ -19,6 +19,7 @@ from typing import NamedTuple
 from cluster.bootstrap import InitialCluster, create_joining_member
 from cluster.members.membership import Member, Membership
 from cluster.storage.data_dir import DataDir
+from cluster.storage.directory_file import read_loss
 from cluster.storage.disk import Disk, opened, replace_file
 from cluster.storage.wal.identity import read_metadata
 from cluster.storage.wal.repair import Metadata
@@ -80,7 +81,8 @@ def give_to_owner(directory: DataDir) -> None:
 
 
 def _plan(disk: Disk, directory: DataDir, cluster: ClusterMembers, name: str | None) -> Plan:
-    metadata = read_metadata(disk, directory.wal_dir)
+    loss = read_loss(disk, directory.snap_dir)  # an emptied member may have computed wrong ids from its flags
+    metadata = Metadata(loss.cluster_id, loss.member_id) if loss else read_metadata(disk, directory.wal_dir)
     if metadata is not None and metadata.cluster_id != cluster.cluster_id:
         raise CannotRebuild(
             f"{directory.wal_dir} belongs to cluster {metadata.cluster_id:x},"
