@@ -9,14 +9,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from collections.abc import Awaitable, Callable, Mapping
+import ssl
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from time import perf_counter
-from typing import NamedTuple
-from urllib.parse import urlsplit
+from typing import Any, NamedTuple
+from urllib.parse import unquote, urlsplit
 
 import httptools
 
+from cluster.tls.certificate import Certificate, names_one_of
 from cluster.tls.contexts import Tls
+from etcdpy.golang import openssl
 
 MAX_HEAD_BYTES = 16 << 10
 MAX_ANSWER_BYTES = 1 << 20
@@ -64,6 +67,10 @@ class Dialler:
         """Whether a peer must show a certificate."""
         return self._tls is not None and self._tls.config.verify_clients
 
+    def identifies(self, certificate: Certificate, urls: Iterable[str], remote: str) -> bool:
+        """Whether a caller from `remote` with this verified certificate may be the member with these URLs."""
+        return self._tls.identifies(certificate, urls, remote) if self._tls else names_one_of(certificate, urls)
+
     async def request(self, url: str, method: str, path: str, headers: Mapping[str, str], *, expect: int) -> Connection:
         """Sends a request head to a peer URL. Returns the connection if the peer answers with the status `expect`.
         Otherwise, it closes the connection and raises DialError. The caller limits the time with `asyncio.timeout`."""
@@ -100,17 +107,21 @@ class Dialler:
         tls = self._tls
         try:
             parts = urlsplit(url)
-            is_tls = parts.scheme == "https"
+            is_tls = parts.scheme in ("https", "unixs")
             if is_tls and tls is None:
                 raise DialError("https peer URL, but no TLS configured")
-            options = {"ssl": tls.dialling(), "server_hostname": parts.hostname} if tls and is_tls else {}
+            options: dict[str, Any] = {"limit": MAX_HEAD_BYTES}
+            if tls and is_tls:
+                options |= {"ssl": tls.dialling(), "server_hostname": parts.hostname or "localhost"}
             async with asyncio.timeout(CONNECT_SECONDS):
-                connection = Connection(
-                    *await self._connect(parts.hostname, parts.port, limit=MAX_HEAD_BYTES, **options)
-                )
+                if parts.scheme in ("unix", "unixs"):
+                    path = unquote(parts.netloc + parts.path)
+                    connection = Connection(*await asyncio.open_unix_connection(path, **options))
+                else:
+                    connection = Connection(*await self._connect(parts.hostname, parts.port, **options))
+                    tune(connection.writer.get_extra_info("socket"))
         except (OSError, ValueError) as error:
             raise DialError(describe(error)) from None
-        tune(connection.writer.get_extra_info("socket"))
         reason = tls.check_server(connection.writer.get_extra_info("ssl_object")) if tls and is_tls else None
         if reason is not None:
             connection.abort()
@@ -201,5 +212,7 @@ def describe(error: BaseException) -> str:
     """A short description of the error, on one line."""
     if isinstance(error, TimeoutError) and not error.errno:
         return "no answer in time"
+    if isinstance(error, ssl.SSLError):
+        return openssl.describe(error)
     text = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
     return " ".join(text.split())[:200] or type(error).__name__

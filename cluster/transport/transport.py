@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from cluster.members.membership import Member, Membership
-from cluster.tls.certificate import Certificate, names_one_of
+from cluster.tls.certificate import Certificate
 from cluster.transport.dial import DialError, Dialler
 from cluster.transport.handshake import CONFLICT, GONE, Identity, Refusal, check, stated_urls, stated_version
 from cluster.transport.inbound import InboundStream
@@ -191,7 +191,7 @@ class Transport:
             return Refusal(503, "not running")
         verdict = check(headers, self.identity, self._peers, self._removed)
         if isinstance(verdict, int):
-            verdict = self._admit(verdict, headers, certificate)
+            verdict = self._admit(verdict, headers, certificate, remote or "")
         elif verdict.status == GONE and not self.informs_removed:
             verdict = Refusal(404, "sender is not a member")
         if isinstance(verdict, int):
@@ -202,7 +202,9 @@ class Transport:
             self._refused.add((remote, verdict.status))
         return verdict
 
-    def _admit(self, member_id: int, headers: Mapping[str, str], certificate: Certificate | None) -> int | Refusal:
+    def _admit(
+        self, member_id: int, headers: Mapping[str, str], certificate: Certificate | None, remote: str
+    ) -> int | Refusal:
         """Checks the certificate against the known URLs, not against those that the caller states. An unknown caller is
         refused, and may be accepted when it calls again."""
         known, theirs = self._peers.get(member_id), from_headers(headers)
@@ -212,7 +214,7 @@ class Transport:
             if len(self._peers) < MAX_PEERS:
                 self._soon(self._listener.report_unknown_peer, member_id, stated_urls(headers))
             return Refusal(404, "sender is not a member")
-        if certificate and not names_one_of(certificate, known.urls):
+        if certificate and not self._dialler.identifies(certificate, known.urls, remote):
             return Refusal(403, "certificate is not valid for the member's host")
         if self.data_check is not None and not self.data_check.accepts(member_id, theirs):
             return Refusal(CONFLICT, "the data directories don't belong together")
