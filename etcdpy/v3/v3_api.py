@@ -66,7 +66,7 @@ class V3Api:
         handlers: dict[Method, Handler] = {
             methods.COMPACT: keys.compact,
             **_leases(leases),
-            **_members(Members(service)),
+            **_members(Members(service, access)),
             **_maintenance(Maintenance(service, access)),
             **_auth(Auth(service, access, self._passwords, logins)),
             **_locks(locks, elections),

@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
+from functools import partial
 from typing import Any, Final
 
 from etcdpy.http.app import Route
 from etcdpy.http.fast_lane import Answer, NotSimple, Reply
-from etcdpy.http.request import BodyTooLarge, Handler, Request
+from etcdpy.http.request import BodyTooLarge, Request
 from etcdpy.http.responses import Response, http_error
 from etcdpy.http.stream import Stream
+from etcdpy.http.websocket import WebSocket, WebSocketHandler
 from etcdpy.login.credentials import Credentials
 from etcdpy.v3.commands import Operation
-from etcdpy.v3.errors import REQUEST_TOO_LARGE, RequestError
+from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, UNKNOWN, RequestError
 from etcdpy.v3.gateway import responses
 from etcdpy.v3.gateway.json_codec import codec_of
 from etcdpy.v3.gateway.key_values import result_parts, result_text
 from etcdpy.v3.gateway.outbox import ChunkedStream, Outbox
 from etcdpy.v3.gateway.requests import Limits, decode, decode_all
 from etcdpy.v3.gateway.single_keys import simple_put, simple_range
+from etcdpy.v3.gateway.websocket import BEARER, serve_stream, token_of, unless_closed
 from etcdpy.v3.rpc import methods
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.dispatch import Dispatch
@@ -40,13 +44,12 @@ class Gateway:
         }
 
     def routes(self) -> dict[str, Route]:
-        handlers: dict[str, Handler] = {route: self._handler(method) for method in METHODS for route in method.routes}
-        handlers[""] = _not_found
-        return {
-            f"{prefix}{path}": Route((), handler, redirect_status=307)
-            for prefix in PREFIXES
-            for path, handler in handlers.items()
-        }
+        routes = {"": Route((), _not_found, redirect_status=307)}
+        for method in METHODS:
+            websocket = WebSocketHandler(partial(self._serve_websocket, method), (BEARER,), self._limits.body_bytes)
+            route = Route((), partial(self._handle, method), redirect_status=307, websocket=websocket)
+            routes.update(dict.fromkeys(method.routes, route))
+        return {f"{prefix}{path}": route for prefix in PREFIXES for path, route in routes.items()}
 
     def prepare(self, method: str, path: str) -> Answer | None:
         """For the fast lane. Returns None if the request needs a task."""
@@ -59,15 +62,16 @@ class Gateway:
 
     def _answer_directly(self, method: Method) -> Answer:
         def answer(body: bytes, credentials: Credentials, reply: Reply) -> None:
+            token = credentials.authorization.decode("utf-8", "surrogateescape")
+            call = Call(token, credentials.common_name, credentials.address, False, True)
             try:
+                self._dispatch.refuse_early(method, call)
                 command, serializable = self._command(method, body)
             except RequestError as refusal:
                 reply(self._refuse(method, refusal))
                 return
             if not self._dispatch.has_small_result(command):
                 raise NotSimple  # the fast lane has no backpressure within a response
-            token = credentials.authorization.decode("utf-8", "surrogateescape")
-            call = Call(token, credentials.common_name, credentials.address, False, True)
             self._dispatch.kv(method, command, serializable, call, lambda result: reply(self._whole(result)))
 
         return answer
@@ -89,52 +93,55 @@ class Gateway:
 
     def _refuse(self, method: Method, refusal: RequestError) -> Response:
         self._dispatch.refused(method, refusal.kind.code)
-        return responses.error(refusal.kind)
+        is_first_message = method.streams_responses and refusal.kind.code not in (INVALID_ARGUMENT, UNKNOWN)
+        return responses.stream_error(refusal.kind) if is_first_message else responses.error(refusal.kind)
 
     # All other requests
 
-    def _handler(self, method: Method) -> Handler:
-        async def handle(request: Request) -> Response | Stream:
-            if request.method != "POST":
-                return http_error(405, "Method Not Allowed")
-            call = Call(request.authorization, request.common_name, request.address, False, True)
-            try:
-                self._dispatch.refuse_early(method, call)
-                body = await request.read(self._limits.body_bytes)
-            except (BodyTooLarge, RequestError) as error:
-                kind = error.kind if isinstance(error, RequestError) else REQUEST_TOO_LARGE
-                self._dispatch.refused(method, kind.code)
-                return responses.stream_error(kind) if method.streams_responses else responses.error(kind)
-            codec = codec_of(method.request)
-            try:
-                requests = (
-                    decode_all(codec, body, self._limits)
-                    if method.streams_requests
-                    else [decode(codec, body, self._limits)]
-                )
-            except RequestError as refusal:
-                return self._refuse(method, refusal)
-            if method.streams_responses:
-                return await self._stream(method, requests, call)
-            return await self._unary(method, requests[0], call)
-
-        return handle
-
-    async def _unary(self, method: Method, request: Fields, call: Call) -> Response | Stream:
-        finished: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        cancel = self._dispatch.unary(
-            method, request, call, lambda one: None if finished.done() else finished.set_result(one)
-        )
+    async def _handle(self, method: Method, request: Request) -> Response | Stream:
+        if request.method != "POST":
+            return http_error(405, "Method Not Allowed")
+        call, codec = _call_of(request, request.authorization), codec_of(method.request)
         try:
-            result = await finished
+            self._dispatch.refuse_early(method, call)
+            body = await request.read(self._limits.body_bytes)
+            requests = (
+                decode_all(codec, body, self._limits)
+                if method.streams_requests
+                else [decode(codec, body, self._limits)]
+            )
+        except BodyTooLarge:
+            return self._refuse(method, RequestError(REQUEST_TOO_LARGE))
+        except RequestError as refusal:
+            return self._refuse(method, refusal)
+        if method.waits or (method.streams_responses and method is not methods.LEASE_KEEP_ALIVE):
+            request.may_wait()
+        if method.streams_responses:
+            return await self._stream(method, requests, call)
+        result = await self._unary(method, requests[0], call)
+        if isinstance(result, RequestError):
+            return responses.error(result.kind)
+        return responses.sliced(self._parts(method, result))
+
+    async def _unary(self, method: Method, request: Fields, call: Call) -> Any:
+        """The response, or a RequestError."""
+        finished: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+
+        def done(result: Any) -> None:
+            if not finished.done():
+                finished.set_result(result)
+
+        cancel = self._dispatch.unary(method, request, call, done)
+        try:
+            return await finished
         finally:
             if cancel is not None:
                 cancel()
-        if isinstance(result, RequestError):
-            return responses.error(result.kind)
+
+    def _parts(self, method: Method, result: Any) -> Iterator[str]:
         if method in KEY_METHODS:
-            return responses.sliced(result_parts(result, self._header(result.revision)))
-        return responses.sliced(codec_of(method.response).slices(result))
+            return result_parts(result, self._header(result.revision))
+        return codec_of(method.response).slices(result)
 
     async def _stream(self, method: Method, requests: list[Fields], call: Call) -> Response | Stream:
         """The first response decides the HTTP status."""
@@ -151,6 +158,35 @@ class Gateway:
         if not has_response and outbox.error is not None:
             return responses.stream_error(outbox.error.kind)
         return ChunkedStream(outbox, session)
+
+    async def _serve_websocket(self, method: Method, request: Request, socket: WebSocket) -> None:
+        """A unary method has one message in each direction. If the client closes the socket, the call is cancelled."""
+        call = _call_of(request, token_of(request))
+        if method.streams_responses:
+            await serve_stream(self._dispatch, method, call, socket, self._limits)
+            return
+        message = await socket.receive()
+        if message is None:
+            return
+        try:
+            fields = decode(codec_of(method.request), message, self._limits)
+        except RequestError as refusal:
+            await socket.send([self._refuse(method, refusal).body])
+            return
+        result = await unless_closed(socket, self._unary(method, fields, call))
+        if isinstance(result, RequestError):
+            await socket.send([responses.error(result.kind).body])
+        elif result is not None:
+            await socket.send(responses.slices_of(self._parts(method, result)))
+
+
+def _call_of(request: Request, token: str | None) -> Call:
+    """Headers with the prefix `Grpc-Metadata-` are gRPC's metadata."""
+    metadata = request.headers
+    requires_leader = metadata.get("Grpc-Metadata-Hasleader") == "true"
+    return Call(
+        metadata.get("Grpc-Metadata-Token") or token, request.common_name, request.address, requires_leader, True
+    )
 
 
 async def _not_found(request: Request) -> Response:

@@ -31,6 +31,10 @@ def sliced(parts: Iterator[str]) -> Response | LargeResponse:
     return Response(200, STREAM_HEADERS, first) if len(first) < SLICE_BYTES else LargeResponse(first, parts)
 
 
+def slices_of(parts: Iterator[str]) -> Iterator[bytes]:
+    return iter(lambda: next_slice(parts), b"")
+
+
 def next_slice(parts: Iterator[str]) -> bytes:
     """Only the last one is shorter than `SLICE_BYTES`."""
     taken, size = [], 0

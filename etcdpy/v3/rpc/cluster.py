@@ -26,7 +26,9 @@ from etcdpy.v3.errors import (
     ErrorKind,
     RequestError,
 )
+from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
+from etcdpy.v3.rpc.methods import Who
 from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service, as_request_error
 
@@ -39,12 +41,14 @@ _REFUSALS: Final[dict[type[MembershipError], ErrorKind]] = {
 
 
 class Members:
-    def __init__(self, service: Service) -> None:
+    def __init__(self, service: Service, access: Access) -> None:
         self._service = service
+        self._access = access
 
     async def add(self, request: Fields, call: Call) -> Fields:
         """With `isLearner`, the new member votes only after `promote`."""
         cluster, urls, stays_learner = self._service.cluster, _urls(request), request.get("isLearner", False)
+        self._access.authorize(Who.ROOT, call)  # after the URLs, as in etcd
         if any(url in member.peer_urls for member in cluster.members for url in urls):
             raise RequestError(PEER_URL_EXISTS)
         if stays_learner and any(member.stays_learner for member in cluster.members):

@@ -142,7 +142,7 @@ MEMBER_ADD: Final = Method(
     "cluster/member/add",
     m.MEMBER_ADD_REQUEST,
     m.MEMBER_ADD_RESPONSE,
-    Who.ROOT,
+    Who.PERMITTED,
     changes=True,
 )
 MEMBER_REMOVE: Final = Method(

@@ -65,7 +65,9 @@ class V3Metrics(Collector):
         keys = self._machine.store.keys
         yield GaugeMetricFamily("etcd_debugging_mvcc_keys_total", "Number of v3 keys.", len(keys.living))
         yield GaugeMetricFamily("etcd_debugging_mvcc_current_revision", "The current revision.", keys.revision)
-        yield GaugeMetricFamily("etcd_debugging_mvcc_compact_revision", "The compacted revision.", keys.compacted)
+        yield GaugeMetricFamily(
+            "etcd_debugging_mvcc_compact_revision", "The compacted revision.", max(keys.compacted, 0)
+        )
         yield GaugeMetricFamily("etcdpy_leases", "Number of leases.", len(keys.leases))
         yield GaugeMetricFamily(
             "etcd_debugging_auth_revision", "Revision of users and roles.", self._machine.auth.revision

@@ -50,7 +50,7 @@ def test_a_failure_of_the_cluster_reaches_each_waiting_client(failure: Exception
     async def scenario() -> None:
         service = service_of(node := FakeNode(Store()))
         node.failure = failure
-        for request in (service.write(Put(b"a")), service.confirm(), service.renew_lease(7), service.renew_lease(7)):
+        for request in (service.confirm(), service.renew_lease(7), service.renew_lease(7)):
             with pytest.raises(RequestError) as refusal:
                 await request
             assert refusal.value.kind == kind

@@ -8,14 +8,15 @@ from typing import Any
 import pytest
 
 from cluster.errors import RequestTimeout
-from tests.support.http_fakes import Api, run, running_api
-from tests.support.v3 import ask, enable_users, refusal, result
+from tests.support.http_fakes import Api, running_api
+from tests.support.v3 import ask, enable_users, refusal, result, run
+from tests.support.v3_transports import Grpc
 
 
 def test_both_prefixes_work_and_nothing_else() -> None:
     async def scenario(api: Api) -> None:
         assert (await api.ask("POST", "/v3beta/kv/range", '{"key": "YQ=="}')).status == 200
-        for path in ("/v3/", "/v3/kv", "/v3/kv/get", "/v3/lock/lock", "/v3beta/x"):
+        for path in ("/v3/", "/v3/kv", "/v3/kv/get", "/v3/lock", "/v3beta/x"):
             assert (await api.ask("POST", path, "{}")).status == 404
         for path in ("/v3/kv/range", "/v3/watch", "/v3/lease/keepalive"):
             answer = await api.ask("GET", path)
@@ -24,12 +25,12 @@ def test_both_prefixes_work_and_nothing_else() -> None:
     run(scenario)
 
 
-def test_the_whole_api_can_be_switched_off() -> None:
+def test_the_gateway_can_be_switched_off_without_grpc() -> None:
     async def scenario(api: Api) -> None:
         assert (await api.ask("POST", "/v3/kv/range", '{"key": "YQ=="}')).status == 404
-        assert (await api.ask("GET", "/v2/keys/")).status == 200
+        assert await result(api, "kv/put", {"key": "a"}) == {}
 
-    run(scenario, enable_grpc_gateway=False)
+    run(scenario, ((Grpc, True),), enable_grpc_gateway=False)
 
 
 def test_while_there_may_be_old_members_only_their_list_and_the_status_work(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -38,7 +39,7 @@ def test_while_there_may_be_old_members_only_their_list_and_the_status_work(monk
     async def main() -> None:
         async with running_api() as api:
             api.node.cluster_version = "0.1.0"
-            assert await refusal(api, "kv/put", {"key": "a"}) == (400, "not capable")
+            assert await refusal(api, "kv/put", {"key": "a"}) == (503, "not capable")
             assert len((await result(api, "cluster/member/list", {}))["members"]) == 1
             assert (await result(api, "maintenance/status", {}))["version"].startswith("3.5.")
             api.node.cluster_version = "0.2.0"
@@ -162,9 +163,13 @@ def test_a_missing_field_is_empty_or_zero() -> None:
     run(scenario)
 
 
-def test_the_methods_that_need_the_database_of_etcd_are_not_implemented() -> None:
-    async def scenario(api: Api) -> None:
-        for path in ("maintenance/snapshot", "maintenance/downgrade"):
-            assert (await refusal(api, path, {}))[0] == 501
+def test_no_version_is_a_target_for_a_downgrade():
+    async def scenario(api):
+        for message, text in (
+            ({"version": "3.4"}, "invalid downgrade target version"),
+            ({"action": "ENABLE", "version": "old"}, "wrong downgrade target version format"),
+            ({"action": "CANCEL"}, "no inflight downgrade job"),
+        ):
+            assert await refusal(api, "maintenance/downgrade", message) == (400, text)
 
     run(scenario)

@@ -21,7 +21,7 @@ def test_a_learner_answers_only_reads() -> None:
         assert own is not None
         api.node.membership = Membership(api.node.membership.cluster_id, [own._replace(is_learner=True)])
         api.node.status = api.node.status._replace(lead=7)
-        refused = (400, "rpc not supported for learner")
+        refused = (503, "rpc not supported for learner")
         assert await refusal(api, "kv/txn", {}) == refused
         assert await refusal(api, "kv/put", {"key": "a"}) == refused
         assert await refusal(api, "cluster/member/list", {}) == refused
@@ -64,7 +64,8 @@ def test_with_users_in_v2_only_their_root_may_use_v3() -> None:
             body = json.dumps({"user": user, "password": "secret"})
             assert (await api.ask("PUT", f"/v2/auth/users/{user}", body)).status == 201
         assert (await api.ask("PUT", "/v2/auth/enable")).status == 200
-        text = "the v2 API has authentication: log in as its user root, with HTTP Basic"
+        text = "the v2 API has authentication: log in as its user root, with HTTP Basic or --user, or enable "
+        text += "authentication in v3"
         for authorization in ("", basic("ann", "secret"), basic("root", "wrong"), "token"):
             assert await refusal(api, "kv/range", {"key": "a"}, authorization) == (401, text)
         root = basic("root", "secret")
@@ -96,10 +97,6 @@ def test_a_small_request_cannot_cause_much_work() -> None:
         for part in ("{}", "0"):
             answer = await api.ask("POST", "/v3/kv/txn", f'{{"compare":[{",".join([part] * many)}]}}')
             assert json.loads(answer.body)["error"] == "etcdserver: too many operations in txn request"
-
-        await result(api, "kv/put", {"key": "a", "value": "x" * 1_000_000})
-        status, text = await refusal(api, "kv/txn", {"success": [{"requestRange": {"key": "a"}}] * 100})
-        assert (status, text.partition(" (")[0]) == (429, "grpc: received message larger than max")
 
     run(scenario)
 

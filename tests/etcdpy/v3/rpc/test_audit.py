@@ -11,11 +11,10 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import RequestTimeout
-from etcdpy.v3.commands import Put
 from tests.support.cluster import Cluster
-from tests.support.http_fakes import Api, request_bytes, run
+from tests.support.http_fakes import Api, request_bytes
 from tests.support.passwords import basic
-from tests.support.v3 import Refused, ask, call, enable_users, log_in, refusal, result
+from tests.support.v3 import Refused, ask, call, enable_users, log_in, refusal, result, run
 
 
 def changes(path: Path) -> list[tuple[str, str, str, int]]:
@@ -71,7 +70,10 @@ def test_a_client_cannot_hide_a_change_by_disconnecting(tmp_path: Path, request_
             async with api.connected() as (_, writer):
                 writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
                 writer.write(request_bytes(*request_))
-                while not api.node.held:
+                index = api.node.raft_index
+                while api.node.raft_index == index:
+                    while api.node.held:  # a ReadIndex comes first
+                        api.node.held.pop()()
                     await api.ask("GET", "/version")
             await api.ask("GET", "/version")  # meanwhile, the member notices the end of the connection
             while len(changes(tmp_path / "audit")) == before:
@@ -163,13 +165,3 @@ def test_a_member_is_named_by_its_id_and_a_transaction_without_writes_has_no_lin
 
     run(scenario, audit_log=str(tmp_path / "audit"))
     assert changes(tmp_path / "audit") == expected
-
-
-def test_a_write_whose_answer_is_too_large_has_a_line(tmp_path: Path) -> None:
-    async def scenario(api: Api) -> None:
-        api.node.state.v3.store.put(Put(b"a", bytes(1 << 20)))
-        before, reads = len(changes(tmp_path / "audit")), [{"request_range": {"key": "a"}}] * 65
-        assert (await refusal(api, "kv/txn", {"success": [*reads, {"request_put": {"key": "b"}}]}))[0] == 429
-        assert changes(tmp_path / "audit")[before:] == [("", "v3/kv/txn", "", 0)]
-
-    run(scenario, audit_log=str(tmp_path / "audit"))

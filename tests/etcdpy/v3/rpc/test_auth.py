@@ -1,4 +1,4 @@
-"""Users, roles and logins over HTTP."""
+"""Users, roles and logins on each transport."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from etcdpy.login.rate_limit import RateLimit
 from etcdpy.login.verifier import Verifier
 from etcdpy.v3.commands import PermissionKind
 from etcdpy.v3.rpc.logins import login_name
-from tests.support.http_fakes import Api, run
-from tests.support.v3 import ADMINISTRATOR, enable_users, log_in, refusal, result
+from tests.support.http_fakes import Api
+from tests.support.v3 import ADMINISTRATOR, enable_users, log_in, refusal, result, run
 
 
 def test_users_may_only_do_what_their_roles_allow() -> None:
@@ -182,7 +182,7 @@ def test_a_user_that_is_deleted_while_its_password_is_checked_gets_no_token(monk
     monkeypatch.setattr(Verifier, "user_of", AsyncMock(return_value=login_name("deleted")))
 
     async def scenario(api: Api) -> None:
-        api.node.state.v3.auth.enabled = True
+        api.node.state.v3.auth.enabled, api.node.state.v3.auth.secret = True, b"secret"
         assert await refusal(api, "auth/authenticate", {"name": "deleted", "password": "x"}) == FAILED
 
     run(scenario)

@@ -1,11 +1,11 @@
-"""Members are added, changed, promoted and removed over HTTP."""
+"""Members are added, changed, promoted and removed on each transport."""
 
 from __future__ import annotations
 
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member, Membership
-from tests.support.http_fakes import Api, run
-from tests.support.v3 import refusal, result
+from tests.support.http_fakes import Api
+from tests.support.v3 import refusal, result, run
 
 ADD, PROMOTE = "cluster/member/add", "cluster/member/promote"
 OWN_URL = "http://127.0.0.1:2380"

@@ -6,13 +6,12 @@ import asyncio
 import json
 from typing import Any
 
-import pytest
-
 from etcdpy.v3.commands import Put, Txn
 from etcdpy.v3.rpc.kv_requests import MAX_DEPTH
 from etcdpy.v3.upkeep import TRIMMED_AT_ONCE
-from tests.support.http_fakes import Api, run
-from tests.support.v3 import ask, refusal, result
+from tests.support.http_fakes import Api
+from tests.support.v3 import ask, compact_physically, refusal, result, run
+from tests.support.v3_transports import WebSockets
 from tests.support.waiting import until
 
 READ = {"requestRange": {"key": "a"}}
@@ -29,14 +28,26 @@ def test_values_that_are_not_sent_do_not_count_for_the_size_of_an_answer() -> No
     run(scenario)
 
 
-def test_a_write_with_a_too_large_answer_says_that_it_was_applied() -> None:
+def test_a_write_succeeds_however_large_its_response_is() -> None:
     async def scenario(api: Api) -> None:
-        await result(api, "kv/put", LARGE)
-        _, text = await refusal(api, "kv/txn", {"success": [READ] * 100})
-        assert "applied" not in text
-        _, text = await refusal(api, "kv/txn", {"success": [*[READ] * 100, {"requestPut": {"key": "b"}}]})
-        assert text.endswith("; the request was applied")
-        assert (await result(api, "kv/range", {"key": "b"}))["count"] == "1"
+        for number in range(65):
+            api.node.state.v3.store.put(Put(b"%d" % number, b"x" * (1 << 20)))
+        answer = await ask(api, "kv/deleterange", {"key": "\0", "range_end": "\0", "prev_kv": True})
+        assert (answer.status, answer.body.count(b'"value"')) == (200, 65)
+
+    run(scenario, ((WebSockets, True),))
+
+
+def test_a_response_in_slices_is_complete_and_in_order() -> None:
+    async def scenario(api: Api) -> None:
+        keys = sorted(map(str, range(1500)))
+        api.node.state.v3.store.txn(Txn([], [Put(key.encode(), b"x" * 200) for key in keys], []))
+        everything = {"key": "\0", "range_end": "\0"}
+        assert [one["key"] for one in (await result(api, "kv/range", everything))["kvs"]] == keys
+        operations = [{"request_range": everything}, {"request_delete_range": {**everything, "prev_kv": True}}]
+        read, deletion = (await result(api, "kv/txn", {"success": operations}))["responses"]
+        assert read["response_range"]["kvs"] == deletion["response_delete_range"]["prev_kvs"]
+        assert deletion["response_delete_range"]["deleted"] == "1500"
 
     run(scenario)
 
@@ -180,7 +191,7 @@ def test_a_physical_compaction_is_answered_when_the_memory_is_free() -> None:
         write_three_keys(api)
         for _ in range(2):
             api.node.state.v3.store.txn(Txn([], [Put(b"%d" % key) for key in range(2 * TRIMMED_AT_ONCE)], []))
-        await result(api, "kv/compaction", {"revision": 7, "physical": True})
+        await compact_physically(api, 7)
         assert api.node.state.v3.store.keys.bytes == api.node.state.v3.store.keys.living_bytes
 
     run(scenario)
@@ -235,16 +246,3 @@ def test_a_put_needs_space_for_its_key_and_its_value() -> None:
         assert (await refusal(api, "kv/put", {"key": "k" * 500, "value": "x" * 500}))[0] == 429
 
     run(scenario, quota_backend_bytes=1000)
-
-
-@pytest.mark.plain
-def test_keys_and_previous_values_count_for_the_size_of_an_answer(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.v3.rpc.kv.MAX_ANSWER_BYTES", 10)
-
-    async def scenario(api: Api) -> None:
-        await result(api, "kv/put", {"key": "a", "value": "x" * 11})
-        assert (await refusal(api, "kv/put", {"key": "a", "prev_kv": True}))[0] == 429
-        await result(api, "kv/put", {"key": "k" * 11})
-        assert (await refusal(api, "kv/range", {"key": "k", "range_end": "l"}))[0] == 429
-
-    run(scenario)

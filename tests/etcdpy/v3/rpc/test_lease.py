@@ -1,4 +1,4 @@
-"""Leases over HTTP."""
+"""Leases on each transport."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from etcdpy.quota import Quota
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put
 from etcdpy.v3.v3_api import V3Api
-from tests.support.http_fakes import Api, FakeNode, request_bytes, run
+from tests.support.http_fakes import Api, FakeNode
 from tests.support.simulated_time import in_simulated_time
-from tests.support.v3 import ask, enable_users, refusal, result
+from tests.support.v3 import DUPLEX, ask, enable_users, refusal, result, run, streaming
 from tests.support.waiting import until
 
 SECOND = 10**9
@@ -153,14 +153,14 @@ def test_chosen_ids_fit_into_the_protocol_and_the_shortest_ttl_follows_the_elect
     run(scenario, election_timeout_ms=4000)
 
 
-def test_a_stream_of_renewals_is_cut_off_at_a_refused_one() -> None:
+def test_a_stream_of_renewals_ends_at_a_refused_one() -> None:
     async def scenario(api: Api) -> None:
         root, ann = await enable_users(api)
         await result(api, "lease/grant", {"TTL": 60, "ID": 7}, root)
         await result(api, "kv/put", {"key": "r", "lease": 7}, root)
-        body, login = '{"ID":8}{"ID":8}{"ID":7}{"ID":8}', f"Authorization: {ann}\r\n"
-        answer = await api.raw(request_bytes("POST", "/v3/lease/keepalive", body, headers=login, closes=False))
-        assert (answer.count(b'"result"'), answer.endswith(b"\r\n0\r\n\r\n")) == (2, False)
+        async with streaming(api, "lease/keepalive", *({"ID": id} for id in (8, 8, 7, 8)), token=ann) as stream:
+            assert [(await stream.next())["ID"] for _ in range(2)] == ["8", "8"]
+            assert await stream.error() == (7, "permission denied")
 
     run(scenario)
 
@@ -169,7 +169,16 @@ def test_renewals_wait_for_a_client_that_does_not_read_their_answers() -> None:
     async def scenario() -> None:
         node, reads = FakeNode(Store()), asyncio.Event()
         cluster = ClusterService(node, lambda: 1.0)
-        v3 = V3Api(Config(), cluster, node.state.v3, Quota(lambda: 0, 1), lambda: False, AsyncMock(), None)
+        v3 = V3Api(
+            Config(),
+            cluster,
+            node.state.v3,
+            Quota(lambda: 0, 1),
+            lambda: False,
+            AsyncMock(),
+            None,
+            v2_logins=node.state.v2,
+        )
         path, body = "/v3/lease/keepalive", b'{"ID":7}' * 10
         stream = await v3.routes[path].handler(
             Request("POST", path, "", None, None, None, AsyncMock(return_value=body))
@@ -231,3 +240,16 @@ def test_the_keys_of_a_lease_are_listed_and_deleted_in_order() -> None:
         assert [record.key for record in store.keys.history.at(store.revision)] == keys
 
     run(scenario)
+
+
+def test_a_stream_renews_each_time_that_it_is_asked():
+    async def scenario(api):
+        await result(api, "lease/grant", {"TTL": 60, "ID": 7})
+        async with streaming(api, "lease/keepalive") as stream:
+            for _ in range(2):
+                api.node.time_ns += 50 * SECOND
+                await stream.send({"ID": 7})
+                assert (await stream.next())["TTL"] == "60"
+        assert (await result(api, "lease/timetolive", {"ID": 7}))["TTL"] == "60"
+
+    run(scenario, DUPLEX)

@@ -14,11 +14,13 @@ from etcdpy.cluster_service import ClusterService
 from etcdpy.quota import Quota
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put, Txn
+from etcdpy.v3.rpc.access import Access
+from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.maintenance import HASHED_AT_ONCE, Maintenance
 from etcdpy.v3.service import Service
 from raft.messages import Role
-from tests.support.http_fakes import Api, FakeNode, run
-from tests.support.v3 import ask, refusal, result
+from tests.support.http_fakes import Api, FakeNode
+from tests.support.v3 import ask, compact_physically, refusal, result, run
 
 
 def test_a_full_store_refuses_writes_until_there_is_space_and_the_alarm_ends() -> None:
@@ -32,7 +34,7 @@ def test_a_full_store_refuses_writes_until_there_is_space_and_the_alarm_ends() -
         assert await result(api, "maintenance/alarm", {}) == {"alarms": [alarm]}
         await result(api, "kv/deleterange", {"key": "0", "range_end": "9"})
         revision = str(api.node.state.v3.store.revision)
-        await result(api, "kv/compaction", {"revision": revision, "physical": True})
+        await compact_physically(api, int(revision))
         assert await refusal(api, "kv/put", {"key": "4"}) == full
         assert await result(api, "maintenance/alarm", {"action": "DEACTIVATE", **alarm}) == {"alarms": [alarm]}
         assert await result(api, "kv/put", {"key": "4"}) == {}
@@ -69,12 +71,14 @@ def test_alarms_can_be_listed_by_their_kind() -> None:
 
 def test_the_status_shows_each_number_in_its_place() -> None:
     async def scenario(api: Api) -> None:
-        for value in ("x" * 1000, ""):
+        empty = await result(api, "maintenance/status", {})
+        assert min(int(empty["dbSize"]), int(empty["dbSizeInUse"])) > 0
+        for value in ("x" * 50_000, ""):
             await result(api, "kv/put", {"key": "a", "value": value})
         api.node.status = api.node.status._replace(lead=7, term=3, raft_index=9, applied_index=8)
         status = await result(api, "maintenance/status", {})
         assert [status[name] for name in ("leader", "raftTerm", "raftIndex", "raftAppliedIndex")] == list("7398")
-        assert 0 < int(status["dbSizeInUse"]) < 1000 < int(status["dbSize"])
+        assert 0 < int(status["dbSizeInUse"]) < 50_000 < int(status["dbSize"])
         assert "errors" not in status
         api.node.status = api.node.status._replace(lead=0)
         assert (await result(api, "maintenance/status", {}))["errors"] == ["etcdserver: no leader"]
@@ -148,8 +152,10 @@ def test_the_header_of_a_hash_has_the_hashed_revision() -> None:
         node = FakeNode(Store())
         store = node.state.v3.store
         store.txn(Txn([], [Put(b"%d" % number) for number in range(HASHED_AT_ONCE)], []))
-        maintenance = Maintenance(Service(ClusterService(node, lambda: 1.0), node.state.v3, Quota(int, 1)))
+        maintenance = Maintenance(
+            Service(ClusterService(node, lambda: 1.0), node.state.v3, Quota(int, 1)), Mock(Access)
+        )
         asyncio.get_running_loop().call_soon(store.put, Put(b"between two portions"))
-        assert ((await maintenance.hash_kv({}, None))["header"]["revision"], store.revision) == (2, 3)
+        assert ((await maintenance.hash_kv({}, Call()))["header"]["revision"], store.revision) == (2, 3)
 
     asyncio.run(scenario())

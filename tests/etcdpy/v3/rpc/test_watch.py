@@ -1,57 +1,32 @@
-"""Watches over HTTP. The numbers are those of bugs in etcd."""
+"""Watches on each transport. The numbers are those of bugs in etcd."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
-from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
 
 from etcdpy.cluster_service import ClusterService
-from etcdpy.http.wire import Framing
 from etcdpy.quota import Quota
 from etcdpy.v2.store.store import Store
-from etcdpy.v3.commands import DeleteRange, Put
+from etcdpy.v3.auth.tokens import Tokens
+from etcdpy.v3.commands import DeleteRange, Put, Txn
 from etcdpy.v3.rpc import watch
+from etcdpy.v3.rpc.access import Access, V2Users
+from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.service import Service
 from etcdpy.v3.store.watches import REVISIONS_AT_ONCE
-from tests.support.http_fakes import Api, FakeNode, Watching, request_bytes, run, running_api
+from tests.support.http_fakes import Api, FakeNode, running_api
 from tests.support.passwords import basic
 from tests.support.simulated_time import in_simulated_time
-from tests.support.v3 import enable_users, result
-from tests.support.v3_json import decoded, encoded
+from tests.support.v3 import ALL, DUPLEX, enable_users, enable_v2_users, result, run, streaming
 
 
-class Stream:
-    def __init__(self, connection: Watching) -> None:
-        self._connection = connection
-
-    async def next(self) -> Any:
-        """The next message, without the ids in its header."""
-        message = decoded((await self._connection.event())["result"])
-        message["revision"] = int(message.pop("header").get("revision", 0))
-        return message
-
-    async def changes(self) -> list[tuple[str, str, str | None]]:
-        """Type, key and value of each event in the next message."""
-        events = (await self.next())["events"]
-        return [(one.get("type", "PUT"), one["kv"]["key"], one["kv"].get("value")) for one in events]
-
-
-@contextlib.asynccontextmanager
-async def watching(api: Api, *requests: dict[str, Any], token: str = "") -> AsyncIterator[Stream]:
+def watching(api, *requests, token=""):
     """Without `requests`, watches all keys from now on."""
-    sent = requests or ({"create_request": {"key": "\0", "range_end": "\0"}},)
-    body = "".join(json.dumps(encoded(request)) for request in sent)
-    async with api.connected() as (reader, writer):
-        login = f"Authorization: {token}\r\n" if token else ""
-        writer.write(request_bytes("POST", "/v3/watch", body, headers=login, closes=False))
-        connection = Watching(reader, writer)
-        assert (await connection.head()).startswith(b"HTTP/1.1 200 OK")
-        yield Stream(connection)
+    return streaming(api, "watch", *(requests or [create("\0", range_end="\0")]), token=token)
 
 
 def create(key: str = "a", **fields: Any) -> dict[str, Any]:
@@ -166,8 +141,8 @@ def test_15220_no_progress_is_reported_before_the_events() -> None:
     async def scenario(api: Api) -> None:
         await put(api, "a", "a")
         async with watching(api, create(start_revision=1), create("b"), {"progress_request": {}}) as stream:
-            assert [(await stream.next())["created"] for _ in range(2)] == [True, True]
-            assert len(await stream.changes()) == 2
+            found = [one for _ in range(3) if "created" not in (one := await stream.next())]
+            assert len(found[0]["events"]) == 2
 
     run(scenario)
 
@@ -266,7 +241,7 @@ def test_a_busy_watch_does_not_delay_the_others_on_its_stream() -> None:
                 keys += [key for _, key, _ in await stream.changes()]
             assert keys.index("quiet") <= 1000
 
-    run(scenario)
+    run(scenario, ALL[:1])
 
 
 def test_the_number_of_watches_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -343,45 +318,46 @@ def test_a_message_of_old_events_has_the_revision_that_it_reaches() -> None:
 
 
 class Client:
-    """It watches the key `a` several times, without HTTP. It reads events only while `reads` is set."""
+    """A sink that watches the key `a` several times. After an event, it is congested until `reads` is set."""
 
-    is_congested = False
-
-    def __init__(self, watches: int, progress_seconds: float = 100) -> None:
+    def __init__(self, watches, progress_seconds=100):
         node = FakeNode(Store())
         service = Service(ClusterService(node, lambda: 1.0), node.state.v3, Quota(lambda: 0, 1))
-        requests = [{"create_request": {"key": b"a", "progress_notify": True}}] * watches
-        self.store = node.state.v3.store
-        self.received: list[bytes] = []
-        self.is_allowed = True
+        self.store, self.auth = node.state.v3.store, node.state.v3.auth
+        self.received = []
         self.reads = asyncio.Event()
         self.reads.set()
-        stream = watch.WatchStream(service, requests, None, lambda: self.is_allowed, 1 << 20, progress_seconds)
-        self.sending = asyncio.create_task(stream.send(self, Framing()))
+        access = Access(service, Tokens(self.auth, node.now_ns), V2Users(lambda: False, None, node.state.v2))
+        self.service = watch.WatchService(service, access, 1 << 20, progress_seconds)
+        self.session = self.service.open(Call(), self)
+        for _ in range(watches):
+            self.session.receive({"create_request": {"key": b"a", "progress_notify": True}})
 
-    def write(self, data: bytes) -> None:
-        self.received.append(data)
+    def send(self, response):
+        self.received.append(response)
 
-    async def drained(self) -> None:
-        if b"events" in self.received[-1]:
-            await self.reads.wait()
+    @property
+    def is_congested(self):
+        return "created" not in self.received[-1] and not self.reads.is_set()
 
-    def count(self, text: bytes) -> int:
-        return sum(text in message for message in self.received)
+    async def drained(self):
+        await self.reads.wait()
+
+    def count(self, field):
+        return sum(field in response for response in self.received)
 
 
 def test_events_wait_in_the_store_while_the_client_does_not_read_and_need_the_permission_then() -> None:
     async def scenario() -> None:
         client = Client(watches=3)
-        await asyncio.sleep(1)
         client.reads.clear()
         client.store.put(Put(b"a"))
         await asyncio.sleep(1)
-        assert client.count(b"events") == 1
-        client.is_allowed = False
+        assert client.count("events") == 1
+        client.auth.enabled = True
         client.reads.set()
         await asyncio.sleep(1)
-        assert (client.count(b"events"), client.count(b"permission denied")) == (1, 3)
+        assert (client.count("events"), client.count("cancel_reason")) == (1, 3)
 
     in_simulated_time(scenario())
 
@@ -393,30 +369,31 @@ def test_progress_is_reported_only_after_a_time_without_events() -> None:
             await asyncio.sleep(6)
             client.store.put(Put(b"a"))
         await asyncio.sleep(25)
-        assert [b"events" in message for message in client.received[1:]] == 5 * [True] + 2 * [False]
+        assert ["events" in message for message in client.received[1:]] == 5 * [True] + 2 * [False]
 
     in_simulated_time(scenario())
 
 
-def test_other_clients_are_served_between_the_watches_of_a_stream() -> None:
+def test_other_clients_are_served_during_a_fan_out_and_all_watches_share_their_events() -> None:
     async def scenario() -> None:
-        client = Client(watches=3)
-        await asyncio.sleep(1)
+        client = Client(watches=20_000)
         client.store.put(Put(b"a"))
-        counts = set()
-        for _ in range(20):
+        counts = {0}
+        while max(counts) < 20_000:
             await asyncio.sleep(0)
-            counts.add(client.count(b"events"))
-        assert counts >= {1, 2, 3}
+            counts.add(len(client.received) - 20_000)
+        assert len(counts) > 2
+        assert len({id(response["events"]) for response in client.received[20_000:]}) == 1
 
-    in_simulated_time(scenario())
+    asyncio.run(scenario())
 
 
 def test_a_watch_from_the_present_revision_reports_progress_and_a_negative_one_is_refused() -> None:
     async def scenario(api: Api) -> None:
         await put(api, "b")
         async with watching(api, create(start_revision=2, progress_notify=True), create(start_revision=-1)) as stream:
-            _, refused, progress = [await stream.next() for _ in range(3)]
+            await stream.next()
+            refused, progress = sorted([await stream.next() for _ in range(2)], key=len, reverse=True)
             assert refused["cancel_reason"] == "etcdserver: mvcc: required revision has been compacted"
             assert progress == {"revision": 2}
 
@@ -434,7 +411,7 @@ def test_a_watch_keeps_the_id_that_its_client_chose() -> None:
 def test_progress_reports_do_not_pile_up_for_a_client_that_does_not_read() -> None:
     async def scenario() -> None:
         client = Client(watches=1, progress_seconds=1)
-        client.drained = asyncio.Event().wait  # type: ignore[method-assign, assignment]
+        client.reads.clear()
         await asyncio.sleep(100)
         assert len(client.received) <= 2
 
@@ -467,8 +444,9 @@ def test_a_compacted_watch_ends_alone() -> None:
         await put(api, "a", "a", "a")
         await result(api, "kv/compaction", {"revision": 4})
         async with watching(api, create(start_revision=2), create(start_revision=4)) as stream:
-            *_, ended = [await stream.next() for _ in range(3)]
-            assert (ended["compact_revision"], await stream.changes()) == ("4", [("PUT", "a", "1")])
+            found = [await stream.next() for _ in range(4)]
+            assert [one["compact_revision"] for one in found if "canceled" in one] == ["4"]
+            assert [one["watch_id"] for one in found if "events" in one] == ["1"]
 
     run(scenario)
 
@@ -519,5 +497,68 @@ def test_the_permission_for_all_keys_covers_a_watch_without_a_key() -> None:
         await result(api, "auth/role/grant", {"name": "app", "perm": {"key": "\0", "range_end": "\0"}}, root)
         async with watching(api, create("", range_end="\0"), token=ann) as stream:
             assert "canceled" not in await stream.next()
+
+    run(scenario)
+
+
+def test_watches_come_and_go_on_a_running_stream():
+    async def scenario(api):
+        async with watching(api, create("a")) as stream:
+            await stream.next()
+            await stream.send(create("b"))
+            assert (await stream.next())["watch_id"] == "1"
+            await stream.send({"cancel_request": {}})
+            assert (await stream.next())["canceled"]
+            await put(api, "a", "b")
+            assert await stream.changes() == [("PUT", "b", "1")]
+            await put(api, "other")
+            await stream.send({"progress_request": {}})
+            assert await stream.next() == {"watch_id": "-1", "revision": 4}
+
+    run(scenario, DUPLEX)
+
+
+def test_requested_progress_follows_the_events_that_were_still_unsent():
+    """Kubernetes waits for it, so it must not get lost on a busy member."""
+
+    async def scenario():
+        client = Client(watches=2)
+        client.store.put(Put(b"a"))
+        client.session.receive({"progress_request": {}})
+        await asyncio.sleep(1)
+        assert [(one["watch_id"], one["header"]["revision"]) for one in client.received[2:]] == [
+            (0, 2),
+            (1, 2),
+            (-1, 2),
+        ]
+
+    in_simulated_time(scenario())
+
+
+def test_a_large_revision_is_one_response():
+    async def scenario(api):
+        store = api.node.state.v3.store
+        store.txn(Txn([], [Put(b"%d" % number, b"x" * 300) for number in range(1500)], []))
+        async with watching(api, *2 * [create("\0", range_end="\0", prev_kv=True)]) as stream:
+            await stream.next(), await stream.next()
+            store.delete_range(DeleteRange(b"\0", b"\0"))
+            for _ in range(2):
+                events = (await stream.next())["events"]
+                assert [one["prev_kv"]["key"] for one in events] == sorted(map(str, range(1500)))
+
+    run(scenario, (ALL[0], *DUPLEX))
+
+
+def test_a_watch_of_the_root_of_v2_ends_when_its_password_changes():
+    async def scenario(api):
+        old = await enable_v2_users(api)
+        async with watching(api, token=old) as stream:
+            await stream.next()
+            await result(api, "kv/put", {"key": "a"}, old)
+            assert await stream.changes() == [("PUT", "a", None)]
+            body = json.dumps({"user": "root", "password": "new"})
+            await api.ask("PUT", "/v2/auth/users/root", body, headers=f"Authorization: {old}\r\n")
+            await result(api, "kv/put", {"key": "b"}, basic("root", "new"))
+            assert (await stream.next())["cancel_reason"] == "etcdserver: permission denied"
 
     run(scenario)

@@ -1,0 +1,68 @@
+"""Runs a call over a websocket, as etcd's grpc-websocket-proxy does: each message is one JSON text."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from typing import Any, Final
+
+from etcdpy.http.request import Request
+from etcdpy.http.websocket import WebSocket
+from etcdpy.v3.errors import RequestError
+from etcdpy.v3.gateway.json_codec import codec_of
+from etcdpy.v3.gateway.outbox import Outbox
+from etcdpy.v3.gateway.requests import Limits, decode
+from etcdpy.v3.rpc.call import Call, Session
+from etcdpy.v3.rpc.dispatch import Dispatch
+from etcdpy.v3.rpc.methods import Method
+
+BEARER: Final = "Bearer"
+
+
+def token_of(request: Request) -> str | None:
+    """A browser can't set headers, so it sends the subprotocols `Bearer` and its token."""
+    first, _, token = request.headers.get("Sec-WebSocket-Protocol", "").partition(",")
+    return token.strip() if first.strip() == BEARER else request.authorization
+
+
+async def serve_stream(dispatch: Dispatch, method: Method, call: Call, socket: WebSocket, limits: Limits) -> None:
+    outbox = Outbox(codec_of(method.response))
+    session = dispatch.open(method, call, outbox)
+    reading = asyncio.create_task(_read(method, socket, session, outbox, limits))
+    try:
+        await outbox.pass_on(socket.send)
+    finally:
+        session.close()
+        reading.cancel()
+        await asyncio.gather(reading, return_exceptions=True)
+
+
+async def unless_closed(socket: WebSocket, work: Awaitable[Any]) -> Any:
+    """The result of the work, or None if the client has gone before."""
+
+    async def closed() -> None:
+        while await socket.receive() is not None:
+            pass
+
+    working, closing = asyncio.ensure_future(work), asyncio.create_task(closed())
+    try:
+        await asyncio.wait((working, closing), return_when=asyncio.FIRST_COMPLETED)
+        return working.result() if working.done() else None
+    finally:
+        working.cancel()
+        closing.cancel()
+        await asyncio.gather(working, closing, return_exceptions=True)
+
+
+async def _read(method: Method, socket: WebSocket, session: Session, outbox: Outbox, limits: Limits) -> None:
+    error = None
+    try:
+        while (message := await socket.receive()) is not None:
+            session.receive(decode(codec_of(method.request), message, limits))
+            await outbox.wants_requests.wait()
+            await outbox.drained()
+    except RequestError as refusal:
+        error = refusal
+    finally:
+        session.close()
+        outbox.finish(error)

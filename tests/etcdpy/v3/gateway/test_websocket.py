@@ -1,0 +1,49 @@
+"""What only websockets have. The tests of the services run on them, too."""
+
+import aiohttp
+import pytest
+
+from tests.support.http_fakes import run
+from tests.support.v3 import enable_users
+from tests.support.waiting import until
+
+CREATE = {"create_request": {"key": "cg=="}}
+
+
+def test_a_browser_sends_its_token_as_a_subprotocol_and_the_watch_ends_with_the_socket():
+    async def scenario(api):
+        _, ann = await enable_users(api)
+        url, watches = f"http://127.0.0.1:{api.port}/v3/watch", api.node.state.v3.store.watches
+        async with aiohttp.ClientSession() as session, session.ws_connect(url, protocols=["Bearer", ann]) as socket:
+            await socket.ping()
+            await socket.send_json(CREATE)
+            assert "canceled" not in (await socket.receive_json())["result"]
+            assert (socket.protocol, watches.count) == ("Bearer", 1)
+        await until(lambda: not watches.count)
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("path", ["watch", "kv/put"])
+def test_a_foreign_web_page_gets_no_websocket(path):
+    async def scenario(api):
+        async with aiohttp.ClientSession() as session:
+            with pytest.raises(aiohttp.WSServerHandshakeError, match="403"):
+                await session.ws_connect(f"http://127.0.0.1:{api.port}/v3/{path}", origin="https://other.example")
+
+    run(scenario)
+
+
+def test_an_invalid_or_too_large_message_ends_the_stream():
+    async def scenario(api):
+        url = f"http://127.0.0.1:{api.port}/v3/watch"
+        async with aiohttp.ClientSession() as session:
+            async with session.ws_connect(url) as socket:
+                await socket.send_str('{"create_request": 7}')
+                assert (await socket.receive_json())["error"]["grpc_code"] == 3
+                assert (await socket.receive()).type == aiohttp.WSMsgType.CLOSE
+            async with session.ws_connect(url) as socket:
+                await socket.send_str(" " * 600_000)
+                assert (await socket.receive()).type != aiohttp.WSMsgType.TEXT
+
+    run(scenario, max_request_bytes=1000)
