@@ -54,6 +54,29 @@ ALARMS: Final[tuple[tuple[str, Any], ...]] = (
     ("kv/put", {"key": "YQ=="}),
 )
 
+LEADER: Final = {"name": "ZQ==", "key": "ZS83", "rev": 4, "lease": 7}
+LOCKS: Final[tuple[tuple[str, Any], ...]] = (
+    ("lock/lock", {"name": "bA==", "lease": 7}),
+    ("lease/grant", {"TTL": 600, "ID": 7}),
+    *2 * [("lock/lock", {"name": "bA==", "lease": 7})],
+    *2 * [("lock/unlock", {"key": "bC83"})],
+    ("lock/unlock", {}),
+    ("election/leader", {"name": "ZQ=="}),
+    ("election/campaign", {"name": "ZQ==", "lease": 9}),
+    *2 * [("election/campaign", {"name": "ZQ==", "lease": 7, "value": "MQ=="})],
+    ("election/proclaim", {"leader": LEADER, "value": "Mg=="}),
+    ("election/proclaim", {"leader": {**LEADER, "rev": 3}}),
+    ("election/proclaim", {}),
+    ("election/proclaim", {"leader": {}}),
+    ("election/leader", {"name": "ZQ=="}),
+    *2 * [("election/resign", {"leader": LEADER})],
+    ("election/resign", {}),
+    ("lock/lock", {"lease": 7}),
+    ("maintenance/downgrade", {"version": "x"}),
+    ("maintenance/downgrade", {"version": "3.1"}),
+    ("maintenance/downgrade", {"action": "CANCEL"}),
+)
+
 pytestmark = pytest.mark.skipif(not ETCD_V3.exists(), reason=NO_ETCD_V3)
 
 
@@ -79,3 +102,10 @@ def test_malformed_requests_get_etcds_answers() -> None:
         for ask in [Ask("/kv/range", "{}"), Ask("lease/keepalive", "{"), *(Ask("kv/range", one) for one in MALFORMED)]:
             etcd, etcdpy = (server.ask(ask).comparable(ask.path) for server in servers)
             assert etcdpy == etcd, ask
+
+
+def test_locks_elections_and_downgrades_get_etcds_answers() -> None:
+    with both() as servers:
+        for path, message in LOCKS:
+            etcd, etcdpy = (server.ask(Ask(path, json.dumps(message))).comparable(path) for server in servers)
+            assert etcdpy == etcd, (path, message)
