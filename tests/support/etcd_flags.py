@@ -1,0 +1,63 @@
+"""The flags of etcd, and the table of their effects in docs/migration.md.
+
+`python -m tests.support.etcd_flags` writes the table again.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from pathlib import Path
+
+from etcdpy.config.config import FLAGS
+from etcdpy.config.flags import find_flag
+from etcdpy.config.foreign_flags import FIRST_START, FOREIGN
+
+PAGE = Path(__file__).parents[2] / "docs" / "migration.md"
+TABLE = re.compile(r"(?<=<!-- generated: python -m tests.support.etcd_flags -->\n).*?(?=<!-- end -->)", re.DOTALL)
+
+_LINES = (Path(__file__).parents[1] / "fixtures" / "etcd-flags.txt").read_text().splitlines()
+EXAMPLES = dict(line.partition(" ")[::2] for line in _LINES if not line.startswith("#"))
+"""Each flag with a value that etcd accepts. A boolean has none."""
+
+_DIFFERENCES = {
+    "auth-token": "`jwt` sets the lifetime of tokens (`ttl`). They are no JWTs, and the keys are not used",
+    "auth-token-ttl": "without the flag, tokens don't expire",
+    "cipher-suites": "suites without forward secrecy or AEAD are left out, with a warning",
+    "cors": "`*` lets other websites only read",
+    "enable-v2": "the default is true",
+    "host-whitelist": "on loopback, `*` allows only local and advertised names. Health checks allow all",
+    "listen-client-http-urls": "these URLs and those of `--listen-client-urls` all serve HTTP and gRPC, with a warning",
+    "listen-metrics-urls": "clients need no certificate there",
+    "log-format": "the default is text",
+    "max-request-bytes": "at most 32 MiB apply, with a warning",
+    "peer-client-cert-auth": "members with `--peer-cert-file` always verify each other",
+    "v2-deprecation": "from `write-only` on, the v2 API is off. Its data is never deleted",
+}
+
+
+def effect(name: str) -> tuple[int, str]:
+    """The place in the table, and the text."""
+    flag = find_flag((*FLAGS, *FOREIGN), name)
+    assert flag is not None, name
+    if name in _DIFFERENCES:
+        return 1, f"Works, but {_DIFFERENCES[name]}."
+    if name in FIRST_START:
+        return 3, "Refused, unless the member already has data. Ignoring it would found a cluster of one."
+    if flag.ignored:
+        return 2, f"Ignored with a warning: {re.sub(r'--[a-z-]+', lambda found: f'`{found[0]}`', flag.ignored)}."
+    return 0, f"Works ({flag.section})."
+
+
+def table() -> str:
+    rows = defaultdict(list)
+    for name in sorted(EXAMPLES):
+        rows[effect(name)].append(f"`--{name}`")
+    lines = [
+        f"| {', '.join(names)} | {text} |\n" for (_, text), names in sorted(rows.items(), key=lambda row: row[0][0])
+    ]
+    return "".join(["| flags | effect |\n|---|---|\n", *lines])
+
+
+if __name__ == "__main__":
+    PAGE.write_text(TABLE.sub(lambda _: table(), PAGE.read_text()))
