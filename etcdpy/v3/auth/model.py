@@ -90,7 +90,7 @@ class AuthState:
     @property
     def needs_secret(self) -> bool:
         """Whether the secret is missing, or may be in a backup."""
-        return self.enabled and not self.secret
+        return self.enabled and not (self.secret and self.secret_number)
 
     def replace_secret(self, replaces: int, secret: bytes) -> None:
         """Executes a `NewSecret`."""
