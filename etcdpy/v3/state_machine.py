@@ -14,7 +14,7 @@ import msgpack
 from cluster.state_machine import UnknownCommand
 from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.commands import AlarmKind, Caller, Op, PermissionKind
-from etcdpy.v3.errors import CORRUPT, NO_SPACE, RequestError
+from etcdpy.v3.errors import CORRUPT, EMPTY_USER, NO_SPACE, RequestError
 from etcdpy.v3.store import snapshot
 from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.store import Store
@@ -32,6 +32,8 @@ _KEY_OPERATIONS: Final = frozenset((Op.PUT, Op.DELETE_RANGE, Op.TXN))
 _WITH_SPACE: Final = frozenset((Op.PUT, Op.TXN, Op.LEASE_GRANT))
 """These commands may need more space."""
 _WITHOUT_CORRUPTION: Final = _KEY_OPERATIONS | {Op.COMPACT, Op.LEASE_GRANT, Op.LEASE_REVOKE}
+_OF_ADMINISTRATORS: Final = frozenset((Op.COMPACT, Op.ALARM, Op.AUTH_ENABLE))
+_OF_USERS: Final = frozenset((Op.LEASE_GRANT, Op.LEASE_REVOKE))
 
 
 class VersionedStateMachine:
@@ -77,30 +79,38 @@ class VersionedStateMachine:
         if self.is_stopped:
             self.is_stopped = False
             self.store.keys.leases.shift(now_ns)
-        caller, operations = None, self._operations
-        if command[-1] == _ADMITTED:  # `etcdpy/member/state_machine.py` has checked its login
-            command, operations = command[1], self._admitted_operations
+        caller, is_admitted = None, command[-1] == _ADMITTED
+        if is_admitted:  # `etcdpy/member/state_machine.py` has checked its login
+            command = command[1]
         if command[-1] == _ON_BEHALF:
             caller, command = Caller(*command[0]), command[1]
         try:
-            return self._apply(command, now_ns, caller, operations.get(command[-1]))
+            return self._apply(command, now_ns, caller, is_admitted)
         except RequestError as refusal:
             return refusal.with_traceback(None)  # a traceback would keep the objects of this call in memory
 
-    def _apply(
-        self, command: Sequence[Any], now_ns: int, caller: Caller | None, operation: _Operation | None
-    ) -> Result:
+    def _apply(self, command: Sequence[Any], now_ns: int, caller: Caller | None, is_admitted: bool) -> Result:
         op = command[-1]
         if self.alarms:
             self._check_alarms(command)
+        operation = (self._admitted_operations if is_admitted else self._operations).get(op)
         if operation is not None:
             if self.auth.enabled:
+                if is_admitted:
+                    self._check_caller(op, caller)
                 check(self, command, caller)
             return operation(command, now_ns)
         if op not in Op.__members__.values():
             raise UnknownCommand(f"unknown command {op!r}")
         self.auth.check_administrator(caller)
         return self.auth.change(command)
+
+    def _check_caller(self, op: int, caller: Caller | None) -> None:
+        """Version 0.2 checked this only before it proposed a command."""
+        if op in _OF_ADMINISTRATORS:
+            self.auth.check_administrator(caller)
+        elif caller is None and op in _OF_USERS:
+            raise RequestError(EMPTY_USER)
 
     def _check_alarms(self, command: Sequence[Any]) -> None:
         kinds = {kind for _, kind in self.alarms}
@@ -192,8 +202,6 @@ def check(machine: VersionedStateMachine, command: Sequence[Any], caller: Caller
             _check_txn(machine, command, caller)
         case Op.LEASE_REVOKE:
             check_lease(machine, command[0], caller, PermissionKind.WRITE)
-        case Op.AUTH_ENABLE:
-            auth.check_administrator(caller)
 
 
 def _check_txn(machine: VersionedStateMachine, txn: Sequence[Any], caller: Caller | None) -> None:

@@ -61,3 +61,15 @@ def test_the_users_of_a_snapshot_count_before_watches_get_its_events() -> None:
     machine.load([saved(machine_with(PUT, *SET_UP, *V2_USERS, V2_ON, v2.OnBehalf(AS_ROOT, SET)))])
     assert seen[0][0]
     assert seen[1:] == [(True, True)]
+
+
+@pytest.mark.parametrize(
+    ("command", "users"),
+    [(v3.LeaseGrant(1, 9), ["ann", "root"]), (v3.Compact(1), ["root"]), (v3.Alarm(True, 1, 1), ["root"])],
+)
+def test_a_command_that_was_admitted_before_v3_had_authentication_needs_its_user(
+    command: Any, users: list[str]
+) -> None:
+    commands = {"": command, **{name: v3.OnBehalf((name, 99), command) for name in ("ann", "root")}}
+    results = {name: apply(machine_with(*SET_UP), v3.Admitted(None, one))[0] for name, one in commands.items()}
+    assert [name for name, result in results.items() if not isinstance(result, Exception)] == users
