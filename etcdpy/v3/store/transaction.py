@@ -13,7 +13,7 @@ The rows of a transaction are the fields of the tuples in `etcdpy.v3.commands`, 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from itertools import chain
+from itertools import chain, repeat
 from operator import attrgetter, eq, gt, lt, ne
 from typing import Any, Final, TypeAlias
 
@@ -63,13 +63,15 @@ OperationResult: TypeAlias = RangeResult | PutResult | DeleteResult | TxnResult
 
 
 class _Branch:
-    """The chosen operations of a transaction. A nested transaction is a branch, too."""
+    """The chosen operations of a transaction. A nested transaction is a branch, too. `flat` has its operations
+    instead, so these are all, in the order in which they are executed."""
 
-    __slots__ = ("operations", "succeeded")
+    __slots__ = ("flat", "operations", "succeeded")
 
-    def __init__(self, succeeded: bool, operations: list[Any]) -> None:
+    def __init__(self, succeeded: bool) -> None:
         self.succeeded = succeeded
-        self.operations = operations
+        self.operations: list[Any] = []
+        self.flat: list[Any] = []
 
 
 MAX_VISITS: Final = 200_000
@@ -120,7 +122,7 @@ def begin(keys: Keyspace, txn: Sequence[Any]) -> TxnResult:
     if visits_left < 0:
         raise RequestError(TOO_MANY_OPERATIONS)
     branch = _choose(keys, txn)
-    operations = list(_flat(branch))
+    operations = branch.flat
     _check_puts(keys, operations)
     reads = [operation for operation in operations if operation[-1] == _RANGE]
     if reads:
@@ -193,10 +195,16 @@ def delete_range(keys: Keyspace, command: Sequence[Any]) -> DeleteResult:
 
 
 def _choose(keys: Keyspace, txn: Sequence[Any]) -> _Branch:
-    compares, success, failure, _ = txn
-    succeeded = all(_holds(keys, compare) for compare in compares)
-    operations = success if succeeded else failure
-    return _Branch(succeeded, [_choose(keys, row) if row[-1] == _TXN else row for row in operations])
+    branch = _Branch(all(_holds(keys, compare) for compare in txn[0]))
+    for row in txn[1] if branch.succeeded else txn[2]:
+        if row[-1] == _TXN:
+            nested = _choose(keys, row)
+            branch.operations.append(nested)
+            branch.flat += nested.flat
+        else:
+            branch.operations.append(row)
+            branch.flat.append(row)
+    return branch
 
 
 def _holds(keys: Keyspace, compare: Sequence[Any]) -> bool:
@@ -211,16 +219,9 @@ def _holds(keys: Keyspace, compare: Sequence[Any]) -> bool:
     field = _TARGETS.get(target)
     if comparison is None or field is None:  # unknown numbers, as in etcd: the result holds, the target is equal
         return comparison is None or comparison(0, 0)
-    return all(comparison(field(record), operand) for record in records)
-
-
-def _flat(branch: _Branch) -> Iterator[Sequence[Any]]:
-    """The operations in the order in which they are executed."""
-    for operation in branch.operations:
-        if isinstance(operation, _Branch):
-            yield from _flat(operation)
-        else:
-            yield operation
+    if len(records) == 1:
+        return comparison(field(records[0]), operand)
+    return all(map(comparison, map(field, records), repeat(operand)))
 
 
 def _check_puts(keys: Keyspace, operations: Sequence[Any]) -> None:
