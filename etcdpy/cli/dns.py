@@ -4,32 +4,30 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import signal
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Any, NamedTuple
 
 import click
 
 from etcdpy.cli.connecting import async_client_of, connects
 from etcdpy.cli.etcdctl.connection import Target
+from etcdpy.cli.serving import collect_garbage, metrics_listen, monitored, until_stopped
 from etcdpy.client import AsyncClient
 from etcdpy.process import descriptors
-from etcdpy.process.garbage import GarbageCollection
 from etcdpy.registry.addresses import own_address
 from etcdpy.registry.dns.address import Address
 from etcdpy.registry.dns.client_limit import ClientLimit
 from etcdpy.registry.dns.entries import Encoder
 from etcdpy.registry.dns.forwarding import Forwarder
-from etcdpy.registry.dns.loading import Loader
+from etcdpy.registry.dns.hidden import HiddenRecords
 from etcdpy.registry.dns.responder import Responder
 from etcdpy.registry.dns.server import Server
 from etcdpy.registry.dns.wire import LONGEST_TTL, encode_name
 from etcdpy.registry.dns.zone import Zone
 from etcdpy.registry.formats import DOMAIN, SERVICES, skydns_directory
-
-GARBAGE_SECONDS = 60.0
+from etcdpy.registry.loading import Loader
+from etcdpy.registry.monitoring import Listen, Metric, copy_metrics
 
 
 class _AddressType(click.ParamType[Address]):
@@ -51,6 +49,12 @@ def _checked_domain(_: click.Context, __: click.Parameter, value: str) -> str:
     return domain
 
 
+domain = click.option(
+    "--domain", default=DOMAIN, show_default=True, callback=_checked_domain, help="The domain of the services."
+)
+prefix = click.option("--prefix", default=SERVICES, show_default=True, help="The directory of the services.")
+
+
 class Settings(NamedTuple):
     listen: Sequence[Address]
     domain: str
@@ -59,6 +63,7 @@ class Settings(NamedTuple):
     ttl: int
     client_limit: int
     all: bool
+    metrics_listen: Listen | None = None
 
 
 @click.command()
@@ -70,16 +75,14 @@ class Settings(NamedTuple):
     show_default=True,
     help="Answer queries at this address (repeatable).",
 )
-@click.option(
-    "--domain", default=DOMAIN, show_default=True, callback=_checked_domain, help="The domain of the services."
-)
+@domain
 @click.option(
     "--forward",
     type=_AddressType(),
     multiple=True,
     help="A DNS server for all other names (repeatable). Without one, queries for them are refused.",
 )
-@click.option("--prefix", default=SERVICES, show_default=True, help="The directory of the services.")
+@prefix
 @click.option(
     "--ttl",
     type=click.IntRange(0, LONGEST_TTL),
@@ -95,6 +98,7 @@ class Settings(NamedTuple):
     help="The largest number of answers a second for each client address. 0 means no limit.",
 )
 @click.option("--all", is_flag=True, help="Also answer with critical instances.")
+@metrics_listen
 @connects
 def dns(target: Target, **options: Any) -> None:
     """Answer DNS queries with the registered services.
@@ -109,18 +113,12 @@ def dns(target: Target, **options: Any) -> None:
             raise click.ClickException(f"--forward {server}: this is the address of this server itself")
     descriptors.raise_limit()
     logging.basicConfig(format="etcdpyctl: %(message)s")
-    asyncio.run(_run(target, settings))
+    asyncio.run(until_stopped(_run(target, settings)))
 
 
 async def _run(target: Target, settings: Settings) -> None:
-    """Returns after SIGTERM or Ctrl-C."""
-    task = asyncio.current_task()
-    assert task is not None
-    for number in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
-    with suppress(asyncio.CancelledError):
-        async with async_client_of(target) as etcd:
-            await _serve(etcd, settings)
+    async with async_client_of(target) as etcd:
+        await _serve(etcd, settings)
 
 
 async def _serve(etcd: AsyncClient, settings: Settings) -> None:
@@ -129,24 +127,26 @@ async def _serve(etcd: AsyncClient, settings: Settings) -> None:
     zone = Zone(domain, serial=int(time.time()), ttl=ttl, addresses=hosts)
     forwarder = Forwarder(settings.forward) if settings.forward else None
     limit = ClientLimit(settings.client_limit) if settings.client_limit else None
-    server = Server(Responder(zone, forwards=bool(forwarder)), forwarder, limit)
+    encoder = Encoder(domain, ttl, all=settings.all)
+    hidden = HiddenRecords(etcd, zone, domain, encoder.encode)
+    server = Server(Responder(zone, forwards=bool(forwarder), refresh=hidden.refresh), forwarder, limit)
     for address in settings.listen:
         try:
             await server.listen(address)
         except OSError as error:
             raise click.ClickException(f"can't listen on {address}: {error.strerror}") from None
-    click.echo(f"etcdpyctl: answering queries for {domain} at {', '.join(map(str, settings.listen))}", err=True)
-    encoder = Encoder(domain, ttl, all=settings.all)
     services = dict.fromkeys((settings.prefix, skydns_directory(domain)), encoder.encode)
-    loader = Loader(zone, {skydns_directory("arpa"): encoder.encode_reverse, **services})
-    await asyncio.gather(_collect_garbage(loader), loader.follow(etcd))
+    loader = Loader(zone, {skydns_directory("arpa"): encoder.encode_reverse, **services}, maintained=services)
 
+    def metrics() -> list[Metric]:
+        return [
+            Metric("etcdpy_dns_queries_total", "Packets that have arrived.", server.queries),
+            Metric("etcdpy_dns_forwarded_total", "Queries that went to another DNS server.", server.forwarded),
+            Metric("etcdpy_dns_limited_total", "Queries that --client-limit has dropped.", server.limited),
+            Metric("etcdpy_dns_names", "Names in the zone.", len(zone.names)),
+            *copy_metrics("etcdpy_dns", loader),
+        ]
 
-async def _collect_garbage(loader: Loader) -> None:
-    """Excludes the zone from garbage collections, which would stop the server for 0.1 s."""
-    garbage = GarbageCollection(time.monotonic)
-    await loader.completed.wait()
-    garbage.exclude_present_objects()
-    while True:
-        await asyncio.sleep(GARBAGE_SECONDS)
-        garbage.check()
+    async with monitored(settings.metrics_listen, metrics, loader.why_not_ready):
+        click.echo(f"etcdpyctl: answering queries for {domain} at {', '.join(map(str, settings.listen))}", err=True)
+        await asyncio.gather(collect_garbage(loader), loader.follow(etcd))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Literal, NamedTuple
 from weakref import WeakSet
 
@@ -10,6 +11,7 @@ from etcdpy.client.values import Event, Node
 from etcdpy.client.watching import REMOVALS
 from etcdpy.registry.formats import read
 from etcdpy.registry.instance import PASSING, Instance
+from etcdpy.registry.maintenance import Marks, marked
 
 
 class Catalogue:
@@ -19,6 +21,10 @@ class Catalogue:
         self._prefixes = [f"{prefix.rstrip('/')}/" for prefix in prefixes]
         self._services: dict[str, dict[str, Instance]] = {}
         """For each service its instances, by key."""
+        self.marks = {prefix: Marks(prefix, partial(self._mark_changed, prefix)) for prefix in self._prefixes}
+        """For each directory, the marks of its disabled instances."""
+        self._written: dict[str, Instance] = {}
+        """The instances without their marks, by key."""
         self._readers: WeakSet[Changes] = WeakSet()
 
     @property
@@ -75,7 +81,14 @@ class Catalogue:
         directory = f"{key.rstrip('/')}/"
         return [old for service in self._services.values() for old in service if old.startswith(directory)]
 
+    def _mark_changed(self, prefix: str, name: str) -> None:
+        for key in [key for key in self._services.get(name, ()) if key.startswith(prefix)]:
+            self._put(key, self._written[key])
+
     def _put(self, key: str, instance: Instance) -> None:
+        self._written[key] = instance
+        marks = next(marks for prefix, marks in self.marks.items() if key.startswith(prefix))
+        instance = marked(instance, marks.reason(instance.name, instance.id))
         self._services.setdefault(instance.name, {})[key] = instance
         for reader in self._readers:
             reader.add(key, instance)
@@ -87,6 +100,7 @@ class Catalogue:
         if old and not service:
             del self._services[old.name]
         if old:
+            del self._written[key]
             for reader in self._readers:
                 reader.add(key, None)
 

@@ -11,7 +11,7 @@ from typing import Final, Self
 from etcdpy.client.aio.client import AsyncClient
 from etcdpy.client.blocking.client import Client
 from etcdpy.client.blocking.connections import BlockingStream, Interrupted
-from etcdpy.client.errors import ClientClosed, EtcdError, PermissionDenied, Unavailable
+from etcdpy.client.errors import ClientClosed, EtcdError, NoV2Api, PermissionDenied, Unavailable
 from etcdpy.client.flow import now
 from etcdpy.client.session import Session
 from etcdpy.registry.catalogue import Catalogue, Change
@@ -19,6 +19,7 @@ from etcdpy.registry.choice import Choice, Order
 from etcdpy.registry.following import Following
 from etcdpy.registry.formats import DEFAULT_PREFIXES
 from etcdpy.registry.instance import PASSING, Instance
+from etcdpy.registry.maintenance import UNREADABLE
 
 FIRST_COPY_TIMEOUTS: Final = 1.2
 """The first call waits for this number of the client's timeouts, so that the reason for a failure is known."""
@@ -60,10 +61,11 @@ class Discovery:
         nothing. Without `all`, an instance that becomes critical is `removed`. Ends when `close` is called. Raises
         PermissionDenied if the user has no permission."""
         copy = self._copy
-        changes = copy.catalogue.changes(all=all)
+        with copy.changed:
+            changes = copy.catalogue.changes(all=all)
         while not copy.closed.is_set():
             with copy.changed:
-                change = changes.next()
+                change = changes.next() if copy.has_marks else None
                 if change is None and not copy.closed.is_set():
                     copy.raise_refusal()
                     copy.changed.wait()
@@ -97,26 +99,39 @@ class _Copy:
     def __init__(self, session: Session, name: str | None, prefix: str | None) -> None:
         prefixes = DEFAULT_PREFIXES if prefix is None else (prefix,)
         self.catalogue = Catalogue(*prefixes)
-        self.followings = [
+        self._of_entries = [
             Following(session, f"{one.rstrip('/')}/{name}" if name else one, self.catalogue) for one in prefixes
         ]
+        self._of_marks = [Following(session, one.directory, one) for one in self.catalogue.marks.values()]
+        self.followings = [*self._of_entries, *self._of_marks]
         self._name = name
         self._choice = Choice(session)
 
     @property
     def age(self) -> float:
-        followed = [one.current_at for one in self.followings if not isinstance(one.error, PermissionDenied)]
-        return now() - min(followed) if all(followed) and followed else float("inf")
+        followed = [one.current_at for one in self._of_entries if not isinstance(one.error, PermissionDenied)]
+        marks = [one.current_at for one in self._of_marks if not isinstance(one.error, UNREADABLE)]
+        return now() - min(followed + marks) if followed and all(followed + marks) else float("inf")
+
+    @property
+    def has_marks(self) -> bool:
+        """Until the marks are read, a disabled instance looks like a passing one."""
+        return all(one.current_at or isinstance(one.error, UNREADABLE) for one in self._of_marks)
 
     def is_complete(self) -> bool:
         """Whether all directories were read. Those for which the user has no permission don't count."""
         self.raise_refusal()
-        return all(one.current_at or isinstance(one.error, PermissionDenied) for one in self.followings)
+        has_entries = all(one.current_at or isinstance(one.error, PermissionDenied) for one in self._of_entries)
+        return has_entries and self.has_marks
 
     def raise_refusal(self) -> None:
-        """Raises PermissionDenied if the user has no permission for any of the directories."""
-        refusals = [one.error for one in self.followings if isinstance(one.error, PermissionDenied)]
-        if len(refusals) == len(self.followings):
+        """Raises PermissionDenied if the user has no permission for any of the directories, and NoV2Api if there is no
+        copy because of it."""
+        for one in self._of_entries:
+            if isinstance(one.error, NoV2Api) and not one.current_at:
+                raise one.error
+        refusals = [one.error for one in self._of_entries if isinstance(one.error, PermissionDenied)]
+        if len(refusals) == len(self._of_entries):
             raise refusals[0]
 
     def reason(self) -> EtcdError:
@@ -151,6 +166,8 @@ class _SharedCopy(_Copy):
                 raise self.reason()
 
     def close(self) -> None:
+        if self.process != os.getpid():
+            return  # a forked child shares the connections with its parent
         self.closed.set()
         for following in self.followings:
             if isinstance(following.stream, BlockingStream):
@@ -206,7 +223,7 @@ class AsyncDiscovery:
         copy = self._copy
         changes = copy.catalogue.changes(all=all)
         while not copy.is_closed:
-            if change := changes.next():
+            if copy.has_marks and (change := changes.next()):
                 yield change
             else:
                 copy.raise_refusal()

@@ -46,6 +46,12 @@ def key_of(prefix: str, name: str, id: str) -> str:
     return f"{prefix.rstrip('/')}/{name}/{id}"
 
 
+def id_with(id: str, addition: str) -> str:
+    """Another id for an instance whose id is taken. It tells the same host and protocol."""
+    stem = id.removesuffix(":udp")
+    return f"{stem}-{addition}{id[len(stem) :]}"
+
+
 def checked_part(field: str, value: str) -> str:
     """Returns the name of a service or the id of an instance. Raises ValueError if it can't be a part of a key."""
     if not value or "/" in value or value.startswith("_") or value in (".", ".."):
@@ -71,6 +77,8 @@ def write(instance: Instance, format: Format) -> str:
     }
     if instance.registered is not None:
         fields["registered"] = instance.registered
+    if instance.unpublished:
+        fields["unpublished"] = instance.unpublished
     return json.dumps(fields, ensure_ascii=False)
 
 
@@ -82,7 +90,12 @@ def read(name: str, id: str, value: str) -> Instance | None:
         fields = json.loads(value)
     except (ValueError, RecursionError):
         return None
-    return _read_json(name, id, fields) if "address" in fields else _read_skydns(name, id, fields)
+    return _read_json(name, id, fields) if "address" in fields else _read_skydns(name, id, skydns_fields(fields))
+
+
+def skydns_fields(fields: dict[str, Any]) -> dict[str, Any]:
+    """SkyDNS reads the names of fields in either case: `Host` is `host`."""
+    return {name.lower(): value for name, value in fields.items()}
 
 
 def entry_value(instance: Instance, format: Format) -> str | None:
@@ -103,11 +116,13 @@ def _read_json(name: str, id: str, fields: dict[str, Any]) -> Instance | None:
     address, port, protocol = fields["address"], fields.get("port"), fields.get("protocol", "tcp")
     tags, attributes = fields.get("tags") or [], fields.get("attributes") or {}
     health, host, registered = fields.get("health", PASSING), fields.get("host", ""), fields.get("registered")
+    unpublished = fields.get("unpublished") or []
     is_valid = (
         _are_texts(address, protocol, host)
         and _is_port(port)
         and isinstance(tags, list)
-        and _are_texts(*tags)
+        and isinstance(unpublished, list)
+        and _are_texts(*tags, *unpublished)
         and isinstance(attributes, dict)
         and _are_texts(*attributes.values())
         and health in (PASSING, CRITICAL)
@@ -115,7 +130,8 @@ def _read_json(name: str, id: str, fields: dict[str, Any]) -> Instance | None:
     )
     if not is_valid or not address:
         return None
-    return Instance(name, id, address, fields["port"], protocol, tags, attributes, health, host, registered)
+    place = address, fields["port"], protocol
+    return Instance(name, id, *place, tags, attributes, health, host, registered, tuple(unpublished))
 
 
 def _read_skydns(name: str, id: str, fields: dict[str, Any]) -> Instance | None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Final, Literal, TypeAlias
+from dataclasses import asdict, dataclass, field
+from typing import Any, Final, Literal, TypeAlias
 
 Health: TypeAlias = Literal["passing", "critical"]
 PASSING: Final = "passing"
@@ -27,6 +27,23 @@ class Instance:
     """The name of the machine."""
     registered: int | None = None
     """The time of the registration, in seconds since 1970. None if the entry doesn't tell it."""
+    unpublished: tuple[str, ...] = ()
+    """The names of the attributes that DNS and the catalog don't show."""
+    maintenance: str | None = None
+    """The reason why an operator has disabled the instance, which may be empty. None if it is enabled."""
+
+    @property
+    def published_attributes(self) -> dict[str, str]:
+        return {name: value for name, value in self.attributes.items() if name not in self.unpublished}
+
+
+def fields_of(instance: Instance) -> dict[str, Any]:
+    """The fields that `etcdpyctl service` and the web UI show. Only a disabled instance has `maintenance`."""
+    fields = asdict(instance)
+    del fields["unpublished"]
+    if instance.maintenance is None:
+        del fields["maintenance"]
+    return fields
 
 
 def with_port(host: str, port: int) -> str:

@@ -22,7 +22,7 @@ _FILE: Final = re.compile(r'\{"key":"(?:[^"\\]|\\.)*","value":')
 
 
 def read_files(session: Session, directory: str) -> Flow[Node]:
-    """Returns the directory with one list of all files at any depth below it. They have only a key and a value."""
+    """Returns the directory with one list of all files at any depth below it. They have a key, a value and a TTL."""
     answer = yield from session.ask(Request("GET", f"{path_of(directory)}?recursive=true&quorum=true"))
     text = answer.text()
     if answer.status != 200 or not text.startswith('{"action":"get","node":'):
@@ -31,7 +31,7 @@ def read_files(session: Session, directory: str) -> Flow[Node]:
     decode = JSONDecoder().raw_decode
     for found in _FILE.finditer(text):
         file, _ = decode(text, found.start())
-        files.append(Node(file["key"], file["value"]))
+        files.append(Node(file["key"], file["value"], ttl=file.get("ttl")))
         if len(files) % PART == 0:
             yield Sleep(0)
     return Node(directory, dir=True, nodes=tuple(files), index=answer.store_index)

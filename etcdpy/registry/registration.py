@@ -79,7 +79,6 @@ class _Registered(Generic[AnyClient]):
         self._ttl = ttl
         self._check = make_check(check, self._described)
         self._policy = Policy(interval, timeout, passes, failures, remove_after)
-        self._process = os.getpid()
         self._begin()
 
     @property
@@ -88,7 +87,8 @@ class _Registered(Generic[AnyClient]):
         return self._checking.instance or self._described
 
     def _begin(self) -> None:
-        """For each block, there is a new entry."""
+        """For each block, there is a new entry. It belongs to the process that begins the block."""
+        self._process = os.getpid()
         self._entry = Entry(self._etcd.session, self._key, ttl=self._ttl)
         described = replace(self._described, registered=int(time.time()))
         self._checking = Checking(described, self._check, self._policy)

@@ -13,6 +13,8 @@ service = Commands(
         "watch": "service.read",
         "register": "service.write",
         "deregister": "service.write",
+        "disable": "service.maintenance",
+        "enable": "service.maintenance",
     },
     help="Register programs under the name of their service, and find them by this name.",
 )

@@ -6,7 +6,6 @@ import json
 import sys
 import time
 from collections.abc import Iterable
-from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import Final
 
@@ -14,7 +13,7 @@ import click
 
 from etcdpy.cli.tree import printable
 from etcdpy.registry import Change, Instance
-from etcdpy.registry.instance import CRITICAL, with_port
+from etcdpy.registry.instance import CRITICAL, fields_of, with_port
 
 COLUMNS: Final = ("Service", "Address", "Health", "Age", "Host", "Tags", "Id")
 UNITS: Final = ((86_400, "d"), (3600, "h"), (60, "m"))
@@ -25,7 +24,7 @@ def print_instances(found: Iterable[Instance], *, as_json: bool) -> None:
     the age."""
     instances = sorted(found, key=lambda one: (one.name, one.id))
     if as_json:
-        click.echo("[" + ",\n ".join(json.dumps(asdict(one)) for one in instances) + "]")
+        click.echo("[" + ",\n ".join(json.dumps(fields_of(one)) for one in instances) + "]")
     elif sys.stdout.isatty() and not instances:
         click.echo("No services are registered.")
     elif sys.stdout.isatty():
@@ -36,7 +35,7 @@ def print_instances(found: Iterable[Instance], *, as_json: bool) -> None:
 
 def print_change(change: Change, *, as_json: bool) -> None:
     if as_json:
-        click.echo(json.dumps({"action": change.action, **asdict(change.instance)}))
+        click.echo(json.dumps({"action": change.action, **fields_of(change.instance)}))
         return
     cells = (change.action, *_cells(change.instance, _time(change.instance.registered)))
     click.echo("\t".join(cells))
@@ -61,6 +60,8 @@ def _print_table(instances: list[Instance]) -> None:
     header, *lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
     click.echo(click.style(header, bold=True))
     for one, line in zip(instances, lines, strict=True):
+        if one.maintenance is not None:
+            line += printable(f"  (disabled: {one.maintenance})" if one.maintenance else "  (disabled)")
         click.echo(click.style(line, fg="red") if one.health == CRITICAL else line)
 
 

@@ -9,7 +9,8 @@ A passing instance `ID` of the service `web`, with the tag `v2` and the address 
 | `1.0.0.10.in-addr.arpa` | PTR with the name `web` |
 
 SkyDNS records can be at any depth: `/skydns/internal/services/east/rails/1` has the names `1.rails.east`, `rails.east`
-and `east`. The domain itself has the records of entries without a directory, such as `/skydns/internal/services/x1`."""
+and `east`. The domain itself has the records of entries without a directory, such as `/skydns/internal/services/x1`.
+A part of the key that begins with `_` hides the record from the names above it."""
 
 from __future__ import annotations
 
@@ -19,9 +20,11 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any, Final, NamedTuple
 
+from etcdpy.registry.dns.skydns import SkyRecords
 from etcdpy.registry.dns.wire import (
     CNAME,
     LONGEST_TTL,
+    MX,
     PTR,
     SRV,
     TXT,
@@ -32,8 +35,8 @@ from etcdpy.registry.dns.wire import (
     service_record,
     text_record,
 )
-from etcdpy.registry.dns.zone import Entry, Records
-from etcdpy.registry.formats import read
+from etcdpy.registry.dns.zone import ADDRESSES, Entry, Records
+from etcdpy.registry.formats import read, skydns_fields
 from etcdpy.registry.instance import PASSING
 
 PRIORITY: Final = 10
@@ -53,6 +56,11 @@ class Service(NamedTuple):
     weight: int = WEIGHT
     ttl: int = 0
     """0 stands for the default."""
+    is_mail: bool = False
+    target_strip: int = 0
+    """The number of labels that the target of an SRV or MX record loses at its beginning."""
+    group: str | None = None
+    """Only a SkyDNS record has one. It may be empty."""
 
 
 def read_service(path: Sequence[str], value: str, *, all: bool = False) -> Service | None:
@@ -61,16 +69,24 @@ def read_service(path: Sequence[str], value: str, *, all: bool = False) -> Servi
     texts = [skydns["text"]] if isinstance(skydns.get("text"), str) else []
     instance = read("/".join(path[:-1]), path[-1], value)
     if instance is None:
-        return Service(texts) if texts else None
+        return _with_skydns(Service(texts), skydns) if texts else None
     if not (all or instance.health == PASSING) or not (skydns or path[1:]):
         return None
     service = Service(texts, instance.address, instance.port, instance.protocol, instance.tags)
-    if not skydns:
-        return service._replace(texts=[f"{key}={text}" for key, text in instance.attributes.items()])
+    if skydns:
+        return _with_skydns(service, skydns)
+    return service._replace(texts=[f"{key}={text}" for key, text in instance.published_attributes.items()])
+
+
+def _with_skydns(service: Service, fields: dict[str, Any]) -> Service:
+    group = fields.get("group")
     return service._replace(
-        priority=_number(skydns, "priority", 0xFFFF) or PRIORITY,
-        weight=_number(skydns, "weight", 0xFFFF) or WEIGHT,
-        ttl=_number(skydns, "ttl", LONGEST_TTL),
+        priority=_number(fields, "priority", 0xFFFF) or PRIORITY,
+        weight=_number(fields, "weight", 0xFFFF) or WEIGHT,
+        ttl=_number(fields, "ttl", LONGEST_TTL),
+        is_mail=fields.get("mail") is True,
+        target_strip=_number(fields, "targetstrip", 0xFFFF),
+        group=group if isinstance(group, str) else "",
     )
 
 
@@ -82,48 +98,74 @@ class Encoder:
         self._ttl = ttl
         self._all = all
 
-    def encode(self, path: Sequence[str], value: str) -> Entry:
+    def encode(
+        self, path: Sequence[str], value: str, *, key_ttl: int | None = None, maintenance: str | None = None
+    ) -> Entry:
         """Returns an empty entry if DNS can't tell anything about it."""
         service = read_service(path, value, all=self._all)
-        if service is None:
+        if service is None or not (maintenance is None or self._all):
             return {}
-        ttl = service.ttl or self._ttl
-        name = ".".join(reversed(path[:-1] or path))
-        aliases = [*(f"{tag}.{name}" for tag in service.tags), f"_{name}._{service.protocol}"]
-        own_and_above = [".".join(reversed(path[:end])) for end in range(1, len(path) + 1)]
-        names = [*self._encoded([*own_and_above, *aliases])]
-        if not path[1:]:
-            names.append(encode_name(self._domain))
-        records: dict[int, list[bytes]] = {TXT: [*_text_records(service.texts, ttl)]}
+        ttl = self._ttl_of(service, key_ttl)
+        records: dict[int, list[bytes]] = {} if service.group is None else SkyRecords(service.group, len(path))
+        records[TXT] = [*_text_records(service.texts, ttl)]
+        entry: dict[bytes, Records] = dict.fromkeys(self._names(path, service), records)
         if not service.host:
-            return dict.fromkeys(names, records)
+            return entry
         address = _ip_address(service.host)
-        host = service.host
-        if address:
-            dashed = address.exploded.replace(".", "-").replace(":", "-")
-            host = f"{dashed}.addr.{self._domain}"
         try:
-            target = encode_name(host)
+            host = encode_name(self._name_of(address) if address else service.host)
         except ValueError:
             return {}
-        where = address_record(address, ttl) if address else record(CNAME, ttl, target)
+        where = address_record(address, ttl) if address else record(CNAME, ttl, host)
+        target = self._target(path, service, host)
         records[kind_of(where)] = [where]
         records[SRV] = [service_record(service.priority, service.weight, service.port, target, ttl)]
-        entry: dict[bytes, Records] = dict.fromkeys(names, records)
+        if service.is_mail:
+            records[MX] = [record(MX, ttl, service.priority.to_bytes(2) + target)]
         if address:
-            entry[target] = {kind_of(where): [where]}
-            back = [record(PTR, ttl, one) for one in self._encoded([name])]
+            entry[host] = {kind_of(where): [where]}
+        if address and not _hidden_parts(path):
+            back = [record(PTR, ttl, one) for one in self._encoded([_service_name(path)])]
             entry[encode_name(address.reverse_pointer)] = {PTR: back[-1:]}
         return entry
 
-    def encode_reverse(self, path: Sequence[str], value: str) -> Entry:
+    def encode_reverse(
+        self, path: Sequence[str], value: str, *, key_ttl: int | None = None, maintenance: str | None = None
+    ) -> Entry:
         """The host of an address, from SkyDNS's directory for reverse names: `/skydns/arpa/in-addr/10/0/0/1`."""
         service = read_service(path, value)
         with suppress(ValueError):
             if service and service.host:
-                pointer = record(PTR, service.ttl or self._ttl, encode_name(service.host))
+                pointer = record(PTR, self._ttl_of(service, key_ttl), encode_name(service.host))
                 return {encode_name(".".join(reversed(path)) + ".arpa"): {PTR: [pointer]}}
         return {}
+
+    def _ttl_of(self, service: Service, key_ttl: int | None) -> int:
+        """A record's own TTL is at most that of its key, as in SkyDNS."""
+        return min(service.ttl, key_ttl or LONGEST_TTL) or self._ttl
+
+    def _names(self, path: Sequence[str], service: Service) -> list[bytes]:
+        hidden = _hidden_parts(path)
+        own_and_above = [".".join(reversed(path[:end])) for end in range(hidden or 1, len(path) + 1)]
+        if hidden:
+            return [*self._encoded(own_and_above)]
+        name = _service_name(path)
+        aliases = [*(f"{tag}.{name}" for tag in service.tags), f"_{name}._{service.protocol}"]
+        return [*self._encoded([*own_and_above, *aliases]), *([] if path[1:] else [encode_name(self._domain)])]
+
+    def _name_of(self, address: IPv4Address | IPv6Address) -> str:
+        return f"{address.exploded.replace('.', '-').replace(':', '-')}.{ADDRESSES}.{self._domain}"
+
+    def _target(self, path: Sequence[str], service: Service, host: bytes) -> bytes:
+        """With `targetstrip`, SkyDNS shortens the name of the host, or for an address the name of the key."""
+        if not service.target_strip:
+            return host
+        name = ".".join([*reversed(path), self._domain]) if _ip_address(service.host) else service.host
+        labels = name.rstrip(".").split(".")
+        try:
+            return encode_name(".".join(labels[service.target_strip :] or labels))
+        except ValueError:
+            return host
 
     def _encoded(self, names: Iterable[str]) -> Iterator[bytes]:
         """Without names that DNS can't express. Programs ask for other letters than ASCII in Punycode, or in UTF-8."""
@@ -133,6 +175,15 @@ class Encoder:
             if not name.isascii():
                 with suppress(ValueError):
                     yield encode_name(f"{name}.{self._domain}".encode("idna").decode())
+
+
+def _service_name(path: Sequence[str]) -> str:
+    return ".".join(reversed(path[:-1] or path))
+
+
+def _hidden_parts(path: Sequence[str]) -> int:
+    """The number of parts up to the last one that the store hides."""
+    return max((number for number, part in enumerate(path, 1) if part.startswith("_")), default=0)
 
 
 def _text_records(texts: Iterable[str], ttl: int) -> Iterator[bytes]:
@@ -156,7 +207,7 @@ def _skydns_fields(value: str) -> dict[str, Any]:
         fields = json.loads(value)
     except (ValueError, RecursionError):
         return {}
-    return {} if "address" in fields else fields
+    return {} if "address" in fields else skydns_fields(fields)
 
 
 def _number(fields: dict[str, Any], name: str, largest: int) -> int:

@@ -9,7 +9,7 @@ import secrets
 import socket
 import struct
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
 
 import dns.exception
@@ -35,7 +35,8 @@ from etcdpy.registry.dns.wire import CNAME, HEADER_BYTES, IN, TCP_BYTES, record
 
 ATTEMPTS: Final = 3
 ATTEMPT_SECONDS: Final = 1.5
-"""Clients usually wait 5 seconds, which is enough for all attempts."""
+"""After this time, the next attempt begins, and the earlier ones go on waiting. Clients usually wait 5 seconds, which
+is enough for all attempts."""
 
 PENDING: Final = 1_000
 """The largest number of clients that wait at the same time."""
@@ -92,20 +93,41 @@ class Forwarder:
     async def _ask_servers(self, packet: bytes, end: int, *, with_tcp: bool) -> bytes | None:
         ask = _ask_with_tcp if with_tcp else _ask_with_udp
         servers, found = deque(self._servers), None
-        for _ in range(max(ATTEMPTS, len(servers))):
-            if not servers:
-                break
-            server = servers.popleft()
-            try:
-                async with asyncio.timeout(ATTEMPT_SECONDS):
-                    found = await ask(server, secrets.token_bytes(2) + packet[2:], end)
-            except (OSError, EOFError):
-                servers.append(server)
-                self._servers.sort(key=lambda other: other == server)
-                continue
-            if found[3] & 0xF not in (SERVFAIL, REFUSED):
-                break
+        attempts = max(ATTEMPTS, len(servers))
+        running: dict[asyncio.Task[bytes | None], Address] = {}
+        try:
+            async with asyncio.timeout(attempts * ATTEMPT_SECONDS):
+                while running or (attempts and servers):
+                    if attempts and servers:
+                        attempts -= 1
+                        asking = ask(servers[0], secrets.token_bytes(2) + packet[2:], end)
+                        running[asyncio.create_task(_unless_failed(asking))] = servers[0]
+                        servers.rotate(-1)
+                    for server, found in await self._answers(running):
+                        if found[3] & 0xF not in (SERVFAIL, REFUSED):
+                            return found
+                        servers = deque(other for other in servers if other != server)
+        except TimeoutError:
+            pass
+        finally:
+            for attempt in running:
+                attempt.cancel()
         return found
+
+    async def _answers(self, running: dict[asyncio.Task[bytes | None], Address]) -> list[tuple[Address, bytes]]:
+        """Waits until an attempt ends, or until it is time for the next one. Removes the ended ones from `running`."""
+        done, _ = await asyncio.wait(running, timeout=ATTEMPT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+        ended = [(running.pop(attempt), attempt.result()) for attempt in done]
+        silent = [server for server, answer in ended if answer is None] if done else [*running.values()]
+        self._servers.sort(key=silent.__contains__)
+        return [(server, answer) for server, answer in ended if answer is not None]
+
+
+async def _unless_failed(asking: Awaitable[bytes]) -> bytes | None:
+    try:
+        return await asking
+    except (OSError, EOFError):
+        return None
 
 
 async def _ask_with_udp(server: Address, packet: bytes, end: int) -> bytes:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import struct
+from asyncio import Future
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from etcdpy.registry.dns.answer import Answer
@@ -44,11 +46,22 @@ class Outside(NamedTuple):
     alias: Answer | None = None
 
 
-class Responder:
-    """`forwards` tells whether there are other servers for names outside the domain."""
+class Later(NamedTuple):
+    """A query whose records are being read from the store. After `read`, `Responder.resume` answers it."""
 
-    def __init__(self, zone: Zone, *, forwards: bool) -> None:
+    query: Query
+    read: Future[None]
+
+
+class Responder:
+    """`forwards` tells whether there are other servers for names outside the domain. `refresh` gets the name of a query
+    without a kept answer, and returns a read if the answer must wait for it."""
+
+    def __init__(
+        self, zone: Zone, *, forwards: bool, refresh: Callable[[bytes], Future[None] | None] = lambda _: None
+    ) -> None:
         self._zone = zone
+        self._refresh = refresh
         self._names = zone.names
         self._forwards = forwards
         self._flags = RECURSION_AVAILABLE if forwards else 0
@@ -62,9 +75,12 @@ class Responder:
         }
         """For the headers of usual queries, the flags of their responses."""
 
-    def respond(self, packet: bytes, limit: int) -> bytes | Outside | None:
+    def respond(self, packet: bytes, limit: int) -> bytes | Outside | Later | None:
         """Returns None for a packet that gets no response. `limit` is the largest one for a client without EDNS."""
         return self._kept(packet, limit) or self._kept_with_edns(packet, limit) or self._respond(packet, limit)
+
+    def resume(self, later: Later, limit: int) -> bytes | Outside:
+        return self._answer(later.query, limit)
 
     def _kept(self, packet: bytes, limit: int) -> bytes | None:
         """The quick way for a query without other records, if the zone has kept the answer."""
@@ -90,7 +106,7 @@ class Responder:
         count = int.from_bytes(found[10:HEADER_BYTES]) + 1
         return found[:10] + count.to_bytes(2) + found[HEADER_BYTES:] + PLAIN_OPT
 
-    def _respond(self, packet: bytes, limit: int) -> bytes | Outside | None:
+    def _respond(self, packet: bytes, limit: int) -> bytes | Outside | Later | None:
         if len(packet) < HEADER_BYTES or int.from_bytes(packet[2:4]) & IS_RESPONSE:
             return None  # an answer to a response could begin an endless exchange between two servers
         if int.from_bytes(packet[2:4]) & OPCODE:
@@ -99,7 +115,8 @@ class Responder:
             query = read_query(packet)
         except (ValueError, IndexError, struct.error):
             return refusal(packet, FORMERR)
-        return self._answer(query, limit)
+        read = self._refresh(query.name)
+        return Later(query, read) if read else self._answer(query, limit)
 
     def _answer(self, query: Query, limit: int) -> bytes | Outside:
         if query.version:

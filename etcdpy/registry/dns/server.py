@@ -12,7 +12,7 @@ from etcdpy.registry.dns.address import Address
 from etcdpy.registry.dns.client_limit import ClientLimit
 from etcdpy.registry.dns.forwarding import Forwarder
 from etcdpy.registry.dns.query import PLAIN_UDP_BYTES, UDP_BYTES
-from etcdpy.registry.dns.responder import Responder
+from etcdpy.registry.dns.responder import Later, Outside, Responder
 from etcdpy.registry.dns.wire import TCP_BYTES
 
 BURST: Final = 100
@@ -34,7 +34,12 @@ Client = TypeVar("Client")
 
 class Server:
     def __init__(self, responder: Responder, forwarder: Forwarder | None, limit: ClientLimit | None) -> None:
+        self.queries = 0
+        """The number of packets that have arrived. The next two count some of them."""
+        self.forwarded = 0
+        self.limited = 0
         self._respond = responder.respond
+        self._resume = responder.resume
         self._forwarder = forwarder
         self._limit = limit
         self._udp_ports: list[socket.socket] = []
@@ -105,13 +110,24 @@ class Server:
     def _answer(
         self, packet: bytes, host: str, limit: int, send: Callable[[bytes, Client], None], client: Client
     ) -> None:
+        self.queries += 1
         if self._limit is not None and not self._limit.allows(host):
+            self.limited += 1
             return
         response = self._respond(packet, limit)
         if isinstance(response, bytes):
             send(response, client)
-        elif response is not None and self._forwarder is not None:
-            self._forwarder.forward(response, limit, lambda response: send(response, client))
+        elif response is not None:
+            self._complete(response, limit, lambda response: send(response, client))
+
+    def _complete(self, response: bytes | Outside | Later, limit: int, send: Callable[[bytes], None]) -> None:
+        if isinstance(response, bytes):
+            send(response)
+        elif isinstance(response, Later):
+            response.read.add_done_callback(lambda _: self._complete(self._resume(response, limit), limit, send))
+        elif self._forwarder is not None:
+            self.forwarded += 1
+            self._forwarder.forward(response, limit, send)
 
 
 class _AnyAddress:

@@ -6,7 +6,7 @@ import struct
 from ipaddress import IPv4Address, IPv6Address
 from typing import Final
 
-A, NS, CNAME, SOA, PTR, TXT, AAAA, SRV, OPT, HTTPS = 1, 2, 5, 6, 12, 16, 28, 33, 41, 65
+A, NS, CNAME, SOA, PTR, MX, TXT, AAAA, SRV, OPT, HTTPS = 1, 2, 5, 6, 12, 15, 16, 28, 33, 41, 65
 ANY: Final = 255
 IN: Final = 1
 
@@ -24,6 +24,7 @@ POINTER: Final = 0xC000
 SAME_NAME: Final = struct.pack(">H", POINTER | HEADER_BYTES)
 """The name in the question, as the owner of a record."""
 
+_TARGET_OFFSETS: Final = {SRV: 16, MX: 12}
 _LENGTHS: Final = {length: bytes([length]) for length in range(1, 64)}
 """The byte in front of a label. No other lengths are possible."""
 
@@ -80,5 +81,5 @@ def service_record(priority: int, weight: int, port: int, target: bytes, ttl: in
 
 
 def target_of(record: bytes) -> bytes:
-    """The name to which an SRV, NS or CNAME record points."""
-    return record[16 if kind_of(record) == SRV else 10 :]
+    """The name to which an SRV, MX, NS or CNAME record points."""
+    return record[_TARGET_OFFSETS.get(kind_of(record), 10) :]

@@ -12,6 +12,7 @@ from itertools import dropwhile
 from typing import Final, TypeAlias
 
 from etcdpy.registry.dns.answer import Answer
+from etcdpy.registry.dns.skydns import SkyRecords, in_group, with_percentages
 from etcdpy.registry.dns.wire import (
     AAAA,
     ANY,
@@ -19,6 +20,7 @@ from etcdpy.registry.dns.wire import (
     HEADER_BYTES,
     HTTPS,
     IN,
+    MX,
     NS,
     POINTER,
     PTR,
@@ -55,7 +57,13 @@ KEPT_KINDS: Final = frozenset((A, AAAA, SRV, TXT, PTR, HTTPS, ANY))
 ENTRIES: Final = 4_000
 """The largest number of entries in an answer. No packet has room for more, and each one takes time."""
 
+ROOM: Final = TCP_BYTES - 512
+"""The bytes that the largest packet has for records, after any question."""
+
 KEPT_PATTERNS: Final = 100
+ADDRESSES: Final = "addr"
+"""The label above the names that stand for one address, such as `10-0-0-1.addr`."""
+
 OWN: Final = ""
 """The key for the records of the domain itself and of its server."""
 
@@ -76,9 +84,14 @@ class Name:
     def records(self, kind: int) -> list[bytes]:
         """The different records of a type. They get the same TTL (RFC 2181, section 5.2)."""
         entries = [*self.entries.values()]
+        has_skydns = SkyRecords in map(type, entries)
+        if has_skydns:
+            entries = in_group(entries)
         if len(entries) > ENTRIES:
             entries = random.sample(entries, ENTRIES)
         found = [record for entry in entries for record in entry.get(kind, ())]
+        if has_skydns and kind == SRV:
+            found = with_percentages(found)
         if len(found) < 2:
             return found
         ttl = min([record[4:8] for record in found], default=b"")
@@ -107,6 +120,7 @@ class Zone:
         self.names: dict[bytes, Name] = {}
         self._domain = encode_name(domain)
         self._labels = labels_of(self._domain)
+        self._of_addresses = encode_name(f"{ADDRESSES}.{domain}")
         self._apex = self._add(self._domain)
         self._entries: dict[str, Entry] = {}
         self._patterns: dict[tuple[bytes, ...], Name] = {}
@@ -120,8 +134,9 @@ class Zone:
         by_kind = {kind: [one for one in hosts if kind_of(one) == kind] for kind in (A, AAAA)}
         self.put(OWN, {self._domain: {SOA: [authority], NS: [record(NS, ttl, server)]}, server: by_kind})
 
-    def put(self, key: str, entry: Entry) -> None:
-        """Replaces the entry of the key. An empty one removes it."""
+    def put(self, key: str, entry: Entry | None) -> None:
+        """Replaces the entry of the key. None or an empty one removes it."""
+        entry = entry or {}
         self._patterns.clear()
         old = self._entries.pop(key, {})
         if entry:
@@ -135,6 +150,10 @@ class Zone:
             del found.entries[key]
             found.answers.clear()
             self._prune(name)
+
+    def forget_answers(self, name: bytes) -> None:
+        if found := self.names.get(name):
+            found.answers.clear()
 
     def contains(self, name: bytes) -> bool:
         return name.endswith(self._domain) and labels_of(name)[-len(self._labels) :] == self._labels
@@ -157,11 +176,8 @@ class Zone:
             return None
         if not records and kind in (A, AAAA) and (alias := found.alias({name})):
             return self._follow(alias, name, kind)
-        authority = () if records else self._no_records
-        answer = Answer(
-            [SAME_NAME + one for one in records], authority=authority, additional=self._hosts(records, name)
-        )
-        if kind in KEPT_KINDS and not (kind in (SRV, ANY) and self._has_hosts(found)):
+        answer = self._with_hosts(records, name) if records else Answer(authority=self._no_records)
+        if kind in KEPT_KINDS and not self._has_hosts(records):
             found.answers[question] = answer
         return answer
 
@@ -185,17 +201,31 @@ class Zone:
             alias = found.alias(visited)
         return Answer(chain=chain, authority=self._no_records)
 
-    def _has_hosts(self, found: Name) -> bool:
-        """Whether some of its entries have the name of a host in the domain, whose addresses can change separately."""
-        return any(self.contains(target_of(alias)) for alias in found.records(CNAME))
+    def _has_hosts(self, records: list[bytes]) -> bool:
+        """Whether some records point to a host in the domain, whose addresses can change separately."""
+        targets = (target_of(one) for one in records if kind_of(one) in (SRV, MX))
+        return any(not target.endswith(self._of_addresses) and self.contains(target) for target in targets)
 
-    def _hosts(self, records: list[bytes], name: bytes) -> list[bytes]:
-        """The addresses of the hosts to which SRV records point, if a packet has room for them."""
-        if sum(map(len, records)) > TCP_BYTES:
+    def _with_hosts(self, records: list[bytes], name: bytes) -> Answer:
+        """The answer with the addresses of the hosts to which its records point, if a packet has room for them.
+
+        Several instances on one host each get the address again, as from Consul, and are only sent together with it.
+        HAProxy uses each additional record for one SRV record, and an address that it has to ask for only once."""
+        owned = [SAME_NAME + one for one in records]
+        room = ROOM - sum(map(len, owned))
+        targets = {SAME_NAME + one: target_of(one) for one in records if kind_of(one) in (SRV, MX, NS) and room > 0}
+        addresses = {target: self._addresses(target, name) for target in dict.fromkeys(targets.values())}
+        hosts = {one: addresses[target] for one, target in targets.items()}
+        if len(addresses) < len(hosts) and sum(len(one) for found in hosts.values() for one in found) <= room:
+            return Answer(owned, hosts=hosts)
+        return Answer(owned, additional=[one for found in addresses.values() for one in found])
+
+    def _addresses(self, host: bytes, name: bytes) -> list[bytes]:
+        found = self.names.get(host)
+        if found is None:
             return []
-        targets = dict.fromkeys(target_of(one) for one in records if kind_of(one) in (SRV, NS))
-        known = [(self._shortened(target, name), self.names[target]) for target in targets if target in self.names]
-        return [owner + one for owner, found in known for kind in (A, AAAA) for one in found.records(kind)]
+        owner = self._shortened(host, name)
+        return [owner + one for kind in (A, AAAA) for one in found.records(kind)]
 
     def _shortened(self, owner: bytes, name: bytes) -> bytes:
         """Replaces the domain by a pointer to the domain in the question. Names with wildcards share their answers,

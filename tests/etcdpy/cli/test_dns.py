@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import re
 import resource
 import signal
 import socket
@@ -12,6 +13,7 @@ import subprocess
 import time
 from collections.abc import Iterator, Sequence
 from unittest.mock import AsyncMock, Mock
+from urllib.request import urlopen
 
 import dns.message
 import dns.query
@@ -19,9 +21,9 @@ import dns.rcode
 import pytest
 from click.testing import CliRunner
 
-from etcdpy.cli.dns import _collect_garbage
 from etcdpy.cli.dns import dns as dns_command
 from etcdpy.cli.more import commands
+from etcdpy.cli.serving import collect_garbage
 from etcdpy.client import Client
 from etcdpy.registry.addresses import own_address
 from etcdpy.testing import Cluster
@@ -68,6 +70,49 @@ def dns_server(endpoints: Sequence[str], *flags: str) -> Iterator[DnsServer]:
                 yield server
             finally:
                 server.process.kill()
+
+
+def test_skydns_records_below_hidden_labels(cluster: Cluster, etcd: Client) -> None:
+    root = "/skydns/internal/services"
+    etcd.set(f"{root}/_tcp/_http/1", '{"host": "10.0.0.1", "port": 80}')
+    etcd.set(f"{root}/mail/_dmarc", '{"text": "v=DMARC1"}')
+    etcd.set(f"{root}/mail/1", '{"host": "10.0.0.2", "ttl": 3600}', ttl=600)
+    etcd.set("/services/ldap/1", "10.0.0.3:389")
+    with dns_server(cluster.endpoints) as server:
+        server.wait_for("mail.services.internal", {"10.0.0.2"})
+        assert server.ask("_HTTP._tcp.services.internal", "SRV") == {"10 100 80 10-0-0-1.addr.services.internal."}
+        assert server.ask("1._http._tcp.services.internal") == {"10.0.0.1"}
+        assert server.ask("_dmarc.mail.services.internal", "TXT") == {'"v=DMARC1"'}
+        assert server.ask("mail.services.internal", "TXT") == set(), "hidden from the names above"
+        assert server.ask(r"_x.\.\..services.internal") == dns.rcode.NXDOMAIN
+        assert server.ask("_ldap._tcp.services.internal") == {"10.0.0.3"}
+        etcd.set(f"{root}/_tcp/_ldap/1", '{"host": "10.0.0.4"}')
+        etcd.delete(f"{root}/_tcp/_http", recursive=True)
+        server.wait_for("_ldap._tcp.services.internal", {"10.0.0.3", "10.0.0.4"})
+        server.wait_for("_http._tcp.services.internal", dns.rcode.NXDOMAIN)
+        query = dns.message.make_query("mail.services.internal", "A")
+        assert 500 < dns.query.tcp(query, "127.0.0.1", SECONDS, server.port).answer[0].ttl <= 600
+        cluster.members[0].pause()
+        try:
+            assert server.ask("_dmarc.mail.services.internal", "TXT") == {'"v=DMARC1"'}
+        finally:
+            cluster.members[0].resume()
+
+
+def test_maintenance_and_metrics(cluster: Cluster, etcd: Client) -> None:
+    for number in (1, 2):
+        etcd.set(f"/services/web/{number}", f"10.0.0.{number}:80")
+    assert CliRunner().invoke(commands, ["service", "disable", "web", "1"]).exit_code == 0
+    with reserved_ports(1) as (port,), dns_server(cluster.endpoints, f"--metrics-listen=127.0.0.1:{port}") as server:
+        server.wait_for("web.services.internal", {"10.0.0.2"})
+        assert CliRunner().invoke(commands, ["service", "enable", "web"]).exit_code == 0
+        server.wait_for("web.services.internal", {"10.0.0.1", "10.0.0.2"})
+        with (
+            urlopen(f"http://127.0.0.1:{port}/readyz") as ready,
+            urlopen(f"http://127.0.0.1:{port}/metrics") as metrics,
+        ):
+            assert ready.read() == b"ok\n"
+            assert float(re.search(rb"^etcdpy_dns_queries_total (.*)", metrics.read(), re.MULTILINE)[1]) >= 2
 
 
 def test_services_are_found_while_the_cluster_is_away() -> None:
@@ -195,10 +240,10 @@ def test_the_loaded_zone_is_excluded_from_the_regular_garbage_collections(monkey
     steps = Mock()
     steps.completed.wait = AsyncMock()
     steps.check.side_effect = [None, InterruptedError]
-    monkeypatch.setattr("etcdpy.cli.dns.GarbageCollection", lambda _: steps)
-    monkeypatch.setattr("etcdpy.cli.dns.GARBAGE_SECONDS", 0)
+    monkeypatch.setattr("etcdpy.cli.serving.GarbageCollection", lambda _: steps)
+    monkeypatch.setattr("etcdpy.cli.serving.GARBAGE_SECONDS", 0)
     with pytest.raises(InterruptedError):
-        asyncio.run(_collect_garbage(steps))
+        asyncio.run(collect_garbage(steps))
     assert [name for name, *_ in steps.mock_calls] == ["completed.wait", "exclude_present_objects", "check", "check"]
 
 

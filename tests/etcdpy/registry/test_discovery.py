@@ -320,7 +320,7 @@ def test_a_copy_is_as_old_as_its_oldest_directory(
     etcd: Client, monkeypatch: pytest.MonkeyPatch, time: float, least: float
 ) -> None:
     """The time 0 means that a directory was never read."""
-    times = iter([now(), time])
+    times = iter([now(), time, now(), now()])
 
     class Stopped(Following):
         current_at = 0.0

@@ -166,6 +166,17 @@ def test_a_forked_child_leaves_the_entry_to_its_parent(etcd: Client) -> None:
             assert health(etcd) == "passing"
 
 
+@pytest.mark.filterwarnings("ignore:This process.*fork:DeprecationWarning")  # since Python 3.12
+def test_the_entry_belongs_to_the_process_that_begins_the_block(etcd: Client) -> None:
+    registration = Registration(etcd, "web", port=80, address="127.0.0.1", id="1")
+    if (pid := os.fork()) == 0:
+        with registration:
+            pass
+        os._exit(0)
+    os.waitpid(pid, 0)
+    assert etcd.ls("/services/web") == []
+
+
 def test_a_mistake_is_an_error_at_the_beginning(etcd: Client, library: Library) -> None:
     etcd.set("/services/web", "a file")
     with pytest.raises(NotADirectory), library.register("web", free_port()):

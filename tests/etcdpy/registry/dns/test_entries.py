@@ -117,12 +117,12 @@ def test_all_records_of_a_skydns_entry_have_its_ttl() -> None:
     [("priority", 65_536), ("weight", 65_536), ("weight", -1), ("weight", True), ("ttl", 2**31), ("text", 7)],
 )
 def test_an_invalid_field_of_skydns_gets_its_default(field: str, value: object) -> None:
-    assert read_service(["web", "1"], json.dumps({"host": "a", field: value})) == Service([], "a", tags=[])
+    assert read_service(["web", "1"], json.dumps({"host": "a", field: value})) == Service([], "a", tags=[], group="")
 
 
 def test_the_largest_numbers_of_skydns() -> None:
     fields: dict[str, Any] = {"host": "a", "priority": 65_535, "weight": 65_535, "ttl": 2**31 - 1}
-    assert read_service(["web", "1"], json.dumps(fields)) == Service([], tags=[], **fields)
+    assert read_service(["web", "1"], json.dumps(fields)) == Service([], tags=[], group="", **fields)
 
 
 @pytest.mark.parametrize(

@@ -251,6 +251,24 @@ def test_three_attempts_end_before_the_client_gives_up(monkeypatch: pytest.Monke
 
 
 @pytest.mark.plain
+@pytest.mark.parametrize("others", ["", "b", "bcd"])
+@pytest.mark.parametrize("seconds", [1.8, 4.4])
+def test_a_slow_server_s_answer_counts_after_the_next_attempts_have_begun(monkeypatch, seconds, others):
+    async def ask_server(server, packet, end):
+        if server.host != "slow":
+            raise ConnectionRefusedError
+        await asyncio.sleep(seconds)
+        return failure(dns.message.from_wire(packet), dns.rcode.NXDOMAIN)
+
+    async def scenario():
+        forwarder = forwarding.Forwarder(Address(host, 53) for host in ["slow", *others])
+        assert await codes(forwarder, "example.org") == ["NXDOMAIN"]
+
+    monkeypatch.setattr(forwarding, "_ask_with_udp", ask_server)
+    in_simulated_time(scenario())
+
+
+@pytest.mark.plain
 def test_all_servers_are_asked_in_the_given_order_and_a_silent_one_last(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         forwarder = forwarding.Forwarder(Address(host, 53) for host in "acbde")

@@ -80,11 +80,11 @@ def test_an_alias_may_have_wildcards_and_needs_no_other_server() -> None:
     assert answers(zone, f"db.{DOMAIN}", forwards=True) == {f"any.web.{DOMAIN}.", "10.0.0.1"}
 
 
-def test_the_address_of_a_host_with_two_ports_is_added_once() -> None:
+def test_the_address_of_a_host_with_two_ports_is_added_for_each() -> None:
     zone = zone_with({"web/1": "10.0.0.1:80", "web/2": "10.0.0.1:81"})
     answer = zone.answer(encode_name(f"web.{DOMAIN}"), SRV)
     assert answer is not None
-    assert struct.unpack(">4H", answer.head) == (1, 2, 0, 1)
+    assert struct.unpack(">4H", answer.head) == (1, 2, 0, 2)
 
 
 @pytest.mark.parametrize("kind", ["SRV", "ANY"])
@@ -209,7 +209,7 @@ def test_the_domain_has_the_records_of_entries_without_a_directory() -> None:
     assert answers(zone, "services.internal") == {"10.1.1.1"}
     assert answers(zone, "services.internal", "AAAA") == {"2003::8:1"}
     assert answers(zone, "services.internal", "TXT") == {'"hello"'}
-    assert "10 100 8080 server.example.com." in answers(zone, "services.internal", "SRV")
+    assert "10 33 8080 server.example.com." in answers(zone, "services.internal", "SRV")
     assert answers(zone, "services.internal", "CNAME") == set(), "a domain can't be an alias"
 
 
@@ -231,7 +231,7 @@ def test_the_other_fields_of_skydns() -> None:
     zone = zone_with(RAILS)
     (found,) = ask(zone, "rails.production.west.services.internal", "SRV").answer
     assert found.ttl == 60
-    assert found[0].to_text() == "20 7 8080 10-0-1-124.addr.services.internal."
+    assert found[0].to_text() == "20 100 8080 10-0-1-124.addr.services.internal."
     assert answers(zone, "staging.east.services.internal", "TXT") == {'"hello"'}
     assert answers(zone, "note.services.internal", "TXT") == {'"no host"'}
     assert answers(zone, "note.services.internal") == set()

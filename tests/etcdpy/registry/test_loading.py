@@ -12,8 +12,8 @@ import pytest
 from etcdpy.client import AsyncClient, Client, EtcdError, PermissionDenied
 from etcdpy.client.values import Event, Node
 from etcdpy.registry.dns.entries import Encoder
-from etcdpy.registry.dns.loading import Loader
 from etcdpy.registry.dns.zone import Zone
+from etcdpy.registry.loading import Loader
 from etcdpy.testing import Cluster
 from tests.etcdpy.registry.dns.judge import DOMAIN, answers, ask
 from tests.support.cluster import eventually
@@ -148,7 +148,7 @@ def play(monkeypatch: pytest.MonkeyPatch, **scripts: list[EtcdError | None]) -> 
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(loader.follow(Mock(run=run)), 1)
 
-    monkeypatch.setattr("etcdpy.registry.dns.loading.Following", following)
+    monkeypatch.setattr("etcdpy.registry.loading.Following", following)
     zone, loader = make(*scripts)
     in_simulated_time(scenario())
     return zone

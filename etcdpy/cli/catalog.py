@@ -1,0 +1,67 @@
+"""`etcdpyctl catalog`: the registered services as Consul's catalog and health API."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+
+import click
+
+from etcdpy.cli.connecting import async_client_of, connects
+from etcdpy.cli.dns import domain, prefix
+from etcdpy.cli.etcdctl.connection import Target
+from etcdpy.cli.serving import collect_garbage, listening, metrics_listen, monitored, until_stopped
+from etcdpy.process import descriptors
+from etcdpy.registry.consul.api import Api
+from etcdpy.registry.consul.state import State, read_instance
+from etcdpy.registry.formats import skydns_directory
+from etcdpy.registry.loading import Loader
+from etcdpy.registry.monitoring import Listen, Metric, copy_metrics
+
+
+@click.command()
+@click.option(
+    "--listen",
+    type=Listen.parse,
+    metavar="HOST:PORT",
+    multiple=True,
+    default=("127.0.0.1:8500",),
+    show_default=True,
+    help="Serve the API at this address (repeatable).",
+)
+@prefix
+@domain
+@metrics_listen
+@connects
+def catalog(target: Target, listen: Sequence[Listen], prefix: str, domain: str, metrics_listen: Listen | None) -> None:
+    """Serve the registered services, read-only, as Consul's catalog and health API.
+
+    Traefik, Prometheus and other programs that discover services in Consul can use it unchanged. It has no users:
+    whoever reaches its port can read all services.
+    """
+    descriptors.raise_limit()
+    logging.basicConfig(format="etcdpyctl: %(message)s")
+    asyncio.run(until_stopped(_serve(target, listen, (prefix, skydns_directory(domain)), metrics_listen)))
+
+
+async def _serve(target: Target, listen: Sequence[Listen], prefixes: Sequence[str], monitor: Listen | None) -> None:
+    state = State()
+    loader = Loader(state, dict.fromkeys(prefixes, read_instance), maintained=prefixes)
+    api = Api(state, loader)
+
+    def metrics() -> list[Metric]:
+        return [
+            Metric("etcdpy_catalog_requests_total", "Requests that have arrived.", api.requests),
+            Metric("etcdpy_catalog_blocked_queries", "Blocking queries that wait for a change.", state.waiting),
+            Metric("etcdpy_catalog_instances", "Registered instances, also critical ones.", len(state.listings())),
+            *copy_metrics("etcdpy_catalog", loader),
+        ]
+
+    async with (
+        async_client_of(target) as etcd,
+        listening(api.application(), listen),
+        monitored(monitor, metrics, loader.why_not_ready),
+    ):
+        click.echo(f"etcdpyctl: serving the catalog at {', '.join(map(str, listen))}", err=True)
+        await asyncio.gather(collect_garbage(loader), loader.follow(etcd))

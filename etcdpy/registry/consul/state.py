@@ -1,0 +1,98 @@
+"""The instances of the catalog, their indexes, and the queries that wait for a change."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from etcdpy.registry.consul.documents import Listing
+from etcdpy.registry.formats import read
+from etcdpy.registry.instance import Instance
+from etcdpy.registry.maintenance import marked
+
+EVERYTHING: Final = ""
+"""In the place of a service's name, it stands for the whole catalog."""
+
+REMEMBERED: Final = 10_000
+"""The number of services without instances that keep an index of their own."""
+
+
+def read_instance(
+    path: Sequence[str], value: str, *, key_ttl: int | None = None, maintenance: str | None = None
+) -> Instance | None:
+    """The `Encode` of the catalog. A key directly in the prefix belongs to no service."""
+    found = read("/".join(path[:-1]), path[-1], value) if path[1:] else None
+    return found and marked(found, maintenance)
+
+
+class State:
+    """Names of services match in either case, as in Consul."""
+
+    def __init__(self) -> None:
+        self.is_complete = False
+        self.waiting = 0
+        """The number of queries that wait."""
+        self._listings: dict[str, Listing] = {}
+        """By key."""
+        self._services: dict[str, dict[str, Listing]] = {}
+        self._unknown_index = _clock()
+        """The index of each service that isn't in `_indexes`."""
+        self._indexes = {EVERYTHING: self._unknown_index}
+        self._waiters: dict[str, set[asyncio.Future[None]]] = {}
+
+    def listings(self, name: str = EVERYTHING) -> Collection[Listing]:
+        return (self._services.get(name.lower(), {}) if name else self._listings).values()
+
+    def index(self, name: str = EVERYTHING) -> int:
+        return self._indexes.get(name.lower(), self._unknown_index)
+
+    def put(self, key: str, entry: Instance | None) -> None:
+        old = self._listings.get(key)
+        before = old.instance if old else None
+        instance = entry or before
+        if instance is None or entry == before:
+            return
+        name, index = instance.name.lower(), max(self.index() + 1, _clock())
+        service = self._services.setdefault(name, {})
+        if entry:
+            service[key] = self._listings[key] = Listing(entry, old.created if old else index, index)
+        else:
+            del service[key], self._listings[key]
+        if not service:
+            del self._services[name]
+        for changed in (name, EVERYTHING):
+            self._indexes[changed] = index
+            for waiter in self._waiters.pop(changed, ()):
+                if not waiter.done():
+                    waiter.set_result(None)
+        if len(self._indexes) > len(self._services) + REMEMBERED:
+            self._indexes = {one: self._indexes[one] for one in (EVERYTHING, *self._services)}
+            self._unknown_index = index
+
+    async def wait(self, name: str, index: int, seconds: float) -> None:
+        """Returns when the index of the service is above this one, or after the time."""
+        name = name.lower()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while self.index(name) <= index:
+                    await self._next_change(name)
+
+    async def _next_change(self, name: str) -> None:
+        waiter = asyncio.get_running_loop().create_future()
+        waiters = self._waiters.setdefault(name, set())
+        waiters.add(waiter)
+        self.waiting += 1
+        try:
+            await waiter
+        finally:
+            self.waiting -= 1
+            waiters.discard(waiter)
+            if not waiters and self._waiters.get(name) is waiters:
+                del self._waiters[name]
+
+
+def _clock() -> int:
+    return time.time_ns() // 1000

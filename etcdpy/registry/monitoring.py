@@ -1,0 +1,96 @@
+"""`/metrics` and `/readyz` of the registrar, the DNS server and the catalog."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from typing import Final, NamedTuple, Self
+
+from aiohttp import web
+from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, CollectorRegistry, ProcessCollector, generate_latest
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+from prometheus_client.registry import Collector
+
+from etcdpy.registry.instance import with_port
+from etcdpy.registry.loading import Loader
+
+BACKLOG: Final = 4096
+"""After a restart, all readers of the catalog connect at once."""
+
+SHUTDOWN_SECONDS: Final = 0.1
+"""Blocking queries would delay the end by minutes. Their clients ask again."""
+
+
+class Listen(NamedTuple):
+    """Where an HTTP server listens. An empty host stands for all addresses."""
+
+    host: str
+    port: int
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Reads `127.0.0.1:8500`, `[::1]:8500`, `localhost:8500` or `:8500`. Raises ValueError."""
+        host, colon, port = text.rpartition(":")
+        is_port = port.isascii() and port.isdigit() and len(port) <= 5 and int(port) <= 65_535
+        if not colon or not is_port or "/" in host or (":" in host and not host.endswith("]")):
+            raise ValueError(f"{text!r}: expected HOST:PORT, such as 127.0.0.1:8500")
+        return cls(host.removeprefix("[").removesuffix("]"), int(port))
+
+    def __str__(self) -> str:
+        return with_port(self.host, self.port)
+
+
+class Metric(NamedTuple):
+    """A counter if the name ends with `_total`, and otherwise a gauge."""
+
+    name: str
+    help: str
+    value: float
+
+
+def copy_metrics(prefix: str, loader: Loader) -> list[Metric]:
+    """The metrics of each server with a copy of the registry."""
+    return [Metric(f"{prefix}_copy_age_seconds", "Time since the copy was last known to be current.", loader.age)]
+
+
+def monitoring(metrics: Callable[[], Iterable[Metric]], why_not_ready: Callable[[], str | None]) -> web.Application:
+    registry = CollectorRegistry()
+    registry.register(_Collector(metrics))
+    ProcessCollector(registry=registry)
+
+    async def show_metrics(_: web.Request) -> web.Response:
+        return web.Response(body=generate_latest(registry), headers={"Content-Type": CONTENT_TYPE_PLAIN_0_0_4})
+
+    async def show_readiness(_: web.Request) -> web.Response:
+        reason = why_not_ready()
+        return web.Response(text="ok\n") if reason is None else web.Response(status=503, text=f"{reason}\n")
+
+    application = web.Application()
+    application.add_routes([web.get("/metrics", show_metrics), web.get("/readyz", show_readiness)])
+    return application
+
+
+@contextlib.asynccontextmanager
+async def serving(application: web.Application, addresses: Iterable[Listen]) -> AsyncIterator[None]:
+    """Raises OSError with the address if it can't be used."""
+    runner = web.AppRunner(application, access_log=None, handler_cancellation=True, shutdown_timeout=SHUTDOWN_SECONDS)
+    await runner.setup()
+    try:
+        for address in addresses:
+            try:
+                await web.TCPSite(runner, address.host or None, address.port, backlog=BACKLOG).start()
+            except (OSError, UnicodeError) as error:
+                raise OSError(f"can't listen on {address}: {getattr(error, 'strerror', error)}") from None
+        yield
+    finally:
+        await runner.cleanup()
+
+
+class _Collector(Collector):
+    def __init__(self, metrics: Callable[[], Iterable[Metric]]) -> None:
+        self._metrics = metrics
+
+    def collect(self) -> Iterator[CounterMetricFamily | GaugeMetricFamily]:
+        for name, help, value in self._metrics():
+            family = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
+            yield family(name, help, value)

@@ -1,0 +1,71 @@
+"""`etcdpyctl service disable` and `enable`."""
+
+import json
+
+import pytest
+from click.testing import CliRunner
+
+from etcdpy.cli.more import commands
+from etcdpy.registry import Discovery, Registration
+from etcdpy.registry.maintenance import mark_key
+
+
+def run(*words):
+    return CliRunner().invoke(commands, ["service", *words])
+
+
+def disabled(*flags):
+    listed = json.loads(run("list", "--json", *flags).stdout)
+    assert all((one["health"] == "critical") == ("maintenance" in one) for one in listed)
+    return {one["id"]: one["maintenance"] for one in listed if "maintenance" in one}
+
+
+def test_instances_and_services_in_all_formats(etcd):
+    for format in ("json", "registrator", "skydns"):
+        run("register", "web", "10.0.0.1:80", "--format", format, "--id", format)
+    run("register", "db", "10.0.0.1:80")
+    visible = [*etcd.get("/", recursive=True).files()]
+    assert run("disable", "web", "skydns", "--reason", "new disk").stdout == "Disabled skydns of web\n"
+    assert disabled() == {"skydns": "new disk"}
+    run("disable", "web")
+    assert disabled() == {"json": "", "registrator": "", "skydns": ""}
+    assert [one.key for one in etcd.get("/", recursive=True).files()] == [one.key for one in visible]
+    run("enable", "web", "json")
+    run("register", "web", "10.0.0.2:80", "--id", "later")
+    assert disabled().keys() == {"registrator", "skydns", "later"}
+    assert run("enable", "web").stdout == "Enabled all instances of web\n"
+    assert (disabled(), etcd.ls("/services/_maintenance")) == ({}, [])
+    assert run("enable", "web").stdout == "Nothing to do for all instances of web\n"
+
+
+def test_the_mark_outlives_the_entry_and_discovery_follows_it(etcd):
+    def registered():
+        return Registration(etcd, "web", port=80, id="1", prefix="/east", check="exec:true")
+
+    with Discovery(etcd, "web", prefix="/east") as web:
+        changes = web.changes()
+        with registered():
+            assert next(changes).action == "added"
+            run("disable", "web", "1", "--prefix", "/east")
+            assert next(changes).action == "removed"
+        with registered(), Discovery(etcd, "web", prefix="/east") as other:
+            assert (other.instances(), next(other.changes(all=True)).instance.health) == ([], "critical")
+            run("enable", "web", "1", "--prefix", "/east")
+            assert next(changes).action == "added"
+
+
+@pytest.mark.parametrize("words", [["db"], ["web", "2"], ["web", ""], ["web/1"], [""], [".."]])
+@pytest.mark.parametrize("command", ["disable", "enable"])
+def test_a_mistyped_name_is_an_error(etcd, command, words):
+    etcd.set("/services/web/1", "10.0.0.1:80")
+    ended = run(command, *words)
+    assert (ended.exit_code, ended.stderr.startswith("Error: "), disabled()) == (1, True, {})
+
+
+@pytest.mark.parametrize("value", ["", "[]", '{"service": 7, "instances": {}}', '{"service": "", "instances": []}'])
+def test_a_mark_in_another_format_disables_nothing(etcd, value):
+    etcd.set("/services/web/1", "10.0.0.1:80")
+    etcd.set(mark_key("/services", "web"), value)
+    assert disabled() == {}
+    run("disable", "web")
+    assert disabled() == {"1": ""}
