@@ -6,9 +6,7 @@ import asyncio
 import logging
 import os
 import re
-import signal
 import socket
-from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final, NamedTuple
 from urllib.parse import unquote
 
@@ -16,11 +14,14 @@ import click
 
 from etcdpy.cli.connecting import async_client_of, connects
 from etcdpy.cli.etcdctl.connection import Target
+from etcdpy.cli.serving import metrics_listen, monitored, until_stopped
 from etcdpy.golang.flags import FlagError, HelpRequested, flags_first, parse_flags
 from etcdpy.registry.containers.entries import Layout
 from etcdpy.registry.containers.registrar import UNREACHABLE, Registrar
 from etcdpy.registry.containers.services import Rules
+from etcdpy.registry.containers.settings import attribute_name, looks_secret
 from etcdpy.registry.formats import Format, default_prefix, skydns_directory
+from etcdpy.registry.monitoring import Listen
 
 log = logging.getLogger(__name__)
 
@@ -75,8 +76,11 @@ class RegistratorCommand(click.Command):
 
     def invoke(self, context: click.Context) -> Any:
         values = context.params
+        uri, format = values.pop("uri"), values.pop("format")
+        if values["label_tags"] and (format not in (None, Format.JSON) or uri.startswith("skydns2:")):
+            raise click.UsageError("--label-tags needs --format json, because the other formats have no tags", context)
         try:
-            values["registry"] = registry = read_uri(values.pop("uri"), values.pop("format"))
+            values["registry"] = registry = read_uri(uri, Format.JSON if values["label_tags"] else format)
         except ValueError as error:
             raise click.UsageError(str(error), context) from None
         values["endpoints"] = values["endpoints"] or ",".join(registry.hosts) or None
@@ -98,6 +102,20 @@ def _plain_text(_: click.Context, __: click.Parameter, tags: str) -> str:
 @click.option("--explicit", type=bool, default=False, help="Register only containers with a SERVICE_NAME.")
 @click.option("--useIpFromLabel", "label", default="", metavar="LABEL", help="The label with a container's address.")
 @click.option("--tags", default="", callback=_plain_text, help="More tags for all services, separated by commas.")
+@click.option(
+    "--label-tags",
+    multiple=True,
+    metavar="PREFIX",
+    help="Turn the labels PREFIX.* into tags, such as those for traefik (repeatable). Implies --format json.",
+)
+@click.option(
+    "--publish-attribute",
+    "published",
+    multiple=True,
+    metavar="NAME",
+    help="An attribute from the containers' variables that DNS and the catalog show, such as region (repeatable).",
+)
+@click.option("--keep-on-exit", type=bool, default=False, help="At the end, leave the entries to their TTL.")
 @click.option("--format", type=click.Choice([one.value for one in Format]), help="Default: the format of registrator.")
 @click.option("--ttl", type=WHOLE, default=60, show_default=True, help="TTL in seconds. 0: entries don't expire.")
 @click.option("--ttl-refresh", type=WHOLE, help="Seconds between two refreshes. Default: a third of the TTL.")
@@ -118,6 +136,7 @@ def _plain_text(_: click.Context, __: click.Parameter, tags: str) -> str:
     help="More attempts to connect at the start. -1: no limit.",
 )
 @click.option("--retry-interval", type=click.IntRange(1), metavar="MS", default=2000, help="Time between attempts.")
+@metrics_listen
 @connects
 def registrar(
     target: Target,
@@ -133,6 +152,10 @@ def registrar(
     deregister: str,
     retry_attempts: int,
     retry_interval: int,
+    label_tags: tuple[str, ...],
+    published: tuple[str, ...],
+    keep_on_exit: bool,
+    metrics_listen: Listen | None,
 ) -> None:
     """Register the containers of a Docker daemon, so that others find them by name.
 
@@ -143,35 +166,32 @@ def registrar(
         raise click.UsageError(f"-ttl-refresh {ttl_refresh} must be between 0 and -ttl {ttl}")
     if target.ca or target.cert:
         target = target._replace(endpoints=tuple(url.replace("http://", "https://") for url in target.endpoints))
-    rules = Rules(socket.gethostname(), ip, bool(ip), internal, explicit, tags, label)
+    attributes = frozenset(map(attribute_name, published))
+    prefixes = tuple(prefix.removesuffix("*").removesuffix(".") for prefix in label_tags)
+    rules = Rules(socket.gethostname(), ip, bool(ip), internal, explicit, tags, label, attributes, prefixes)
     layout = Layout(registry.prefix, registry.format, ttl or None, ttl_refresh)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+    for name in filter(looks_secret, sorted(attributes)):
+        log.warning("--publish-attribute %s has no effect: the name looks like a secret. Use a label for it.", name)
+
+    async def follow(registrar: Registrar) -> None:
+        docker = os.environ.get("DOCKER_HOST") or DOCKER
+        try:
+            await registrar.run(docker, resync=resync, attempts=retry_attempts, pause=retry_interval / 1000)
+        except asyncio.CancelledError:
+            log.info("stopping")
+            raise
 
     async def run() -> None:
         async with async_client_of(target) as etcd:
             registrar = Registrar(etcd, rules, layout, leaves_failed=deregister == "on-success")
-            work = registrar.run(
-                os.environ.get("DOCKER_HOST") or DOCKER,
-                resync=resync,
-                attempts=retry_attempts,
-                pause=retry_interval / 1000,
-            )
-            await _until_stopped(work, registrar.close)
+            async with monitored(metrics_listen, registrar.metrics, registrar.why_not_ready):
+                try:
+                    await until_stopped(follow(registrar))
+                finally:
+                    await (registrar.leave() if keep_on_exit else registrar.close())
 
     try:
         asyncio.run(run())
     except UNREACHABLE as error:
         raise click.ClickException(str(error)) from None
-
-
-async def _until_stopped(work: Coroutine[None, None, None], close: Callable[[], Awaitable[None]]) -> None:
-    """Runs the work until it fails, or until SIGTERM or Ctrl-C ends it."""
-    task = asyncio.create_task(work)
-    for number in (signal.SIGINT, signal.SIGTERM):
-        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
-    try:
-        await task
-    except asyncio.CancelledError:
-        log.info("stopping")
-    finally:
-        await close()

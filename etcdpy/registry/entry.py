@@ -42,12 +42,17 @@ class Entry:
     """Set `value` to change the entry, or to None to remove it. Then run `update`, and again after the time that it
     returns."""
 
-    def __init__(self, session: Session, key: str, *, ttl: int | None, refresh: float | None = None) -> None:
-        """`refresh` is the time in seconds between two refreshes."""
+    def __init__(
+        self, session: Session, key: str, *, ttl: int | None, refresh: float | None = None, replaces: bool = True
+    ) -> None:
+        """`refresh` is the time in seconds between two refreshes. With `replaces`, the first write takes the key over
+        from an earlier process."""
         self.key = key
         self.value: str | None = None
         self.error: EtcdError | None = None
         """The reason why the last `update` failed."""
+        self.is_taken = False
+        """Whether the last `update` found the key in use by somebody else."""
         self._session = session
         self._ttl = None if ttl is None else checked_ttl(ttl)
         self._every = refresh or (LOOK_SECONDS if ttl is None else ttl / REFRESHES_PER_TTL)
@@ -58,7 +63,7 @@ class Entry:
         self._written = ""
         """The last written value."""
         self._is_over = False
-        self._was_written = False
+        self._replaces = replaces
         self._may_exist = False
         """Whether a write without an answer may have created the entry."""
 
@@ -67,9 +72,14 @@ class Entry:
         """False if the entry surely doesn't exist, or belongs to a successor."""
         return self._modified > 0 or self._may_exist
 
+    def take_over(self) -> None:
+        """The next `update` writes the key, whoever has it."""
+        self._replaces, self._due_at = True, 0.0
+
     def update(self) -> Flow[float]:
         """Brings the store up to date. Returns the time in seconds until the next call. It logs errors, because the
         program must go on without its registry."""
+        self.is_taken = False
         try:
             yield from self._update()
         except ClientClosed:
@@ -122,18 +132,18 @@ class Entry:
         """The first write replaces the entry of an earlier process. Later ones leave the entry of a successor alone."""
         if self._may_exist and (yield from self._adopt()):
             return
-        condition = {"prevExist": "false"} if self._was_written else {}
+        condition = {} if self._replaces else {"prevExist": "false"}
         asked, self._written = now(), value
         self._may_exist = True  # also if the caller cancels this flow
         try:
             event = yield from put(self._session, self.key, value, self._ttl, **condition)
         except KeyExists:
-            self._may_exist, self._due_at = False, now() + self._every
+            self._may_exist, self.is_taken, self._due_at = False, True, now() + self._every
         except EtcdError as error:
             self._may_exist = isinstance(error, UnknownOutcome)
             raise
         else:
-            self._created, self._was_written, self._may_exist = event.index, True, False
+            self._created, self._replaces, self._may_exist = event.index, False, False
             self._lives_from(asked, event.index)
 
     def _keep(self, value: str) -> Flow[None]:
@@ -175,7 +185,7 @@ class Entry:
         if node.created_index == self._created:
             self._modified, self._written = node.modified_index, node.value or ""
         else:
-            self._modified, self._due_at = 0, now() + self._every
+            self._modified, self.is_taken, self._due_at = 0, True, now() + self._every
 
     def _adopt(self, timeout: float | None = None) -> Flow[bool]:
         """Whether a write without an answer has created the entry."""
@@ -186,7 +196,7 @@ class Entry:
         if node.value != self._written:
             return False
         self._created, self._modified = node.created_index, node.modified_index
-        self._was_written, self._may_exist = True, False
+        self._replaces, self._may_exist = False, False
         return True
 
     def _remove(self, timeout: float | None = None) -> Flow[None]:

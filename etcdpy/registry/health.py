@@ -90,7 +90,9 @@ class Checking:
 
     def __init__(self, instance: Instance, check: Check, policy: Policy) -> None:
         self.instance: Instance | None = replace(instance, health=CRITICAL)
+        self.has_result = False
         self._described = instance
+        self._failure = ""
         self._check = check
         self._timeout = policy.timeout
         self._checkup = Checkup(policy, now())
@@ -107,15 +109,21 @@ class Checking:
             self._checks_at = started + self._checkup.interval
         is_removed = now() >= self._checkup.removed_at
         self.instance = None if is_removed else replace(self._described, health=self._checkup.health)
+        self.has_result = True
 
     def start(self, changed: Callable[[], object]) -> None:
-        """Runs the checks in a thread. `changed` is called there when `instance` has changed."""
+        """Runs the checks in a thread. `changed` is called there when `instance` has changed, and after the first
+        result unless `run_once` had it."""
         name = f"etcdpy checks {self._described.name}"
         self._thread = threading.Thread(target=self._run, args=(changed,), name=name, daemon=True)
         self._thread.start()
 
-    def stop(self) -> None:
+    def cancel(self) -> None:
+        """Like `stop`, but doesn't wait for the thread."""
         self._end.put(None)
+
+    def stop(self) -> None:
+        self.cancel()
         if self._thread:
             self._thread.join(STOP_SECONDS)
 
@@ -125,9 +133,9 @@ class Checking:
             with contextlib.suppress(Empty):
                 self._end.get(timeout=max(min(self._checks_at, removed_at) - now(), 0.0))
                 return  # `stop` was called
-            before = self.instance
+            before, had_result = self.instance, self.has_result
             self.run_once()
-            if self.instance != before and not self._is_cancelled():
+            if (self.instance != before or not had_result) and not self._is_cancelled():
                 state = self._checkup.health if self.instance else "removed, because it is critical for too long"
                 log.warning("%s %s is %s", self._described.name, self._described.id, state)
                 changed()
@@ -141,6 +149,9 @@ class Checking:
             if now() > started + self._timeout:
                 raise CheckFailed(f"the check took longer than {self._timeout} s")
         except CheckFailed as failure:
-            log.info("%s %s failed a check: %s", self._described.name, self._described.id, failure)
+            if str(failure) != self._failure:
+                self._failure = str(failure)
+                log.info("%s %s failed a check: %s", self._described.name, self._described.id, failure)
             return False
+        self._failure = ""
         return True

@@ -19,6 +19,12 @@ class FakeDocker:
     def __init__(self, states: Mapping[str, str] = MappingProxyType({})) -> None:
         self.states = dict(states)
         self.exit_codes: dict[str, int] = {}
+        self.documents: dict[str, dict] = {}
+        """For some containers, the fields of `docker inspect` that differ from the usual ones."""
+        self.info: Callable[[], dict] | None = lambda: {"Name": "host", "ID": "1", "DockerRootDir": "/data"}
+        """None if a socket proxy forbids `/info`."""
+        self.engine = "Engine"
+        self.networks: list[dict] = []
         self.before: dict[str, Callable[[], Awaitable[object]]] = {}
         """What happens before the next answer to this path."""
         self.after: dict[str, Callable[[], Awaitable[object]]] = {}
@@ -30,14 +36,20 @@ class FakeDocker:
     def is_followed(self) -> bool:
         return bool(self._streams)
 
-    def send(self, action: str, id: str, **attributes: str) -> None:
-        event = {"Type": "container", "Action": action, "Actor": {"ID": id, "Attributes": attributes}}
-        line = json.dumps(event).encode() + b"\n"
-        self._events.append((time.time(), line))
+    def send(self, action: str, id: str, seconds_ago: float = 0, **attributes: str) -> None:
+        """Like Docker, it lets the container's labels replace other attributes."""
+        labels = self.documents.get(id, {}).get("Config", {}).get("Labels", {})
+        sent_at = time.time() - seconds_ago
+        actor = {"ID": id, "Attributes": attributes | labels}
+        line = (
+            json.dumps({"Type": "container", "Action": action, "Actor": actor, "time": int(sent_at)}).encode() + b"\n"
+        )
+        self._events.append((sent_at, line))
         for stream in self._streams:
             stream.put_nowait(line)
 
-    def start(self, id: str) -> None:
+    def start(self, id: str, **document: object) -> None:
+        self.documents[id] = document
         self.states[id] = "running"
         self.send("start", id)
 
@@ -70,16 +82,14 @@ class FakeDocker:
 
     def _describe(self, path: str) -> web.Response:
         match path.split("/")[1:]:
+            case ["info"] if self.info:
+                return web.json_response({**self.info(), "SystemTime": datetime.now(UTC).isoformat()})
             case ["info"]:
-                info = {
-                    "Name": "host",
-                    "ID": "1",
-                    "DockerRootDir": "/data",
-                    "SystemTime": datetime.now(UTC).isoformat(),
-                }
-                return web.json_response(info)
+                return web.Response(status=403, text="<html>Forbidden</html>", content_type="text/html")
             case ["containers", "json"]:
-                return web.json_response([{"Id": id} for id in self.states])
+                return web.json_response([{"Id": id} for id, status in self.states.items() if status != "stopping"])
+            case ["networks"]:
+                return web.json_response(self.networks)
             case ["containers", id, "json"] if id in self.states:
                 return web.json_response(
                     {
@@ -88,11 +98,12 @@ class FakeDocker:
                         "Config": {"Image": "web"},
                         "State": {"Status": self.states[id], "ExitCode": self.exit_codes.get(id, 0)},
                         "NetworkSettings": {"Ports": {"80/tcp": [{"HostIp": "", "HostPort": "80"}]}},
+                        **self.documents.get(id, {}),
                     }
                 )
             case ["containers", *_]:
                 return web.json_response({"message": "no such container"}, status=404)
-        return web.json_response({"ApiVersion": "1.41"})
+        return web.json_response({"ApiVersion": "1.41", "Components": [{"Name": self.engine}]})
 
     async def _stream(self, request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse()

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 import signal
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
+from ipaddress import ip_address
 from typing import Any, Final
 
 DEFAULT_STOP_SECONDS: Final = 10.0
 """`docker stop` kills a container after this time, unless the container or the command has another one."""
+
+MOST_EXPOSED: Final = 2048
+"""Ranges of exposed ports are cut after this number, so that one container can't slow down the registrar."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +50,16 @@ class Container:
     stop_signals: frozenset[int] = frozenset({signal.SIGTERM, signal.SIGKILL})
     """The signals with which Docker ends it."""
     stop_seconds: float = DEFAULT_STOP_SECONDS
+    image_id: str = ""
+    ingress: frozenset[str] = frozenset({"ingress"})
+    """The names of the networks that belong to swarm's load balancer."""
+
+    @property
+    def has_unnamed_image(self) -> bool:
+        """Whether the user has given the image by its id, or by the beginning of it."""
+        digits = self.image.removeprefix("sha256:")
+        is_beginning = len(digits) >= 4 and self.image_id.removeprefix("sha256:").startswith(digits)
+        return is_beginning or re.fullmatch(r"sha256:[0-9a-f]+|[0-9a-f]{12}|[0-9a-f]{64}", self.image) is not None
 
     @property
     def runs(self) -> bool:
@@ -63,45 +78,92 @@ class Container:
 
 
 def read_container(inspected: Mapping[str, Any]) -> Container:
-    """Reads the JSON of `GET /containers/ID/json`. Docker writes null for empty lists and objects."""
-    config, state = inspected["Config"], inspected["State"]
-    network = inspected.get("NetworkSettings") or {}
-    networks = network.get("Networks") or {}
-    addresses = {name: one.get("IPAddress") or one.get("GlobalIPv6Address") for name, one in networks.items()}
-    started = datetime.fromisoformat(state["StartedAt"]) if state.get("StartedAt") else None
-    timeout = config.get("StopTimeout")
+    """Reads the JSON of `GET /containers/ID/json`. Docker passes on much of what the user or the image has written, and
+    writes null for empty lists and objects. So a field that makes no sense counts as missing."""
+    config, state, network = (_object(inspected.get(name)) for name in ("Config", "State", "NetworkSettings"))
+    networks = {name: _object(one) for name, one in _object(network.get("Networks")).items()}
+    addresses = {name: _address(one) for name, one in networks.items()}
+    mode = _text(_object(inspected.get("HostConfig")).get("NetworkMode")) or "default"
+    variables = map(_text, config["Env"] if isinstance(config.get("Env"), list) else ())
     return Container(
-        inspected["Id"],
-        inspected["Name"].removeprefix("/"),
-        config["Image"],
-        state["Status"],
-        (state.get("Health") or {}).get("Status") or "none",
-        state.get("ExitCode", 0),
-        (inspected.get("HostConfig") or {}).get("NetworkMode") or "default",
-        _ports(config.get("ExposedPorts") or {}, network.get("Ports") or {}),
+        _text(inspected.get("Id")),
+        _text(inspected.get("Name")).removeprefix("/"),
+        _text(config.get("Image")),
+        _text(state.get("Status")),
+        _text(_object(state.get("Health")).get("Status")) or "none",
+        _whole(state.get("ExitCode"), 0),
+        next((name for name, one in networks.items() if one.get("NetworkID") == mode), mode),
+        _ports(_object(config.get("ExposedPorts")), _object(network.get("Ports"))),
         {name: address for name, address in addresses.items() if address},
-        dict(line.split("=", 1) for line in config.get("Env") or () if re.match("SERVICE_.*=", line)),
-        config.get("Labels") or {},
-        int(started.timestamp()) if started and started.year > 1 else None,  # year 1: the container never ran
-        frozenset({signal.SIGKILL, _signal(config.get("StopSignal") or "SIGTERM")}),
-        DEFAULT_STOP_SECONDS if timeout is None else float(timeout),
+        dict(line.split("=", 1) for line in variables if re.match("SERVICE_.*=", line)),
+        {_text(label): _text(value) for label, value in _object(config.get("Labels")).items()},
+        _time(_text(state.get("StartedAt"))),
+        frozenset({signal.SIGKILL, _signal(_text(config.get("StopSignal")) or "SIGTERM")}),
+        float(_whole(config.get("StopTimeout"), int(DEFAULT_STOP_SECONDS))),
+        _text(inspected.get("Image")),
     )
 
 
+def _object(value: Any) -> Mapping[str, Any]:
+    return value if isinstance(value, dict) else {}
+
+
+def _text(value: Any) -> str:
+    """Without the halves of surrogate pairs that JSON allows, because they can't be stored."""
+    return value.encode(errors="replace").decode() if isinstance(value, str) else ""
+
+
+def _whole(value: Any, default: int) -> int:
+    return value if type(value) is int and abs(value) < 2**63 else default
+
+
+def _time(text: str) -> int | None:
+    try:
+        time = datetime.fromisoformat(text)
+        return int(time.timestamp()) if time.year > 1 else None  # year 1: the container never ran
+    except (ValueError, OverflowError):
+        return None
+
+
+def _address(network: Mapping[str, Any]) -> str:
+    """A task of a swarm may have its address only in `IPAMConfig`."""
+    planned = _object(network.get("IPAMConfig")).get("IPv4Address")
+    for text in map(_text, (network.get("IPAddress"), planned, network.get("GlobalIPv6Address"))):
+        with contextlib.suppress(ValueError):
+            return str(ip_address(text))
+    return ""
+
+
 def _ports(exposed: Mapping[str, Any], published: Mapping[str, Any]) -> tuple[Port, ...]:
-    """The keys look like `80/tcp`."""
-    ports = []
+    """The keys look like `80/tcp`. Compose's `expose` also makes keys such as `21100-21110/tcp`, and `0/tcp`."""
+    ports: dict[tuple[int, str], tuple[tuple[str, int], ...]] = {}
     for key in {**exposed, **published}:
-        number, _, protocol = key.partition("/")
-        places = tuple((one.get("HostIp", ""), int(one["HostPort"])) for one in published.get(key) or ())
-        ports.append(Port(int(number), protocol or "tcp", places))
-    return tuple(sorted(ports, key=lambda port: (port.number, port.protocol)))
+        text, _, protocol = key.lower().partition("/")
+        if protocol not in ("", "tcp", "udp", "sctp"):
+            continue
+        numbers, bindings = _numbers(text), published.get(key)
+        places = _bindings(bindings) if isinstance(bindings, list) and len(numbers) == 1 else ()
+        for number in numbers[: max(MOST_EXPOSED - len(ports), 1)]:
+            if not ports.get((number, protocol or "tcp")):
+                ports[number, protocol or "tcp"] = places
+    return tuple(Port(*port, places) for port, places in sorted(ports.items()))
+
+
+def _bindings(bindings: list[Any]) -> tuple[tuple[str, int], ...]:
+    found = ((_text(one.get("HostIp")), _numbers(_text(one.get("HostPort")))) for one in map(_object, bindings))
+    return tuple((address, numbers[0]) for address, numbers in found if len(numbers) == 1)
+
+
+def _numbers(text: str) -> range:
+    """The valid ports in `80` or in `80-89`."""
+    match = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", text.strip())
+    return range(max(int(match[1]), 1), min(int(match[2] or match[1]), 65_535) + 1) if match else range(0)
 
 
 def _signal(name: str) -> int:
-    """Docker accepts `15`, `TERM`, `SIGTERM` and `SIGRTMIN+3`. SIGTERM stands for anything else."""
-    if name.isdecimal():
+    """Docker accepts `15`, `TERM`, `SIGTERM`, `SIGRTMIN+3` and `SIGRTMAX-3`. SIGTERM stands for anything else."""
+    if re.fullmatch(r"[0-9]{1,2}", name):
         return int(name)
-    base, _, offset = f"SIG{name.upper().removeprefix('SIG')}".partition("+")
-    number = getattr(signal, base, signal.SIGTERM)
-    return int(number) + (int(offset) if offset.isdecimal() else 0)
+    match = re.fullmatch(r"(?:SIG)?([A-Z0-9]+)([+-][0-9]{1,2})?", name.upper())
+    number = signal.Signals.__members__.get(f"SIG{match[1]}") if match else None
+    return int(number) + int(match[2] or 0) if match and number else signal.SIGTERM

@@ -6,10 +6,14 @@ import asyncio
 import contextlib
 import json
 import logging
+import math
+import re
+import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final, TypeAlias
+from urllib.parse import quote
 
 from aiodocker import Docker, DockerError
 from aiohttp import ClientError, ClientTimeout
@@ -18,15 +22,25 @@ from etcdpy.registry.containers.container import Container, read_container
 
 log = logging.getLogger(__name__)
 
-EVENTS: Final = ("start", "die", "kill", "pause", "unpause", "health_status", "rename", "connect", "disconnect")
+ENDS: Final = ("die", "died")
+"""Before version 4.4, Podman's filter knows only the second word."""
+EVENTS: Final = ("start", *ENDS, "kill", "pause", "unpause", "health_status", "rename", "connect", "disconnect")
 ANSWER_SECONDS: Final = 15.0
+STOP_SECONDS: Final = 3600
+"""Docker doesn't tell the timeout of `docker stop -t`, nor whether a signal came from this command. So a container
+counts as stopping for this time after its stop signal, or for its own timeout if that is longer."""
 GRACE_SECONDS: Final = 2.0
 """A container that still runs this time after Docker should have killed it is not being stopped."""
 PAUSE_SECONDS: Final = 0.1
 """The pause between two calls of `show`. A thousand starting containers cause far fewer calls."""
 LATE_EVENT_SECONDS: Final = 0.5
 """The time to wait for `die` after Docker has removed a container. Only this event still has the exit code."""
+POLL_SECONDS: Final = 0.5
+"""The time between two lists of Podman's containers."""
+FORBIDDEN: Final = (401, 403, 404, 405)
+"""The statuses with which socket proxies refuse a path."""
 NOT_FOUND: Final = 404
+SWARM_TASK: Final = "com.docker.swarm.task.id"
 STOPPING: Final = "stopping"
 """The status of a container that got the signal to stop. Docker itself has no word for it."""
 
@@ -42,11 +56,22 @@ async def connect(url: str) -> AsyncIterator[Daemon]:
         raise ValueError(f"Docker host {url!r}: expected unix://PATH or tcp://HOST:PORT") from None
     async with docker:
         try:
-            info = await docker.system.info()
+            version, info = await docker.version(), await _info(docker)
         except (DockerError, ClientError, TimeoutError) as error:
             reason = getattr(error.__context__, "strerror", None) or _reason(error)
             raise ConnectionError(f"Docker doesn't answer at {url}: {reason}") from None
-        yield Daemon(docker, info)
+        yield Daemon(docker, info or {"Name": quote(url, safe=":")}, is_podman="Podman" in str(version))
+
+
+async def _info(docker: Docker) -> dict[str, Any] | None:
+    """Returns None if a socket proxy forbids it. Podman invents an `ID` for each request, so that one is left out."""
+    try:
+        info, again = await docker.system.info(), await docker.system.info()
+    except DockerError as error:
+        if error.status not in FORBIDDEN:
+            raise
+        return None
+    return {name: value for name, value in info.items() if name != "ID" or value == again.get("ID")}
 
 
 class Daemon:
@@ -55,32 +80,44 @@ class Daemon:
     An event only says which container to look at. Docker sends `die` before it has tidied up. A request about the
     container waits for that, but Docker's list of containers doesn't. So the list may be outdated for a moment."""
 
-    def __init__(self, docker: Docker, info: Mapping[str, Any]) -> None:
-        self.id = ":".join((info["Name"], info["ID"], *info["DockerRootDir"].strip("/").split("/")))
+    def __init__(self, docker: Docker, info: Mapping[str, Any], *, is_podman: bool = False) -> None:
+        root = info.get("DockerRootDir", "").strip("/").split("/")
+        self.id = ":".join(filter(None, (info.get("Name"), info.get("ID"), *root)))
         """Docker's own id isn't unique: copied virtual machines share it, and so do several daemons on one host."""
+        self.has_own_id = bool(info.get("ID"))
         self._docker = docker
-        self._since = int(datetime.fromisoformat(info["SystemTime"]).timestamp())
+        self._is_podman = is_podman
+        self._began = int(
+            datetime.fromisoformat(info["SystemTime"]).timestamp() if "SystemTime" in info else time.time()
+        )
         self._containers: dict[str, Container] = {}
         """By id. Containers that ended with an error are shown once more."""
         self._looks: dict[str, asyncio.Task[None]] = {}
         """The running requests about single containers."""
         self._outdated: set[str] = set()
         """The containers with an event since their last request."""
+        self._timers: dict[str, asyncio.Task[None]] = {}
+        """The requests that are planned for later."""
+        self._signals: dict[str, dict[int, float]] = {}
+        """For containers that aren't known yet, the signals since their start, and their times."""
         self._changed = asyncio.Event()
 
     async def follow(self, show: Show, every: float) -> None:
         """Calls `show` with all containers: now, after each change, and at least once in `every` seconds. Ends with an
         exception when the connection does.
 
-        It subscribes to the events before it reads the containers, so that it misses nothing."""
+        It subscribes to the events before it reads the containers, so that it misses nothing. Earlier events
+        tell which containers are being stopped."""
         filters = json.dumps({"type": ["container", "network"], "event": EVENTS})
         events = self._docker.events.subscribe(create_task=False)
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
-            tasks.create_task(self._receive(since=self._since, filters=filters))
+            tasks.create_task(self._receive(since=self._began - STOP_SECONDS, filters=filters))
             tasks.create_task(self._listen(events.queue))
             await self._read()
             tasks.create_task(self._show(show))
+            if self._is_podman:
+                tasks.create_task(self._poll())
             while True:
                 await asyncio.sleep(every)
                 await self._read()
@@ -90,9 +127,21 @@ class Daemon:
         with contextlib.suppress(ClientError):
             await self._docker.events.run(**parameters)
 
+    async def _listed(self) -> set[str]:
+        return {container.id for container in await self._docker.containers.list()}
+
+    async def _poll(self) -> None:
+        """Podman has no event for the beginning of `podman stop`. But the container leaves its list."""
+        while True:
+            await asyncio.sleep(POLL_SECONDS)
+            running = {id for id, one in self._containers.items() if one.status == "running"}
+            for id in running - await self._listed():
+                self._look(id)
+
     async def _read(self) -> None:
-        listed = [container.id for container in await self._docker.containers.list()]
-        for id in {*listed, *self._containers} - {id for id, one in self._containers.items() if one.status == STOPPING}:
+        listed = await self._listed()
+        stopping = {id for id, one in self._containers.items() if one.status == STOPPING}
+        for id in {*listed, *self._containers} - (stopping & listed):
             self._look(id)
         if self._looks:
             await asyncio.wait(self._looks.values())
@@ -107,27 +156,54 @@ class Daemon:
             await asyncio.sleep(PAUSE_SECONDS)
 
     async def _listen(self, events: asyncio.Queue[dict[str, Any] | None]) -> None:
+        """Docker copies a container's labels into the attributes of its events, also over its own ones."""
         while event := await events.get():
-            actor = event["Actor"]
-            self._apply(event["Action"], actor["Attributes"].get("container") or actor["ID"], actor["Attributes"])
+            actor = event.get("Actor") or {}
+            id, attributes = actor.get("ID"), actor.get("Attributes") or {}
+            if event.get("Type") == "network":
+                id = attributes.get("container") or id
+            if id:
+                sent_at = event["time"].timestamp() if "time" in event else math.inf
+                self._apply(event.get("Action", ""), id, attributes, sent_at)
         raise ConnectionError("the Docker daemon has closed the connection")
 
-    def _apply(self, action: str, id: str, attributes: Mapping[str, str]) -> None:
+    def _apply(self, action: str, id: str, attributes: Mapping[str, str], sent_at: float) -> None:
         known = self._containers.get(id)
-        if action == "die":
+        if action in ("start", *ENDS):
+            self._signals.pop(id, None)
+            self._forget_timer(id)
+        if action == "kill":
+            self._signal(id, _number(attributes.get("signal")), sent_at)
+        elif action in ENDS and sent_at >= self._began and not (known and "exitCode" in known.labels):
             self._forget_look(id)
-            self._end(id, int(attributes.get("exitCode", 0)))
-        elif action == "kill" and known and int(attributes.get("signal", 0)) in known.stop_signals:
+            self._end(id, _number(attributes.get("exitCode") or attributes.get("containerExitCode")))
+        elif action == "start" or id in self._looks or (known and (known.runs or action in ENDS)):
+            self._look(id)
+            if self._is_podman and action.startswith("health_status"):  # it stores the result after the event
+                self._look_later(id, POLL_SECONDS)
+
+    def _signal(self, id: str, number: int, sent_at: float) -> None:
+        known = self._containers.get(id)
+        if known is None:
+            self._signals.setdefault(id, {})[number] = sent_at
+        elif number in known.stop_signals and "signal" not in known.labels and sent_at >= (known.started or 0):
             self._forget_look(id)
             self._put(id, replace(known, status=STOPPING))
-            self._tasks.create_task(self._look_later(id, known.stop_seconds + GRACE_SECONDS))
-        elif action == "start" or id in self._looks or (known and known.runs):
+            seconds = math.inf if known.stop_seconds < 0 else max(known.stop_seconds, STOP_SECONDS)
+            self._look_later(id, seconds + GRACE_SECONDS)  # the container may have ignored the signal
+
+    def _look_later(self, id: str, seconds: float) -> None:
+        async def look() -> None:
+            await asyncio.sleep(seconds)
+            del self._timers[id]
             self._look(id)
 
-    async def _look_later(self, id: str, seconds: float) -> None:
-        """The container may have ignored the signal."""
-        await asyncio.sleep(seconds)
-        self._look(id)
+        self._forget_timer(id)
+        self._timers[id] = self._tasks.create_task(look())
+
+    def _forget_timer(self, id: str) -> None:
+        if timer := self._timers.pop(id, None):
+            timer.cancel()
 
     def _look(self, id: str) -> None:
         self._outdated.add(id)
@@ -142,7 +218,7 @@ class Daemon:
         while id in self._outdated:
             self._outdated.remove(id)
             try:
-                found = read_container(await self._docker.containers.container(id).show())
+                found = await self._described(id)
                 if found.runs:
                     self._put(id, found)
                 else:  # newer versions of Docker tell of the lost network before they tell of the end
@@ -153,12 +229,23 @@ class Daemon:
                     self._end(id, 0)
                 else:
                     log.warning("Docker can't describe the container %s: %s", id[:12], error.message)
-            except (ClientError, TimeoutError, OSError) as error:
+            except (ClientError, TimeoutError, OSError, ValueError) as error:
                 log.warning("Docker doesn't describe the container %s: %s", id[:12], _reason(error))
         del self._looks[id]
+        for number, sent_at in self._signals.pop(id, {}).items():
+            self._signal(id, number, sent_at)
+
+    async def _described(self, id: str) -> Container:
+        found = read_container(await self._docker.containers.container(id).show())
+        if SWARM_TASK in found.labels and len(found.addresses) > 1:
+            with contextlib.suppress(DockerError):  # a socket proxy may forbid it. Then the usual name counts.
+                ingress = frozenset(one["Name"] for one in await self._docker.networks.list() if one.get("Ingress"))
+                return replace(found, ingress=found.ingress | ingress)
+        return found
 
     def _end(self, id: str, exit_code: int) -> None:
         known = self._containers.get(id)
+        self._signals.pop(id, None)
         if known and known.has_failed:
             return  # an answer and an event report the same end, and `show` has not seen it yet
         ended = replace(known, status="exited", exit_code=exit_code) if known and known.runs else None
@@ -171,6 +258,10 @@ class Daemon:
             self._containers[id] = container
         else:
             self._containers.pop(id, None)
+
+
+def _number(text: str | None) -> int:
+    return int(text) if text and re.fullmatch(r"-?[0-9]{1,10}", text) else 0
 
 
 def _reason(error: Exception) -> str:

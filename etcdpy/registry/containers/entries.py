@@ -3,23 +3,29 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import hashlib
 import json
 import logging
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Collection, Iterable
+from dataclasses import dataclass, replace
 from typing import Final
 
-from etcdpy.client import AsyncClient
+from etcdpy.client import AsyncClient, EtcdError, KeyNotFound
+from etcdpy.client.recipes.keeping import REFRESHES_PER_TTL
 from etcdpy.registry.containers import leftovers
 from etcdpy.registry.containers.kept import Kept, removed
-from etcdpy.registry.entry import Entry
-from etcdpy.registry.formats import Format, entry_value, key_of, write
+from etcdpy.registry.entry import LOOK_SECONDS, Entry
+from etcdpy.registry.formats import Format, entry_value, id_with, key_of, write
 from etcdpy.registry.instance import Instance
 
 log = logging.getLogger(__name__)
 
 CLOSING_SECONDS: Final = 4.0
 """For each of two steps. `docker stop` kills a container after 10 s."""
+
+CHECK_SHARE: Final = 0.8
+"""Of the time in which a deleted entry must be back. The rest is for the write."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,30 +40,69 @@ class Layout:
 
 
 class Entries:
-    def __init__(self, etcd: AsyncClient, layout: Layout) -> None:
+    def __init__(self, etcd: AsyncClient, layout: Layout, changed: Callable[[], None] = lambda: None) -> None:
+        """`changed` is called when `update` must run again."""
         self.may_refresh = asyncio.Event()
         """While it is clear, nothing is refreshed, so that all entries expire."""
         self._etcd = etcd
         self._layout = layout
+        self._changed = changed
+        self._refresh = layout.refresh
         self._kept: dict[str, Kept] = {}
         self._claims: Kept | None = None
         self._claimed: leftovers.Claims = {}
+        self._inherited: leftovers.Claims = {}
+        """The claims of earlier registrars of the same daemon."""
+        self._taken: set[str] = set()
+        """The keys that belong to other daemons. Our instances with these keys get a longer id."""
+        self._mark = ""
+        """What these ids get."""
 
-    async def begin(self, daemon: str, wanted: Collection[Instance]) -> None:
-        """Removes what an earlier registrar of the same daemon has left behind."""
-        key = leftovers.claims_key(self._layout.prefix, daemon)
-        await leftovers.remove_claimed(self._etcd, key, {*self._values(wanted), *self._kept})
+    @property
+    def errors(self) -> list[EtcdError]:
+        """For each key that isn't up to date, the reason."""
+        return [kept.error for kept in (*self._kept.values(), self._claims) if kept and kept.error]
+
+    def check_within(self, seconds: float) -> None:
+        """A deleted entry is noticed at its next refresh. For the entries from now on, this is within the time."""
+        usual = self._layout.refresh or (self._layout.ttl / REFRESHES_PER_TTL if self._layout.ttl else LOOK_SECONDS)
+        self._refresh = min(usual, CHECK_SHARE * seconds)
+
+    async def begin(self, daemon: str, wanted: Collection[Instance], *, witnesses: Collection[str] = ()) -> None:
+        """Removes what an earlier registrar of the same daemon has left behind. `daemon` is `ID` or `ID@ADDRESS`.
+        Claims under the id alone are its own, too, and so are those with another address that have a witness."""
+        prefix = self._layout.prefix
+        key, stem = (leftovers.claims_key(prefix, name) for name in (daemon, daemon.partition("@")[0]))
+        everybody = await leftovers.read_claims(self._etcd, prefix)
+        own = {
+            name: claims
+            for name, claims in everybody.items()
+            if name in (key, stem) or (name.startswith(f"{stem}@") and not claims.keys().isdisjoint(witnesses))
+        }
+        self._inherited = {entry: place for claims in own.values() for entry, place in claims.items()}
+        self._mark = hashlib.sha256(daemon.encode()).hexdigest()[:6]
+        self._taken |= {self._key(one) for one in wanted if self._key(self._moved(one)) in self._inherited}
+        for name in own:
+            await leftovers.remove_claimed(self._etcd, name, {*self._values(self._placed(wanted)), *self._kept})
         if self._claims is None or self._claims.key != key:
-            self._claims, self._claimed = self._keep(key, "{}"), {}
+            if self._claims:
+                self._claims.leave()
+            self._claims, self._claimed = self._keep(key, json.dumps(self._inherited)), {}
+            await self._claims.stored()
+        for name in own.keys() - {key}:
+            with contextlib.suppress(KeyNotFound):
+                await self._etcd.delete(name)
 
     async def remove_registrators(self, host: str) -> None:
         """Removes what registrator has left behind on this host."""
         await leftovers.remove_registrators(self._etcd, self._layout.prefix, host, self._kept)
 
-    async def update(self, wanted: Collection[Instance]) -> None:
+    async def update(self, wanted: Collection[Instance], *, witnesses: Collection[str] = ()) -> None:
         """Writes, changes and removes entries until there are exactly these."""
+        self._taken &= {self._key(one) for one in wanted}
+        wanted = self._placed(wanted)
         values = self._values(wanted)
-        await self._claim({self._key(one): write(one, Format.REGISTRATOR) for one in wanted})
+        await self._claim({self._key(one): write(one, Format.REGISTRATOR) for one in wanted}, witnesses)
         self._kept = {key: kept for key, kept in self._kept.items() if not kept.has_ended}
         for key in self._kept.keys() - values.keys():
             self._kept[key].remove()
@@ -65,14 +110,19 @@ class Entries:
             if key in self._kept:
                 self._kept[key].set(value)
             else:
-                log.info("%s: registered as %s", key, value)
-                self._kept[key] = self._keep(key, value)
+                log.info("%s: registered as %s", key, self._claimed[key])
+                self._kept[key] = self._keep(key, value, self._may_take)
 
     def leave(self, instances: Iterable[Instance]) -> None:
         """Leaves these entries to their TTL."""
-        for instance in instances:
+        for instance in self._placed(instances):
             if kept := self._kept.pop(self._key(instance), None):
                 log.info("%s: left to its TTL", kept.key)
+                kept.leave()
+
+    def leave_all(self) -> None:
+        for kept in (*self._kept.values(), self._claims):
+            if kept:
                 kept.leave()
 
     async def close(self) -> None:
@@ -83,13 +133,38 @@ class Entries:
         elif self._claims:
             await removed([self._claims], CLOSING_SECONDS)
 
-    async def _claim(self, claims: leftovers.Claims) -> None:
+    async def _claim(self, claims: leftovers.Claims, witnesses: Collection[str]) -> None:
         """Notes new keys before they are written. Old ones stay until then."""
         assert self._claims is not None
         if not claims.items() <= self._claimed.items():
-            self._claimed = {key: place for key, place in self._claimed.items() if key in self._kept} | claims
-            self._claims.set(json.dumps(self._claimed))
+            old = {key: place for key, place in self._claimed.items() if key in self._kept and key not in self._taken}
+            self._claimed = old | claims
+            self._claims.set(json.dumps(self._claimed | dict.fromkeys(witnesses, "")))
             await self._claims.stored()
+
+    async def _may_take(self, key: str) -> bool:
+        """Whether to replace what is at the key. The entry of another daemon's container stays, and so does a
+        directory. Then our instance gets a longer id."""
+        assert self._claims is not None
+        node = await self._etcd.get(key, quorum=True)
+        place = leftovers.place_in(node)
+        if not node.dir and (place is None or place == self._inherited.pop(key, None)):
+            return True
+        others = await leftovers.read_claims(self._etcd, self._layout.prefix)
+        others.pop(self._claims.key, None)
+        if not node.dir and all(claims.get(key) != place for claims in others.values()):
+            return True
+        if key not in self._taken:
+            log.warning("%s belongs to somebody else, so the id here gets the ending -%s", key, self._mark)
+            self._taken.add(key)
+            self._changed()
+        return False
+
+    def _placed(self, instances: Iterable[Instance]) -> list[Instance]:
+        return [self._moved(one) if self._key(one) in self._taken else one for one in instances]
+
+    def _moved(self, instance: Instance) -> Instance:
+        return replace(instance, id=id_with(instance.id, self._mark))
 
     def _key(self, instance: Instance) -> str:
         return key_of(self._layout.prefix, instance.name, instance.id)
@@ -98,6 +173,6 @@ class Entries:
         found = ((self._key(one), entry_value(one, self._layout.format)) for one in instances)
         return {key: value for key, value in found if value is not None}
 
-    def _keep(self, key: str, value: str) -> Kept:
-        entry = Entry(self._etcd.session, key, ttl=self._layout.ttl, refresh=self._layout.refresh)
-        return Kept(self._etcd, entry, value, self.may_refresh)
+    def _keep(self, key: str, value: str, may_take: Callable[[str], Awaitable[bool]] | None = None) -> Kept:
+        entry = Entry(self._etcd.session, key, ttl=self._layout.ttl, refresh=self._refresh, replaces=not may_take)
+        return Kept(self._etcd, entry, value, self.may_refresh, may_take)

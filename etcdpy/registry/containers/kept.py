@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Collection
+from collections.abc import Awaitable, Callable, Collection
 
-from etcdpy.client import AsyncClient
+from etcdpy.client import AsyncClient, EtcdError, Unavailable, UnknownOutcome
 from etcdpy.registry.entry import Entry
 
 log = logging.getLogger(__name__)
@@ -16,12 +16,22 @@ log = logging.getLogger(__name__)
 class Kept:
     """The task brings the key to the wanted value and refreshes it. It ends when it has removed the key."""
 
-    def __init__(self, etcd: AsyncClient, entry: Entry, value: str, may_refresh: asyncio.Event) -> None:
-        """While `may_refresh` is clear, the key isn't refreshed, so that it expires."""
+    def __init__(
+        self,
+        etcd: AsyncClient,
+        entry: Entry,
+        value: str,
+        may_refresh: asyncio.Event,
+        may_take: Callable[[str], Awaitable[bool]] | None = None,
+    ) -> None:
+        """While `may_refresh` is clear, the key isn't refreshed, so that it expires. `may_take` is asked if somebody
+        else has the key. It is taken over at most once, because a later writer is a successor."""
         entry.value = value
         self._etcd = etcd
         self._entry = entry
         self._may_refresh = may_refresh
+        self._may_take = may_take
+        self._was_written = False
         self._changed = asyncio.Event()
         self._is_stored = asyncio.Event()
         self._task = asyncio.create_task(self._keep())
@@ -33,6 +43,10 @@ class Kept:
     @property
     def has_ended(self) -> bool:
         return self._task.done()
+
+    @property
+    def error(self) -> EtcdError | None:
+        return self._entry.error
 
     def set(self, value: str) -> None:
         if value != self._entry.value:
@@ -48,7 +62,7 @@ class Kept:
         self._task.cancel()
 
     async def stored(self) -> None:
-        """Waits until the store has the value."""
+        """Waits until the store has the value, or has refused it."""
         await self._is_stored.wait()
 
     def _change(self, value: str | None) -> None:
@@ -62,13 +76,23 @@ class Kept:
                 await self._may_refresh.wait()
             self._changed.clear()
             seconds = await self._etcd.run(self._entry.update())
-            if self._entry.error is None and not self._changed.is_set():
+            self._was_written |= self._entry.may_exist and self.error is None
+            if self._entry.is_taken and await self._takes_over():
+                continue
+            if not isinstance(self.error, Unavailable | UnknownOutcome) and not self._changed.is_set():
                 self._is_stored.set()
-                if self._entry.value is None:
+                if self._entry.value is None and self.error is None:
                     return
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(seconds):
                     await self._changed.wait()
+
+    async def _takes_over(self) -> bool:
+        with contextlib.suppress(EtcdError):  # the next update asks again
+            if self._may_take and await self._may_take(self.key) and not self._was_written:
+                self._entry.take_over()
+                return True
+        return False
 
 
 async def removed(keys: Collection[Kept], seconds: float) -> bool:

@@ -2,7 +2,8 @@
 
 An entry doesn't name its writer. Other programs on the same host use similar ids, and users can choose the ids of
 containers. So a registrar notes the key and the address of an entry before it writes it. These claims are in a hidden
-key. The next registrar of the same Docker daemon reads them and removes what has ended.
+key. The next registrar of the same Docker daemon reads them and removes what has ended. The claims also tell a
+registrar that a key which it wants belongs to a container of another daemon.
 
 registrator itself leaves no claims. Its entries are recognised by their form."""
 
@@ -15,7 +16,7 @@ import re
 from collections.abc import Collection
 from typing import Final, TypeAlias
 
-from etcdpy.client import AsyncClient, CompareFailed, KeyNotFound, Node, PermissionDenied
+from etcdpy.client import AsyncClient, CompareFailed, KeyNotFound, Node, NotADirectory, PermissionDenied
 from etcdpy.registry.formats import Format, read, write
 from etcdpy.registry.instance import Instance
 from etcdpy.registry.reading import read_files
@@ -26,11 +27,21 @@ DIRECTORY: Final = "_registrars"
 """The store hides keys that begin with `_` from lists and watches."""
 
 Claims: TypeAlias = dict[str, str]
-"""For each key of an entry the address and the port in it."""
+"""For each key of an entry the address and the port in it. Names that don't begin with `/` are witnesses: they stand
+for running containers, by which a daemon recognises its claims under an earlier name."""
 
 
 def claims_key(prefix: str, daemon: str) -> str:
     return f"{prefix.rstrip('/')}/{DIRECTORY}/{daemon}"
+
+
+async def read_claims(etcd: AsyncClient, prefix: str) -> dict[str, Claims]:
+    """The claims of all registrars, by their keys."""
+    try:
+        directory = await etcd.get(claims_key(prefix, ""), recursive=True, quorum=True)
+    except KeyNotFound:
+        return {}
+    return {node.key: _claims(node) for node in directory.files()}
 
 
 async def remove_claimed(etcd: AsyncClient, key: str, wanted: Collection[str]) -> None:
@@ -40,13 +51,16 @@ async def remove_claimed(etcd: AsyncClient, key: str, wanted: Collection[str]) -
     except KeyNotFound:
         return
     for claimed in claims.keys() - wanted:
-        try:
-            node = await etcd.get(claimed, quorum=True)
-        except KeyNotFound:
-            continue
-        found = _instance(node)
-        if found and write(found, Format.REGISTRATOR) == claims[claimed]:
-            await _remove(etcd, node)
+        with contextlib.suppress(KeyNotFound, NotADirectory, PermissionDenied, ValueError):
+            node = await etcd.get(claimed, quorum=True) if claimed.startswith("/") else None
+            if node and place_in(node) == claims[claimed]:
+                await _remove(etcd, node)
+
+
+def place_in(node: Node) -> str | None:
+    """The address and the port of an entry, as claims have them."""
+    found = _instance(node)
+    return write(found, Format.REGISTRATOR) if found else None
 
 
 async def remove_registrators(etcd: AsyncClient, prefix: str, host: str, wanted: Collection[str]) -> None:
@@ -60,20 +74,11 @@ async def remove_registrators(etcd: AsyncClient, prefix: str, host: str, wanted:
         return
     found = {node.key for node in services.nodes if node.key not in wanted and _is_registrators(node, host)}
     if found:
-        for key in found - await _all_claims(etcd, prefix):
+        for key in found.difference(*(await read_claims(etcd, prefix)).values()):  # hosts may have the same name
             with contextlib.suppress(KeyNotFound):
                 node = await etcd.get(key, quorum=True)  # the list has no TTLs and no indexes
                 if node.ttl is None and node.modified_index <= services.index:
                     await _remove(etcd, node)
-
-
-async def _all_claims(etcd: AsyncClient, prefix: str) -> set[str]:
-    """Several daemons can run on hosts with the same name."""
-    try:
-        directory = await etcd.get(claims_key(prefix, ""), recursive=True, quorum=True)
-    except KeyNotFound:
-        return set()
-    return {key for node in directory.nodes for key in _claims(node)}
 
 
 async def _remove(etcd: AsyncClient, node: Node) -> None:
@@ -85,8 +90,11 @@ async def _remove(etcd: AsyncClient, node: Node) -> None:
 
 
 def _claims(node: Node) -> Claims:
-    claims: Claims = json.loads(node.value or "{}")
-    return claims
+    try:
+        claims = json.loads(node.value or "{}")
+    except (ValueError, RecursionError):
+        return {}
+    return claims if isinstance(claims, dict) else {}
 
 
 def _instance(node: Node) -> Instance | None:

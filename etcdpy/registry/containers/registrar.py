@@ -14,34 +14,50 @@ from typing import Final, NoReturn
 from aiodocker import DockerError
 from aiohttp import ClientError
 
-from etcdpy.client import AsyncClient, EtcdError
+from etcdpy.client import AsyncClient, EtcdError, InvalidRequest, NotADirectory, NotAFile
 from etcdpy.registry.addresses import own_address
+from etcdpy.registry.containers.checked import Checks
 from etcdpy.registry.containers.container import Container
-from etcdpy.registry.containers.daemon import connect
+from etcdpy.registry.containers.daemon import Daemon, connect
 from etcdpy.registry.containers.entries import Entries, Layout
-from etcdpy.registry.containers.services import Rules, services
-from etcdpy.registry.instance import Instance
+from etcdpy.registry.containers.services import Rules, find, services
+from etcdpy.registry.instance import CRITICAL, Instance
+from etcdpy.registry.monitoring import Metric
 
 log = logging.getLogger(__name__)
 
 COMPARE_SECONDS: Final = 60.0
 AGAIN_SECONDS: Final = 0.5
 UNREACHABLE: Final = (ClientError, DockerError, EtcdError, OSError, TimeoutError)
+OF_ONE_ENTRY: Final = (InvalidRequest, NotADirectory, NotAFile)
+"""A container can cause these errors, so they don't make the registrar unready."""
+WITNESSES: Final = 5
 
 
 class Registrar:
     def __init__(self, etcd: AsyncClient, rules: Rules, layout: Layout, *, leaves_failed: bool = False) -> None:
         self._etcd = etcd
         self._rules = rules
-        self._entries = Entries(etcd, layout)
+        self._layout = layout
+        self._changed = asyncio.Event()
+        self._entries = Entries(etcd, layout, self._changed.set)
+        self._checks = Checks(self._changed.set)
         self._leaves_failed = leaves_failed
         self._containers: Mapping[str, Container] = {}
-        self._changed = asyncio.Event()
+        self._is_shown = asyncio.Event()
+        """Set when the present connection to the daemon has shown its containers."""
+        self._instances: Collection[Instance] = ()
+        self._warnings: set[str] = set()
         self._has_begun = False
+        self._failure = "the containers have not been read yet"
+        """Empty while the registrar follows the daemon."""
+        self._failures = 0
 
     async def run(self, docker: str, *, resync: float = 0, attempts: int = 0, pause: float = 2.0) -> NoReturn:
         """Runs for ever. If it can't begin, it makes some more `attempts`, or any number with -1. Then it raises the
         last error."""
+        if resync:
+            self._entries.check_within(resync)
         reason = ""
         while True:
             try:
@@ -54,6 +70,7 @@ class Registrar:
             if not self._has_begun and attempts == 0:
                 raise error
             attempts -= 1
+            self._failure, self._failures = str(error) or "no response in time", self._failures + 1
             if str(error) != reason:
                 reason = str(error)
                 log.warning("%s; trying again", reason)
@@ -61,15 +78,37 @@ class Registrar:
 
     async def close(self) -> None:
         """Removes all entries."""
+        self._checks.close()
         await self._entries.close()
+
+    async def leave(self) -> None:
+        """Leaves all entries to their TTL, or to the next registrar."""
+        self._checks.close()
+        self._entries.leave_all()
+
+    def why_not_ready(self) -> str | None:
+        """None while it follows the daemon and reaches the cluster."""
+        errors = (one for one in self._entries.errors if not isinstance(one, OF_ONE_ENTRY))
+        return self._failure or next(map(str, errors), None)
+
+    def metrics(self) -> list[Metric]:
+        critical = sum(one.health == CRITICAL for one in self._instances)
+        return [
+            Metric("etcdpy_registrar_containers", "Running containers.", len(self._containers)),
+            Metric("etcdpy_registrar_instances", "Instances of the containers.", len(self._instances)),
+            Metric("etcdpy_registrar_critical_instances", "Instances that are critical.", critical),
+            Metric("etcdpy_registrar_failing_keys", "Keys whose last write failed.", len(self._entries.errors)),
+            Metric("etcdpy_registrar_failures_total", "Failed attempts to follow the daemon.", self._failures),
+            Metric("etcdpy_registrar_ready", "1 if /readyz succeeds.", self.why_not_ready() is None),
+        ]
 
     async def _follow(self, docker: str, resync: float) -> None:
         """Registers the containers until a connection fails."""
         await self._find_address()
         async with connect(docker) as daemon, asyncio.TaskGroup() as tasks:
-            self._changed.clear()
+            self._is_shown.clear()
             self._entries.may_refresh.set()
-            tasks.create_task(self._register(daemon.id, resync))
+            tasks.create_task(self._register(daemon, resync))
             tasks.create_task(self._follow_address())
             try:
                 await daemon.follow(self._show, resync or COMPARE_SECONDS)
@@ -81,19 +120,35 @@ class Registrar:
             failed = {id: replace(one, status="running") for id, one in containers.items() if one.has_failed}
             self._entries.leave(services(failed, self._rules).values())
         self._containers = {id: one for id, one in containers.items() if one.runs}
+        self._is_shown.set()
         self._changed.set()
 
-    async def _register(self, daemon: str, resync: float) -> None:
-        await self._changed.wait()
-        await self._entries.begin(daemon, self._services())
+    async def _register(self, daemon: Daemon, resync: float) -> None:
+        await self._is_shown.wait()
+        self._services()
+        await self._checks.first_results()
+        await self._entries.begin(self._claims_name(daemon), self._services(), witnesses=self._witnesses())
         self._has_begun = True
-        await self._entries.update(self._services())
+        await self._update()
+        self._failure = ""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._remove_registrators(resync))
             while True:
                 await self._changed.wait()
-                self._changed.clear()
-                await self._entries.update(self._services())
+                await self._update()
+
+    async def _update(self) -> None:
+        self._changed.clear()
+        await self._entries.update(self._services(), witnesses=self._witnesses()[:WITNESSES])
+
+    def _claims_name(self, daemon: Daemon) -> str:
+        """The address tells apart the daemons that have the same id. If it changes while no container runs on, the old
+        entries are left to their TTL. Entries without one must be found again, so there Docker's id counts alone."""
+        return daemon.id if self._layout.ttl is None and daemon.has_own_id else f"{daemon.id}@{self._rules.address}"
+
+    def _witnesses(self) -> list[str]:
+        """The running containers, the oldest first. A copy of this machine has them, too, but not their start."""
+        return sorted(f"{one.started}:{one.id}" for one in self._containers.values() if one.started)
 
     async def _remove_registrators(self, resync: float) -> None:
         await self._entries.remove_registrators(self._rules.host)
@@ -114,7 +169,12 @@ class Registrar:
             self._rules = replace(self._rules, address=address)
 
     def _services(self) -> Collection[Instance]:
-        return services(self._containers, self._rules).values()
+        """Also starts and stops their checks."""
+        found = find(self._containers, self._rules)
+        for warning in sorted(found.warnings - self._warnings):
+            log.warning("%s", warning)
+        self._warnings, self._instances = found.warnings, self._checks.apply(found.plans)
+        return self._instances
 
 
 def _first(failures: BaseExceptionGroup[Exception]) -> Exception:

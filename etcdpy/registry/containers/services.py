@@ -1,23 +1,31 @@
-"""The services of containers: registrator's rules for names, ids, addresses and tags.
+"""The services of containers: registrator's rules for names, ids and tags.
 
-An image, or the user who starts a container, describes its services with variables or labels. `SERVICE_NAME=db` is for
-all ports, and `SERVICE_5432_NAME=db` for one."""
+A container is somebody else's input. What it says has an effect only on its own instances."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from posixpath import normpath
-from typing import Final
+from typing import Final, NamedTuple
 
+from etcdpy.registry.containers import traefik
+from etcdpy.registry.containers.checked import Plan, read_plan
 from etcdpy.registry.containers.container import Container, Port
+from etcdpy.registry.containers.places import Place, place_of
+from etcdpy.registry.containers.settings import ContainerSettings, Settings
+from etcdpy.registry.formats import id_with
 from etcdpy.registry.instance import CRITICAL, PASSING, Instance
 
-ANY_ADDRESS: Final = ("", "0.0.0.0", "::")
 TAG: Final = re.compile(r"(?:\\,|[^,])+")
 """Commas separate tags. A backslash makes a comma part of a tag."""
-NOT_ATTRIBUTES: Final = ("name", "id", "tags", "ignore")
+ADDRESS: Final = re.compile(r"[0-9a-fA-F:.]{2,45}|([\w-]{1,63}\.){0,8}[\w-]{1,63}\.?", re.ASCII)
+COMPOSE_SERVICE: Final = "com.docker.compose.service"
+LONGEST_NAME: Final = 255
+"""In bytes, for the name of a service and for an id."""
+MOST_PORTS: Final = 1024
+"""For one container. Each instance costs refreshes, and a range may have 65,535 ports."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +37,7 @@ class Rules:
     address: str
     """The address under which other hosts reach this one."""
     is_forced: bool = False
-    """Whether the address also replaces the one on which a port was published."""
+    """Whether the user has given the address."""
     internal: bool = False
     """Whether to register the containers' own addresses, and all exposed ports."""
     explicit: bool = False
@@ -38,98 +46,189 @@ class Rules:
     """More tags for all services, separated by commas."""
     address_label: str = ""
     """A label with the container's address."""
+    published: frozenset[str] = frozenset()
+    """The attributes from the environment that DNS and the catalog may show."""
+    label_tags: tuple[str, ...] = ()
+    """The labels that begin with one of these words and a dot become tags."""
+
+
+class _Service(NamedTuple):
+    instance: Instance
+    plan: Plan | None
+    container: Container
+    port: Port
+    has_chosen_key: bool
+    """Whether it has an id of its own, or a name with several parts. Other keys can't collide."""
+
+    @property
+    def is_tcp(self) -> bool:
+        return self.port.protocol == "tcp"
+
+
+@dataclass
+class Found:
+    plans: dict[Instance, Plan | None] = field(default_factory=dict)
+    """All instances, each with its check."""
+    warnings: set[str] = field(default_factory=set)
+    """What containers ask for and don't get."""
 
 
 def services(containers: Mapping[str, Container], rules: Rules) -> dict[tuple[str, str], Instance]:
-    """The instances by name and id. If two containers claim the same, one that works wins, and then the youngest."""
-    ranked = sorted(containers.values(), key=lambda one: (one.works, one.started or 0, one.id))
-    found = (service for container in ranked for service in _services(container, containers, rules))
-    return {(service.name, service.id): service for service in found if _can_be_found(service)}
+    """The instances by name and id, before their checks."""
+    return {(one.name, one.id): one for one in find(containers, rules).plans}
 
 
-def _services(container: Container, containers: Mapping[str, Container], rules: Rules) -> Iterator[Instance]:
-    places = [*_places(container, containers, rules)]
+def find(containers: Mapping[str, Container], rules: Rules) -> Found:
+    """If several services want the same key, a default key wins over a chosen one, and then the oldest container. The
+    others get a longer id."""
+    found, keys = Found(), _Keys()
+
+    def warner(container: Container) -> Callable[[str], None]:
+        return lambda text: found.warnings.add(f"container {container.name}: {text}")
+
+    wanted = [one for each in containers.values() for one in _services(each, containers, rules, warner(each))]
+    wanted.sort(key=lambda one: (one.has_chosen_key, one.container.started or 0, one.container.id, not one.is_tcp))
+    for service in wanted:
+        instance = service.instance
+        if id := next((id for id in _ids(service) if keys.take(instance.name, id)), None):
+            found.plans[replace(instance, id=id)] = service.plan
+        else:
+            warner(service.container)(f"not registered as {instance.name}: another container has this key")
+    return found
+
+
+def _ids(service: _Service) -> Iterator[str]:
+    id, port = service.instance.id, service.port
+    if not service.is_tcp and not id.endswith(f":{port.protocol}"):
+        yield id
+        id = f"{id}:{port.protocol}"
+    yield id
+    yield id_with(id, service.container.name)
+    yield id_with(id, f"{service.container.name}-{port.number}")
+
+
+class _Keys:
+    """A name may have several parts. So the key of one service can be a directory of another one."""
+
+    def __init__(self) -> None:
+        self._files: set[str] = set()
+        self._directories: set[str] = set()
+
+    def take(self, name: str, id: str) -> bool:
+        key = f"{name}/{id}"
+        above = {key[: slash.start()] for slash in re.finditer("/", key)}
+        if key in self._files or key in self._directories or not above.isdisjoint(self._files):
+            return False
+        self._files.add(key)
+        self._directories |= above
+        return True
+
+
+def _services(
+    container: Container, containers: Mapping[str, Container], rules: Rules, warn: Callable[[str], None]
+) -> Iterator[_Service]:
+    settings = ContainerSettings(container)
+    places = _places(container, containers, settings, rules)
+    has_siblings = len(places) > 1
+    places = {port: place for port, place in places.items() if place.address and _is_wanted(settings, port, rules)}
+    if len(places) > MOST_PORTS:
+        warn(f"only {MOST_PORTS} of its {len(places)} ports are registered")
+        ranked = sorted(places, key=lambda port: (not settings.names_port(port.number), port.protocol != "tcp"))
+        places = {port: places[port] for port in ranked[:MOST_PORTS]}
+    tags = _label_tags(container, places, settings, rules, warn) if not settings.of(0).get("ignore") else {}
+    for port, place in places.items():
+        own = settings.of(port.number)
+        instance = _instance(container, port, place, own, has_siblings, tags.get(port, ()), rules)
+        if not _is_valid_key(instance.name, instance.id):
+            warn(f"not registered: the name {instance.name[:80]!r} and the id {instance.id[:80]!r} make no valid key")
+            continue
+        plan, problem = None, place.problem
+        try:
+            plan = read_plan(own, instance, warn)
+        except ValueError as error:
+            problem = str(error)
+        if problem:
+            warn(f"{instance.name} is critical: {problem}")
+            instance = replace(instance, health=CRITICAL)
+        yield _Service(instance, plan, container, port, bool(own.get("id")) or "/" in instance.name)
+
+
+def _is_wanted(settings: ContainerSettings, port: Port, rules: Rules) -> bool:
+    own = settings.of(port.number)
+    return not own.get("ignore") and bool(own.get("name") or not rules.explicit)
+
+
+def _places(
+    container: Container, containers: Mapping[str, Container], settings: ContainerSettings, rules: Rules
+) -> dict[Port, Place]:
+    """A port that a label for Traefik names counts as exposed."""
+    ports, network = {(port.number, port.protocol): port for port in container.ports}, ""
+    if traefik.PREFIX in rules.label_tags:
+        ports |= {one: Port(*one) for one in traefik.named_ports(container.labels).values() if one not in ports}
+        network = next(filter(None, map(container.labels.get, traefik.NETWORK_LABELS)), "")
     labelled = container.labels.get(rules.address_label, "").partition("/")[0]  # without a subnet, as in `10.0.0.1/24`
-    for port, address, number in places:
-        address = labelled or address
-        service = _service(container, port, (address, number), len(places) > 1, rules)
-        if service and address:
-            yield service
+    places = {}
+    for port in ports.values():
+        chosen = settings.of(port.number).get("network") or network
+        if place := place_of(container, port, containers, rules.address, internal=rules.internal, network=chosen):
+            places[port] = place._replace(address=labelled) if ADDRESS.fullmatch(labelled) else place
+    return places
 
 
-def _places(container: Container, containers: Mapping[str, Container], rules: Rules) -> Iterator[tuple[Port, str, int]]:
-    """Each port with the address and the number that clients use."""
-    neighbour = containers.get(container.network_mode.removeprefix("container:"))
-    for port in container.ports:
-        if container.network_mode == "host":
-            yield port, rules.address, port.number
-        elif neighbour:
-            yield port, *_place_at(neighbour, port, rules)
-        elif rules.internal:
-            yield port, _own_address(container), port.number
-        elif port.published:
-            yield port, *_published(port, rules)
+def _label_tags(
+    container: Container,
+    places: Mapping[Port, Place],
+    settings: ContainerSettings,
+    rules: Rules,
+    warn: Callable[[str], None],
+) -> dict[Port, list[str]]:
+    prefixes = tuple(f"{word}." for word in rules.label_tags if word != traefik.PREFIX)
+    common = [f"{label}={value}" for label, value in sorted(container.labels.items()) if label.startswith(prefixes)]
+    routed = {}
+    if traefik.PREFIX in rules.label_tags:
+        numbers = {(port.number, port.protocol): place.port for port, place in places.items()}
+        is_named = any(settings.of(port.number).get("name") for port in places)
+        try:
+            routed = traefik.tags_by_port(container.labels, numbers, is_named=is_named)
+        except ValueError as error:
+            warn(str(error))
+    return {port: [*common, *routed.get((port.number, port.protocol), ())] for port in places}
 
 
-def _place_at(neighbour: Container, port: Port, rules: Rules) -> tuple[str, int]:
-    """The container uses the network of its neighbour, which may have published the port."""
-    if neighbour.network_mode == "host":
-        return rules.address, port.number
-    for other in neighbour.ports:
-        if other.published and not rules.internal and (other.number, other.protocol) == (port.number, port.protocol):
-            return _published(other, rules)
-    return _own_address(neighbour), port.number
-
-
-def _published(port: Port, rules: Rules) -> tuple[str, int]:
-    address, number = port.published[0]
-    return (rules.address if rules.is_forced or address in ANY_ADDRESS else address), number
-
-
-def _own_address(container: Container) -> str:
-    """The address in the default network, in the network with which the container was started, or in any other."""
-    addresses = container.addresses
-    preferred = (addresses.get("bridge"), addresses.get(container.network_mode), *addresses.values())
-    return next(filter(None, preferred), "")
-
-
-def _service(
-    container: Container, port: Port, place: tuple[str, int], has_siblings: bool, rules: Rules
-) -> Instance | None:
-    general, special = _metadata(container, port.number)
-    metadata = {**general, **special}
-    image = container.image.partition("@")[0].rpartition("/")[2].partition(":")[0]  # `web` in `host:5000/team/web:1.2`
-    name = metadata.get("name") or ("" if rules.explicit else image)
-    if not name or metadata.get("ignore"):
-        return None
+def _instance(
+    container: Container,
+    port: Port,
+    place: Place,
+    settings: Settings,
+    has_siblings: bool,
+    label_tags: Collection[str],
+    rules: Rules,
+) -> Instance:
+    name = settings.get("name") or _default_name(container)
     is_udp = port.protocol == "udp"
-    id = metadata.get("id") or f"{rules.host}:{container.name}:{port.number}{':udp' if is_udp else ''}"
-    tags = [*_tags(metadata.get("tags", "")), *_tags(rules.tags), *(["udp"] if is_udp else [])]
+    id = settings.get("id") or f"{rules.host}:{container.name}:{port.number}{':udp' if is_udp else ''}"
+    tags = [*_tags(settings.get("tags")), *_tags(rules.tags), *(["udp"] if is_udp else []), *label_tags]
+    attributes = settings.attributes
     return Instance(
-        _relative(name if "name" in special or not has_siblings else f"{name}-{port.number}"),
+        _relative(name if "name" in settings.special or not has_siblings else f"{name}-{port.number}"),
         _relative(id),
-        *place,
+        place.address,
+        place.port,
         port.protocol,
         list(dict.fromkeys(tags)),
-        {key: value for key, value in metadata.items() if key not in NOT_ATTRIBUTES and not key.startswith("check_")},
+        attributes,
         PASSING if container.works else CRITICAL,
         rules.host,
         container.started,
+        tuple(sorted(attributes.keys() & settings.from_environment - rules.published)),
     )
 
 
-def _metadata(container: Container, port: int) -> tuple[dict[str, str], dict[str, str]]:
-    """The user's settings for all services, and for the one on this port. Labels win over variables."""
-    general, special = {}, {}
-    for key, value in {**container.environment, **container.labels}.items():
-        if key.startswith("SERVICE_"):
-            key = key.removeprefix("SERVICE_").lower()
-            number, _, rest = key.partition("_")
-            if not (rest and number.isdecimal()):
-                general[key] = value
-            elif number == str(port):
-                special[rest] = value
-    return general, special
+def _default_name(container: Container) -> str:
+    """`web` for the image `host:5000/team/web:1.2`."""
+    if container.has_unnamed_image:
+        return container.labels.get(COMPOSE_SERVICE) or container.name
+    return container.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
 def _tags(text: str) -> Iterator[str]:
@@ -141,6 +240,12 @@ def _relative(path: str) -> str:
     return normpath(f"/{path}").strip("/")
 
 
-def _can_be_found(service: Instance) -> bool:
-    """The store hides keys that begin with `_`."""
-    return all(part and part[0] != "_" for text in (service.name, service.id) for part in text.split("/"))
+def _is_valid_key(name: str, id: str) -> bool:
+    """The store hides keys that begin with `_`. A directory such as `web/host:other:80` would take the place of another
+    container's entry."""
+    *directories, _ = parts = f"{name}/{id}".split("/")
+    return (
+        all(part and part[0] != "_" and part.isprintable() for part in parts)
+        and not any(part.count(":") > 1 for part in directories[1:])
+        and max(len(name.encode()), len(id.encode())) <= LONGEST_NAME
+    )

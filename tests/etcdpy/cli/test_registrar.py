@@ -164,3 +164,14 @@ def test_a_signal_ends_it_without_an_error_and_its_entries_go(made: Any, number:
     logging.root.setLevel(level)
     assert (ended.exit_code, bool(re.fullmatch(r"[-\d]+ [\d:,]+ stopping\n", ended.stderr))) == (0, True)
     made.return_value.close.assert_awaited_once()
+
+
+def test_the_flags_for_tags_and_attributes_and_keeping_the_entries(made: Any) -> None:
+    flags = "--label-tags traefik.* --publish-attribute SERVICE_REGION --publish-attribute Zone --keep-on-exit"
+    CliRunner().invoke(registrar, f"{flags} {URI}")
+    rules = Rules(HOST, "", published=frozenset({"region", "zone"}), label_tags=("traefik",))
+    made.assert_called_once_with(ANY, rules, Layout("/services", Format.JSON), leaves_failed=False)
+    made.return_value.leave.assert_awaited_once()
+    made.return_value.close.assert_not_called()
+    refused = CliRunner().invoke(registrar, f"{flags} --format registrator {URI}")
+    assert (refused.exit_code, "--label-tags needs --format json" in refused.stderr) == (2, True)

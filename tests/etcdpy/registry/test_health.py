@@ -110,7 +110,7 @@ def test_the_removal_does_not_wait_for_the_next_check(monkeypatch: pytest.Monkey
     monkeypatch.setattr(health, "FIRST_INTERVAL", 3600.0)
     checking = Checking(WEB, check, Policy(interval=3600, remove_after=0.05))
     changed = threading.Event()
-    checking.start(changed.set)
+    checking.start(lambda: checking.instance or changed.set())
     eventually(changed.is_set, "removal")
     checking.stop()
     assert checking.instance is None

@@ -17,7 +17,7 @@ from aiodocker import DockerError
 from aiohttp import ClientError
 
 from etcdpy.registry.containers.container import Container
-from etcdpy.registry.containers.daemon import Daemon, connect
+from etcdpy.registry.containers.daemon import STOP_SECONDS, Daemon, connect
 from tests.support.fake_docker import FakeDocker
 from tests.support.simulated_time import in_simulated_time
 
@@ -228,7 +228,8 @@ class Simulated:
         """Like Docker, it sends only the events that the filters allow. Then a second passes."""
         filters = json.loads(self.asked["filters"])
         if kind in filters["type"] and action.partition(":")[0] in filters["event"]:
-            self._events.put_nowait({"Action": action, "Actor": {"ID": id, "Attributes": {"name": "x", **attributes}}})
+            actor = {"ID": id, "Attributes": {"name": "x", **attributes}}
+            self._events.put_nowait({"Type": kind, "Action": action, "Actor": actor})
         await asyncio.sleep(1)
 
     def _show(self, containers: Mapping[str, Container]) -> None:
@@ -258,20 +259,20 @@ async def simulated() -> Simulated:
 
 
 @pytest.mark.parametrize(
-    ("action", "signal", "expected"), [("kill", "3", ["stopping", "running"]), ("kill", "15", []), ("rename", "3", [])]
+    ("action", "signal", "expected"), [("kill", "3", True), ("kill", "15", False), ("rename", "3", False)]
 )
 def test_a_container_is_stopping_from_its_stop_signal_until_it_has_survived_it(
-    action: str, signal: str, expected: list[str]
+    action: str, signal: str, expected: bool
 ) -> None:
     async def scenario() -> None:
         docker = await simulated()
         await docker.send("unpause")  # its answer arrives after the signal
         await docker.send(action, signal=signal)
         await docker.send("health_status: unhealthy")
-        await asyncio.sleep(21)
-        assert docker.shown == expected[:1]
+        await asyncio.sleep(STOP_SECONDS + 1)  # `docker stop -t` may wait far longer than the container's own 20 s
+        assert {*docker.shown} == ({"stopping"} if expected else {"running"})
         await asyncio.sleep(2)
-        assert docker.shown == expected
+        assert docker.shown[-1] == "running"
         docker.status = "paused"
         await asyncio.sleep(100)
         assert docker.shown[-1] == "paused", "a change without an event is found, too"
@@ -309,7 +310,7 @@ def test_a_container_that_does_not_work_is_still_followed(action: str, status: s
 
 def test_events_are_asked_for_from_the_time_of_the_daemon_s_own_clock() -> None:
     async def scenario() -> None:
-        assert (await simulated()).asked["since"] == 1_767_225_600
+        assert (await simulated()).asked["since"] == 1_767_225_600 - STOP_SECONDS
 
     in_simulated_time(scenario())
 

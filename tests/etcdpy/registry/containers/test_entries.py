@@ -123,7 +123,10 @@ class Store:
         await self.entries.update(wanted)
         await asyncio.sleep(1)
 
-    async def get(self, key: str, quorum: bool) -> Node:
+    async def get(self, key: str, quorum: bool, recursive: bool = False) -> Node:
+        if recursive:
+            claims = (Node(key + name, value) for name, value in self.values.items() if name in ("daemon", "earlier"))
+            return Node(key, dir=True, nodes=tuple(claims))
         if _end(key) not in self.values:
             raise KeyNotFound(key)
         return Node(key, self.values[_end(key)])
@@ -140,8 +143,8 @@ class Store:
             self.values = {one: text for one, text in (self.values | {key: value}).items() if text is not None}
         return float(entry.seconds)
 
-    def _entry(self, session: None, key: str, ttl: int, refresh: float | None = None) -> Mock:
-        entry = Mock(key=key, seconds=refresh or ttl / 3)
+    def _entry(self, session: None, key: str, ttl: int, refresh: float | None, replaces: bool) -> Mock:
+        entry = Mock(key=key, seconds=refresh or ttl / 3, is_taken=False, may_exist=True)
         entry.update.return_value = entry
         return entry
 

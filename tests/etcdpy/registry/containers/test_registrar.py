@@ -128,6 +128,7 @@ class Host:
     """A daemon and a store without I/O, for simulated time. `registered` has the containers with entries."""
 
     id = "daemon"
+    has_own_id = True
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, is_forced: bool = True, **options: bool) -> None:
         self.is_up = True
@@ -135,7 +136,7 @@ class Host:
         self.compares_every = 0.0
         self.registered: set[str] = set()
         self.entries = Mock(Entries, may_refresh=asyncio.Event())
-        self.entries.update.side_effect = lambda wanted: setattr(self, "registered", names(wanted))
+        self.entries.update.side_effect = lambda wanted, **_: setattr(self, "registered", names(wanted))
         self.changes: asyncio.Queue[list[Container]] = asyncio.Queue()
         monkeypatch.setattr("etcdpy.registry.containers.registrar.connect", self._connect)
         monkeypatch.setattr("etcdpy.registry.containers.registrar.Entries", lambda *_: self.entries)
@@ -215,7 +216,7 @@ def test_each_cleanup_waits_for_the_present_containers_of_its_daemon(monkeypatch
         for name in "ab":
             await host.has(container(name))
         begun = [(call.args[0], names(call.args[1])) for call in host.entries.begin.await_args_list]
-        assert begun == [("daemon", {"a"}), ("daemon", {"b"})]
+        assert begun == [("daemon@192.0.2.1", {"a"}), ("daemon@192.0.2.1", {"b"})]
         running.cancel()
         await host.registrar.close()
         host.entries.close.assert_awaited_once()
@@ -228,7 +229,7 @@ def test_running_containers_are_registered_before_registrator_s_entries_go(monke
     async def scenario() -> None:
         host, protected = Host(monkeypatch), list[str]()
 
-        async def update(wanted: Iterable[Instance]) -> None:
+        async def update(wanted: Iterable[Instance], **_: object) -> None:
             await asyncio.sleep(1)
             host.registered = names(wanted)
 

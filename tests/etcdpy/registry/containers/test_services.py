@@ -115,7 +115,7 @@ def test_tags_of_the_container_and_of_the_command_line() -> None:
     assert one.tags == ["a", "/(;,:-_)/", "b", "c,d"]
 
 
-def test_checks_are_ignored() -> None:
+def test_checks_are_no_attributes() -> None:
     labels = {"SERVICE_CHECK_HTTP": "/", "SERVICE_6379_CHECK_INTERVAL": "1s"}
     assert found(replace(REDIS, labels=labels))[0].attributes == {}
 
@@ -139,7 +139,8 @@ def test_ports_that_are_only_exposed() -> None:
 def test_a_port_that_is_published_on_one_address() -> None:
     local = replace(REDIS, ports=(Port(6379, published=(("10.0.0.5", 10000), ("10.0.0.6", 10001))),))
     assert places(local) == {"redis": "host:redis.0:6379 10.0.0.5:10000"}
-    assert places(local, rules=replace(RULES, is_forced=True)) == {"redis": "host:redis.0:6379 192.168.1.102:10000"}
+    assert places(local, rules=replace(RULES, is_forced=True)) == places(local), "nobody listens at the other address"
+    assert places(local, rules=replace(RULES, address="10.0.0.6")) == {"redis": "host:redis.0:6379 10.0.0.6:10001"}
 
 
 @pytest.mark.parametrize("everywhere", ["", "0.0.0.0", "::"])
@@ -209,17 +210,16 @@ def test_health(change: dict[str, Any], health: str) -> None:
     assert found(replace(REDIS, **change))[0].health == health
 
 
-def test_two_containers_with_the_same_id() -> None:
+def test_two_containers_with_the_same_id_are_both_registered_and_the_older_one_keeps_it() -> None:
     one, two = (
-        replace(REDIS, id=id, started=started, labels={"SERVICE_ID": "main"}, addresses={"bridge": id})
-        for id, started in (("10.0.0.3", 1), ("10.0.0.2", 2))
+        replace(REDIS, id=name, name=name, started=started, labels={"SERVICE_ID": "main"}, addresses={"bridge": name})
+        for name, started in (("one", 1), ("two", 2))
     )
-    internal = replace(RULES, internal=True)
-    assert places(one, two, rules=internal) == {"redis": "main 10.0.0.2:6379"}
-    assert places(one, replace(two, status="paused"), rules=internal) == {"redis": "main 10.0.0.3:6379"}
-    assert places(one, replace(two, started=None), rules=internal) == {"redis": "main 10.0.0.3:6379"}
-    twin = replace(two, started=1)
-    assert places(one, twin, rules=internal) == places(twin, one, rules=internal), "the choice is stable"
+
+    def ids(*containers: Container) -> dict[str, str]:
+        return {each.id: each.address for each in found(*containers, rules=replace(RULES, internal=True))}
+
+    assert ids(one, two) == ids(two, one) == ids(one, replace(two, started=1)) == {"main": "one", "main-two": "two"}
     assert places(one, replace(two, image="db")).keys() == {"redis", "db"}
 
 

@@ -1,0 +1,75 @@
+"""The address and the port under which other hosts reach a port of a container."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import Final, NamedTuple
+
+from etcdpy.registry.containers.container import Container, Port
+from etcdpy.registry.instance import with_port
+
+PROJECT_LABELS: Final = ("com.docker.compose.project", "com.docker.stack.namespace")
+"""Compose and swarm put the project's name before the names of its networks."""
+
+
+class Place(NamedTuple):
+    address: str
+    port: int
+    problem: str = ""
+    """Why nobody can be reached there."""
+
+
+def place_of(
+    container: Container, port: Port, containers: Mapping[str, Container], host: str, *, internal: bool, network: str
+) -> Place | None:
+    """`host` is the address of this host, and `network` the user's choice for the container's own address. Returns None
+    for a port that isn't published. The address is empty if the container has none."""
+    neighbour = containers.get(container.network_mode.removeprefix("container:"))
+    if "host" in (container.network_mode, neighbour and neighbour.network_mode):
+        return Place(host, port.number)
+    if neighbour:  # it may have published the port
+        port = next(
+            (one for one in neighbour.ports if (one.number, one.protocol) == (port.number, port.protocol)), port
+        )
+    if port.published and not internal:
+        return _published(port, host)
+    return _own(neighbour or container, port.number, network) if neighbour or internal else None
+
+
+def _published(port: Port, host: str) -> Place:
+    """Prefers a binding that includes the host's address, and then one on another address of the host."""
+    own = _ip(host)
+    bindings = [(_ip(address), number) for address, number in port.published]
+    for address, number in bindings:
+        if address in (None, own) or (
+            address and address.is_unspecified and address.version == (own or address).version
+        ):
+            return Place(host, number)
+    for address, number in bindings:
+        if address and not (address.is_unspecified or address.is_loopback or address.is_link_local):
+            return Place(str(address), number)
+    published = ", ".join(with_port(*binding) for binding in port.published)
+    return Place(host, bindings[0][1], f"it is published only on {published}, and can't be reached at {host}")
+
+
+def _own(container: Container, port: int, network: str) -> Place:
+    """The address in the named network. Without a name, that in the default network, in the network with which the
+    container was started, or in the first other one by name. Only swarm's load balancer can use its ingress network."""
+    addresses = container.addresses
+    others = sorted(addresses.keys() - container.ingress)
+    usual = next((addresses[name] for name in ("bridge", container.network_mode, *others) if name in others), "")
+    if not network:
+        return Place(usual, port)
+    for name in (network, *(f"{container.labels[one]}_{network}" for one in PROJECT_LABELS if one in container.labels)):
+        if name in addresses:
+            return Place(addresses[name], port)
+    return Place(usual, port, f"the container is not in the network {network!r}")
+
+
+def _ip(text: str) -> IPv4Address | IPv6Address | None:
+    """None for the name of a host, and for the empty address with which Podman means all."""
+    try:
+        return ip_address(text)
+    except ValueError:
+        return None

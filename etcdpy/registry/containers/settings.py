@@ -1,0 +1,77 @@
+"""What the variables and labels `SERVICE_…` of a container say, and which of it may be stored and published.
+
+`SERVICE_NAME=db` is for all ports, and `SERVICE_5432_NAME=db` for one. Other tools give such names to passwords. So an
+attribute from the environment is published only on request, and never stored if it looks like a secret."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from etcdpy.registry.containers.container import Container
+
+NOT_ATTRIBUTES: Final = ("name", "id", "tags", "ignore")
+
+_SECRET_NAME: Final = re.compile(
+    r"pass(w|phrase|code)|secret|token|credential|private|authoriz|bearer|cookie|signature|base64|connection_?string"
+    r"|(keys?|pass|pwd|auth|jwt|dsn)(?![a-z])|(?<![a-z])(pw|psk|pin|otp|salt|creds?|certs?|pem|hmac|hex)(?![a-z])"
+)
+_URL_WITH_PASSWORD: Final = re.compile(r"://[^/@:\s]*:[^/@\s]+@")
+
+
+class Settings(NamedTuple):
+    """The settings for one port. Their names are in lower case, without `SERVICE_`."""
+
+    general: Mapping[str, str]
+    special: Mapping[str, str]
+    """Those that name the port."""
+    from_environment: frozenset[str]
+
+    def get(self, name: str) -> str:
+        return self.special.get(name, self.general.get(name, ""))
+
+    @property
+    def attributes(self) -> dict[str, str]:
+        return {
+            name: value
+            for name, value in {**self.general, **self.special}.items()
+            if name not in NOT_ATTRIBUTES and not name.startswith("check_")
+            if name not in self.from_environment or not (looks_secret(name) or _URL_WITH_PASSWORD.search(value))
+        }
+
+
+class ContainerSettings:
+    """Labels win over variables, and a port over both."""
+
+    def __init__(self, container: Container) -> None:
+        self._values: defaultdict[str, dict[str, str]] = defaultdict(dict)
+        """By the number of the port. "" is for all ports."""
+        self._labelled: defaultdict[str, set[str]] = defaultdict(set)
+        for source in (container.environment, container.labels):
+            for key, value in source.items():
+                if key.startswith("SERVICE_"):
+                    name = attribute_name(key)
+                    number, _, rest = name.partition("_")
+                    port, name = (number, rest) if rest and number.isdecimal() else ("", name)
+                    self._values[port][name] = value
+                    if source is container.labels:
+                        self._labelled[port].add(name)
+
+    def names_port(self, port: int) -> bool:
+        return bool(self._values.get(str(port)))
+
+    def of(self, port: int) -> Settings:
+        general, special = self._values[""], self._values.get(str(port), {})
+        of_general = general.keys() - self._labelled[""] - special.keys()
+        return Settings(general, special, frozenset(of_general | (special.keys() - self._labelled[str(port)])))
+
+
+def attribute_name(text: str) -> str:
+    """`region` for `SERVICE_REGION`, and for `REGION`."""
+    return text.removeprefix("SERVICE_").lower()
+
+
+def looks_secret(name: str) -> bool:
+    return _SECRET_NAME.search(name) is not None
