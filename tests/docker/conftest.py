@@ -41,9 +41,11 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="session")
 def host(source: Path) -> Iterator[Daemon]:
     """A Docker host without access to the internet, with both images. Docker's old builder makes one, BuildKit the
-    other, with the commands of docs/registry.md."""
+    other, with the commands of docs/registry-operations.md."""
     commands = (
-        Page("docs/registry.md", "The images").example("pip download").replace("build", "build --network=none", 1)
+        Page("docs/registry-operations.md", "The images")
+        .example("pip download")
+        .replace("build", "build --network=none", 1)
     )
     with Network() as network, Daemon(network, "docker-host", "--storage-driver=overlay2") as host:
         make_image("my-python", ["python3-venv", "coreutils", "dash"], docker=host.url)

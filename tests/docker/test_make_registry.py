@@ -90,8 +90,10 @@ def test_two_processes_without_docker(checkout: Path) -> None:
         with make_registry(host, checkout) as terminal:
             screen = terminal.shown
             page, found = fetch(host, screen), addresses(host)
+            listed = host.execute("curl", "--silent", "http://127.0.0.1:8500/v1/catalog/services")
             terminal.press(CTRL_C)
         assert "Docker can't be used here: " in screen
         assert "hello from laptop" in page
         assert found == ["127.0.0.1"]
+        assert listed == '{"front":[],"web":[]}'
         assert left_processes(host) == ""

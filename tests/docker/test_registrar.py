@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -110,12 +111,17 @@ def run(docker: Daemon, container: str, *options: str, port: int = 8080) -> dict
 def test_the_entry_is_gone_before_a_stopping_container(etcd: Client, docker: Daemon, start: Start) -> None:
     """Otherwise clients still connect to the container while it finishes its work."""
     busy = run(docker, "busy", "--stop-signal=TERM", "--stop-timeout=1")
-    start()
+    first = start()
     becomes(etcd, busy)
     docker.docker("kill", "--signal=TERM", "busy")  # the first process of a container ignores it
     becomes(etcd, {}, PROMPT_SECONDS)
-    assert docker.docker("ps", "--quiet")
-    becomes(etcd, busy)
+    first.kill()
+    start("-resync=1")
+    other = run(docker, "other", port=8081)
+    becomes(etcd, other)
+    assert len(docker.docker("ps", "--quiet").split()) == 2
+    docker.docker("restart", "--time=0", "busy")
+    becomes(etcd, busy | other)
 
 
 def test_other_signals_change_nothing(etcd: Client, docker: Daemon, start: Start) -> None:
@@ -141,7 +147,7 @@ def test_paused_containers(etcd: Client, docker: Daemon, start: Start) -> None:
 def test_docker_decides_about_health(etcd: Client, docker: Daemon, start: Start) -> None:
     """A container whose first check has not succeeded yet is critical, too."""
     check = ("--health-cmd=test -e /ok", "--health-interval=0.2s", "--health-retries=1")
-    labels = ("--label=SERVICE_TAGS=a,b", "--label=SERVICE_REGION=us2", "--label=SERVICE_CHECK_HTTP=/")
+    labels = ("--label=SERVICE_TAGS=a,b", "--label=SERVICE_REGION=us2")
     run(docker, "web", *check, *labels)
     first = start("--format", "json")
 
@@ -163,6 +169,23 @@ def test_docker_decides_about_health(etcd: Client, docker: Daemon, start: Start)
     becomes(etcd, {})
     docker.docker("exec", "web", "touch", "/ok")
     becomes(etcd, entry(docker, "web"))
+
+
+@pytest.mark.skipif(shutil.which("docker-compose") is None, reason="no `docker-compose` on PATH")
+def test_what_compose_and_other_tools_put_into_a_container(
+    etcd: Client, docker: Daemon, start: Start, tmp_path: Path
+) -> None:
+    image = docker.docker("image", "inspect", "--format={{.Id}}", "busybox")
+    service = {"image": image, "command": SLEEP, "stop_signal": "KILL", "expose": ["21100-21110"], "ports": ["8080:80"]}
+    service |= {"environment": ["SERVICE_PASSWORD_DB=hunter2"], "labels": ["container=other", "exitCode=none"]}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": {"shop": service | {"network_mode": "bridge"}}}))
+    start("--format=json")
+    compose = ["docker-compose", f"--host={docker.url}", f"--file={tmp_path}/compose.yml", "--project-name=a"]
+    subprocess.run([*compose, "up", "--detach"], check=True)
+    eventually(lambda: [key.partition("/")[0] for key in entries(etcd)] == ["shop"], "entry")
+    assert "hunter2" not in str(entries(etcd))
+    subprocess.run([*compose, "kill"], check=True)
+    becomes(etcd, {})
 
 
 def test_a_renamed_container(etcd: Client, docker: Daemon, start: Start) -> None:

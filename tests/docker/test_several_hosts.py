@@ -78,3 +78,5 @@ def test_a_container_reaches_one_on_another_host_by_name(host: Daemon, hosts: li
     run(hosts[0], tmp_path, page.example("--publish=80:80"))
     look = page.example("http://web.services.internal").strip()
     eventually(lambda: run(hosts[1], tmp_path, f"{look} || true") == "hello", "page of `web`", seconds=60)
+    tags = "curl --silent http://127.0.0.1:8500/v1/catalog/services || true"
+    eventually(lambda: "traefik.enable=true" in run(hosts[1], tmp_path, tags), "tags in the catalog", seconds=60)

@@ -16,7 +16,7 @@ from tests.support.cluster import eventually
 from tests.support.docker import Daemon, why_impossible
 
 ROOT = Path(__file__).parents[2]
-SERVICES = ("etcdpy-member", "etcdpy-registrar", "etcdpy-dns")
+SERVICES = ("etcdpy-member", "etcdpy-registrar", "etcdpy-dns", "etcdpy-catalog")
 PROGRAMS = "/opt/etcdpy"
 PACKAGES = ("systemd", "dash", "coreutils", "passwd", "python3", "dbus", "sed")
 SYSTEMD = ("--cap-add=SYS_ADMIN", "--security-opt=seccomp=unconfined", "--tmpfs=/run:exec", "--env=container=docker")
@@ -76,8 +76,8 @@ def execute(host: Daemon, script: str) -> str:
 @pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
 @pytest.mark.skipif(not GROUPS.is_dir(), reason=f"no {GROUPS}")
 def test_systemd_runs_the_services(machine: Daemon) -> None:
-    """With the commands of docs/registry.md, except for those that use the network."""
-    page = (ROOT / "docs" / "registry.md").read_text()
+    """With the commands of docs/registry-operations.md, except for those that use the network."""
+    page = (ROOT / "docs" / "registry-operations.md").read_text()
     install, start = re.findall(r"```sh\n([^`]*(?:useradd|systemctl)[^`]*)```", page)
     execute(machine, f"touch /etc/passwd /etc/group; groupadd --gid=$(stat --format=%g {SOCKET}) docker")
     execute(machine, install[install.index("useradd") :])
