@@ -40,7 +40,7 @@ services:
     image: registrator
     restart: always
     network_mode: host
-    command: -ip ${ADDRESS} -retry-attempts -1 --format json etcd:///services
+    command: -ip ${ADDRESS} -retry-attempts -1 --format json --label-tags traefik --keep-on-exit etcd:///services
     volumes:
       - /var/run/docker.sock:/tmp/docker.sock
       - ./pki/ca.pem:/etcdpy/pki/ca.pem:ro
@@ -54,6 +54,20 @@ services:
     ports:
       - ${ADDRESS}:53:53/udp
       - ${ADDRESS}:53:53/tcp
+    labels:
+      SERVICE_IGNORE: "yes"
+    volumes:
+      - ./pki/ca.pem:/etcdpy/pki/ca.pem:ro
+    environment: *cluster
+    healthcheck:
+      disable: true
+
+  # Consul's catalog, for Traefik and Prometheus on this host. It has no users, so other hosts can't reach it.
+  catalog:
+    image: etcdpy
+    restart: always
+    network_mode: host
+    command: etcdpyctl catalog --listen 127.0.0.1:8500
     labels:
       SERVICE_IGNORE: "yes"
     volumes:

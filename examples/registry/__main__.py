@@ -1,6 +1,6 @@
 """Shows a whole service registry on this machine: `make registry`.
 
-It starts a cluster, a DNS server, the registrar and two containers. The container `front` finds `web` by its name.
+It starts a cluster, a DNS server, the catalog, the registrar and two containers. `front` finds `web` by its name.
 Without Docker, two processes take the place of the containers. At the end, everything is stopped and removed.
 """
 
@@ -25,6 +25,7 @@ MEMBERS = ("https://127.0.0.1:2379", "https://127.0.0.1:22379", "https://127.0.0
 PYTHON = ".venv/bin/python"
 NAME = "web.services.internal"
 DNS = "127.0.0.1:8600"
+CATALOG = "127.0.0.1:8500"
 START_SECONDS = 60
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -107,11 +108,13 @@ def show_processes(processes: Processes, etcd: Client) -> None:
 
 
 def show(processes: Processes, etcd: Client, look: str, start_second: str, kill_first: str) -> None:
-    """Waits until `front` shows the page of `web`, suggests some commands, and waits for the end."""
+    """Starts the catalog, and waits until `front` shows the page of `web`. Then suggests commands until the end."""
+    processes.start("catalog", f"{CTL} catalog --listen {CATALOG}")
     with Discovery(etcd, "front") as front:
         found = wait(front.choose, processes, "`front`")
     url = f"http://{found.address}:{found.port}"
     wait(lambda: fetch(url).startswith(GREETING), processes, "`web`")
+    wait(lambda: '"web"' in fetch(f"http://{CATALOG}/v1/catalog/services"), processes, "the catalog")
     print(f"""
 `front` has found `web` by its name, and shows its page at {url}:
 
@@ -121,6 +124,7 @@ Try this in a second terminal, in the same directory:
   curl {url}
   {CTL} service list
   dig @127.0.0.1 -p 8600 {NAME}
+  curl http://{CATALOG}/v1/health/service/web
   {look}
 
 Start a second instance of `web`, and kill the first one. `front` goes on working:
