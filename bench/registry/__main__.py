@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import datetime
 import signal
 import statistics
@@ -17,6 +18,7 @@ from bench.address import Address
 from bench.errors import BenchError
 from bench.files import DATA, allow_open_files, result_path
 from bench.machine import describe
+from bench.registry.catalog import measure_catalog
 from bench.registry.hosts import FOLLOWED, PREFIX, PROBE, TTL_SECONDS
 from bench.registry.load import Load, measured
 from bench.registry.report import Result
@@ -32,7 +34,10 @@ CHANGES: Final = 20
 def measure(cluster: Cluster, count: int, seconds: int) -> dict[str, Any]:
     """Returns the measured fields of the result."""
     urls = ",".join(member.address.url for member in cluster.members)
-    instances, began = count * INSTANCES_PER_HOST, time.monotonic()
+    instances = count * INSTANCES_PER_HOST
+    catalog = asyncio.run(measure_catalog(urls, count, instances))
+    _say(f"the catalog: {catalog}")
+    began = time.monotonic()
     load = Load(urls, count, INSTANCES_PER_HOST)
     followed = len(_keys(urls, FOLLOWED))
     load.wait(lambda copy: copy.instances == followed)
@@ -65,6 +70,7 @@ def measure(cluster: Cluster, count: int, seconds: int) -> dict[str, Any]:
         "read_again": _reads(load) - reads,
         "oldest_seconds": round(max(copy.age for copy in load.copies()), 1),
         "leader_changed": _leader(cluster.members[0].address) != leader,
+        "catalog": catalog,
     }
 
 

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from bench.machine import Machine
 from bench.servers import MEMBERS
+
+CATALOG_GOAL_MS: Final = 1000
 
 
 class Writes(NamedTuple):
@@ -24,6 +26,20 @@ class Phase(NamedTuple):
     members: list[float]
     hosts: float
     writes: Writes
+
+
+class Latency(NamedTuple):
+    median_ms: float
+    longest_ms: float
+
+
+class Catalog(NamedTuple):
+    routed: Latency | None
+    """From a registration to the first request that Traefik routes to it. None without Traefik."""
+    readers: int
+    instances: int
+    blocked: dict[str, Latency]
+    """For each endpoint, from a change until the last of its blocked readers has the response."""
 
 
 class Result(NamedTuple):
@@ -52,12 +68,13 @@ class Result(NamedTuple):
     oldest_seconds: float
     """The largest age of a host's copy at the end."""
     leader_changed: bool
+    catalog: Catalog
 
     def to_json(self) -> str:
         return json.dumps(_plain(self), indent=2) + "\n"
 
     def to_markdown(self) -> str:
-        return "\n".join([*self._head(), "", *self._changes(), "", *self._phases(), ""])
+        return "\n".join([*self._head(), "", *self._changes(), "", *self._phases(), "", *self._catalog(), ""])
 
     def _head(self) -> list[str]:
         machine, each = self.machine, self.instances // self.hosts
@@ -93,6 +110,23 @@ class Result(NamedTuple):
             _row(f"{self.vanished:,} instances vanish", self.vanish),
         ]
 
+    def _catalog(self) -> list[str]:
+        routed, readers, instances, blocked = self.catalog
+        change = f"a change among {instances:,} instances, until {readers:,} blocked readers of"
+        return [
+            "| catalog | median, maximum | goal | met |",
+            "|---|---:|---:|---|",
+            _goal_row("a registration, until Traefik routes the first request to it", routed),
+            *(_goal_row(f"{change} `{target}` have it", latency) for target, latency in blocked.items()),
+        ]
+
+
+def _goal_row(name: str, latency: Latency | None) -> str:
+    if latency is None:
+        return f"| {name} | not measured: run `make programs` | {CATALOG_GOAL_MS} ms | |"
+    is_met = "yes" if latency.longest_ms <= CATALOG_GOAL_MS else "no"
+    return f"| {name} | {latency.median_ms:.0f} ms, {latency.longest_ms:.0f} ms | {CATALOG_GOAL_MS} ms | {is_met} |"
+
 
 def _row(name: str, phase: Phase) -> str:
     members = ", ".join(f"{percent:.0f}%" for percent in phase.members)
@@ -102,4 +136,5 @@ def _row(name: str, phase: Phase) -> str:
 
 def _plain(value: object) -> object:
     """NamedTuples as objects of JSON."""
-    return {key: _plain(part) for key, part in value._asdict().items()} if hasattr(value, "_asdict") else value
+    fields = value._asdict() if hasattr(value, "_asdict") else value
+    return {key: _plain(part) for key, part in fields.items()} if isinstance(fields, dict) else value
