@@ -106,7 +106,7 @@ def test_the_v3_api(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_registered_programs(cluster: Cluster) -> None:
     with reserved_ports(1) as (port,):
-        script = examples("docs/registry.md", "sh", chapter="Programs").replace("8000", str(port))
+        script = examples("docs/registry-programs.md", "sh", chapter="Programs").replace("8000", str(port))
         show = ".venv/bin/etcdpyctl service show web"  # a reader types it when the program listens
         script = script.replace(show, f"until {show}; do sleep 0.1; done", 1)
         variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints), "ETCDCTL_CA_FILE": "pki/ca.pem"}
@@ -116,13 +116,13 @@ def test_registered_programs(cluster: Cluster) -> None:
 
 def test_the_registry_in_python(cluster: Cluster) -> None:
     with reserved_ports(1) as (port,):
-        code = on_free_ports(examples("docs/registry.md", "python", chapter="Python"), cluster)
+        code = on_free_ports(examples("docs/registry-programs.md", "python", chapter="Python"), cluster)
         run_python(code.replace("8000", str(port)))["etcd"].close()
 
 
 @pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
 def test_containers(cluster: Cluster) -> None:
-    script = examples("docs/registry.md", "sh", chapter="Containers")
+    script = examples("docs/registry-containers.md", "sh")
     show = ".venv/bin/etcdpyctl service show busybox"  # a reader types it when the registrar runs
     script = script.replace(show, f"until {show}; do sleep 0.1; done")
     variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints), "ETCDCTL_CA_FILE": "pki/ca.pem"}
@@ -133,11 +133,24 @@ def test_containers(cluster: Cluster) -> None:
 @pytest.mark.skipif(shutil.which("dig") is None, reason="no `dig`: apt-get install dnsutils")
 def test_dns(cluster: Cluster) -> None:
     with reserved_ports(1) as (port,):
-        script = examples("docs/registry.md", "sh", chapter="DNS").replace("8600", str(port))
+        script = examples("docs/registry-dns.md", "sh").replace("8600", str(port))
         script = script.replace("dig ", "until_answered dig ")
         answered = "until_answered() { until \"$@\" | grep 'ANSWER: 1'; do sleep 0.1; done; }"
         variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints), "ETCDCTL_CA_FILE": "pki/ca.pem"}
         run_script(f"{answered}\n{script}\nkill $!", **variables)
+
+
+@pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")
+def test_the_catalog_and_maintenance(cluster: Cluster) -> None:
+    with reserved_ports(1) as (port,):
+        script = examples("docs/registry-catalog.md", "sh", chapter="Start").replace("8500", str(port))
+        script = script.replace("catalog &", f"catalog --listen 127.0.0.1:{port} &").replace(
+            "curl ", "until_listed curl "
+        )
+        listed = 'until_listed() { until "$@" | grep 10.0.0.9; do sleep 0.1; done; }'
+        maintenance = examples("docs/registry-operations.md", "sh", chapter="Maintenance")
+        variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints), "ETCDCTL_CA_FILE": "pki/ca.pem"}
+        assert '"maintenance": "new disk"' in run_script(f"{listed}\n{script}\nkill $!\n{maintenance}", **variables)
 
 
 def test_security(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
