@@ -43,17 +43,17 @@ class Acceptor:
 
     def __init__(self, reuse_port: bool = False) -> None:
         self._reuse_port = reuse_port
-        self._ports: dict[Address, _Port] = {}
+        self._ports: dict[tuple[Address, ProtocolFactory], _Port] = {}
         self._silent = SilentConnections(limit() // 4)
 
     async def listen(self, url: Url, protocol: ProtocolFactory, tls: Tls | None, descriptors: int) -> None:
-        """`tls` is used for https only. An address that has a port already serves this URL, too. `descriptors`:
+        """`tls` is used for https only. URLs with the same address and protocol share a socket. `descriptors`:
         connections whose descriptor is not below this limit are refused. Raises OSError if the address can't be had."""
         address = await address_of(url)
-        port = self._ports.get(address)
+        port = self._ports.get((address, protocol))
         if port is None:
             port = _Port(bind(address, self._reuse_port), protocol, descriptors, self._silent)
-            self._ports[address] = port
+            self._ports[address, protocol] = port
         if url.is_tls:
             port.tls = tls
         else:
@@ -61,9 +61,9 @@ class Acceptor:
 
     async def start(self) -> None:
         """Raises OSError."""
-        for port in list(self._ports.values()):
-            if other := other_wildcard(port.bound, self._ports):
-                self._ports[other] = port.copy_for(bind(other, self._reuse_port))
+        for (_, protocol), port in list(self._ports.items()):
+            if other := other_wildcard(port.bound, (address for address, _ in self._ports)):
+                self._ports[other, protocol] = port.copy_for(bind(other, self._reuse_port))
         for port in self._ports.values():
             await port.start()
 

@@ -337,3 +337,12 @@ def test_srv_records_are_searched_in_the_local_domains_and_have_no_final_dot(mon
 
     monkeypatch.setattr("dns.resolver.resolve", resolve)
     assert command._srv_records("_etcd-server._tcp") == [("a.example", 2380)]
+
+
+def test_arguments_and_files_are_utf_8_in_every_locale(tmp_path: Path) -> None:
+    file = tmp_path / "größe.yml"
+    file.write_text("name: grüße\r\n", "utf-16")
+    ascii_only = {**os.environ, "LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"}
+    command = [sys.executable, "-m", "etcdpy", "--print-config", "--config-file", file]
+    printed = subprocess.run(command, env=ascii_only, capture_output=True, check=True).stdout
+    assert printed.startswith(f"name: grüße # {file}\n".encode())

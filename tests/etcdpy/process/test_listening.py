@@ -94,6 +94,19 @@ def test_a_wildcard_needs_its_port_in_both_families_unless_ports_are_shared():
         assert serve(url, lambda: "started", reuse_port=True) == "started"
 
 
+def test_a_url_for_another_purpose_cannot_open_a_tls_port_to_plain_http(tmp_path):
+    authority, port = Authority(tmp_path), free_port()
+    tls = Tls(authority.tls_config(authority.issue("server")))
+
+    async def scenario():
+        with contextlib.closing(Acceptor()) as acceptor:
+            await acceptor.listen(parse_socket_url(f"https://localhost:{port}"), TellsAddress, tls, 1000)
+            await acceptor.listen(parse_socket_url(f"http://127.0.0.1:{port}"), asyncio.Protocol, None, 1000)
+
+    with pytest.raises(OSError, match="in use"):
+        uvloop.run(scenario())
+
+
 @pytest.mark.parametrize("name", ["localhost:2379", "./etcd.sock", "/proc/self/cwd/etcd.sock"])
 def test_a_unix_socket_serves_both_schemes_and_replaces_that_of_a_killed_server(name, tmp_path, monkeypatch):
     authority = Authority(tmp_path / "pki")
