@@ -193,7 +193,7 @@ restless: .venv/ready-dev
 powercuts: .venv/ready-dev
 	$(BIN)/python -m tests.faults.powercut --single $(SINGLE) --cluster $(CLUSTER)
 
-bench: .venv/ready-dev compiled etcd-v3
+bench: .venv/ready-dev compiled programs
 	$(BIN)/python -m bench
 
 bench-quick: .venv/ready-dev compiled

@@ -25,7 +25,7 @@ from .report import markdown, quantity
 from .result import ETCD, ETCD_FOR_V3, ETCDPY, Result
 from .scale import FULL, QUICK, Scale
 from .servers import Product
-from .workloads import AGAINST_ETCD_V3, HEADLINES, PARTS, Figure, Figures
+from .workloads import AGAINST_ETCD_V3, HEADLINES, PARTS, QUICK_PARTS, Figure, Figures
 from .wrk import check_installed
 
 
@@ -44,7 +44,12 @@ def main(quick: bool, parts: tuple[str, ...], etcd: str, etcdpy: str) -> None:
         products = _products(etcd, etcdpy)
         allow_open_files()
         with plain_etcdpy() as plain:
-            result = _measure(products, None if quick else plain, QUICK if quick else FULL, parts or tuple(PARTS))
+            result = _measure(
+                products,
+                None if quick else plain,
+                QUICK if quick else FULL,
+                parts or (QUICK_PARTS if quick else tuple(PARTS)),
+            )
     except BenchError as error:
         raise click.ClickException(str(error)) from error
     click.echo(markdown(result))

@@ -7,7 +7,7 @@ import statistics
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from . import grpc
+from . import grpc, stalls
 from .scale import PACE, WATCHERS, Scale
 from .workloads import Figures
 
@@ -118,6 +118,8 @@ def table(scale: Scale) -> tuple[Row, ...]:
             DURING_SNAPSHOTS,
         ),
         *_grpc_rows(scale),
+        *_stall_rows(),
+        *_move_rows(scale),
     )
 
 
@@ -135,6 +137,27 @@ def _grpc_rows(scale: Scale) -> Iterator[Row]:
         yield Row(work, f"grpc.watch.{connections}x{watches}.ms", "ms", at_most(1))
     work = "gRPC: maximum latency of a write when the leader is killed"
     yield Row(work, "grpc.failover.longest.s", "s", at_most(3, against_etcd=False))
+
+
+def _stall_rows() -> Iterator[Row]:
+    for name, work in stalls.WORK.items():
+        yield Row(
+            f"another client's maximum latency: {work}", f"stall.{name}.ms", "ms", at_most(100, against_etcd=False)
+        )
+    yield Row("elections during these requests", "stall.elections.count", "", at_most(0, against_etcd=False))
+
+
+def _move_rows(scale: Scale) -> Iterator[Row]:
+    for direction, work in (("out", "etcdctl snapshot save"), ("in", "restore of etcd's snapshot file")):
+        for size, keys in (("tenth", scale.most_stored // 10), ("all", scale.most_stored)):
+            yield Row(f"{work}, {keys:,} keys", f"move.{size}.{direction}.s", "s", at_most(60, against_etcd=False))
+        for unit, cost in (("s", "time"), ("MiB", "memory")):
+            figure = f"move.{direction}.{unit}.growth.part"
+            yield Row(
+                f"{work}: {cost} per key, against a tenth of the keys", figure, "", at_most(1.5, against_etcd=False)
+            )
+    work = "another client's maximum latency during that save"
+    yield Row(work, "move.all.out.longest.ms", "ms", at_most(100, against_etcd=False))
 
 
 def at_least(bound: float, *, against_etcd: bool = True) -> Goal:

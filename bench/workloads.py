@@ -15,13 +15,14 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from . import grpc, paced, tls, watchers, wrk
+from . import grpc, paced, stalls, tls, watchers, wrk
 from .address import Address
 from .errors import BenchError
 from .loader import load
 from .requests import V3_KEYS_AT_ONCE, Request, get, get_quorum, put, v3_put, v3_put_many, v3_range
 from .scale import KEYS, PACE, V3_PACE, WATCHERS, Scale
 from .servers import Cluster, Plan, Product, fixed_responder, plan, run
+from .snapshots import move
 
 Figure = tuple[str, float]
 Figures = dict[str, float]
@@ -126,10 +127,11 @@ def _enable_auth(address: Address) -> str:
 
 
 PARTS: dict[str, Part] = {"traffic": traffic, "https": https, "auth": auth, "watch": watch, "store": store, "v3": v3}
-PARTS |= grpc.PARTS
-AGAINST_ETCD_V3 = frozenset({"v3", *grpc.PARTS})
+PARTS |= {**grpc.PARTS, "stalls": stalls.stalls, "leases": stalls.lease_stalls, "move": move}
+QUICK_PARTS = ("traffic", "https", "auth", "watch", "store", "v3", "grpc")
+AGAINST_ETCD_V3 = frozenset({"v3", *grpc.PARTS, "stalls", "leases", "move"})
 """These parts compare with etcd 3.5.36."""
-HEADLINES = frozenset({"traffic", "https"})
+HEADLINES = frozenset({"traffic", "https", "grpc"})
 """These parts also measure plain Python."""
 
 
