@@ -36,7 +36,14 @@ def move(product: Product, directory: Path, scale: Scale) -> Generator[tuple[str
             found |= _save(leader, directory / f"{name}.db", f"move.{name}.out")
     for name in sizes:
         file = directory / f"{name}.db"
-        words = [_restoring_program(product), "snapshot", "restore", file, "--data-dir", directory / name]
+        words: list[str | Path] = [
+            _restoring_program(product),
+            "snapshot",
+            "restore",
+            file,
+            "--data-dir",
+            directory / name,
+        ]
         found[f"move.{name}.in.s"], found[f"move.{name}.in.MiB"] = _measured(words)
     yield from found.items()
     for figure in ("out.s", "out.MiB", "in.s", "in.MiB"):
@@ -50,7 +57,8 @@ def _restoring_program(product: Product) -> Path:
 
 def _save(member: Member, file: Path, name: str) -> dict[str, float]:
     """Another client writes meanwhile."""
-    words = [ETCD_V3.with_name("etcdctl"), "--endpoints", member.address.url, "snapshot", "save", file]
+    etcdctl = ETCD_V3.with_name("etcdctl")
+    words: list[str | Path] = [etcdctl, "--endpoints", member.address.url, "snapshot", "save", file]
     with ThreadPoolExecutor() as threads:
         saving = threads.submit(_measured, words)
         memory = threads.submit(_peak_mib, member, saving)

@@ -75,7 +75,7 @@ def _split(versions: Iterator[Row], first: int) -> tuple[dict[bytes, Row], list[
     """The keys at the revision `first`, the changes of that revision, and the later versions, which are not read yet.
     The file may have older versions that compaction has not removed yet."""
     existing: dict[bytes, Row] = {}
-    at_first = []
+    at_first: list[Row] = []
     for row in versions:
         key, _, _, revision, version, _ = row
         if revision > first:
