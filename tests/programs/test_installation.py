@@ -1,6 +1,7 @@
 """The package as a user gets it: built from the sdist, and installed in an empty environment outside the checkout."""
 
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -119,7 +120,9 @@ def test_the_advice_is_enough_to_run_a_cluster_that_keeps_its_keys(place, tmp_pa
         packages = shlex.split(run(etcdpyctl, "dev", f"--port={port}", cwd=home).stderr.partition(" pip install ")[2])
         assert {"aiohttp", "msgpack", "uvloop"} <= {*packages}
         assert not any("etcdpy" in package for package in packages)
-        install(place, "--constraint", ROOT / "requirements.txt", *packages)
+        pins = re.findall(r"^[\w.-]+==\S+", (ROOT / "requirements.txt").read_text(), re.MULTILINE)
+        (tmp_path / "pins.txt").write_text("\n".join(pins))
+        install(place, "--constraint", tmp_path / "pins.txt", *packages)
         with dev(place, home, signal.SIGINT, f"--port={port}") as variables:
             assert variables["ETCDCTL_ENDPOINTS"].startswith(f"https://127.0.0.1:{port},")
             succeed(etcdpyctl, "set", "/a", "kept", cwd=tmp_path, **variables)
