@@ -41,7 +41,7 @@ from etcdpy.v2.store import snapshot
 from etcdpy.v2.store.store import Store
 from raft.messages import ConfState, Entry, EntryType, HardState, Message, MessageType, Snapshot
 from tests.cluster.storage.wal.wal_harness import save
-from tests.fuzz import grpc_targets
+from tests.fuzz import etcd_snapshots, grpc_targets
 
 FORM = "application/x-www-form-urlencoded"
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE")
@@ -196,6 +196,7 @@ TARGETS: dict[str, Target] = {
     "wal_record": wal_record,
     "wal_file": wal_file,
     "snapshot_file": snapshot_file,
+    "etcd_snapshot": etcd_snapshots.target,
     **grpc_targets.TARGETS,
 }
 
@@ -266,5 +267,6 @@ _SEEDS: dict[str, Callable[[], list[bytes]]] = {
     ],
     "wal_file": _wal_seeds,
     "snapshot_file": _snapshot_seeds,
+    "etcd_snapshot": etcd_snapshots.seeds,
     **grpc_targets.SEEDS,
 }
