@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import select
 import socket
 import ssl
@@ -12,6 +13,7 @@ from typing import Any, Final
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.http import ConnectionFailed, WrongScheme
 from etcdpy.client.signals import is_from_signal_handler
+from etcdpy.golang.openssl import describe
 
 _KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 5, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 3}
 """After 5 idle seconds, the kernel asks the other side every 2 seconds, and ends the connection after 3 questions. This
@@ -19,6 +21,8 @@ detects members that have disappeared, and keeps firewalls and NAT from forgetti
 
 _NOT_TLS: Final = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")
 """What the versions of OpenSSL say if the response to a handshake is plain text."""
+_CERTIFICATE_ALERT: Final = re.compile(r"ALERT_(\w*CERTIFICATE|UNKNOWN_CA)")
+"""With TLS 1.3, the server refuses a certificate after the client has sent its request. It has not read the request."""
 _HOSTNAME_MISMATCH: Final = (62, 64)
 
 
@@ -92,6 +96,8 @@ def failure_of(error: Exception, *, sent: bool) -> Exception:
         return ConnectionFailed("no answer in time", sent=sent, silent=True)
     if isinstance(error, ssl.SSLError) and not sent and getattr(error, "reason", None) in _NOT_TLS:
         return WrongScheme(port_has_tls=False)
+    if isinstance(error, ssl.SSLError) and _CERTIFICATE_ALERT.search(getattr(error, "reason", None) or ""):
+        return ConnectionFailed(f"the server refused our certificate: {describe(error)}", sent=False, refused=True)
     reason = getattr(error, "strerror", "") or str(error)
     if isinstance(error, ConnectionError):  # asyncio has other texts, or none
         reason = os.strerror(error.errno or errno.ECONNRESET)
