@@ -28,6 +28,7 @@ MORE_COMMANDS: Final = {
     "mirror": "copy a live cluster to another one, and follow its changes",
     "lock": "run a command while holding a lock",
     "dns": "answer DNS queries with the registered services",
+    "catalog": "serve the registered services as Consul's catalog, for Traefik and Prometheus",
     "member rebuild": "rebuild a member whose files are damaged or lost",
     "pki": "create and renew certificates for members and clients",
     "service": "register programs under a name, and find them by it",
@@ -98,7 +99,7 @@ def command_names() -> list[str]:
     """All commands. Those in groups have two words."""
     groups = {
         "pki": ("init", "issue", "renew", "show"),
-        "service": ("run", "list", "show", "watch", "register", "deregister"),
+        "service": ("run", "list", "show", "watch", "register", "deregister", "disable", "enable"),
     }
     return [*program.command_names(), *MORE_COMMANDS, *(f"{one} {name}" for one in groups for name in groups[one])]
 

@@ -19,13 +19,14 @@ MODULES: Final = {
     "mirror": "mirror",
     "lock": "lock",
     "dns": "dns",
+    "catalog": "catalog",
     "member": "member",
     "pki": "pki",
     "service": "service",
     "registrar": "registrar",
     "completion": "completion",
 }
-OF_REGISTRY: Final = ("dns", "registrar", "service")
+OF_REGISTRY: Final = ("catalog", "dns", "registrar", "service")
 
 
 class Commands(click.Group):
