@@ -7,6 +7,7 @@ import logging
 import time
 from typing import Final, NamedTuple
 
+from etcdpy.grpc.authority import AuthorityRepair
 from etcdpy.grpc.call import Call, Method, Route
 from etcdpy.grpc.head import TIMEOUT, Client, parse_head, parse_timeout
 from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, PROTOCOL_ERROR, Http2, Listener
@@ -32,10 +33,6 @@ MAX_REMEMBERED_BYTES: Final = 4096
 MAX_WARNINGS: Final = 256
 
 _STOP_PING: Final = b"stopping"
-_MALFORMED: Final = (
-    "a gRPC request has an invalid header; etcd's Go client 3.5.0 (in CoreDNS 1.8.4) sends an invalid :authority,"
-    " so update such a client"
-)
 
 
 class Limits(NamedTuple):
@@ -72,11 +69,11 @@ class Shared:
         for connection in ticking:
             connection.tick()
 
-    def warn(self, message: str, address: str, reason: str) -> None:
+    def warn(self, message: str, address: str, reason: str, level: int = logging.WARNING) -> None:
         """Logs each message once for a client's address."""
         if (message, address) not in self._warned and len(self._warned) < MAX_WARNINGS:
             self._warned.add((message, address))
-            log.warning(message, extra={"fields": {"remote": address, "reason": reason[:200]}})
+            log.log(level, message, extra={"fields": {"remote": address, "reason": reason[:200]}})
 
 
 class Connection(Listener):
@@ -90,6 +87,7 @@ class Connection(Listener):
         common_name = common_name_of(transport) if shared.names_from_certificates else None
         self._client = Client(address_of(transport), common_name)
         self._http2 = Http2(limits.max_streams)
+        self._authority = AuthorityRepair()
         self._outbox = Outbox(self._http2, Output(transport), shared.flusher, self._flushed)
         self._inbox = Inbox(self._outbox, limits.max_message_bytes)
         self._pings = PingPolicy(limits.min_ping_seconds)
@@ -153,7 +151,7 @@ class Connection(Listener):
                     continue
             elif self._unread:
                 data, self._unread = self._unread[:READ_BYTES], self._unread[READ_BYTES:]
-                http2.receive(data)
+                http2.receive(self._repaired(data) if self._authority.is_needed else data)
                 self._needs_flush = self._needs_flush or len(data) == READ_BYTES
                 self._tick_later()
             else:
@@ -167,6 +165,13 @@ class Connection(Listener):
             self._outbox.flush_soon()
         self._limit_reading()
         self._limit_memory()
+
+    def _repaired(self, data: bytes) -> bytes:
+        repaired = self._authority.repair(data)
+        if self._authority.invalid:
+            value = self._authority.invalid.decode("ascii", "replace")
+            self._shared.warn("invalid :authority of a gRPC client ignored", self._client.address, value, logging.INFO)
+        return repaired
 
     def _catch_up(self) -> None:
         self._is_behind = False
@@ -241,7 +246,8 @@ class Connection(Listener):
             self._refused.remove(stream)
             self._outbox.forget(stream)
         elif error_code == PROTOCOL_ERROR:
-            self._shared.warn(_MALFORMED, self._client.address, "PROTOCOL_ERROR")
+            reason = "a header is missing or invalid in HTTP/2, for example an empty :authority"
+            self._shared.warn("gRPC request refused", self._client.address, reason)
 
     def settings_received(self) -> None:
         self._has_preface = self._needs_flush = True

@@ -38,7 +38,13 @@ _CONFIGURATION: Final = ngh2.Configuration(
     max_inbound_header_list_size=MAX_HEADER_BYTES,
     max_inbound_header_count=MAX_HEADERS,
 )
+_PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+_HEADERS: Final = 1
+_SETTINGS: Final = 4
 _GOAWAY: Final = 7
+_END_HEADERS: Final = 4
+_REQUEST_UP_TO_A_VALUE: Final = b"\x82\x86\x84\x01\x01a\x00\x01b"
+"""GET http://a/ with a header "b"."""
 
 # Compiled code finds these faster than the attributes of a module.
 _RequestReceived: Final[Any] = ngh2.RequestReceived
@@ -223,5 +229,22 @@ class Http2:
         """Ends the connection at once. The GOAWAY frame is built here, because the library can't after an error."""
         if self._last_words is None:
             payload = struct.pack(">II", self._last_stream, error_code) + reason.encode()
-            self._last_words = struct.pack(">IBI", len(payload) << 8 | _GOAWAY, 0, 0) + payload
+            self._last_words = _frame(_GOAWAY, 0, 0, payload)
             self._events = deque([ngh2.ConnectionClosed(error_code, reason.encode())])
+
+
+def decode_string(encoded: bytes) -> bytes:
+    """A string of HPACK, or nothing if no header may have this value. The library decodes it only in a request."""
+    engine = ngh2.Connection(ngh2.Role.SERVER)
+    engine.initiate_connection()
+    request = _frame(_HEADERS, _END_HEADERS, 1, _REQUEST_UP_TO_A_VALUE + encoded)
+    try:
+        engine.receive_data(_PREFACE + _frame(_SETTINGS, 0, 0, b"") + request)
+    except ngh2.NGH2Error:
+        return b""
+    requests = [event for event in engine.events() if isinstance(event, ngh2.RequestReceived)]
+    return requests[0].headers[-1][1] if requests else b""
+
+
+def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+    return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload

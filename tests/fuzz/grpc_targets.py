@@ -118,7 +118,12 @@ def _with_plain_ops(command):
 
 
 def _http2_seeds():
-    chat = wire.frame(wire.HEADERS, wire.END_HEADERS, 3, wire.literal(wire.head("/chat", {"grpc-timeout": "1S"})))
+    chat = wire.frame(
+        wire.HEADERS,
+        wire.END_HEADERS,
+        3,
+        wire.literal(wire.head("/chat", {":authority": "http://a", "grpc-timeout": "1S"})),
+    )
     return [
         wire.request_frames(1, "/echo", b"abc") + wire.frame(wire.PING, 0, 0, bytes(8)),
         chat + wire.frame(wire.DATA, 0, 3, wire.message(b"a") * 3) + wire.frame(wire.RST_STREAM, 0, 3, bytes(4)),
