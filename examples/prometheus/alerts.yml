@@ -59,6 +59,33 @@ groups:
             Cluster "{{ $labels.job }}": {{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail with
             status 5xx.
 
+      - alert: etcdHighNumberOfFailedGRPCRequests
+        expr: >-
+          sum without (grpc_type, grpc_code) (rate(grpc_server_handled_total{job=~".*etcd.*",
+          grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m]))
+          / sum without (grpc_type, grpc_code) (rate(grpc_server_handled_total{job=~".*etcd.*"}[5m])) > 0.01
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Many v3 requests fail.
+          description: >-
+            Cluster "{{ $labels.job }}": {{ $value | humanizePercentage }} of the calls of {{ $labels.grpc_method }} on
+            {{ $labels.instance }} fail.
+
+      - alert: etcdGRPCRequestsSlow
+        expr: >-
+          histogram_quantile(0.99, sum without (grpc_type) (rate(grpc_server_handling_seconds_bucket{job=~".*etcd.*",
+          grpc_service=~"etcdserverpb.(KV|Lease)", grpc_method!="Compact"}[5m]))) > 0.15
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: v3 requests are slow.
+          description: >-
+            Cluster "{{ $labels.job }}": the p99 latency of {{ $labels.grpc_method }} on {{ $labels.instance }} is
+            {{ $value | humanizeDuration }}.
+
       - alert: etcdHTTPRequestsSlow
         expr: >-
           histogram_quantile(0.99, sum without (method)

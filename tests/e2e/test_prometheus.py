@@ -20,6 +20,7 @@ import yaml
 from etcdpy.testing.process import Process
 from tests.support.cluster import HOST, Cluster, eventually, reserved_ports
 from tests.support.documentation import ROOT, examples
+from tests.support.v3 import call
 
 EXAMPLES = ROOT / "examples"
 PAGE = "docs/operations.md"
@@ -110,6 +111,7 @@ def test_each_graph_of_the_dashboard_has_data(cluster: Cluster, prometheus: Prom
     for panel in json.loads(DASHBOARD.read_text())["panels"]:
         for target in panel["targets"]:
             expression = re.sub("|".join(map(re.escape, VARIABLES)), lambda found: VARIABLES[found[0]], target["expr"])
+            call(cluster.leader, "kv/put", {"key": "a"})
             eventually(partial(prometheus.has_data, expression), f"data for {expression}")
 
 
@@ -150,6 +152,12 @@ CASES = [
         gauge("etcd_http_failed_total", "0+2x60", ',method="PUT",code="500"')
         | gauge("etcd_http_received_total", "0+100x60", ',method="PUT"'),
     ),
+    Case(
+        "etcdHighNumberOfFailedGRPCRequests",
+        gauge("grpc_server_handled_total", "0+2x60", ',grpc_method="Put",grpc_code="Unavailable"')
+        | gauge("grpc_server_handled_total", "0+98x60", ',grpc_method="Put",grpc_code="OK"'),
+    ),
+    Case("etcdGRPCRequestsSlow", slow("grpc_server_handling_seconds", 0.2, ',grpc_service="etcdserverpb.KV"')),
     Case("etcdHTTPRequestsSlow", slow("etcd_http_successful_duration_seconds", 0.2, ',method="PUT"')),
     Case("etcdMemberCommunicationSlow", slow("etcd_network_peer_round_trip_time_seconds", 0.2, ',To="b"')),
     Case("etcdHighNumberOfFailedProposals", gauge("etcd_server_proposals_failed_total", "0+360x60")),
