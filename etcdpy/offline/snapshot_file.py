@@ -20,6 +20,8 @@ from etcdpy.member.state_machine import StateMachine, summarize
 from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
 
 _OWN_BEGINNING: Final = b"etcdpy "
+_COMPRESSED: Final = (b"\x1f\x8b", b"PK\x03\x04", b"\x28\xb5\x2f\xfd", b"\xfd7zXZ")
+"""gzip, zip, zstd and xz, which backup jobs use."""
 
 
 class InvalidSnapshot(Exception):
@@ -51,9 +53,17 @@ def no_progress(step: str, done: int, total: int) -> None:
 
 
 def is_from_etcd(path: Path) -> bool:
-    """Whether the file has etcd's format. Raises InvalidSnapshot."""
+    """Whether the file has etcd's format or ours. Raises InvalidSnapshot if it has neither."""
     with _reading(path), path.open("rb") as file:
-        return file.read(len(_OWN_BEGINNING)) != _OWN_BEGINNING and is_bbolt(file)
+        beginning = file.read(len(_OWN_BEGINNING))
+        if beginning == _OWN_BEGINNING:
+            return False
+        if is_bbolt(file):
+            return True
+    cause = "it has neither our header nor a meta page of bbolt" if beginning else "it is empty"
+    if beginning.startswith(_COMPRESSED):
+        cause = "it is compressed, so unpack it first"
+    raise InvalidSnapshot(f"{path}: not a snapshot of etcdpy or etcd: {cause}")
 
 
 def read_status(path: Path, progress: Progress = no_progress) -> Status:

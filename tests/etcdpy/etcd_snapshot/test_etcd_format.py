@@ -1,6 +1,7 @@
 """A state survives the way through etcd's format, and the oddities of etcd's files are understood.
 tests/programs/test_etcd_snapshots.py does the same with real etcd."""
 
+import gzip
 import hashlib
 import io
 import os
@@ -206,3 +207,12 @@ def test_the_hash_must_be_there_and_right_unless_it_is_skipped(file):
 def test_a_revision_beyond_64_bits_is_refused(file, bump):
     with pytest.raises(CannotRestore, match="revision"):
         restore(etcd_file(file), INITIAL, file.parent / "data", bump_revision=bump)
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"), [(b"", "empty"), (gzip.compress(b"db"), "compressed"), (bytes(9000), "nor a meta page")]
+)
+def test_a_file_of_neither_format_is_described(file, content, cause):
+    file.write_bytes(content)
+    with pytest.raises(InvalidSnapshot, match=f"not a snapshot of etcdpy or etcd: .*{cause}"):
+        read_status(file)
