@@ -47,11 +47,11 @@ function criticalFirst(instances) {
   return instances.sort((a, b) => (b.health === "critical") - (a.health === "critical"));
 }
 
-function Row({ name, address, port, protocol, health, host, tags, registered }) {
+function Row({ name, address, port, protocol, health, host, tags, registered, maintenance }) {
   return html`<tr>
     <th scope="row">${name}</th>
     <td>${placeOf({ address, port })}${protocol === "tcp" ? "" : `/${protocol}`}</td>
-    <td class=${health === "passing" ? "good" : "bad"}>${health}</td>
+    <td class=${health === "passing" ? "good" : "bad"}>${health}${maintenance !== undefined && ` (disabled${maintenance && `: ${maintenance}`})`}</td>
     <td class="wide">${host}</td>
     <td class="wide">${tags.join(", ")}</td>
     <td class="wide">${registered ? duration(Math.max(Date.now() / 1000 - registered, 0)) : ""}</td>

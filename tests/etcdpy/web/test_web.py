@@ -91,3 +91,11 @@ def test_a_follower_without_a_majority_tells_the_figures_of_its_own_process(monk
 
     with mmap.mmap(-1, 1 << 36, mmap.MAP_PRIVATE, prot=0):  # addresses without memory
         run(scenario)
+
+
+def test_disabled_instances_are_critical() -> None:
+    mark = '{"service": null, "instances": {"a": "new disk"}}'
+    entries = {"/services/web/a": "10.0.0.1:80", "/services/web/b": "10.0.0.2:80", "/services/_maintenance/web": mark}
+    for may_read, reason in ((lambda _: True, "new disk"), (lambda key: key.startswith("/services/web/"), "")):
+        listed = asyncio.run(instances(store_with(entries), may_read))
+        assert [(one["health"], one.get("maintenance")) for one in listed] == [("critical", reason), ("passing", None)]
