@@ -62,7 +62,7 @@ _HINTS = {
     "unable to get local issuer": "its authority is not in the CA file",
     "invalid CA certificate": "its issuer lacks basicConstraints CA:TRUE",
     "alert unknown ca": "the other side does not trust our certificate",
-    "wrong version number": "the other side does not speak TLS: use http://",
+    "wrong version number": "the other side does not speak TLS",
     "PEM lib": "the certificate or the private key is missing or damaged",
 }
 
