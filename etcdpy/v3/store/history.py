@@ -53,8 +53,12 @@ class History:
         """For searching a large revision."""
         runs = self._runs.get(revision)
         if runs is None:
-            runs = self._runs[revision] = Runs(self.at(revision))
+            runs = self._runs[revision] = Runs(self.at(revision), {})
         return runs
+
+    def keep_runs(self, runs: Runs) -> None:
+        """Takes those of the last revision."""
+        self._runs[self.last] = runs
 
     def drop_first(self) -> None:
         """Drops the oldest slot. There must be a newer one."""

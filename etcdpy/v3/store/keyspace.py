@@ -15,6 +15,7 @@ from etcdpy.v3.store.history import History, Slot
 from etcdpy.v3.store.leases import Leases
 from etcdpy.v3.store.milestones import VERSIONS_APART, Milestones
 from etcdpy.v3.store.record import Record
+from etcdpy.v3.store.runs import LARGE, Runs
 from etcdpy.v3.store.sorted_records import SortedRecords
 
 # The memory for a key without its name, and for each of its versions without the value, as measured with a million
@@ -50,6 +51,7 @@ class Keyspace:
         self.living_bytes = 0
         self.changes: list[Record] = []
         """The writes since the last `commit`."""
+        self._known_runs: dict[int, int] = {}
 
     @property
     def visible_revision(self) -> int:
@@ -76,15 +78,17 @@ class Keyspace:
     def delete(self, existing: Record) -> None:
         """`existing` is a living version."""
         self.living.remove(existing.key)
-        self.deleted.put(self._tombstone(existing))
+        self.deleted.put(self._tombstones([existing])[0])
 
     def delete_all(self, records: list[Record]) -> None:
         """Like `delete` for living versions in the order of their keys, but faster if there are many."""
         if len(records) == 1:
             self.delete(records[0])
-        else:
-            self.living.remove_all([record.key for record in records])
-            self.deleted.add_all([self._tombstone(record) for record in records])
+            return
+        if len(records) > LARGE:
+            self._known_runs[len(self.changes)] = len(self.changes) + len(records) - 1
+        self.living.remove_all([record.key for record in records])
+        self.deleted.add_all(self._tombstones(records))
 
     def commit(self) -> Slot | None:
         """Ends the revision, and returns its changes. If there are none, the revision stays the same."""
@@ -98,6 +102,9 @@ class Keyspace:
             slot = changes
             self.changes = []
         self.history.append(slot)
+        if self._known_runs:
+            self.history.keep_runs(Runs(changes, self._known_runs))
+            self._known_runs.clear()
         self.revision = self.next_revision
         self.next_revision += 1
         return slot
@@ -116,12 +123,14 @@ class Keyspace:
         self.living_bytes += KEY_BYTES + len(key) + VERSION_BYTES + len(value)
         return Record(key, value, revision, revision, 1, lease, deletion)
 
-    def _tombstone(self, existing: Record) -> Record:
-        key = existing.key
-        if existing.lease:
-            self.leases.move(key, existing.lease, 0)
-        record = Record(key, b"", 0, self.next_revision, 0, 0, existing)
-        self.living_bytes -= KEY_BYTES + len(key) + VERSION_BYTES + len(existing.value)
-        self.bytes += VERSION_BYTES
-        self.changes.append(record)
-        return record
+    def _tombstones(self, records: list[Record]) -> list[Record]:
+        revision, size = self.next_revision, 0
+        for record in records:
+            size += len(record.key) + len(record.value)
+            if record.lease:
+                self.leases.move(record.key, record.lease, 0)
+        tombstones = [Record(record.key, b"", 0, revision, 0, 0, record) for record in records]
+        self.living_bytes -= size + (KEY_BYTES + VERSION_BYTES) * len(records)
+        self.bytes += VERSION_BYTES * len(records)
+        self.changes += tombstones
+        return tombstones

@@ -8,6 +8,7 @@ finds a range in each run.
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections.abc import Mapping
 from operator import attrgetter
 from typing import Final
 
@@ -21,13 +22,16 @@ _KEY: Final = attrgetter("key")
 
 
 class Runs:
-    def __init__(self, records: list[Record]) -> None:
+    def __init__(self, records: list[Record], known: Mapping[int, int]) -> None:
+        """`known` maps the first place of some runs to their last one. These needn't be visited."""
         self._records = records
         self._ends: list[int] = []
-        for place in range(1, len(records)):
+        place = known.get(0, 0) + 1
+        while place < len(records):
             before, record = records[place - 1], records[place]
             if (before.version == 0) != (record.version == 0) or record.key < before.key:
                 self._ends.append(place)
+            place = known.get(place, place) + 1
         self._ends.append(len(records))
 
     def spans(self, key: bytes, end: bytes, deletions: bool, puts: bool) -> list[tuple[int, int]]:
