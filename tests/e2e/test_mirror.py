@@ -237,14 +237,14 @@ def test_users_and_roles_that_were_removed_during_a_pause_do_not_move(etcd: Clus
         assert "Warning: user eve exists only at the destination" in mirror.log
 
 
-def test_a_warning_names_queues_whose_order_will_break(etcd: Cluster, etcdpy: Cluster) -> None:
+def test_a_warning_names_queues_whose_new_keys_may_get_lower_names(etcd: Cluster, etcdpy: Cluster) -> None:
     with etcd.client() as here:
         here.set("/jobs/0", "no in-order key")
         here.set(f"/jobs/{5000:020}", "job")
     with Mirror(etcd, etcdpy) as mirror:
         mirror.wait_until_it_follows()
         assert mirror.cut_over()[0] == 0
-    assert f"Warning: in-order keys, such as /jobs/{5000:020}, lose their order" in mirror.log
+    assert f"Warning: in-order keys, such as /jobs/{5000:020}, keep their order" in mirror.log
 
 
 def test_one_clear_line_for_what_can_not_work(etcd: Cluster, etcdpy: Cluster) -> None:

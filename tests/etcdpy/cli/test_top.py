@@ -17,6 +17,7 @@ from etcdpy.cli.etcdctl.command import read_options
 from etcdpy.cli.etcdctl.program import GLOBAL_FLAGS
 from etcdpy.cli.more import commands
 from etcdpy.client import Client
+from etcdpy.client.gateway import call
 from tests.support.canned import Reply, canned
 from tests.support.passwords import basic
 
@@ -164,3 +165,12 @@ def test_both_apis_are_counted() -> None:
 
     with canned(*sample(0), *sample(10)) as member:
         assert top("", member.url).splitlines()[1].split("\t")[2:7] == ["10", "10", "4.00", "10", "5/s"]
+
+
+def test_the_v3_requests_of_a_real_member_are_counted(etcd: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    def work(_: float) -> None:
+        for path in ("kv/put", "kv/range", "kv/deleterange"):
+            etcd.run(call(etcd.session, path, {"key": "YQ=="}))
+
+    monkeypatch.setattr("etcdpy.cli.top.time", SimpleNamespace(monotonic=itertools.count().__next__, sleep=work))
+    assert CliRunner().invoke(commands, ["top"]).stdout.splitlines()[1].split("\t")[:4] == ["m1", "leader", "1", "2"]
