@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 PREFACE_SECONDS = 10.0
 LINGER_SECONDS: Final = 1.0
 """After the last frame, the client has this time to read it and to disconnect."""
-TICK_SECONDS: Final = 0.02
+TICK_SECONDS: Final = 0.05
 """Most calls end sooner, and so never need a timer for their deadline."""
 READ_BYTES: Final = 32 << 10
 """HTTP/2 gets so much at once. Compressed headers make events that are far larger than their frames."""
@@ -32,6 +32,7 @@ MAX_REMEMBERED: Final = 16
 MAX_REMEMBERED_BYTES: Final = 4096
 MAX_WARNINGS: Final = 256
 
+_TOO_LATE: Final = StatusError(DEADLINE_EXCEEDED, "context deadline exceeded")
 _STOP_PING: Final = b"stopping"
 
 
@@ -145,18 +146,20 @@ class Connection(Listener):
     def _work(self, now: float) -> None:
         http2, count = self._http2, 0
         while not self._has_ended:
-            if http2.deliver(self):
+            if http2.has_events:
+                http2.deliver(self)
                 count += 1
-                if count & 1:
-                    continue
             elif self._unread:
-                data, self._unread = self._unread[:READ_BYTES], self._unread[READ_BYTES:]
+                data, self._unread = self._unread, b""
+                if len(data) > READ_BYTES:
+                    data, self._unread = data[:READ_BYTES], data[READ_BYTES:]
                 http2.receive(self._repaired(data) if self._authority.is_needed else data)
                 self._needs_flush = self._needs_flush or len(data) == READ_BYTES
                 self._tick_later()
+                count += 1
             else:
                 break
-            if time.monotonic() > now + TURN_SECONDS:
+            if count % 4 == 0 and time.monotonic() > now + TURN_SECONDS:
                 self._is_behind = True
                 asyncio.get_running_loop().call_soon(self._catch_up)
                 break
@@ -178,7 +181,7 @@ class Connection(Listener):
         self._work(time.monotonic())
 
     def _flushed(self) -> None:
-        if not self._is_behind:
+        if self._http2.has_events and not self._is_behind:
             self._work(time.monotonic())
         else:
             self._limit_memory()
@@ -204,11 +207,11 @@ class Connection(Listener):
     # HTTP/2's events.
 
     def request_received(self, stream: int, headers: Headers) -> None:
-        deadline = 0.0
+        timeout = -1.0
         try:
             for index in range(len(headers) - 1, 2, -1):
                 if headers[index][0] == TIMEOUT:
-                    deadline = self._keepalive.heard_at + parse_timeout(headers[index][1])
+                    timeout = parse_timeout(headers[index][1])
                     headers = headers[:index] + headers[index + 1 :]
                     break
             method = self._methods.get(headers) or self._route(headers)
@@ -216,7 +219,10 @@ class Connection(Listener):
             self._refused.add(stream)
             Stream(self._outbox, stream).finish(error)
             return
+        deadline = 0.0 if timeout < 0 else self._keepalive.heard_at + timeout
         call = self._calls[stream] = Call(self._outbox, stream, method, deadline)
+        if 0 <= timeout < TICK_SECONDS:
+            _start_timer(call)
         if method.serve is None:
             self._inbox.open(call)
 
@@ -289,14 +295,13 @@ class Connection(Listener):
         """Comes soon after any input. Starts the timers of the calls that are still open, and sends what may wait."""
         self._is_ticking = False
         self._outbox.flush_soon()
-        timed_up_to, now = self._timed_up_to, time.monotonic()
+        timed_up_to = self._timed_up_to
         for call in reversed(self._calls.values()):
             if call.id <= timed_up_to:
                 break
             self._timed_up_to = max(self._timed_up_to, call.id)
-            if call.deadline:
-                late = StatusError(DEADLINE_EXCEEDED, "context deadline exceeded")
-                call.timer = asyncio.get_running_loop().call_later(call.deadline - now, call.cancel, late)
+            if call.deadline and call.timer is None:
+                _start_timer(call)
         if self._is_behind:
             self._tick_later()
 
@@ -360,3 +365,7 @@ class Connection(Listener):
         for call in calls.values():
             self._inbox.forget(call.id)
             call.close()
+
+
+def _start_timer(call: Call) -> None:
+    call.timer = asyncio.get_running_loop().call_later(call.deadline - time.monotonic(), call.cancel, _TOO_LATE)

@@ -11,6 +11,7 @@ TIMEOUT: Final = b"grpc-timeout"
 
 _INVALID_ARGUMENT: Final = 3
 _CONTENT_TYPE: Final = re.compile(rb"application/grpc([+;].*)?")
+_ZERO: Final = 0x30
 _UNITS: Final = {ord("H"): 3600.0, ord("M"): 60.0, ord("S"): 1.0, ord("m"): 1e-3, ord("u"): 1e-6, ord("n"): 1e-9}
 
 
@@ -47,11 +48,14 @@ def parse_head(headers: Headers, client: Client) -> Head:
 
 def parse_timeout(value: bytes) -> float:
     """Seconds, from at most 8 digits and a unit. Raises StatusError."""
-    digits = value[:-1]
-    unit = _UNITS.get(value[-1]) if len(digits) <= 8 and digits.isdigit() else None
-    if unit is None:
+    number, digits = 0, 0
+    while digits < min(8, len(value)) and 0 <= value[digits] - _ZERO <= 9:  # compiled, this is faster than `int`
+        number = 10 * number + value[digits] - _ZERO
+        digits += 1
+    unit = _UNITS.get(value[digits], 0.0) if 0 < digits == len(value) - 1 else 0.0
+    if not unit:
         raise StatusError(INTERNAL, f"malformed grpc-timeout: {_quoted(value)}", 400)
-    return int(digits) * unit
+    return number * unit
 
 
 def _quoted(value: bytes) -> str:

@@ -10,7 +10,6 @@ the methods ignore a stream that is gone, and a connection that has failed.
 from __future__ import annotations
 
 import struct
-from collections import deque
 from typing import Any, Final
 
 import ngh2
@@ -85,7 +84,15 @@ class Listener:
 class Http2:
     def __init__(self, max_streams: int) -> None:
         self._engine = engine = ngh2.Connection(ngh2.Role.SERVER, _CONFIGURATION)
-        self._events: deque[Any] = deque()
+        self._events: list[Any] = []  # the next one is the last
+        # Each call needs these. Compiled code would look them up each time.
+        self._receive_data: Any = engine.receive_data
+        self._take_events: Any = engine.events
+        self._acknowledge: Any = engine.acknowledge_received_data
+        self._send_response: Any = engine.send_response
+        self._send_data: Any = engine.send_data
+        self._send_trailers: Any = engine.send_trailers
+        self._data_to_send: Any = engine.data_to_send
         self._last_stream = 0
         self._last_words: bytes | None = None  # the remaining output, after the library has given up
         engine.initiate_connection(
@@ -97,19 +104,26 @@ class Http2:
 
     def receive(self, data: bytes) -> None:
         try:
-            self._engine.receive_data(data)
+            self._receive_data(data)
         except ngh2.DenialOfServiceError as error:
             self.fail(ENHANCE_YOUR_CALM, str(error))
         except (ngh2.NGH2Error, ValueError) as error:
             self.fail(PROTOCOL_ERROR, str(error))
         else:
-            self._events.extend(self._engine.events())
+            self._collect_events()
 
-    def deliver(self, listener: Listener) -> bool:
-        """Delivers the next event. Returns False if there is none."""
-        if not self._events:
-            return False
-        event = self._events.popleft()
+    def _collect_events(self) -> None:
+        events: list[Any] = self._take_events()
+        events.reverse()
+        self._events = events + self._events if self._events else events
+
+    @property
+    def has_events(self) -> bool:
+        return len(self._events) > 0
+
+    def deliver(self, listener: Listener) -> None:
+        """Delivers the next event."""
+        event = self._events.pop()
         kind = type(event)
         if kind is _DataReceived:
             listener.body_received(event.stream_id, event.data, event.end_stream)
@@ -122,7 +136,6 @@ class Http2:
             listener.stream_closed(event.stream_id, event.error_code)
         else:
             self._deliver_other(event, listener)
-        return True
 
     def _deliver_other(self, event: Any, listener: Listener) -> None:
         if isinstance(event, ngh2.PingReceived):
@@ -141,7 +154,7 @@ class Http2:
     def acknowledge(self, stream: int, size: int) -> None:
         """Lets the client send `size` more bytes. All received data must be acknowledged, also of closed streams."""
         try:
-            self._engine.acknowledge_received_data(size, stream)
+            self._acknowledge(size, stream)
         except ngh2.NGH2Error:
             return
 
@@ -158,11 +171,11 @@ class Http2:
         """All frames that flow control allows. This may close streams, so there may be new events."""
         if self._last_words is None:
             try:
-                data = self._engine.data_to_send()
+                data: bytes = self._data_to_send()
             except ngh2.NGH2Error as error:
                 self.fail(PROTOCOL_ERROR, str(error))
             else:
-                self._events.extend(self._engine.events())
+                self._collect_events()
                 return data
         data, self._last_words = self._last_words or b"", b""
         return data
@@ -170,21 +183,21 @@ class Http2:
     def send_headers(self, stream: int, headers: Headers, is_last: bool) -> None:
         try:
             if is_last:
-                self._engine.send_response(stream, headers, end_stream=True)
+                self._send_response(stream, headers, end_stream=True)
             else:
-                self._engine.send_response(stream, headers)
+                self._send_response(stream, headers)
         except ngh2.NGH2Error:
             return
 
     def send_data(self, stream: int, data: bytes) -> None:
         try:
-            self._engine.send_data(stream, data)
+            self._send_data(stream, data)
         except ngh2.NGH2Error:
             return
 
     def send_trailers(self, stream: int, trailers: Headers) -> None:
         try:
-            self._engine.send_trailers(stream, trailers)
+            self._send_trailers(stream, trailers)
         except ngh2.NGH2Error:
             return
 
@@ -230,7 +243,7 @@ class Http2:
         if self._last_words is None:
             payload = struct.pack(">II", self._last_stream, error_code) + reason.encode()
             self._last_words = _frame(_GOAWAY, 0, 0, payload)
-            self._events = deque([ngh2.ConnectionClosed(error_code, reason.encode())])
+            self._events = [ngh2.ConnectionClosed(error_code, reason.encode())]
 
 
 def decode_string(encoded: bytes) -> bytes:

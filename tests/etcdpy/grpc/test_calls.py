@@ -62,6 +62,8 @@ async def test_gzip_is_understood(toy):
         ("/echo", GZIP, message(gzip.compress(bytes(3 << 20)), 1), 8, "after decompression larger than max"),
         ("/echo", {"grpc-encoding": "zstd"}, message(b""), 12, 'not installed for grpc-encoding "zstd"'),
         ("/echo", {"grpc-timeout": "5"}, message(b""), 13, 'malformed grpc-timeout: "5"'),
+        ("/echo", {"grpc-timeout": "S"}, message(b""), 13, "malformed grpc-timeout"),
+        ("/echo", {"grpc-timeout": "5s"}, message(b""), 13, "malformed grpc-timeout"),
         ("/echo", {"grpc-timeout": "123456789S"}, message(b""), 13, "malformed grpc-timeout"),
         ("/echo", {"content-type": "application/grpc-web"}, message(b""), 3, "application/grpc-web"),
         ("/echo", {":method": "PUT"}, message(b""), 13, '"PUT"'),
@@ -95,10 +97,11 @@ async def test_the_server_is_healthy(toy):
     assert await until(lambda: watch.messages) == [b"\x08\x01"]
 
 
+@pytest.mark.parametrize("allowed", ["0n", "30000u", "120m"])
 @with_toy()
-async def test_a_method_learns_that_its_call_has_ended(toy):
+async def test_a_method_learns_that_its_call_has_ended(toy, allowed):
     client = await toy.connect()
-    late = client.open("/hold", message(b""), headers={"grpc-timeout": "30m"})
+    late = client.open("/hold", message(b""), headers={"grpc-timeout": allowed})
     reset, lost = (client.open("/hold", message(b""), headers={"grpc-timeout": "1H"}) for _ in range(2))
     assert (await client.ended(late)).status == (4, "context deadline exceeded")
     assert toy.cancelled == [late]
