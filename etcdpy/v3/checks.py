@@ -28,6 +28,8 @@ MAX_NESTED_OPERATIONS: Final = 2048
 """The limit for all nested transactions together. etcd has none: there, 128 operations can contain millions of nested
 ones, and each member would need seconds for them."""
 
+_LAST_SORT_TARGET: Final = int(SortTarget.VALUE)
+
 Request: TypeAlias = Range | Put | DeleteRange | Txn | LeaseGrant | None
 
 
@@ -35,6 +37,8 @@ def check(request: Request, max_txn_operations: int = 128) -> None:
     """Raises RequestError for a malformed request. None is an operation of a transaction without a request."""
     if isinstance(request, Txn):
         _check_txn(request, max_txn_operations)
+        if _is_one_change(request.success) and _is_one_change(request.failure):  # as in all writes of Kubernetes
+            return
         if _count_nested(request) > MAX_NESTED_OPERATIONS:
             raise RequestError(TOO_MANY_OPERATIONS)
         _Changes(request.success)
@@ -57,7 +61,7 @@ def _check_one(request: Request) -> None:
             raise RequestError(VALUE_PROVIDED)
         if request.ignore_lease and request.lease:
             raise RequestError(LEASE_PROVIDED)
-    elif isinstance(request, Range) and not 0 <= request.sort_target <= SortTarget.VALUE:
+    elif isinstance(request, Range) and not 0 <= request.sort_target <= _LAST_SORT_TARGET:
         raise RequestError(INVALID_SORT_OPTION)
 
 
@@ -73,6 +77,11 @@ def _check_txn(txn: Txn, max_operations: int) -> None:
             _check_txn(operation, left)
         else:
             _check_one(operation)
+
+
+def _is_one_change(operations: Sequence[Any]) -> bool:
+    """Whether the operations can't conflict with each other."""
+    return not operations or (len(operations) == 1 and not isinstance(operations[0], Txn))
 
 
 def _count_nested(txn: Txn) -> int:

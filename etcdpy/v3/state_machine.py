@@ -27,6 +27,13 @@ _Operation: TypeAlias = Callable[[Sequence[Any], int], Result]
 # Plain numbers, because each use of an enum's member needs a lookup.
 _ADMITTED: Final = int(Op.ADMITTED)
 _ON_BEHALF: Final = int(Op.ON_BEHALF)
+_RANGE: Final = int(Op.RANGE)
+_PUT: Final = int(Op.PUT)
+_DELETE_RANGE: Final = int(Op.DELETE_RANGE)
+_TXN: Final = int(Op.TXN)
+_LEASE_REVOKE: Final = int(Op.LEASE_REVOKE)
+_READ: Final = int(PermissionKind.READ)
+_WRITE: Final = int(PermissionKind.WRITE)
 
 _KEY_OPERATIONS: Final = frozenset((Op.PUT, Op.DELETE_RANGE, Op.TXN))
 _WITH_SPACE: Final = frozenset((Op.PUT, Op.TXN, Op.LEASE_GRANT))
@@ -186,27 +193,27 @@ def check(machine: VersionedStateMachine, command: Sequence[Any], caller: Caller
     """Raises RequestError unless the caller may execute this command. The commands that are not listed here come from
     the members themselves, or were checked before they were proposed."""
     auth = machine.auth
-    match command[-1]:
-        case Op.PUT:
-            auth.check(caller, command[0], b"", PermissionKind.WRITE)
-            check_lease(machine, command[2], caller, PermissionKind.WRITE)
-            if command[3]:
-                auth.check(caller, command[0], b"", PermissionKind.READ)
-        case Op.DELETE_RANGE:
-            auth.check(caller, command[0], command[1], PermissionKind.WRITE)
-            if command[2]:
-                auth.check(caller, command[0], command[1], PermissionKind.READ)
-        case Op.RANGE:
-            auth.check(caller, command[0], command[1], PermissionKind.READ)
-        case Op.TXN:
-            _check_txn(machine, command, caller)
-        case Op.LEASE_REVOKE:
-            check_lease(machine, command[0], caller, PermissionKind.WRITE)
+    op: int = command[-1]
+    if op == _PUT:
+        auth.check(caller, command[0], b"", _WRITE)
+        check_lease(machine, command[2], caller, _WRITE)
+        if command[3]:
+            auth.check(caller, command[0], b"", _READ)
+    elif op == _DELETE_RANGE:
+        auth.check(caller, command[0], command[1], _WRITE)
+        if command[2]:
+            auth.check(caller, command[0], command[1], _READ)
+    elif op == _RANGE:
+        auth.check(caller, command[0], command[1], _READ)
+    elif op == _TXN:
+        _check_txn(machine, command, caller)
+    elif op == _LEASE_REVOKE:
+        check_lease(machine, command[0], caller, _WRITE)
 
 
 def _check_txn(machine: VersionedStateMachine, txn: Sequence[Any], caller: Caller | None) -> None:
     for compare in txn[0]:
-        machine.auth.check(caller, compare[0], compare[1], PermissionKind.READ)
+        machine.auth.check(caller, compare[0], compare[1], _READ)
     for operation in (*txn[1], *txn[2]):
         check(machine, operation, caller)
 
