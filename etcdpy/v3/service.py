@@ -10,12 +10,13 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from cluster.errors import NotCapable, NotEnoughStartedMembers, RequestTooLarge, TooManyRequests
+from cluster.errors import LearnerNotReady, NotCapable, NotEnoughStartedMembers, RequestTooLarge, TooManyRequests
 from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import ClusterService, awaited
 from etcdpy.quota import Quota
 from etcdpy.v3.commands import Alarm, AlarmKind, LeaseRenew
 from etcdpy.v3.errors import (
+    LEARNER_NOT_READY,
     NO_SPACE,
     NOT_CAPABLE,
     REQUEST_TOO_LARGE,
@@ -94,6 +95,11 @@ class Service:
         alarm = Alarm(True, self._member_id, AlarmKind.NOSPACE)
         self.cluster.node.propose(alarm, lambda _: done(RequestError(NO_SPACE)))
 
+    async def trimmed(self, revision: int) -> None:
+        """Returns when `Upkeep` has freed the memory of a compaction at this revision."""
+        while not self.machine.store.is_trimmed(revision):  # noqa: ASYNC110
+            await asyncio.sleep(POLL_SECONDS)
+
     async def renew_lease(self, id: int) -> int:
         """Returns its TTL, or 0 if there is no such lease."""
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
@@ -138,6 +144,8 @@ def as_request_error(failure: Exception) -> RequestError:
             return RequestError(NOT_CAPABLE)
         case NotEnoughStartedMembers() | TooManyRequests():  # in etcd, these have no code
             return RequestError(ErrorKind(UNKNOWN, str(failure)))
+        case LearnerNotReady():
+            return RequestError(LEARNER_NOT_READY)
         case RequestTooLarge():
             return RequestError(REQUEST_TOO_LARGE)
     return RequestError(ErrorKind(UNAVAILABLE, str(failure)))

@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any, Final
 
+from etcdpy.grpc.head import parse_timeout
+from etcdpy.grpc.status import StatusError
 from etcdpy.http.app import Route
 from etcdpy.http.fast_lane import Answer, NotSimple, Reply
 from etcdpy.http.request import BodyTooLarge, Request
@@ -15,7 +17,7 @@ from etcdpy.http.stream import Stream
 from etcdpy.http.websocket import WebSocket, WebSocketHandler
 from etcdpy.login.credentials import Credentials
 from etcdpy.v3.commands import Operation
-from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, UNKNOWN, RequestError
+from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, UNKNOWN, ErrorKind, RequestError
 from etcdpy.v3.gateway import responses
 from etcdpy.v3.gateway.json_codec import codec_of
 from etcdpy.v3.gateway.key_values import result_parts, result_text
@@ -31,6 +33,7 @@ from etcdpy.v3.rpc.methods import METHODS, Method
 from etcdpy.v3.schema.kinds import Fields
 
 PREFIXES: Final = ("/v3/", "/v3beta/")
+DEADLINE_EXCEEDED: Final = ErrorKind(4, "context deadline exceeded")
 
 
 class Gateway:
@@ -104,6 +107,7 @@ class Gateway:
         call, codec = _call_of(request, request.authorization), codec_of(method.request)
         try:
             self._dispatch.refuse_early(method, call)
+            seconds = _timeout_of(request)
             body = await request.read(self._limits.body_bytes)
             requests = (
                 decode_all(codec, body, self._limits)
@@ -118,7 +122,11 @@ class Gateway:
             request.may_wait()
         if method.streams_responses:
             return await self._stream(method, requests, call)
-        result = await self._unary(method, requests[0], call)
+        try:
+            async with asyncio.timeout(seconds):
+                result = await self._unary(method, requests[0], call)
+        except TimeoutError:
+            result = RequestError(DEADLINE_EXCEEDED)
         if isinstance(result, RequestError):
             return responses.error(result.kind)
         return responses.sliced(self._parts(method, result))
@@ -178,6 +186,15 @@ class Gateway:
             await socket.send([responses.error(result.kind).body])
         elif result is not None:
             await socket.send(responses.slices_of(self._parts(method, result)))
+
+
+def _timeout_of(request: Request) -> float | None:
+    """Raises RequestError."""
+    value = request.headers.get("Grpc-Timeout")
+    try:
+        return parse_timeout(value.encode("utf-8", "surrogateescape")) if value else None
+    except StatusError:
+        raise RequestError(ErrorKind(INVALID_ARGUMENT, f"invalid grpc-timeout: {value!r:.100}")) from None
 
 
 def _call_of(request: Request, token: str | None) -> Call:

@@ -8,7 +8,7 @@ import binascii
 from typing import Final
 
 from etcdpy.login.credentials import Credentials
-from etcdpy.login.passwords import BadPassword, Busy, Passwords
+from etcdpy.login.passwords import MAX_PASSWORD_BYTES, BadPassword, Busy, Passwords
 from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.auth.tokens import new_secret
 from etcdpy.v3.commands import (
@@ -172,6 +172,8 @@ class Auth:
         try:
             return await self._passwords.hash(password.encode("utf-8", "surrogateescape"))
         except BadPassword as error:
-            raise RequestError(ErrorKind(UNKNOWN, f"bcrypt: {error}")) from None
+            is_long = len(password.encode("utf-8", "surrogateescape")) > MAX_PASSWORD_BYTES
+            reason = f"password length exceeds {MAX_PASSWORD_BYTES} bytes" if is_long else error
+            raise RequestError(ErrorKind(UNKNOWN, f"bcrypt: {reason}")) from None
         except Busy:
             raise RequestError(TOO_MANY_REQUESTS) from None

@@ -33,8 +33,6 @@ PUT_BYTES: Final = 256
 SMALL_RECORDS: Final = 100
 SMALL_BYTES: Final = 2 << 20
 
-TRIM_POLL_SECONDS: Final = 0.01
-
 LOGIN_ATTEMPTS: Final = 3
 """How often a request is tried again, if users or roles change while it is on its way."""
 
@@ -61,8 +59,8 @@ class Keys:
         """With `physical`, waits until the old versions don't need any memory."""
         revision = request.get("revision", 0)
         await self._access.write(Compact(revision), call)
-        while request.get("physical") and not self._machine.store.is_trimmed(revision):  # noqa: ASYNC110
-            await asyncio.sleep(TRIM_POLL_SECONDS)
+        if request.get("physical"):
+            await self._service.trimmed(revision)
         return {"header": self._service.header()}
 
     def has_small_result(self, command: Operation) -> bool:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import heapq
 import math
 import secrets
 from collections.abc import Awaitable, Callable
+from itertools import islice
 from typing import Final
 
 from etcdpy.cluster_service import awaited
@@ -22,6 +24,8 @@ from etcdpy.v3.state_machine import check_lease
 
 _ELECTION_TIMEOUTS: Final = 1.5
 """The shortest TTL. With a shorter one, leases would end at each change of the leader."""
+
+SORTED_AT_ONCE: Final = 5000
 
 MAX_WAITING_RENEWALS: Final = 1000
 """A stream with more must wait."""
@@ -86,7 +90,7 @@ class Leases:
                 0 if self._service.machine.is_stopped else self._service.cluster.node.now_ns()
             ),
             "grantedTTL": lease.ttl,
-            "keys": sorted(lease.keys) if with_keys else (),
+            "keys": await _sorted(list(lease.keys)) if with_keys else (),
         }
 
     async def leases(self, request: Fields, call: Call) -> Fields:
@@ -102,6 +106,19 @@ class Leases:
     def _check_keys(self, id: int, call: Call, kind: int) -> None:
         """Raises RequestError unless the client may use all keys of the lease."""
         check_lease(self._service.machine, id, self._access.caller(call), kind)
+
+
+async def _sorted(keys: list[bytes]) -> list[bytes]:
+    """A lease may have very many keys, so they are sorted in slices, and merged in slices."""
+    for first in range(0, len(keys), SORTED_AT_ONCE):
+        keys[first : first + SORTED_AT_ONCE] = sorted(keys[first : first + SORTED_AT_ONCE])
+        await asyncio.sleep(0)
+    runs = heapq.merge(*(keys[first : first + SORTED_AT_ONCE] for first in range(0, len(keys), SORTED_AT_ONCE)))
+    merged: list[bytes] = []
+    while len(merged) < len(keys):
+        merged += islice(runs, SORTED_AT_ONCE)
+        await asyncio.sleep(0)
+    return merged
 
 
 class _KeepAliveSession:

@@ -77,7 +77,8 @@ class Maintenance:
         }
 
     async def defragment(self, request: Fields, call: Call) -> Fields:
-        """There is nothing to do: the store is in memory."""
+        """The store has no file. Afterwards, as in etcd, its size is without the compacted revisions."""
+        await self._service.trimmed(self._service.machine.store.keys.compacted)
         return {}
 
     async def hash(self, request: Fields, call: Call) -> Fields:

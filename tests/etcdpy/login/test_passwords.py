@@ -153,3 +153,15 @@ def test_a_password_that_bcrypt_would_shorten_is_never_right(password: bytes, mo
         assert not await passwords.is_right(password, HASH)
 
     run(scenario)
+
+
+def test_a_long_password_of_a_user_from_etcd_counts_with_its_first_72_bytes() -> None:
+    async def scenario() -> list[bool]:
+        passwords, password = Passwords(4), b"x" * 72
+        hashes = [bcrypt.hashpw(password, bcrypt.gensalt(4, prefix)).decode() for prefix in (b"2a", b"2b")]
+        try:
+            return [await passwords.is_right(password + b"more", one) for one in hashes]
+        finally:
+            passwords.close()
+
+    assert asyncio.run(scenario()) == [True, False]

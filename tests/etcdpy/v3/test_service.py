@@ -7,13 +7,13 @@ import time
 
 import pytest
 
-from cluster.errors import NotCapable, RequestTimeout, RequestTooLarge
+from cluster.errors import LearnerNotReady, NotCapable, RequestTimeout, RequestTooLarge
 from cluster.members.membership import Membership
 from etcdpy.cluster_service import ClusterService
 from etcdpy.quota import Quota
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put
-from etcdpy.v3.errors import NOT_CAPABLE, REQUEST_TOO_LARGE, UNAVAILABLE, ErrorKind, RequestError
+from etcdpy.v3.errors import LEARNER_NOT_READY, NOT_CAPABLE, REQUEST_TOO_LARGE, UNAVAILABLE, ErrorKind, RequestError
 from etcdpy.v3.service import Service, in_portions
 from tests.support.http_fakes import FakeNode, running_api
 from tests.support.simulated_time import in_simulated_time
@@ -42,6 +42,7 @@ def service_of(node: FakeNode) -> Service:
     ("failure", "kind"),
     [
         (RequestTimeout(), ErrorKind(UNAVAILABLE, "etcdserver: request timed out")),
+        (LearnerNotReady(), LEARNER_NOT_READY),
         (RequestTooLarge(), REQUEST_TOO_LARGE),
         (NotCapable("0.3.0", "0.2.0"), NOT_CAPABLE),
     ],

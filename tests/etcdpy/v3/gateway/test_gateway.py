@@ -209,3 +209,15 @@ def test_larger_limits_also_allow_the_json_for_them() -> None:
         assert answer.status == 200
 
     run(scenario, max_request_bytes=2_000_000, max_txn_ops=4000)
+
+
+def test_a_call_ends_at_its_deadline_and_leaves_the_queue_of_the_lock() -> None:
+    async def scenario(api: Api) -> None:
+        await result(api, "lock/lock", {})
+        for timeout, status in (("20m", 504), ("soon", 400)):
+            assert (
+                await api.ask("POST", "/v3/lock/lock", "{}", headers=f"Grpc-Timeout: {timeout}\r\n")
+            ).status == status
+        await until(lambda: len(api.node.state.v3.store.keys.living) == 1)
+
+    run(scenario)

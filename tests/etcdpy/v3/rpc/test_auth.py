@@ -139,7 +139,7 @@ def test_a_new_password_may_be_a_hash() -> None:
 
 def test_a_password_that_cannot_be_hashed_creates_no_user(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(api: Api) -> None:
-        too_long = (500, "bcrypt: a password longer than 72 bytes")
+        too_long = (500, "bcrypt: password length exceeds 72 bytes")
         assert await refusal(api, "auth/user/add", {"name": "ann", "password": "x" * 73}) == too_long
         with monkeypatch.context() as patch:
             patch.setattr(Passwords, "hash", AsyncMock(side_effect=Busy()))

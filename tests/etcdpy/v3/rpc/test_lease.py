@@ -20,7 +20,7 @@ from etcdpy.v3.commands import Put
 from etcdpy.v3.v3_api import V3Api
 from tests.support.http_fakes import Api, FakeNode
 from tests.support.simulated_time import in_simulated_time
-from tests.support.v3 import DUPLEX, ask, enable_users, refusal, result, run, streaming
+from tests.support.v3 import ALL, DUPLEX, ask, enable_users, refusal, result, run, streaming
 from tests.support.waiting import until
 
 SECOND = 10**9
@@ -253,3 +253,14 @@ def test_a_stream_renews_each_time_that_it_is_asked():
         assert (await result(api, "lease/timetolive", {"ID": 7}))["TTL"] == "60"
 
     run(scenario, DUPLEX)
+
+
+def test_many_keys_of_a_lease_are_listed_in_order():
+    async def scenario(api):
+        await result(api, "lease/grant", {"TTL": 60, "ID": 7})
+        keys = sorted(b"%d" % number for number in range(12_000))
+        for key in keys:
+            api.node.state.v3.store.put(Put(key, b"", 7))
+        assert list(map(b64decode, (await result(api, "lease/timetolive", {"ID": 7, "keys": True}))["keys"])) == keys
+
+    run(scenario, ALL[::2])

@@ -58,7 +58,7 @@ def test_a_watch_ends_with_its_connection() -> None:
     async def scenario(api: Api) -> None:
         watches = api.node.state.v3.store.watches
         async with watching(api, create(), create("b")) as stream:
-            await stream.next()
+            await stream.next(), await stream.next()
             assert watches.count == 2
         async with asyncio.timeout(5):
             while watches.count:  # noqa: ASYNC110 - what is waited for has no event
@@ -149,8 +149,8 @@ def test_15220_no_progress_is_reported_before_the_events() -> None:
 
 def test_20221_a_watch_of_a_future_revision_gets_no_older_events_and_no_progress() -> None:
     async def scenario(api: Api) -> None:
-        async with watching(api, create(start_revision=5), {"progress_request": {}}) as stream:
-            assert (await stream.next())["created"]
+        async with watching(api, create(start_revision=5), {"progress_request": {}}, create("b")) as stream:
+            assert [(await stream.next())["created"] for _ in range(2)] == [True, True]
             for value in "234567":
                 await put(api, "a", value=value)
             assert [await stream.changes() for _ in range(2)] == [[("PUT", "a", "5")], [("PUT", "a", "6")]]
