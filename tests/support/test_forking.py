@@ -36,4 +36,4 @@ def test_a_command_has_its_own_streams_and_directory(tmp_path: Path) -> None:
     for file, line in (("-", "in a pipe"), ("keys", "in a file")):
         ended = run(ETCDPYCTL, "import", file, input="in a pipe", cwd=tmp_path)
         assert (ended.returncode, ended.stdout) == (1, "")
-        assert ended.stderr == f"Error: line 1 is not an exported key: {line}\n"
+        assert ended.stderr == f"Error: line 1 is not an exported key: {line} (Expecting value)\n"
