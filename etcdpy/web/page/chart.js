@@ -65,8 +65,14 @@ function options(unit, members) {
       { ...axis, grid: { show: false }, space: 80, size: 24, values: (_, ticks) => ticks.map(clock) },
       { ...axis, size: 56, space: 40, values: (_, ticks) => ticks.map((tick) => `${round(tick)}${unit}`) },
     ],
-    series: [{}, ...members.map(({ name, number }) => ({ label: name, width: 2, stroke: () => colour(`member${number}`), points: { size: 4 } }))],
+    series: [{}, ...members.map(({ name, number }) => ({ label: name, width: 2, stroke: () => colour(`member${number}`), points: { size: 5, filter: alone } }))],
   };
+}
+
+/** The values without neighbours. They make no line, so they get a point. */
+function alone(plot, series) {
+  const values = plot.data[series];
+  return values.flatMap((value, i) => (value != null && values[i - 1] == null && values[i + 1] == null ? [i] : []));
 }
 
 function clock(seconds) {

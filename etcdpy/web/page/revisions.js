@@ -17,7 +17,6 @@ export function Revisions({ hex }) {
   if (!versions.length && !query.newest) return html`<p class="note">This key doesn't exist.</p>`;
   const choose = (revision, i) => setQuery({ ...query, chosen: i || query.newest ? revision : 0 });
   return html`
-    ${shown ?? html`<p class="note">This revision was compacted.</p>`}
     <h3>Revisions</h3>
     <ol class="revisions" aria-label="Revisions">
       ${versions.map((version, i) => html`<li key=${version.revision}>
@@ -26,11 +25,12 @@ export function Revisions({ hex }) {
         </button>
       </li>`)}
     </ol>
-    <p class="buttons">
+    ${(older || query.newest > 0) && html`<p class="buttons">
       ${query.newest > 0 && html`<button onClick=${() => setQuery({ newest: 0, chosen: 0 })}>Newest</button> `}
       ${older && html`<button onClick=${() => setQuery({ newest: older, chosen: older })}>Older</button>`}
-    </p>
-    ${!older && versions.at(-1)?.version !== 1 && html`<p class="note">Earlier revisions were compacted at revision ${compacted}.</p>`}`;
+    </p>`}
+    ${!older && versions.at(-1)?.version !== 1 && html`<p class="note">Earlier revisions were compacted at revision ${compacted}.</p>`}
+    ${shown ?? html`<p class="note">This revision was compacted.</p>`}`;
 }
 
 function summary({ version, size }) {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from typing import Any, Final
 
 from etcdpy.v3.store.keyspace import Keyspace
@@ -50,23 +50,33 @@ def changed_keys(keys: Keyspace, readable: Readable, prefix: bytes, since: int) 
 
 
 async def search(store: Store, readable: Readable, prefix: bytes, text: str) -> Mapping[str, Any]:
-    """The keys with `text` in the rest of their name or in their value, in any case. `is_cut` says that there are
-    more."""
+    """The keys with `text` in the rest of their name, and then those with it in their value, in any case. `is_cut` says
+    that there are more."""
     text = text.lower()
-    found: list[Mapping[str, Any]] = []
-    rest, pacing = Span.of_prefix(prefix), Pacing()
+    by_name: list[Record] = []
+    by_value: list[Record] = []
+    async for record in _visit(store, readable, Span.of_prefix(prefix)):
+        if _contains(record.key if "/" in text else record.key[len(prefix) :], text):
+            by_name.append(record)
+            if len(by_name) > MAX_FOUND:
+                break
+        elif len(by_value) <= MAX_FOUND and _contains(record.value, text):
+            by_value.append(record)
+    found = by_name + by_value
+    return {"nodes": [_row(record) for record in found[:MAX_FOUND]], "is_cut": len(found) > MAX_FOUND}
+
+
+async def _visit(store: Store, readable: Readable, rest: Span) -> AsyncIterator[Record]:
+    """Keys may change in the pauses, so the visit then finds its place again. The caller must not await."""
+    pacing = Pacing()
     while True:
         for record in readable.records(store.keys.living, rest):
-            name = record.key if "/" in text else record.key[len(prefix) :]
-            if _contains(name, text) or _contains(record.value, text):
-                if len(found) == MAX_FOUND:
-                    return {"nodes": found, "is_cut": True}
-                found.append(_row(record))
+            yield record
             if pacing.is_due:
                 rest = Span(record.key + b"\0", rest.end)
                 break
         else:
-            return {"nodes": found, "is_cut": False}
+            return
         await pacing.pause()
 
 

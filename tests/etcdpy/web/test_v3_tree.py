@@ -67,6 +67,15 @@ def test_a_user_finds_exactly_the_keys_that_the_api_lets_it_read(seed, monkeypat
     )
 
 
+def test_keys_with_the_text_in_their_name_come_first_however_many_values_have_it(monkeypatch):
+    monkeypatch.setattr(tree, "MAX_FOUND", 2)
+    store = Store()
+    for key in ("a", "b", "c", "d", "Ä"):
+        store.put(commands.Put(key.encode(), "ä".encode()))
+    found = asyncio.run(tree.search(store, EVERYTHING, b"", "ä"))
+    assert ([bytes.fromhex(one["key"]).decode() for one in found["nodes"]], found["is_cut"]) == (["Ä", "a"], True)
+
+
 def test_changes_that_are_compacted_or_too_many_are_unknown(monkeypatch):
     monkeypatch.setattr(tree, "MAX_CHANGES", 5)
     store = Store()
