@@ -36,9 +36,9 @@ from cluster.tls.certificate import (
     shown_by,
 )
 from cluster.tls.ciphers import openssl_ciphers
+from cluster.tls.loader import Loader
 from cluster.tls.refusals import AlertingConnection, RefusalLog
 from cluster.tls.revocations import Revocations
-from etcdpy.golang import openssl, pem
 
 HANDSHAKE_SECONDS = 10.0
 SHUTDOWN_SECONDS = 5.0
@@ -76,6 +76,7 @@ class TlsConfig(NamedTuple):
     client_cert_file: str | None = None
     client_key_file: str | None = None
     verify_caller_hosts: bool = True
+    loader: Loader = Loader()
 
     @property
     def files(self) -> tuple[str, ...]:
@@ -114,9 +115,9 @@ def load(config: TlsConfig) -> Loaded:
     if config.verify_clients:
         server.options |= ssl.OP_NO_TICKET
         server.num_tickets = 0
-    revocations = _revocations(config.crl_file)
+    revocations = _revocations(config.crl_file, config.loader)
     paths = (config.cert_file, config.client_cert_file, config.trusted_ca_file)
-    read = {path: _certificates(path) for path in filter(None, paths)}
+    read = {path: _certificates(path, config.loader) for path in filter(None, paths)}
     authorities = frozenset(read[config.trusted_ca_file] if config.trusted_ca_file else ())
     revoked = revocations.among(authorities)
     expiries = {path: min(each.not_valid_after_utc.timestamp() for each in found) for path, found in read.items()}
@@ -139,14 +140,14 @@ def _context(config: TlsConfig, protocol: int, verify: bool) -> ssl.SSLContext:
     if protocol == ssl.PROTOCOL_TLS_CLIENT and config.client_cert_file and config.client_key_file:
         cert_file, key_file = config.client_cert_file, config.client_key_file
     try:
-        openssl.show(context, cert_file, key_file, _no_password)
-    except ValueError as error:
-        raise TlsError(f"cannot use {cert_file} with {key_file}: {error}") from None
+        config.loader.show(context, cert_file, key_file, _no_password)
+    except (OSError, ValueError) as error:
+        raise TlsError(f"cannot use {cert_file} with {key_file}: {config.loader.describe(error)}") from None
     try:
         if verify:
-            openssl.trust(context, config.trusted_ca_file)
-    except ValueError as error:
-        raise TlsError(f"cannot use {config.trusted_ca_file}: {error}") from None
+            config.loader.trust(context, config.trusted_ca_file)
+    except (OSError, ValueError) as error:
+        raise TlsError(f"cannot use {config.trusted_ca_file}: {config.loader.describe(error)}") from None
     return context
 
 
@@ -164,21 +165,21 @@ def _read(path: str) -> bytes:
         with open(path, "rb") as file:
             return file.read()
     except OSError as error:
-        raise TlsError(f"cannot read {path}: {openssl.describe(error)}") from None
+        raise TlsError(f"cannot read {path}: {error.strerror}") from None
 
 
-def _certificates(path: str) -> list[x509.Certificate]:
+def _certificates(path: str, loader: Loader) -> list[x509.Certificate]:
     try:
-        return x509.load_pem_x509_certificates(pem.cleaned(_read(path)))
+        return x509.load_pem_x509_certificates(loader.clean(_read(path)))
     except ValueError as error:
         raise TlsError(f"cannot use {path}: {error}") from None
 
 
-def _revocations(path: str | None) -> Revocations:
+def _revocations(path: str | None, loader: Loader) -> Revocations:
     if path is None:
         return Revocations()
     try:
-        return Revocations.read(_read(path))
+        return Revocations.read(_read(path), loader.clean)
     except ValueError as error:
         raise TlsError(f"cannot use {path}: {error}") from None
 
@@ -199,7 +200,9 @@ class Tls:
 
     @property
     def listening(self) -> ssl.SSLContext:
-        """The context for a listener. Each handshake uses the newest files."""
+        """The context for a listener. Each handshake uses the newest files, but keeps the `verify_flags` that this
+        context has now."""
+        self.refresh()
         return self._listening
 
     def dialling(self) -> ssl.SSLContext:
@@ -234,6 +237,7 @@ class Tls:
         if loaded.trust != self._loaded.trust:
             self._trusted_since = self._wall()
         self._loaded = loaded
+        self._listening.verify_flags = loaded.server.verify_flags
         log.info("TLS files reloaded", extra={"fields": {"cert_file": self.config.cert_file}})
 
     def guard(self, protocol: ProtocolFactory) -> ProtocolFactory:

@@ -7,11 +7,12 @@ serial numbers of authorities are small, so several authorities can have the sam
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import re
+from collections.abc import Callable, Iterable, Sequence
 
 from cryptography import x509
 
-from etcdpy.golang.pem import blocks
+_PEM = re.compile(rb"-----BEGIN X509 CRL-----.+?-----END X509 CRL-----", re.DOTALL)
 
 
 class Revocations:
@@ -20,10 +21,16 @@ class Revocations:
         self.serial_numbers = frozenset(serial_number for _, serial_number in self.entries)
 
     @classmethod
-    def read(cls, data: bytes) -> Revocations:
-        """`data` has one list in DER format, or any number of lists in PEM format. Raises ValueError."""
-        encoded = [block.text for block in blocks(data) if block.label == "X509 CRL"]
-        return cls(map(x509.load_pem_x509_crl, encoded) if encoded else [x509.load_der_x509_crl(data)])
+    def read(cls, data: bytes, clean: Callable[[bytes], bytes] = bytes) -> Revocations:
+        """`data` has one list in DER format, or any number of lists that `clean` turns into PEM format. Raises
+        ValueError."""
+        try:
+            return cls([x509.load_der_x509_crl(data)])
+        except ValueError:
+            encoded = _PEM.findall(clean(data))
+        if not encoded:
+            raise ValueError("no certificate revocation list in PEM or DER format")
+        return cls(map(x509.load_pem_x509_crl, encoded))
 
     def affect(self, chain: Sequence[x509.Certificate]) -> bool:
         """Whether a certificate of the chain is revoked. The chain begins with the certificate of the other side."""

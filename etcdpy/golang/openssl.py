@@ -61,6 +61,7 @@ _HINTS = {
     "digest algorithm too weak": "it is signed with SHA-1 or MD5",
     "unable to get local issuer": "its authority is not in the CA file",
     "invalid CA certificate": "its issuer lacks basicConstraints CA:TRUE",
+    "Key Identifier": "it is needed because a certificate in the CA file may sign, but lacks basicConstraints",
     "alert unknown ca": "the other side does not trust our certificate",
     "wrong version number": "the other side does not speak TLS",
     "PEM lib": "the certificate or the private key is missing or damaged",

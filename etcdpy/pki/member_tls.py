@@ -19,8 +19,10 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from cluster.tls.certificate import extension, has_hosts
 from cluster.tls.ciphers import exclude_tls_1_2, is_weak
 from cluster.tls.contexts import Tls, TlsConfig, TlsError
+from cluster.tls.loader import Loader
 from etcdpy.config.config import Config
 from etcdpy.config.flags import ConfigError
+from etcdpy.golang import openssl, pem
 from etcdpy.golang.url import Url
 from etcdpy.pki.certificates import Period, PkiError, hosts_of, self_signed
 from etcdpy.pki.files import DIRECTORY_MODE, PairFiles, read_pair, write_pair
@@ -33,6 +35,9 @@ AUTO_TLS_DAYS_LEFT = 30
 
 CLIENT_PROTOCOLS = ("http/1.1", "h2")
 """For ALPN. A client that offers both gets HTTP/1.1, because only gRPC is served over HTTP/2."""
+
+LIKE_GO = Loader(openssl.trust, openssl.show, pem.cleaned, openssl.describe)
+"""Members read files and trust certificates as etcd and the Python client do."""
 
 ALL_ADDRESSES = ("", "0.0.0.0", "::")
 LOCALHOST = ("localhost", "127.0.0.1", "::1")
@@ -157,6 +162,7 @@ def _base(config: Config, files: tuple[str, str]) -> TlsConfig:
         min_version="TLS1.3" if only_1_3 else config.tls_min_version,
         max_version=config.tls_max_version,
         cipher_suites=tuple(name for name in config.cipher_suites if not is_weak(name)),
+        loader=LIKE_GO,
     )
 
 

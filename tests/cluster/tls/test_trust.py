@@ -7,9 +7,14 @@ import pytest
 
 from cluster.tls.contexts import Tls, TlsConfig, TlsError
 from etcdpy.client.tls import make_context
-from tests.support.certificate_cases import ACCEPTED, REFUSED
+from etcdpy.pki.member_tls import LIKE_GO
+from tests.support.certificate_cases import ACCEPTED, REFUSED, issued_by_a_certificate_with_only_the_key_usage
 from tests.support.certificates import CLIENT, SERVER, Authority
 from tests.support.handshake import handshake
+
+
+def like_go(config):
+    return Tls(config._replace(loader=LIKE_GO))
 
 
 def refusal(client, tls):
@@ -23,7 +28,8 @@ def refusal(client, tls):
 def connects(client, issued, check=lambda connection: None, host="127.0.0.1"):
     try:
         return (
-            check(handshake(client, Tls(TlsConfig(*issued.files, verify_servers=False)).listening, host).client) is None
+            check(handshake(client, like_go(TlsConfig(*issued.files, verify_servers=False)).listening, host).client)
+            is None
         )
     except ssl.SSLCertVerificationError:
         return False
@@ -33,10 +39,19 @@ def connects(client, issued, check=lambda connection: None, host="127.0.0.1"):
 def test_every_side_decides_as_etcd_does(case, tmp_path):
     own = Authority(tmp_path / "own")
     ca_file, shown = case(Authority(tmp_path))
-    tls = Tls(TlsConfig(*own.issue("member").files, str(ca_file), verify_clients=True))
+    tls = like_go(TlsConfig(*own.issue("member").files, str(ca_file), verify_clients=True))
     assert (refusal(own.client(shown), tls) is None) == (case in ACCEPTED)
     assert connects(tls.dialling(), shown, tls.check_server) == (case in ACCEPTED)
     assert connects(make_context(ca_file, None, None), shown) == (case in ACCEPTED)
+
+
+def test_a_changed_ca_file_has_the_same_rules_as_the_first(tmp_path):
+    own = Authority(tmp_path / "own")
+    tls, client = like_go(own.tls_config(own.issue("member"))), own.client()
+    ca_file, shown = issued_by_a_certificate_with_only_the_key_usage(Authority(tmp_path))
+    client.load_cert_chain(*shown.files)
+    own.path.write_bytes(ca_file.read_bytes())
+    assert "certificate verify failed" in (refusal(client, tls) or "accepted")
 
 
 def test_a_common_name_is_no_host_name(tmp_path):
@@ -55,7 +70,7 @@ def test_a_revoked_authority_above_the_trusted_one_counts(upper_is, tmp_path):
     trusted.write_bytes(root.pem + lower.pem)
     with (user.cert_file if upper_is == "sent" else trusted).open("ab") as file:
         file.write(upper.pem)
-    tls = Tls(root.tls_config(root.issue("server"), trusted_ca_file=str(trusted), crl_file=str(root.revoke())))
+    tls = like_go(root.tls_config(root.issue("server"), trusted_ca_file=str(trusted), crl_file=str(root.revoke())))
     assert refusal(root.client(user), tls) is None
     root.revoke(upper)
     assert refusal(root.client(user), tls) == "certificate revoked"
@@ -75,7 +90,7 @@ def test_a_revoked_authority_above_the_trusted_one_counts(upper_is, tmp_path):
 )
 def test_allowed_names_are_a_list(setting, value, accepted, tmp_path):
     authority = Authority(tmp_path)
-    tls = Tls(authority.tls_config(authority.issue("server"), **{setting: value}))
+    tls = like_go(authority.tls_config(authority.issue("server"), **{setting: value}))
     names = ["a", "b", "c", "a,b", "X, Inc.", ""]
     users = {name: authority.issue(name, hosts=(f"host{at}.example.test",)) for at, name in enumerate(names)}
     assert {name for name, user in users.items() if refusal(authority.client(user), tls) is None} == accepted
@@ -95,7 +110,7 @@ def test_which_hosts_the_certificate_of_a_calling_member_needs(own_hosts, settin
     if own_hosts is not None:
         cert_file, key_file = authority.issue("calling", own_hosts, CLIENT).files
         settings = {"client_cert_file": cert_file, "client_key_file": key_file}
-    tls = Tls(authority.tls_config(authority.issue("serving", usages=SERVER), **settings))
+    tls = like_go(authority.tls_config(authority.issue("serving", usages=SERVER), **settings))
     names = {"member": "DNS", "other": "DNS", "10.0.0.1": "IP Address", None: "email"}
     shown = {name: {"subjectAltName": [(kind, name)]} for name, kind in names.items()}
     assert {name for name in shown if tls.identifies(shown[name], ["https://member:1"], "10.0.0.1")} == accepted
@@ -123,7 +138,7 @@ def test_files_work_however_they_are_saved_and_joined(saved, tmp_path):
     for path in (*server[:2], *user[:2], authority.path, crl):
         path.write_bytes(SAVED[saved](path.read_text()))
     authority.path.write_bytes(SAVED[saved](other.pem.decode()) + authority.path.read_bytes())
-    tls = Tls(authority.tls_config(server, crl_file=str(crl)))
+    tls = like_go(authority.tls_config(server, crl_file=str(crl)))
     assert refusal(make_context(authority.path, *user.files), tls) is None
     assert refusal(make_context(authority.path, *bad.files), tls) == "certificate revoked"
 
@@ -133,7 +148,9 @@ def test_a_key_and_its_certificate_in_one_file_work_without_proc(tmp_path, monke
     authority = Authority(tmp_path)
     user, both = authority.issue("user"), tmp_path / "both.pem"
     both.write_text(user.key_file.read_text() + user.cert_file.read_text(), "utf-16")
-    assert refusal(make_context(authority.path, both, None), Tls(authority.tls_config(authority.issue("s")))) is None
+    assert (
+        refusal(make_context(authority.path, both, None), like_go(authority.tls_config(authority.issue("s")))) is None
+    )
 
 
 @pytest.mark.filterwarnings("ignore:Parsed a serial number")
@@ -147,7 +164,7 @@ def test_a_serial_number_that_old_tools_wrote(serial, tmp_path):
         check=True,
         capture_output=True,
     )
-    tls = Tls(TlsConfig(*files, files[0], verify_clients=True))
+    tls = like_go(TlsConfig(*files, files[0], verify_clients=True))
     assert refusal(make_context(files[0], *files), tls) is None
 
 
@@ -160,4 +177,4 @@ def test_a_file_in_der_or_without_its_end_is_an_error_that_says_so(tmp_path):
     ):
         authority.path.write_bytes(data)
         with pytest.raises(TlsError, match=reason):
-            Tls(config)
+            like_go(config)
