@@ -13,6 +13,7 @@ from etcdpy.client import membership
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.errors import EtcdError
 from etcdpy.client.flow import Flow
+from etcdpy.client.http import Answer, Request
 from etcdpy.client.session import Session
 
 ANSWER_SECONDS = 15.0
@@ -29,6 +30,17 @@ class ClusterMembers(NamedTuple):
     members: list[Member]
 
 
+class _Session(Session):
+    """Keeps the last response. The client's errors have only reasons in JSON, but a proxy gives plain text."""
+
+    last: Answer | None = None
+
+    def ask(self, request: Request, timeout: float | None = None) -> Flow[Answer]:
+        self.last = None
+        self.last = answer = yield from super().ask(request, timeout)
+        return answer
+
+
 class MembersApi:
     """Uses only the given endpoints: the cluster's list has the broken member, too."""
 
@@ -37,7 +49,7 @@ class MembersApi:
     ) -> None:
         """`user` is name and password. Raises ValueError for an invalid endpoint."""
         name, password = user or (None, None)
-        self._session = Session(endpoints, name, password, ANSWER_SECONDS, learns=False)
+        self._session = _Session(endpoints, name, password, ANSWER_SECONDS, learns=False)
         self._tls = tls
 
     def members(self) -> ClusterMembers:
@@ -60,4 +72,8 @@ class MembersApi:
             try:
                 return connections.run(flow)
             except EtcdError as error:
-                raise ApiError(f"cannot {purpose}: {error}") from None
+                last = self._session.last
+                if last is None or last.status < 400:
+                    raise ApiError(f"cannot {purpose}: {error}") from None
+                reason = error if isinstance(last.json(), dict) else last.text().strip().partition("\n")[0]
+                raise ApiError(f"the cluster rejected the request to {purpose}: {last.status} {reason}") from None

@@ -32,6 +32,9 @@ ANSWER_SECONDS: Final = 10.0
 SILENCE_SECONDS: Final = 60.0
 """The longest pause in an answer. A member sends one snapshot after the other."""
 
+COUNTING_SECONDS: Final = 600.0
+"""The same for etcd's format: the member goes through all keys before it sends the first byte."""
+
 PIECE_BYTES: Final = 256 << 10
 OWNER_ONLY: Final = 0o600
 OWN_FILES: Final = Path("/proc/self/fd")
@@ -67,7 +70,7 @@ def save(
         try:
             with _new_file(file) as (output, path):
                 progress(endpoint.url, 0)
-                for piece in _download(endpoint, f"{PATH}?format=etcd" if for_etcd else PATH, tls, user):
+                for piece in _download(endpoint, tls, user, for_etcd):
                     output.write(piece)
                     progress(endpoint.url, output.tell())
                 output.flush()
@@ -84,7 +87,7 @@ def save(
 
 
 def _download(
-    endpoint: Endpoint, target: str, tls: ssl.SSLContext | None, user: tuple[str, str] | None
+    endpoint: Endpoint, tls: ssl.SSLContext | None, user: tuple[str, str] | None, for_etcd: bool
 ) -> Iterator[bytes]:
     """Raises _NoSnapshot."""
     credentials = "" if user is None else base64.b64encode(":".join(user).encode("utf-8", "surrogateescape")).decode()
@@ -93,12 +96,12 @@ def _download(
     try:
         with connect(endpoint, tls, ANSWER_SECONDS) as socket, closing(HTTPConnection(endpoint.name)) as connection:
             connection.sock, is_sent = socket, True
-            connection.request("POST", target, headers=headers)
+            connection.request("POST", f"{PATH}?format=etcd" if for_etcd else PATH, headers=headers)
             with connection.getresponse() as response:
                 has_answered = True
                 if response.status != 200:
                     raise _NoSnapshot(_reason(response), is_final=response.status in _REFUSED)
-                socket.settimeout(SILENCE_SECONDS)
+                socket.settimeout(COUNTING_SECONDS if for_etcd else SILENCE_SECONDS)
                 while piece := response.read(PIECE_BYTES):
                     yield piece
     except (OSError, HTTPException) as error:

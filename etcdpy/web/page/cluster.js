@@ -1,6 +1,6 @@
 // Asks for the state of the cluster every second, while the page is visible.
 
-import { useCallback, useEffect, useState } from "../libraries/htm/standalone.module.js";
+import { useCallback, useEffect, useRef, useState } from "../libraries/htm/standalone.module.js";
 import { ask } from "./api.js";
 import { NO_HISTORY, remember } from "./figures.js";
 
@@ -12,13 +12,16 @@ const UNKNOWN = { members: null, login: null, history: NO_HISTORY, isLost: false
 /** Returns the state and a function that asks again at once. */
 export function useCluster() {
   const [cluster, setCluster] = useState(UNKNOWN);
+  const requests = useRef(0);
   const refresh = useCallback(async () => {
+    const request = (requests.current += 1);
+    const show = (change) => request === requests.current && setCluster(change); // an older one may have another login
     try {
       const state = await ask("/ui/members");
-      setCluster((last) => next(last, { ...state, members: number(state.members) }));
+      show((last) => next(last, { ...state, members: number(state.members) }));
       return state;
     } catch (error) {
-      setCluster((last) => (error.status === 401 ? { ...UNKNOWN, mustLogIn: true } : { ...last, isLost: true }));
+      show((last) => (error.status === 401 ? { ...UNKNOWN, mustLogIn: true } : { ...last, isLost: true }));
       if (error.status === 401) throw error;
       return {};
     }
