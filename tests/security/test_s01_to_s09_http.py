@@ -232,7 +232,7 @@ def test_s07_missing_and_repeated_host_headers(member: Member, host: bytes) -> N
 
 ELSEWHERE = {
     "HTTP/0.9": (b"GET /v2/keys/x\r\n\r\n", {400, 505}),
-    "HTTP/2": (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", {400, 405, 505}),
+    "almost HTTP/2": (b"PRI * HTTP/2.1\r\n\r\nSM\r\n\r\n", {400, 405, 505}),
     "HTTP/3.0": (b"GET / HTTP/3.0\r\nHost: a\r\n\r\n", {400, 505}),
     "an unknown method": (b"BREW /v2/keys/x HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n", {405}),
     "an expectation": (GET + b"Expect: 200-ok\r\nConnection: close\r\n\r\n", {417}),

@@ -471,7 +471,7 @@ LONG = b"x" * 9000
         b"GET /version HTTP/1.1\nHost: x\n\n",
         b"GET /version\r\n\r\n",
         b"GET /version HTTP/2.0\r\nHost: x\r\n\r\n",
-        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
+        b"PRI * HTTP/3.0\r\n\r\nSM\r\n\r\n",
         b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n",
         b"GET /%zz HTTP/1.1\r\nHost: x\r\n\r\n",
         b"GET /v2/keys/a\x01b HTTP/1.1\r\nHost: x\r\n\r\n",

@@ -130,7 +130,7 @@ def test_the_fast_lane_answers_the_usual_requests_of_both_apis_itself(request_: 
         protocol.connection_made(transport)
         protocol.data_received(request_)
         assert transport.write.call_args.args[0].startswith(b"HTTP/1.1 20")
-        transport.set_protocol.assert_not_called()
+        assert [type(call.args[0]).__name__ for call in transport.set_protocol.call_args_list] == ["FastLane"]
         await port.close()
 
     in_simulated_time(scenario())
