@@ -19,7 +19,10 @@ from cluster.forked import ChildFailed, run_in_child, with_pauses
 log = logging.getLogger(__name__)
 
 PAUSE_FACTOR: Final = 1.0
-"""The child pauses as long as it works. It also has the lowest priority."""
+"""The child pauses as long as it works."""
+
+NICENESS: Final = 3
+"""A client waits for this child. With the lowest priority, it would take minutes on a busy machine."""
 
 READ_BYTES: Final = 256 << 10
 SLOWEST_BYTES_PER_SECOND: Final = 256 << 10
@@ -68,7 +71,7 @@ async def _output_of_child(encode: Encode) -> AsyncIterator[asyncio.StreamReader
             output.writelines(with_pauses(encode(), PAUSE_FACTOR))
 
     try:
-        child = asyncio.create_task(run_in_child(write, sink))
+        child = asyncio.create_task(run_in_child(write, sink, NICENESS))
     except OSError as failure:
         os.close(source)
         raise ChildFailed(failure.errno or 1) from None

@@ -30,7 +30,7 @@ from tests.support.waiting import until
 @pytest.fixture(autouse=True)
 def usual_priority(monkeypatch: pytest.MonkeyPatch) -> None:
     """While other tests use all processors, a child process with the lowest priority needs many seconds."""
-    monkeypatch.setattr("cluster.forked.take_lowest_priority", lambda: None)
+    monkeypatch.setattr("cluster.forked.take_lowest_priority", lambda *_: None)
 
 
 def stream_of(encode, sender=None, is_allowed=True):

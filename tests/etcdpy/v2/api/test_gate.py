@@ -30,7 +30,7 @@ CHANGES = [
 
 @pytest.fixture(autouse=True)
 def usual_priority(monkeypatch):
-    monkeypatch.setattr("cluster.forked.take_lowest_priority", lambda: None)
+    monkeypatch.setattr("cluster.forked.take_lowest_priority", lambda *_: None)
 
 
 def login(user, password):
