@@ -72,9 +72,9 @@ class Entry:
         """False if the entry surely doesn't exist, or belongs to a successor."""
         return self._modified > 0 or self._may_exist
 
-    def take_over(self) -> None:
-        """The next `update` writes the key, whoever has it."""
-        self._replaces, self._due_at = True, 0.0
+    def try_again(self, *, replaces: bool) -> None:
+        """The next `update` tries to write a key that is taken. With `replaces`, it takes it over."""
+        self._replaces, self._due_at = replaces, 0.0
 
     def update(self) -> Flow[float]:
         """Brings the store up to date. Returns the time in seconds until the next call. It logs errors, because the

@@ -148,7 +148,7 @@ class Checking:
             self._check(self._timeout, self._is_cancelled)
             if now() > started + self._timeout:
                 raise CheckFailed(f"the check took longer than {self._timeout} s")
-        except CheckFailed as failure:
+        except Exception as failure:  # whatever the instance responds, its checks must go on
             if str(failure) != self._failure:
                 self._failure = str(failure)
                 log.info("%s %s failed a check: %s", self._described.name, self._described.id, failure)

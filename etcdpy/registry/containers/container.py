@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 import signal
+from bisect import bisect_left
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -15,7 +16,7 @@ DEFAULT_STOP_SECONDS: Final = 10.0
 """`docker stop` kills a container after this time, unless the container or the command has another one."""
 
 MOST_EXPOSED: Final = 2048
-"""Ranges of exposed ports are cut after this number, so that one container can't slow down the registrar."""
+"""Further ports count only if they are published, so that one container can't slow down the registrar."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +61,13 @@ class Container:
         digits = self.image.removeprefix("sha256:")
         is_beginning = len(digits) >= 4 and self.image_id.removeprefix("sha256:").startswith(digits)
         return is_beginning or re.fullmatch(r"sha256:[0-9a-f]+|[0-9a-f]{12}|[0-9a-f]{64}", self.image) is not None
+
+    def port(self, number: int, protocol: str) -> Port | None:
+        """`ports` is sorted."""
+        index = bisect_left(self.ports, (number, protocol), key=lambda one: (one.number, one.protocol))
+        return next(
+            (one for one in self.ports[index : index + 1] if (one.number, one.protocol) == (number, protocol)), None
+        )
 
     @property
     def runs(self) -> bool:
@@ -143,7 +151,7 @@ def _ports(exposed: Mapping[str, Any], published: Mapping[str, Any]) -> tuple[Po
             continue
         numbers, bindings = _numbers(text), published.get(key)
         places = _bindings(bindings) if isinstance(bindings, list) and len(numbers) == 1 else ()
-        for number in numbers[: max(MOST_EXPOSED - len(ports), 1)]:
+        for number in numbers if places else numbers[: max(MOST_EXPOSED - len(ports), 0)]:
             if not ports.get((number, protocol or "tcp")):
                 ports[number, protocol or "tcp"] = places
     return tuple(Port(*port, places) for port, places in sorted(ports.items()))

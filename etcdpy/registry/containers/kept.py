@@ -6,11 +6,14 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Collection
+from typing import Final
 
 from etcdpy.client import AsyncClient, EtcdError, Unavailable, UnknownOutcome
 from etcdpy.registry.entry import Entry
 
 log = logging.getLogger(__name__)
+
+AGAIN_SECONDS: Final = 0.5
 
 
 class Kept:
@@ -77,7 +80,7 @@ class Kept:
             self._changed.clear()
             seconds = await self._etcd.run(self._entry.update())
             self._was_written |= self._entry.may_exist and self.error is None
-            if self._entry.is_taken and await self._takes_over():
+            if self._entry.is_taken and await self._tries_again():
                 continue
             if not isinstance(self.error, Unavailable | UnknownOutcome) and not self._changed.is_set():
                 self._is_stored.set()
@@ -87,12 +90,17 @@ class Kept:
                 async with asyncio.timeout(seconds):
                     await self._changed.wait()
 
-    async def _takes_over(self) -> bool:
-        with contextlib.suppress(EtcdError):  # the next update asks again
-            if self._may_take and await self._may_take(self.key) and not self._was_written:
-                self._entry.take_over()
-                return True
-        return False
+    async def _tries_again(self) -> bool:
+        """Whether to write a key that somebody else had."""
+        try:
+            replaces = self._may_take is not None and await self._may_take(self.key) and not self._was_written
+        except EtcdError:  # for example because the key is gone now
+            await asyncio.sleep(AGAIN_SECONDS)
+            self._entry.try_again(replaces=False)
+            return True
+        if replaces:
+            self._entry.try_again(replaces=True)
+        return replaces
 
 
 async def removed(keys: Collection[Kept], seconds: float) -> bool:

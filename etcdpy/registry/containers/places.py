@@ -29,9 +29,7 @@ def place_of(
     if "host" in (container.network_mode, neighbour and neighbour.network_mode):
         return Place(host, port.number)
     if neighbour:  # it may have published the port
-        port = next(
-            (one for one in neighbour.ports if (one.number, one.protocol) == (port.number, port.protocol)), port
-        )
+        port = neighbour.port(port.number, port.protocol) or port
     if port.published and not internal:
         return _published(port, host)
     return _own(neighbour or container, port.number, network) if neighbour or internal else None

@@ -118,7 +118,9 @@ class Registrar:
     def _show(self, containers: Mapping[str, Container]) -> None:
         if self._leaves_failed:
             failed = {id: replace(one, status="running") for id, one in containers.items() if one.has_failed}
-            self._entries.leave(services(failed, self._rules).values())
+            places = {(one.address, one.port, one.protocol) for one in services(failed, self._rules).values()}
+            before = services({**containers, **failed}, self._rules).values() if failed else ()  # ids depend on all
+            self._entries.leave([one for one in before if (one.address, one.port, one.protocol) in places])
         self._containers = {id: one for id, one in containers.items() if one.runs}
         self._is_shown.set()
         self._changed.set()

@@ -26,6 +26,10 @@ LONGEST_NAME: Final = 255
 """In bytes, for the name of a service and for an id."""
 MOST_PORTS: Final = 1024
 """For one container. Each instance costs refreshes, and a range may have 65,535 ports."""
+MOST_CHECKS: Final = 32
+"""For one container. Each check has a thread."""
+MOST_CHARACTERS: Final = 1 << 20
+"""In the tags and attributes of all instances of one container."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,27 +134,45 @@ def _services(
     settings = ContainerSettings(container)
     places = _places(container, containers, settings, rules)
     has_siblings = len(places) > 1
-    places = {port: place for port, place in places.items() if place.address and _is_wanted(settings, port, rules)}
-    if len(places) > MOST_PORTS:
-        warn(f"only {MOST_PORTS} of its {len(places)} ports are registered")
-        ranked = sorted(places, key=lambda port: (not settings.names_port(port.number), port.protocol != "tcp"))
-        places = {port: places[port] for port in ranked[:MOST_PORTS]}
-    tags = _label_tags(container, places, settings, rules, warn) if not settings.of(0).get("ignore") else {}
-    for port, place in places.items():
+    ports = [port for port, place in places.items() if place.address and _is_wanted(settings, port, rules)]
+    if len(ports) > MOST_CHECKS:
+        ports.sort(key=lambda port: (not settings.names_port(port.number), port.protocol != "tcp"))
+    if len(ports) > MOST_PORTS:
+        warn(f"only {MOST_PORTS} of its {len(ports)} ports are registered")
+    places = {port: places[port] for port in ports[:MOST_PORTS]}
+    tags = {} if settings.of(0).get("ignore") else _label_tags(container, places, settings, rules, warn)
+    for number, (port, place) in enumerate(places.items()):
         own = settings.of(port.number)
         instance = _instance(container, port, place, own, has_siblings, tags.get(port, ()), rules)
         if not _is_valid_key(instance.name, instance.id):
             warn(f"not registered: the name {instance.name[:80]!r} and the id {instance.id[:80]!r} make no valid key")
             continue
-        plan, problem = None, place.problem
-        try:
-            plan = read_plan(own, instance, warn)
-        except ValueError as error:
-            problem = str(error)
-        if problem:
-            warn(f"{instance.name} is critical: {problem}")
-            instance = replace(instance, health=CRITICAL)
+        instance, plan = _with_plan(_limited(instance, len(places), warn), own, place.problem, warn)
+        if plan and number >= MOST_CHECKS:
+            warn(f"only its first {MOST_CHECKS} ports are checked")
+            plan = None
         yield _Service(instance, plan, container, port, bool(own.get("id")) or "/" in instance.name)
+
+
+def _limited(instance: Instance, siblings: int, warn: Callable[[str], None]) -> Instance:
+    texts = (*instance.tags, *instance.attributes, *instance.attributes.values())
+    if sum(map(len, texts)) * siblings <= MOST_CHARACTERS:
+        return instance
+    warn(f"its tags and attributes are left out, because they have more than {MOST_CHARACTERS:,} characters")
+    return replace(instance, tags=[], attributes={}, unpublished=())
+
+
+def _with_plan(
+    instance: Instance, settings: Settings, problem: str, warn: Callable[[str], None]
+) -> tuple[Instance, Plan | None]:
+    """An instance that nobody can reach or check is critical."""
+    try:
+        if not problem:
+            return instance, read_plan(settings, instance, warn)
+    except ValueError as error:
+        problem = str(error)
+    warn(f"{instance.name} is critical: {problem}")
+    return replace(instance, health=CRITICAL), None
 
 
 def _is_wanted(settings: ContainerSettings, port: Port, rules: Rules) -> bool:

@@ -21,6 +21,9 @@ from etcdpy.registry.reading import read_files
 FRESH_SECONDS: Final = 1.0
 """The time for which a read answers all queries about its directory."""
 
+REGISTERED_SECONDS: Final = 5.0
+"""The same if there is no such directory, and the name is that of a registered service. These are asked for often."""
+
 READ_SECONDS: Final = 1.0
 READS: Final = 200
 """The largest number of recent reads. So queries for random names can't overload the store."""
@@ -47,7 +50,7 @@ class HiddenRecords:
         if key is None or (key not in self._reads and len(self._reads) >= READS and key not in self._found):
             return None
         if key not in self._reads:
-            self._reads[key] = asyncio.create_task(self._read(key)), set()
+            self._reads[key] = asyncio.create_task(self._read(key, is_known)), set()
         read, names = self._reads[key]
         if is_known or not read.done():
             names.add(name)
@@ -66,7 +69,7 @@ class HiddenRecords:
             return None
         return "/".join([self._root, *(label.decode(errors="replace") for label in labels)])
 
-    async def _read(self, key: str) -> None:
+    async def _read(self, key: str, is_known: bool) -> None:
         try:
             async with asyncio.timeout(READ_SECONDS):
                 node = await self._files(key)
@@ -80,7 +83,8 @@ class HiddenRecords:
                 self._found[key] = directory
             await directory.load_into(self._zone)
         finally:
-            asyncio.get_running_loop().call_later(FRESH_SECONDS, self._expire, key)
+            seconds = REGISTERED_SECONDS if is_known and key not in self._found else FRESH_SECONDS
+            asyncio.get_running_loop().call_later(seconds, self._expire, key)
 
     async def _files(self, key: str) -> Node | None:
         try:

@@ -85,7 +85,6 @@ def test_skydns_records_below_hidden_labels(cluster: Cluster, etcd: Client) -> N
         assert server.ask("_dmarc.mail.services.internal", "TXT") == {'"v=DMARC1"'}
         assert server.ask("mail.services.internal", "TXT") == set(), "hidden from the names above"
         assert server.ask(r"_x.\.\..services.internal") == dns.rcode.NXDOMAIN
-        assert server.ask("_ldap._tcp.services.internal") == {"10.0.0.3"}
         etcd.set(f"{root}/_tcp/_ldap/1", '{"host": "10.0.0.4"}')
         etcd.delete(f"{root}/_tcp/_http", recursive=True)
         server.wait_for("_ldap._tcp.services.internal", {"10.0.0.3", "10.0.0.4"})

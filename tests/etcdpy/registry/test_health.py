@@ -103,6 +103,15 @@ def test_checks_begin_at_each_interval_and_a_slow_one_has_failed(
     assert warnings(caplog) == []
 
 
+def test_an_unexpected_error_is_a_failed_check() -> None:
+    def check(*_: object) -> None:
+        raise LookupError("a response that the parser doesn't know")
+
+    checking = Checking(WEB, check, Policy())
+    checking.run_once()
+    assert checking.instance.health == "critical"
+
+
 def test_the_removal_does_not_wait_for_the_next_check(monkeypatch: pytest.MonkeyPatch) -> None:
     def check(*_: object) -> None:
         raise CheckFailed("down")

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from etcdpy.client.keys import path_of
 from etcdpy.registry.containers.container import read_container
-from etcdpy.registry.containers.services import MOST_PORTS, Rules, find
+from etcdpy.registry.containers.services import MOST_CHECKS, MOST_PORTS, Rules, find
 from etcdpy.registry.formats import Format, key_of, read, write
 
 RULES = Rules("host", "10.0.0.1")
@@ -56,6 +56,13 @@ def test_a_huge_range_is_cut_and_leaves_the_ports_with_a_name():
     result = found(document, rules=INTERNAL)
     assert (len(result.plans), "rtp" in {one.name for one in result.plans}) == (MOST_PORTS, True)
     assert "only 1024 of its" in str(result.warnings)
+
+
+def test_one_container_gets_neither_a_thousand_threads_nor_the_whole_store():
+    labels = {"SERVICE_CHECK_TCP": "true", "SERVICE_NOTE": "x" * 100_000}
+    plans = found(inspected(ExposedPorts={"1-100": {}}, labels=labels), rules=INTERNAL).plans
+    assert (len(plans), len([*filter(None, plans.values())])) == (100, MOST_CHECKS)
+    assert not any(one.attributes for one in plans)
 
 
 SECRETS = [

@@ -163,7 +163,8 @@ class Host:
 
 
 def container(name: str, status: str = "running", exit_code: int = 0) -> Container:
-    return Container(name, name, "web", status, exit_code=exit_code, ports=(Port(80, "tcp", (("", 8080),)),))
+    port = Port(80, "tcp", (("", 8000 + sum(name.encode())),))
+    return Container(name, name, "web", status, exit_code=exit_code, ports=(port,))
 
 
 def names(instances: Iterable[Instance]) -> set[str]:
