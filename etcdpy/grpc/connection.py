@@ -28,6 +28,8 @@ TICK_SECONDS: Final = 0.05
 """Most calls end sooner, and so never need a timer for their deadline."""
 READ_BYTES: Final = 32 << 10
 """HTTP/2 gets so much at once. Compressed headers make events that are far larger than their frames."""
+CALL_BYTES: Final = 512
+"""What an open call counts in the limit for memory."""
 MAX_REMEMBERED: Final = 16
 MAX_REMEMBERED_BYTES: Final = 4096
 MAX_WARNINGS: Final = 256
@@ -197,7 +199,7 @@ class Connection(Listener):
 
     def _limit_memory(self) -> None:
         outbox = self._outbox
-        held_bytes = self._inbox.held_bytes + outbox.queued_bytes + outbox.backlog_bytes
+        held_bytes = self._inbox.held_bytes + outbox.queued_bytes + outbox.backlog_bytes + CALL_BYTES * len(self._calls)
         if not outbox.is_writable and not self._has_ended:
             held_bytes += self._transport.get_write_buffer_size()
         if (held_bytes > FREE_BYTES or self._held_bytes > FREE_BYTES) and not self._has_ended:
@@ -348,7 +350,7 @@ class Connection(Listener):
 
     def force_close(self) -> None:
         """Called by `HeldBytes`."""
-        reason = f"its incomplete requests and unread responses need {self._held_bytes} bytes"
+        reason = f"its calls, incomplete requests and unread responses need {self._held_bytes} bytes"
         self._shared.warn("gRPC connection closed for lack of memory", self._client.address, reason)
         self.abort()
 

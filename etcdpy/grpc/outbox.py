@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from etcdpy.grpc.framing import prefix
+from etcdpy.grpc.framing import PREFIX_BYTES, prefix
 from etcdpy.grpc.http2 import NO_ERROR, Http2
 from etcdpy.grpc.status import (
     OK_TRAILERS,
@@ -30,6 +30,8 @@ log = logging.getLogger(__name__)
 
 PIECE_BYTES: Final = 64 << 10
 """The usual size of a piece. A stream that has more than this in the queue is congested."""
+SMALL_BYTES: Final = 4 << 10
+"""More than this is queued only as far as the window has room: the library frees data only when all of it is sent."""
 MAX_QUEUED_BYTES: Final = 1 << 20
 """If the queue of a connection has more, all streams with data in it are congested."""
 MAX_TURN_BYTES: Final = 256 << 10
@@ -181,6 +183,7 @@ class Stream:
         self._outbox = outbox
         self._has_headers = False
         self._backlog: deque[tuple[Iterator[bytes], int]] | None = None
+        self._rest = b""  # of the last piece
         self._trailers: Headers | None = None  # they wait for the backlog
 
     @property
@@ -211,7 +214,7 @@ class Stream:
         """The stream has ended without `finish`."""
 
     def send(self, message: bytes) -> None:
-        if self._backlog is not None:
+        if self._backlog is not None or (len(message) > SMALL_BYTES and len(message) + PREFIX_BYTES > self._room()):
             self.send_pieces(iter((prefix(len(message)), message)), len(message))
         elif self.is_open:
             self._queue(prefix(len(message)) + message)
@@ -245,6 +248,9 @@ class Stream:
 
     def advance(self) -> bool:
         """Does the next step that needed room. Returns whether there may be another."""
+        if self._rest:
+            self._queue_what_fits(self._rest)
+            return True
         if self._backlog is not None:
             self._queue_piece(self._backlog)
             return True
@@ -271,12 +277,25 @@ class Stream:
                 if self._trailers is not None:
                     self._send_trailers(self._trailers)
         elif piece:
-            self._queue(piece)
+            self._queue_what_fits(piece)
+
+    def _queue_what_fits(self, piece: bytes) -> None:
+        room = self._room()
+        self._queue(piece[:room])
+        self._keep(piece[room:])
+
+    def _room(self) -> int:
+        return self._outbox.http2.window(self.id) - self._outbox.http2.queued_bytes(self.id)
+
+    def _keep(self, rest: bytes) -> None:
+        self._outbox.backlog_bytes += len(rest) - len(self._rest)
+        self._rest = rest
 
     def _give_up(self) -> None:
         if self._backlog is not None:
             self._outbox.backlog_bytes -= sum([held for _, held in self._backlog])
             self._backlog = None
+            self._keep(b"")
         if self.is_open:
             self.is_open = False
             self.cancelled()

@@ -118,6 +118,15 @@ async def test_closed_windows_make_no_response(toy):
 
 
 @with_toy()
+async def test_the_last_byte_of_a_response_does_not_keep_memory_that_nobody_counts(toy, monkeypatch):
+    monkeypatch.setattr(memory, "MAX_HELD_BYTES", 2 << 20)
+    client = await toy.connect({ngh2.Setting.INITIAL_WINDOW_SIZE: 60_004})
+    for _ in range(60):
+        client.open("/echo", message(bytes(60_000)), is_read=False)
+    await until(lambda: client.is_closed)
+
+
+@with_toy()
 async def test_a_client_that_does_not_read_its_socket_gets_only_what_the_kernel_takes(toy):
     client = await toy.connect({ngh2.Setting.INITIAL_WINDOW_SIZE: 1 << 30})
     await client.call("/other")
