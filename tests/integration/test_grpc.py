@@ -1,12 +1,16 @@
 """A member's client port with a real gRPC client."""
 
 import asyncio
+from dataclasses import replace
 
 import grpc
 import pytest
 
+from etcdpy.golang.url import Url
 from tests.support import in_process
+from tests.support.certificates import Authority
 from tests.support.grpc_client import GrpcClient, GrpcError
+from tests.support.ports import free_ports
 
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 
@@ -93,6 +97,43 @@ def test_refusals_have_etcds_codes_and_texts(tmp_path):
         assert client.call("Range", {"key": b"k"})["count"] == 1
 
     with_client(tmp_path, scenario)
+
+
+def test_tls_and_unix_sockets_serve_grpc_and_a_common_name_is_the_user(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    authority, secure = Authority(tmp_path), Url("https", "127.0.0.1", free_ports(1)[0])
+
+    def client_of(name):
+        cert, key = authority.issue(name).files
+        return GrpcClient(str(secure), ca=authority.path, cert=cert, key=key)
+
+    def use_both():
+        with GrpcClient("unix:member.sock") as local, client_of("root") as root, client_of("ann") as ann:
+            local.call("UserAdd", {"name": "root", "options": {"no_password": True}})
+            local.call("UserGrantRole", {"user": "root", "role": "root"})
+            local.call("AuthEnable")
+            root.call("Put", {"key": b"k", "value": bytes(1 << 20)})
+            assert root.call("Range", {"key": b"k"})["kvs"][0]["value"] == bytes(1 << 20)
+            assert refusal(ann.call, "Range", {"key": b"k"}) == (7, "etcdserver: permission denied")
+            assert refusal(local.call, "Range", {"key": b"k"}) == (3, "etcdserver: user name is empty")
+
+    async def scenario(cluster):
+        (member,) = cluster.members
+        cert_file, key_file = authority.issue("member").files
+        await member.stop()
+        member.config = replace(
+            member.config,
+            listen_client_urls=(secure, Url("unix", "member.sock", 0)),
+            cert_file=cert_file,
+            key_file=key_file,
+            trusted_ca_file=str(authority.path),
+            client_cert_auth=True,
+        )
+        await member.start()
+        await cluster.settle()
+        await asyncio.to_thread(use_both)
+
+    in_process.run(tmp_path, scenario, size=1)
 
 
 def test_the_stop_of_a_member_ends_its_streams(tmp_path):
