@@ -21,13 +21,14 @@ class Call(Stream):
     disconnected, its deadline has passed, a request was invalid, or the server stops. `on_drained` is called when the
     call was congested, and can send again. A call that `is_endless` doesn't delay the server's stop."""
 
-    def __init__(self, outbox: Outbox, stream: int, method: Method, deadline: float) -> None:
+    def __init__(self, outbox: Outbox, stream: int, method: Method, deadline: float, held_bytes: int) -> None:
         super().__init__(outbox, stream)
         self.on_cancel: Callable[[], object] | None = None
         self.on_drained: Callable[[], object] | None = None
         self.is_endless = False
         self.method = method
         self.deadline = deadline  # of `time.monotonic`, or 0
+        self.held_bytes = held_bytes
         self.timer: asyncio.TimerHandle | None = None
         self.is_paused = False
         self.read_on: Callable[[Call], None] | None = None  # set while requests wait

@@ -26,8 +26,10 @@ LINGER_SECONDS: Final = 1.0
 """After the last frame, the client has this time to read it and to disconnect."""
 TICK_SECONDS: Final = 0.05
 """Most calls end sooner, and so never need a timer for their deadline."""
-READ_BYTES: Final = 32 << 10
-"""HTTP/2 gets so much at once. Compressed headers make events that are far larger than their frames."""
+READ_BYTES: Final = 8 << 10
+"""HTTP/2 gets so much at once. One byte of compressed headers can stand for 4 KiB."""
+MAX_READ_AHEAD_BYTES: Final = 64 << 10
+"""So much is read from a client that doesn't read itself. It may be a request to cancel what it is getting."""
 CALL_BYTES: Final = 512
 """What an open call counts in the limit for memory."""
 MAX_REMEMBERED: Final = 16
@@ -100,6 +102,8 @@ class Connection(Listener):
         self._methods: dict[Headers, Method] = {}
         self._unread = b""
         self._timed_up_to = 0  # the last stream that `tick` has seen
+        self._read_ahead = 0
+        self._call_bytes = 0
         self._held_bytes = 0
         self._is_ticking = False
         self._is_behind = False  # input waits for the next iteration of the event loop
@@ -120,17 +124,18 @@ class Connection(Listener):
         if self._has_ended:
             return
         self._keepalive.heard_at = now = time.monotonic()
+        if not self._outbox.is_writable:
+            self._read_ahead += len(data)
         self._unread = self._unread + data if self._unread else data
         if not self._is_behind:
             self._work(now)
 
     def pause_writing(self) -> None:
-        """A client that doesn't read can't cause more output."""
         self._outbox.is_writable = False
-        self._limit_reading()
 
     def resume_writing(self) -> None:
         self._outbox.is_writable = True
+        self._read_ahead = 0
         self._outbox.flush_soon()
         self._limit_reading()
 
@@ -146,25 +151,24 @@ class Connection(Listener):
     # The work of one iteration of the event loop.
 
     def _work(self, now: float) -> None:
-        http2, count = self._http2, 0
+        """It never stops between the events of one slice of input, so only one connection has them in memory."""
+        http2, data, at = self._http2, self._unread, 0
         while not self._has_ended:
             if http2.has_events:
                 http2.deliver(self)
-                count += 1
-            elif self._unread:
-                data, self._unread = self._unread, b""
-                if len(data) > READ_BYTES:
-                    data, self._unread = data[:READ_BYTES], data[READ_BYTES:]
-                http2.receive(self._repaired(data) if self._authority.is_needed else data)
-                self._needs_flush = self._needs_flush or len(data) == READ_BYTES
-                self._tick_later()
-                count += 1
-            else:
+            elif at >= len(data):
                 break
-            if count % 4 == 0 and time.monotonic() > now + TURN_SECONDS:
+            elif at and time.monotonic() > now + TURN_SECONDS:
                 self._is_behind = True
                 asyncio.get_running_loop().call_soon(self._catch_up)
                 break
+            else:
+                some = data[at : at + READ_BYTES]
+                at += READ_BYTES
+                http2.receive(self._repaired(some) if self._authority.is_needed else some)
+                self._needs_flush = self._needs_flush or at < len(data)
+                self._tick_later()
+        self._unread = data[at:] if self._is_behind else b""
         if self._needs_flush:
             self._needs_flush = False
             self._outbox.flush_soon()
@@ -189,7 +193,7 @@ class Connection(Listener):
             self._limit_memory()
 
     def _limit_reading(self) -> None:
-        is_paused = self._is_behind or not self._outbox.is_writable
+        is_paused = self._is_behind or self._read_ahead > MAX_READ_AHEAD_BYTES
         if is_paused != self._is_paused and not self._transport.is_closing():
             self._is_paused = is_paused
             if is_paused:
@@ -199,7 +203,7 @@ class Connection(Listener):
 
     def _limit_memory(self) -> None:
         outbox = self._outbox
-        held_bytes = self._inbox.held_bytes + outbox.queued_bytes + outbox.backlog_bytes + CALL_BYTES * len(self._calls)
+        held_bytes = self._inbox.held_bytes + outbox.queued_bytes + outbox.backlog_bytes + self._call_bytes
         if not outbox.is_writable and not self._has_ended:
             held_bytes += self._transport.get_write_buffer_size()
         if (held_bytes > FREE_BYTES or self._held_bytes > FREE_BYTES) and not self._has_ended:
@@ -209,30 +213,34 @@ class Connection(Listener):
     # HTTP/2's events.
 
     def request_received(self, stream: int, headers: Headers) -> None:
-        timeout = -1.0
+        timeout, head_bytes = -1.0, 0
         try:
             for index in range(len(headers) - 1, 2, -1):
                 if headers[index][0] == TIMEOUT:
                     timeout = parse_timeout(headers[index][1])
                     headers = headers[:index] + headers[index + 1 :]
                     break
-            method = self._methods.get(headers) or self._route(headers)
+            method = self._methods.get(headers)
+            if method is None:  # it may keep a header, such as a token
+                head_bytes = sum([len(name) + len(value) + 32 for name, value in headers])
+                method = self._route(headers, head_bytes)
         except StatusError as error:
             self._refused.add(stream)
             Stream(self._outbox, stream).finish(error)
             return
         deadline = 0.0 if timeout < 0 else self._keepalive.heard_at + timeout
-        call = self._calls[stream] = Call(self._outbox, stream, method, deadline)
+        call = self._calls[stream] = Call(self._outbox, stream, method, deadline, CALL_BYTES + head_bytes)
+        self._call_bytes += call.held_bytes
         if 0 <= timeout < TICK_SECONDS:
             _start_timer(call)
         if method.serve is None:
             self._inbox.open(call)
 
-    def _route(self, headers: Headers) -> Method:
+    def _route(self, headers: Headers, head_bytes: int) -> Method:
         """Clients repeat their headers, except the timeout. Raises StatusError."""
         head = parse_head(headers, self._client)
         method = Method(self._shared.route(head), head.is_gzip)
-        if sum([len(name) + len(value) + 32 for name, value in headers]) <= MAX_REMEMBERED_BYTES:
+        if head_bytes <= MAX_REMEMBERED_BYTES:
             if len(self._methods) >= MAX_REMEMBERED:
                 self._methods.clear()
             self._methods[headers] = method
@@ -248,6 +256,7 @@ class Connection(Listener):
     def stream_closed(self, stream: int, error_code: int) -> None:
         call = self._calls.pop(stream, None)
         if call is not None:
+            self._call_bytes -= call.held_bytes
             self._inbox.forget(stream)
             call.close()
         elif stream in self._refused:
@@ -304,8 +313,6 @@ class Connection(Listener):
             self._timed_up_to = max(self._timed_up_to, call.id)
             if call.deadline and call.timer is None:
                 _start_timer(call)
-        if self._is_behind:
-            self._tick_later()
 
     def _require_preface(self) -> None:
         if not self._has_preface:

@@ -137,6 +137,8 @@ async def test_a_client_that_does_not_read_its_socket_gets_only_what_the_kernel_
         made = toy.pieces_made
         assert await toy.still_serves()
     assert made * len(PIECE) < 20 << 20
+    client.open("/hold", message(b""))
+    await until(lambda: toy.held, "a request behind a large response")
     client.transport.resume_reading()
     assert len((await client.ended(stream)).body) == 5 + 2000 * len(PIECE)
 
@@ -156,6 +158,15 @@ async def test_the_connection_that_holds_most_memory_is_closed(toy, monkeypatch,
     await until(lambda: greedy.is_closed)
     assert (await modest.call("/other")).status[0] == 12
     assert "memory" in caplog.text
+
+
+@with_toy()
+async def test_the_expanded_headers_of_open_calls_count_as_memory(toy, monkeypatch):
+    monkeypatch.setattr(memory, "MAX_HELD_BYTES", 2 << 20)
+    client = await toy.connect_raw()
+    calls = [frame(HEADERS, END_HEADERS, stream, HEAD + b"\xbe" * 15) for stream in range(3, 200, 2)]
+    client.begin(frame(HEADERS, END_HEADERS, 1, HEAD + LARGE_HEADER) + b"".join(calls))
+    await until(lambda: client.is_closed)
 
 
 @pytest.mark.parametrize("sent", [1, 20, len(PREFACE)])
