@@ -1,6 +1,7 @@
 """A member that is behind admits nobody whom the cluster has shut out since."""
 
 import json
+import re
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -28,8 +29,8 @@ def test_a_member_that_missed_the_start_of_authentication_in_v2_refuses_anonymou
             calls = [pool.submit(call, behind, f"kv/{name}", {"key": "a"}) for name in ("range", "put")]
             calls += [pool.submit(client.call, name, {"key": b"a"}) for name in ("Range", "Put", "DeleteRange")]
             calls.append(pool.submit(client.call, "MemberAdd", {"peerURLs": ["http://127.0.0.1:9"]}))
-            started = b'grpc_server_started_total{grpc_method="MemberAdd",grpc_service="etcdserverpb.Cluster",grpc_type="unary"} 1'
-            eventually(lambda: started in behind.request("GET", "/metrics").body, "the calls at the member")
+            started = rb'grpc_server_started_total\{grpc_method="MemberAdd".* 1'
+            eventually(lambda: re.search(started, behind.request("GET", "/metrics").body), "the calls at the member")
             for member in (leader, other):
                 member.resume()
             for one in calls:

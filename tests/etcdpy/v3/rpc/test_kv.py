@@ -10,7 +10,7 @@ from etcdpy.v3.commands import Put, Txn
 from etcdpy.v3.rpc.kv_requests import MAX_DEPTH
 from etcdpy.v3.upkeep import TRIMMED_AT_ONCE
 from tests.support.http_fakes import Api
-from tests.support.v3 import ask, compact_physically, refusal, result, run
+from tests.support.v3 import ALL, ask, compact_physically, refusal, result, run
 from tests.support.v3_transports import WebSockets
 from tests.support.waiting import until
 
@@ -246,3 +246,16 @@ def test_a_put_needs_space_for_its_key_and_its_value() -> None:
         assert (await refusal(api, "kv/put", {"key": "k" * 500, "value": "x" * 500}))[0] == 429
 
     run(scenario, quota_backend_bytes=1000)
+
+
+def test_a_transaction_may_read_the_first_key_of_many_large_ranges():
+    async def scenario(api):
+        api.node.state.v3.store.txn(Txn([], [Put(b"%04d" % number) for number in range(5000)], []))
+        first = {"request_range": {"key": "0", "range_end": "9", "limit": 1}}
+        for more in ([], [{"request_put": {"key": "a"}}]):
+            responses = (await result(api, "kv/txn", {"success": 100 * [first] + more}))["responses"][:100]
+            assert {(one["response_range"]["count"], len(one["response_range"]["kvs"])) for one in responses} == {
+                ("5000", 1)
+            }
+
+    run(scenario, ALL[::2])
