@@ -57,7 +57,7 @@ class V3Api:
         tokens = Tokens(machine.auth, cluster.node.now_ns, config.auth_token_ttl, config.auth_token_max_age)
         access = Access(service, tokens, V2Users(v2_has_users, v2_administrator, v2_logins))
         self._passwords = Passwords(config.bcrypt_cost)
-        self.logins = logins = Logins(machine.auth, self._passwords)
+        self.logins = logins = Logins(machine.auth, self._passwords, accepts_passwords=config.auth_token_max_age != 0)
         keys = Keys(service, access, config.max_txn_ops)
         leases = Leases(service, access, config.election_timeout_ms)
         locks = Locks(service, keys, leases)

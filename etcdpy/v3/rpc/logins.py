@@ -15,7 +15,8 @@ from etcdpy.v3.auth.model import AuthState
 class Logins:
     """Create it in the running event loop."""
 
-    def __init__(self, state: AuthState, passwords: Passwords) -> None:
+    def __init__(self, state: AuthState, passwords: Passwords, *, accepts_passwords: bool = True) -> None:
+        self._accepts_passwords = accepts_passwords
         self._state = state
         self._verifier = Verifier(self._hash_of, passwords, RateLimit(asyncio.get_running_loop().time))
 
@@ -39,7 +40,7 @@ class Logins:
 
     def _hash_of(self, login: str) -> str | None:
         user = self._state.users.get(bytes.fromhex(login).decode("utf-8", "surrogateescape"))
-        return (user.password_hash or None) if user else None
+        return (user.password_hash or None) if user and self._accepts_passwords else None
 
 
 def login_name(name: str) -> str:
