@@ -123,8 +123,7 @@ class Gateway:
         if method.streams_responses:
             return await self._stream(method, requests, call)
         try:
-            async with asyncio.timeout(seconds):
-                result = await self._unary(method, requests[0], call)
+            result = await asyncio.wait_for(self._unary(method, requests[0], call), seconds)
         except TimeoutError:
             result = RequestError(DEADLINE_EXCEEDED)
         if isinstance(result, RequestError):

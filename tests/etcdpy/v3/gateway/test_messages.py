@@ -8,8 +8,8 @@ import pytest
 
 from etcdpy.golang.json_values import loads
 from etcdpy.v3.commands import AlarmKind, CompareResult, CompareTarget, PermissionKind, SortOrder, SortTarget
-from etcdpy.v3.schema import messages
 from etcdpy.v3.gateway.json_codec import codec_of
+from etcdpy.v3.schema import messages
 from etcdpy.v3.schema.kinds import Message
 
 
