@@ -178,9 +178,10 @@ class Gateway:
         try:
             fields = decode(codec_of(method.request), message, self._limits)
         except RequestError as refusal:
-            await socket.send([self._refuse(method, refusal).body])
-            return
-        result = await unless_closed(socket, self._unary(method, fields, call))
+            self._dispatch.refused(method, refusal.kind.code)
+            result: Any = refusal
+        else:
+            result = await unless_closed(socket, self._unary(method, fields, call))
         if isinstance(result, RequestError):
             await socket.send([responses.error(result.kind).body])
         elif result is not None:
