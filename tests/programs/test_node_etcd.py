@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from .servers import Server
+from tests.conformance.servers import ETCD, NO_ETCD, etcd, etcdpy
 
 FOLDER = Path(__file__).parent / "node"
 NODE, NPM = shutil.which("node"), shutil.which("npm")
@@ -25,7 +25,10 @@ def node_modules() -> Path:
     return modules
 
 
-def test_node_etcd(live: Server, node_modules: Path) -> None:
-    command = [str(NODE), "check.js", live.url]
-    done = subprocess.run(command, cwd=node_modules.parent, capture_output=True, text=True, timeout=50, check=False)
+@pytest.mark.parametrize("server", [etcdpy, pytest.param(etcd, marks=pytest.mark.skipif(ETCD is None, reason=NO_ETCD))])
+def test_node_etcd(server, node_modules: Path) -> None:
+    """It also runs against etcd, to prove that the test is right."""
+    with server() as live:
+        command = [str(NODE), "check.js", live.url]
+        done = subprocess.run(command, cwd=node_modules.parent, capture_output=True, text=True, timeout=50, check=False)
     assert done.returncode == 0, done.stderr
