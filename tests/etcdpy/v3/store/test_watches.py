@@ -51,14 +51,14 @@ def test_ended_watches_leave_nothing_in_memory() -> None:
     store = Store()
     tracemalloc.start()
     try:
-        for length in range(1000):
+        for length in range(300):
             for end in (b"", b"a" * length + b"b"):
                 store.watch(watcher := Watcher(b"a" * (length + 1), end, 0, int))
                 store.unwatch(watcher)
         used, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert used < 40_000
+    assert used < 12_000
 
 
 def test_a_watch_may_be_ended_twice() -> None:
