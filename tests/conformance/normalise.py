@@ -117,11 +117,12 @@ class Normaliser:
         return "0" if int(index) == 0 else f"{int(index) - self.base_index:+}"
 
 
-def same(expected: str, got: str) -> bool:
-    """Whether two normalised texts are equal. A ttl may be a second or two lower."""
+def same(expected: str, got: str, seconds: float = 0) -> bool:
+    """Whether two normalised texts are equal. A ttl may differ by a second or two, and be lower by the `seconds` that
+    have passed at most since it was set."""
     if expected == got:
         return True
     if TTL.sub("", expected) != TTL.sub("", got):
         return False
     pairs = zip(TTL.findall(expected), TTL.findall(got), strict=True)
-    return all(abs(int(one) - int(other)) <= TTL_SECONDS_OF_GRACE for one, other in pairs)
+    return all(-TTL_SECONDS_OF_GRACE <= int(one) - int(other) <= TTL_SECONDS_OF_GRACE + seconds for one, other in pairs)

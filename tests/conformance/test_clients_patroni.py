@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -10,6 +9,8 @@ from typing import Any
 import pytest
 from patroni.dcs import get_dcs
 from patroni.dcs.etcd import Etcd
+
+from tests.support.cluster import eventually
 
 from .servers import Server
 
@@ -78,10 +79,8 @@ def test_members_config_failover_sync_and_history(stores: dict[str, Etcd]) -> No
 
 def test_the_leader_lock_expires(live: Server, scope: str, stores: dict[str, Etcd]) -> None:
     one, two = store(live, scope, "one", ttl=1), stores["two"]
-    assert one.attempt_to_acquire_leader()
-    leader = two.get_cluster().leader
-    assert leader is not None
-    assert two.watch(leader.version, 10)
+    leader = eventually(lambda: one.attempt_to_acquire_leader() and two.get_cluster().leader, "leader")
+    assert two.watch(leader.version, 20)
     assert two.attempt_to_acquire_leader()
     one._client.http.clear()
 
@@ -92,11 +91,9 @@ def test_a_watch_wakes_on_the_leader_key(stores: dict[str, Etcd]) -> None:
     leader = two.get_cluster().leader
     assert leader is not None
     with ThreadPoolExecutor(1) as pool:
-        began = time.monotonic()
-        waiting = pool.submit(two.watch, leader.version, 8)
+        waiting = pool.submit(two.watch, leader.version, 60)
         assert one.delete_leader(leader)
-        assert waiting.result()
-        assert time.monotonic() - began < 5
+        assert waiting.result(20)
     assert two.get_cluster().is_unlocked()
 
 

@@ -6,6 +6,7 @@ Each scenario runs on three servers at the same time: one for each HTTP lane, an
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -51,9 +52,10 @@ def test_answers_as_recorded_from_etcd(
 
 def compare(scenario: Scenario, server: Server, *, quirks: bool) -> Iterator[str]:
     """Yield a readable difference for each step with a wrong answer."""
+    begun = time.monotonic()
     for step, got in play(scenario, server):
         expected = step.expected(quirks=quirks)
-        if not same("\n".join(expected), "\n".join(got)):
+        if not same("\n".join(expected), "\n".join(got), time.monotonic() - begun):
             yield "\n".join([f"> {step.question}", *step.headers, *marked("expected", expected), *marked("got", got)])
 
 

@@ -23,7 +23,6 @@ pytestmark = [
 
 ETCDPYCTL = str(Path(sys.executable).with_name("etcdpyctl"))
 NAME = "web.services.internal"
-TTL = 5
 FETCH = f"""
 set -- $(nslookup -type=srv {NAME} | awk '/service = / {{ print $(NF - 1), $NF }}')
 wget -qO- http://$2:$1/
@@ -61,10 +60,10 @@ def addresses(names: dns.resolver.Resolver) -> set[str]:
 
 
 @pytest.fixture
-def hosts(network: Network, members: str, names: dns.resolver.Resolver) -> Iterator[tuple[Daemon, Daemon]]:
+def hosts(network: Network, members: str, names: dns.resolver.Resolver, ttl: int) -> Iterator[tuple[Daemon, Daemon]]:
     with Daemon(network, "alpha") as alpha, Daemon(network, "beta") as beta:
         for daemon in (alpha, beta):
-            registrar = (ETCDPYCTL, "registrar", "-ttl", str(TTL), f"etcd://{members}/services")
+            registrar = (ETCDPYCTL, "registrar", "-ttl", str(ttl), f"etcd://{members}/services")
             daemon.host.start(*registrar, log=daemon.directory / "registrar.log")
         alpha.run("client", "sleep", "1000", options=[f"--dns={names.nameservers[0]}"])
         yield alpha, beta
@@ -82,6 +81,7 @@ def fetched(host: Daemon) -> str:
     return subprocess.run(command, capture_output=True, text=True).stdout.strip()
 
 
+@pytest.mark.parametrize("ttl", [600])
 def test_a_container_finds_a_service_on_another_host_while_it_runs(
     hosts: tuple[Daemon, Daemon], names: dns.resolver.Resolver
 ) -> None:
@@ -90,18 +90,17 @@ def test_a_container_finds_a_service_on_another_host_while_it_runs(
     eventually(lambda: fetched(alpha) == "beta", "page of the other host")
     assert addresses(names) == {beta.address}
     beta.docker("kill", "web")
-    eventually(lambda: addresses(names) == set(), "end of the name", seconds=1)
+    eventually(lambda: addresses(names) == set(), "end of the name")
     beta.docker("start", "web")
-    eventually(lambda: addresses(names) == {beta.address}, "new name", seconds=1)
+    eventually(lambda: addresses(names) == {beta.address}, "new name")
 
 
-def test_the_services_of_a_dead_host_are_gone_within_a_ttl(
-    hosts: tuple[Daemon, Daemon], names: dns.resolver.Resolver
-) -> None:
+@pytest.mark.parametrize("ttl", [5])
+def test_the_services_of_a_dead_host_expire(hosts: tuple[Daemon, Daemon], names: dns.resolver.Resolver) -> None:
     alpha, beta = hosts
     serve(alpha)
     serve(beta)
     eventually(lambda: addresses(names) == {alpha.address, beta.address}, "addresses of both hosts")
     beta.host.cut_power()
-    eventually(lambda: addresses(names) == {alpha.address}, "end of the dead host's address", seconds=TTL + 1)
+    eventually(lambda: addresses(names) == {alpha.address}, "end of the dead host's address")
     assert fetched(alpha) == "alpha"

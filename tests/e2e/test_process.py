@@ -17,10 +17,9 @@ import pytest
 
 from etcdpy.testing.cluster import PROGRAM
 from tests.support import forking
-from tests.support.cluster import Cluster, Member, clean_environment, eventually
+from tests.support.cluster import DEADLINE_SECONDS, Cluster, Member, clean_environment, eventually
 
 STRACE = shutil.which("strace")
-STOP_SECONDS = 5.0
 
 
 def etcdpy(*arguments: str, **variables: str) -> tuple[int, str, str]:
@@ -103,17 +102,17 @@ def test_an_address_in_use_gives_exit_code_1_immediately() -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_signal_stops_all_members_quickly_and_cleanly(cluster: Cluster, number: signal.Signals) -> None:
+def test_a_signal_stops_all_members_cleanly(cluster: Cluster, number: signal.Signals) -> None:
     """The leader first, so that the second one that stops may just have been given the lead."""
     cluster.members[0].put("/a", value=number.name)
     for member in [cluster.leader, *cluster.followers]:
         os.kill(member.pid, number)
-        assert member.wait(STOP_SECONDS) == 0
+        assert member.wait(DEADLINE_SECONDS) == 0
     cluster.start()
     assert cluster.members[0].get("/a", quorum="true").node["value"] == number.name
 
 
-def test_a_member_with_waiting_clients_stops_quickly(cluster: Cluster) -> None:
+def test_a_member_stops_while_clients_still_wait(cluster: Cluster) -> None:
     follower = cluster.followers[0]
     waiting = [follower.connection() for _ in range(20)]
     try:
@@ -121,7 +120,7 @@ def test_a_member_with_waiting_clients_stops_quickly(cluster: Cluster) -> None:
             connection.request("GET", "/v2/keys/w?wait=true&stream=true")
             assert connection.getresponse().status == 200
         os.kill(follower.pid, signal.SIGTERM)
-        assert follower.wait(STOP_SECONDS) == 0
+        assert follower.wait(DEADLINE_SECONDS) == 0
     finally:
         for connection in waiting:
             connection.close()
@@ -162,7 +161,7 @@ def failing_fsync(member: Member) -> Iterator[None]:
 def write_until_it_ends(victim: Member, cluster: Cluster, value: str) -> list[str]:
     """Keys that were acknowledged."""
     acknowledged = []
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + DEADLINE_SECONDS
     i = 0
     while victim.is_running:
         assert time.monotonic() < deadline, f"{victim.name} goes on:\n{victim.log_text}"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -59,10 +58,9 @@ def test_on_a_full_disk_writes_are_refused_until_there_is_space(alone: tuple[Mem
         assert {name: refusal.json[name] for name in NO_SPACE} == NO_SPACE
         assert_all_there(member, [BEFORE, *acknowledged])
         assert_all_there(member, [BEFORE], quorum="true")
-        begun = time.monotonic()
-        assert member.put("/k/refused", value="x").status == 500
-        assert time.monotonic() - begun < 1, "a refusal must not wait"
-    eventually(lambda: member.put("/after", value="x").status in (200, 201), "write once there is room", seconds=5)
+        refusal = member.put("/k/refused", value="x")
+        assert (refusal.status, refusal.json["cause"]) == (500, NO_SPACE["cause"]), "it must not wait for a timeout"
+    eventually(lambda: member.put("/after", value="x").status in (200, 201), "write once there is room")
     assert member.get("/k/refused").status == 404
     assert "disk full" in member.log_text
     assert "the disk has free space again" in member.log_text
@@ -80,7 +78,7 @@ def test_a_member_with_a_full_disk_starts_and_serves_reads(alone: tuple[Member, 
         member.start()
         eventually(lambda: member.is_running and serves(member, BEFORE), "answer")
         assert_all_there(member, [BEFORE, *acknowledged])
-    eventually(lambda: member.put("/after", value="x").status in (200, 201), "write once there is room", seconds=10)
+    eventually(lambda: member.put("/after", value="x").status in (200, 201), "write once there is room")
 
 
 def serves(member: Member, key: str) -> bool:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import time
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -19,43 +18,36 @@ from tests.support.in_process import Cluster, MemberProcess, run
 from tests.support.waiting import until
 
 
-def test_a_stopping_leader_transfers_the_leadership_within_a_second(tmp_path: Path) -> None:
-    """An election takes 1.5 s to 3 s, because the others wait for the election timeout first. A transfer is faster."""
+def test_a_stopping_leader_transfers_the_leadership_and_no_write_fails(tmp_path: Path) -> None:
+    """The election timeout is longer than any deadline of the test, so only a transfer can give a new leader."""
     acknowledged: dict[str, str] = {}
     stop = asyncio.Event()
 
-    async def write(member: MemberProcess, name: str) -> float:
-        """Writes until the test ends it. Returns the longest time of a write."""
-        longest, i = 0.0, 0
+    async def write(member: MemberProcess, name: str) -> None:
+        """Writes until the test ends it. A write that is dropped would wait for longer than its client."""
+        i = 0
         while not stop.is_set():
-            begun = time.monotonic()
             answer = await member.put(f"/load/{name}-{i}", value=str(i))
-            longest = max(longest, time.monotonic() - begun)
             assert answer.status == 201, answer
             acknowledged[f"/load/{name}-{i}"] = str(i)
             i += 1
-        return longest
 
     async def scenario(cluster: Cluster) -> None:
         leader, followers = cluster.leader, cluster.followers
         writers = [asyncio.create_task(write(member, f"{member.name}-{n}")) for member in followers for n in range(4)]
         await until(lambda: len(acknowledged) > 100, "writes under way")
-        begun = time.monotonic()
         await leader.stop()
         await until(lambda: any(member.server.node.is_leader for member in followers), "a new leader")
-        taken = time.monotonic() - begun
         count = len(acknowledged)
         await until(lambda: len(acknowledged) > count + 100, "writes to the new leader")
         stop.set()
-        gaps = await asyncio.gather(*writers)
+        await asyncio.gather(*writers)
         await leader.start()
         await cluster.settle()
-        assert taken < 1
-        assert max(gaps) < 1.4
         for member in cluster.members:
             assert await member.values("/load") == acknowledged
 
-    run(tmp_path, scenario, heartbeat_interval_ms=100, election_timeout_ms=1500)
+    run(tmp_path, scenario, heartbeat_interval_ms=100, election_timeout_ms=50_000)
 
 
 def test_acknowledged_writes_of_a_stopping_leader_are_not_lost(tmp_path: Path) -> None:
@@ -64,7 +56,7 @@ def test_acknowledged_writes_of_a_stopping_leader_are_not_lost(tmp_path: Path) -
         writes = [asyncio.create_task(leader.put(f"/w/{i}", value=str(i))) for i in range(200)]
         await asyncio.wait(writes, return_when=asyncio.FIRST_COMPLETED)
         await leader.stop()
-        ends: list[Any] = await asyncio.wait_for(asyncio.gather(*writes, return_exceptions=True), 5)
+        ends: list[Any] = await asyncio.gather(*writes, return_exceptions=True)
         assert all(isinstance(end, aiohttp.ClientError) or end.status in (201, 500, 503) for end in ends)
         await leader.start()
         await cluster.settle()

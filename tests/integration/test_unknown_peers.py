@@ -30,7 +30,7 @@ async def call(victim: MemberProcess, sender: int = UNKNOWN_ID) -> bytes:
     reader, writer = await asyncio.open_connection(*victim.peer_address)
     writer.write("\r\n".join([*head, "", ""]).encode())
     try:
-        said = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 5)
+        said = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 20)
         if b" 101 " in said:
             writer.write(encode_frame(message))
             await asyncio.sleep(0.1)

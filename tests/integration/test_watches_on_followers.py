@@ -106,8 +106,9 @@ def test_a_stopping_member_ends_its_watches(tmp_path: Path) -> None:
         follower = cluster.followers[0]
         waiting = [await watching(follower, "/w") for _ in range(5)]
         stopping = asyncio.create_task(follower.stop())
-        ended = await asyncio.wait_for(asyncio.gather(*waiting, return_exceptions=True), 3)
-        await asyncio.wait_for(stopping, 3)
+        ended = await asyncio.gather(*waiting, return_exceptions=True)
+        assert not any(isinstance(end, TimeoutError) for end in ended), "the clients have given up"
+        await stopping
         assert all(isinstance(end, BaseException) or not end.body for end in ended)
 
     run(tmp_path, scenario)

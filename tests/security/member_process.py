@@ -8,6 +8,7 @@ import json
 import os
 import re
 import socket
+import time
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -40,6 +41,11 @@ class Member:
         """The resident memory."""
         status = Path(f"/proc/{self.pid}/status").read_text()
         return int(re.search(r"VmRSS:\s+(\d+) kB", status)[1]) << 10  # type: ignore[index]
+
+    @property
+    def cpu_seconds(self) -> float:
+        """The CPU time of all threads. The number of the clock is what `clock_getcpuclockid` gives on Linux."""
+        return time.clock_gettime(~self.pid << 3 | 2)
 
     @property
     def open_files(self) -> int:
@@ -181,5 +187,5 @@ def frame(*fields: Any) -> bytes:
     return len(payload).to_bytes(4, "big") + payload
 
 
-def until_watchers(member: Member, count: int, seconds: float = 10) -> None:
+def until_watchers(member: Member, count: int, seconds: float = DEADLINE_SECONDS) -> None:
     cluster.eventually(lambda: member.json("GET", "/v2/stats/store")["watchers"] == count, f"{count} watchers", seconds)

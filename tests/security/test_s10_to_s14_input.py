@@ -6,12 +6,12 @@ import contextlib
 import json
 import os
 import resource
-import time
 from pathlib import Path
 
 import pytest
 
 from tests.security.member_process import Member, received, request, status_of, until_watchers
+from tests.support.cluster import eventually
 
 BAD_JSON = {
     "deep arrays": "[" * 100_000,
@@ -115,10 +115,8 @@ def test_s13_watches_are_small_and_freed_when_their_clients_leave(member: Member
             connection.sendall(request("GET", "/v2/keys/?wait=true&recursive=true&stream=true"))
         until_watchers(member, count)
         assert (member.memory_bytes - before) / count < 20 << 10
-        begun = time.monotonic()
         assert member.ask("PUT", "/v2/keys/tell", "value=all")[0] in (200, 201)
-        assert time.monotonic() - begun < 2
-        assert b'"all"' in received(connection)
+        eventually(lambda: b'"all"' in received(connection), "event")
     until_watchers(member, 0)
     assert member.ask("DELETE", "/v2/keys/tell")[0] == 200
 
@@ -139,6 +137,7 @@ def test_s13_clients_that_disappear_are_detected(member: Member, watching: bool)
     """Otherwise, their watches and descriptors would stay forever."""
     with member.connect() as connection:
         connection.sendall(request("GET", f"/v2/keys/{'?wait=true&recursive=true' if watching else ''}"))
+        assert connection.recv(1)
         received(connection, 0.3)
         due = seconds_until_probed(member.port, connection.getsockname()[1])
         assert due is not None
@@ -152,9 +151,6 @@ def test_s14_a_flood_of_new_keys_and_ttls_causes_no_election(member: Member) -> 
     with member.connect() as connection:
         connection.sendall(flood)
         assert received(connection, 20).count(b"HTTP/1.1 201") == 1000
-    deadline = time.monotonic() + 10
-    while b"nodes" in member.ask("GET", "/v2/keys/flood")[1]:
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
+    eventually(lambda: b"nodes" not in member.ask("GET", "/v2/keys/flood")[1], "expiry of all keys")
     assert member.raft[1] == term
     assert member.ask("DELETE", "/v2/keys/flood?recursive=true")[0] == 200

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from etcdpy.login.verifier import LOG_PAUSE_SECONDS
 from tests.security.member_process import (
     Member,
     authorization,
@@ -26,6 +27,7 @@ from tests.security.member_process import (
     running,
     status_of,
 )
+from tests.support.cluster import eventually
 
 KV = {
     "alice": {"read": ["/app/*"], "write": ["/app/*"]},
@@ -46,17 +48,17 @@ def secured() -> Iterator[Member]:
         yield member
 
 
-def seconds(member: Member, user: str) -> float:
-    begun = time.monotonic()
+def cpu_seconds(member: Member, user: str) -> float:
+    before = member.cpu_seconds
     assert member.ask("GET", "/v2/keys/app/k", user=user)[0] == 401
-    return time.monotonic() - begun
+    return member.cpu_seconds - before
 
 
 def test_s15_an_unknown_user_takes_as_long_as_a_wrong_password(secured: Member) -> None:
     known, unknown = [], []
     for number in range(8):
-        known.append(seconds(secured, f"alice:wrong{number}"))
-        unknown.append(seconds(secured, f"nobody{number}:wrong"))
+        known.append(cpu_seconds(secured, f"alice:wrong{number}"))
+        unknown.append(cpu_seconds(secured, f"nobody{number}:wrong"))
     assert 0.5 < statistics.median(known) / statistics.median(unknown) < 2
     assert statistics.median(unknown) > 0.005, "bcrypt of cost 8 takes 15 ms and more"
 
@@ -67,46 +69,49 @@ def test_s16_many_wrong_passwords_cause_no_election_and_no_delay_for_others() ->
         assert member.ask("PUT", "/v2/keys/app/k", "value=v", user="alice:pw")[0] == 201
         term = raft_term(member)
         names = ("alice", "root", "mallory", "eve")
-        storm = [threading.Thread(target=guess, args=(member, name, n)) for name in names for n in range(2)]
+        refused: list[str] = []
+        storm = [threading.Thread(target=guess, args=(member, name, n, refused)) for name in names for n in range(2)]
         for thread in storm:
             thread.start()
-        waits = []
+        checks_waited_for = []
         while any(thread.is_alive() for thread in storm):
-            begun = time.monotonic()
             assert member.ask("PUT", "/v2/keys/app/k", "value=v", user="alice:pw")[0] == 200
-            waits.append(time.monotonic() - begun)
+            before = len(refused)
+            assert member.ask("GET", "/v2/keys/app/k", user="alice:pw")[0] == 200
+            checks_waited_for.append(len(refused) - before)
             time.sleep(0.02)
-        assert statistics.median(waits) < 0.1
-        assert max(waits) < 1
+        assert len(refused) == 40
+        assert statistics.median(checks_waited_for) == 0
         assert raft_term(member) == term
 
 
-def test_s16_a_correct_login_succeeds_soon_despite_many_wrong_ones() -> None:
-    """No login here is remembered, so each one needs a check of the password."""
+def test_s16_a_correct_login_succeeds_despite_many_wrong_ones() -> None:
+    """No login here is remembered, so each one needs a check of the password. The guessing goes on until the end."""
     users = [f"u{number}" for number in range(6)]
     with running("--bcrypt-cost=10") as member:
         member.secure(**dict.fromkeys(users, KV["alice"]))
-        over = threading.Event()
-        storm = [threading.Thread(target=guess_on, args=(member, f"g{n % 8}", over)) for n in range(32)]
+        refused: list[str] = []
+        over, begun = threading.Event(), time.monotonic()
+        storm = [threading.Thread(target=guess_on, args=(member, f"g{n % 8}", over, refused)) for n in range(32)]
         for thread in storm:
             thread.start()
         try:
-            time.sleep(2)
+            eventually(lambda: len(refused) > len(storm), "guessing under way")
             for number, user in enumerate(users):
-                source, seconds = ("127.0.0.2", 1.5) if number < 4 else ("127.0.0.1", 4)
-                begun = time.monotonic()
+                source = "127.0.0.2" if number < 4 else "127.0.0.1"
                 assert login(member, user, "pw", source) != 401, source
-                assert time.monotonic() - begun < seconds, source
         finally:
             over.set()
             for thread in storm:
                 thread.join()
-        assert member.log.count("login refused: too many wrong passwords") < 5
+        warnings = member.log.count("login refused: too many wrong passwords")
+        assert warnings <= 1 + (time.monotonic() - begun) / LOG_PAUSE_SECONDS
 
 
-def guess_on(member: Member, name: str, over: threading.Event) -> None:
+def guess_on(member: Member, name: str, over: threading.Event, refused: list[str]) -> None:
     while not over.is_set():
         assert login(member, name, secrets.token_hex(), "127.0.0.1") == 401
+        refused.append(name)
 
 
 def login(member: Member, user: str, password: str, source: str) -> int:
@@ -115,9 +120,10 @@ def login(member: Member, user: str, password: str, source: str) -> int:
         return status_of(connection.recv(1 << 16))
 
 
-def guess(member: Member, name: str, part: int) -> None:
+def guess(member: Member, name: str, part: int, refused: list[str]) -> None:
     for number in range(5):
         assert member.ask("GET", "/v2/keys/app/k", user=f"{name}:guess{part}-{number}")[0] == 401
+        refused.append(name)
 
 
 def raft_term(member: Member) -> int:

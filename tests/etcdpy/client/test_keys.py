@@ -55,9 +55,10 @@ def test_a_node_tells_all_about_itself(etcd: Client) -> None:
 
 
 def test_a_ttl_is_seconds_and_a_time(etcd: Client) -> None:
+    begun = datetime.now(UTC)
     etcd.set("/short", "1", ttl=100)
     node = etcd.get("/short")
-    assert node.ttl in (99, 100)
+    assert 99 - (datetime.now(UTC) - begun).total_seconds() <= node.ttl <= 100
     assert node.expiration is not None
     assert timedelta(seconds=90) < node.expiration - datetime.now(UTC) <= timedelta(seconds=101)
     etcd.refresh("/short", 1000)

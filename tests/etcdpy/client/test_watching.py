@@ -268,11 +268,11 @@ def test_an_index_from_an_earlier_cluster_is_a_resync(etcd: Client) -> None:
 
 def test_removals_and_expiries_are_events(etcd: Client) -> None:
     watch = etcd.watch("/dir", recursive=True)
-    etcd.set("/dir/a", "1", ttl=1)
     etcd.set("/dir/b", "1")
     etcd.delete("/dir/b")
+    etcd.set("/dir/a", "1", ttl=1)
     events = list(islice(watch, 4))
-    assert [event.action for event in events] == ["set", "set", "delete", "expire"]  # type: ignore[union-attr]
+    assert [event.action for event in events] == ["set", "delete", "set", "expire"]  # type: ignore[union-attr]
 
 
 def test_a_neighbour_with_a_longer_name_is_no_event(etcd: Client) -> None:

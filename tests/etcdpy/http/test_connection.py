@@ -64,6 +64,7 @@ def test_a_client_that_disconnects_before_its_body_is_no_error(turns: int, caplo
 
 def test_the_unfinished_heads_of_all_ports_have_one_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(waiting_bytes, "MAX_WAITING_BYTES", 2500)
+    monkeypatch.setattr("etcdpy.http.connection.HEAD_SECONDS", 600.0)
 
     async def scenario(api: Api) -> None:
         async with contextlib.AsyncExitStack() as stack:
@@ -71,7 +72,7 @@ def test_the_unfinished_heads_of_all_ports_have_one_limit(monkeypatch: pytest.Mo
             clients = [await stack.enter_async_context(api.connected(port)) for port in ports]
             for _, writer in clients:
                 writer.write(b"GET /" + b"a" * 1000)
-            await until(lambda: sum(reader.at_eof() for reader, _ in clients) == 1, "one closed connection", seconds=5)
+            await until(lambda: sum(reader.at_eof() for reader, _ in clients) == 1, "one closed connection")
 
     run(scenario)
 
@@ -91,7 +92,7 @@ async def until_aborted(handler: AiohttpHandler, unsent_bytes: Callable[[], int]
     connection.connection_made(transport)
     connection.pause_writing()
     connection.data_received(request_bytes("GET", "/"))
-    await until(lambda: transport.abort.called, "aborted connection", seconds=5)
+    await until(lambda: transport.abort.called, "aborted connection")
     connection.connection_lost(None)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import time
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any
@@ -47,8 +48,11 @@ def entry_of(client: Client, ttl: int | None = 30) -> Entry:
 
 def test_it_is_refreshed_at_a_third_of_the_ttl(etcd: Client) -> None:
     entry = entry_of(etcd, ttl=150)
-    assert 45 < etcd.run(entry.update()) <= 50
-    assert etcd.get(KEY).ttl in (149, 150)
+    begun = time.monotonic()
+    pause, left = etcd.run(entry.update()), etcd.get(KEY).ttl
+    passed = time.monotonic() - begun
+    assert 49.9 - passed < pause <= 50
+    assert 149 - passed <= left <= 150
 
 
 def test_a_lost_answer_to_the_first_write(etcd: Client, far: Client, relay: Relay) -> None:

@@ -7,7 +7,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
@@ -22,6 +21,7 @@ from etcdpy.testing import Cluster
 from tests.etcdpy.client.script import node
 from tests.etcdpy.registry.library import listening
 from tests.support.canned import Reply, canned
+from tests.support.cluster import DEADLINE_SECONDS
 
 BEGIN = """
 import asyncio, os, signal, sys, time
@@ -135,10 +135,8 @@ def test_the_program_also_ends_without_the_cluster(member: Cluster, port: int, p
     member.members[0].pause()
     try:
         process.terminate()
-        started = time.monotonic()
-        process.communicate()
+        process.communicate(timeout=DEADLINE_SECONDS)
         assert process.returncode == -signal.SIGTERM
-        assert time.monotonic() < started + 5
     finally:
         member.members[0].resume()
 

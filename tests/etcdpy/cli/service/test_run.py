@@ -44,6 +44,10 @@ sys.exit(7)
 """
 """Opens the ports that it reads, and ends together with its input."""
 
+LONG_TTL = "--ttl=30"
+BEFORE_EXPIRY_SECONDS = 15
+"""With `LONG_TTL`, an entry has at least 20 s left at any time."""
+
 Registered = Callable[[], dict[str, Instance]]
 
 
@@ -85,12 +89,12 @@ class Server:
 
 
 def test_a_process_is_registered_while_it_listens(registered: Registered) -> None:
-    with Server("web", "--tag", "v2") as server:
+    with Server("web", "--tag", "v2", LONG_TTL) as server:
         port = server.open()
         web = eventually(lambda: registered().get("web"), "instance")
         assert (web.port, web.health, web.tags) == (port, "passing", ["v2"])
         assert server.end() == ""
-        eventually(lambda: not registered(), "removed entry", seconds=1)
+        eventually(lambda: not registered(), "removed entry", BEFORE_EXPIRY_SECONDS)
     assert server.process.returncode == 7
 
 
@@ -143,12 +147,12 @@ def test_given_ports_are_registered_before_they_open(registered: Registered) -> 
 
 
 def test_a_stopped_process_is_removed(registered: Registered) -> None:
-    with Server("web") as server:
+    with Server("web", LONG_TTL) as server:
         server.open()
         eventually(lambda: "web" in registered(), "instance")
         server.process.send_signal(signal.SIGTERM)
         assert server.process.wait(20) == 128 + signal.SIGTERM
-        eventually(lambda: not registered(), "removed entry", seconds=1)
+        eventually(lambda: not registered(), "removed entry", BEFORE_EXPIRY_SECONDS)
 
 
 def test_a_process_that_is_told_to_end_gets_no_new_clients(registered: Registered) -> None:

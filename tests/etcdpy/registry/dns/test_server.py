@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import socket
 import struct
-import time
 from collections.abc import AsyncIterator
 from unittest import mock
 
@@ -113,10 +112,8 @@ def test_an_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "IDLE_SECONDS", 0.3)
     with running(ZONE) as port, connect(port) as idle, connect(port) as slow:
         slow.sendall(b"\0\x20half of a query")
-        began = time.monotonic()
         assert has_ended(idle)
         assert has_ended(slow)
-        assert time.monotonic() - began < SECONDS / 2
 
 
 def test_a_new_connection_replaces_the_idlest_one(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -363,7 +363,7 @@ def test_a_client_that_sends_no_more_gets_past_events_and_the_answers_after_them
             writer.write(slow + POLL.replace(b"true", b"true&waitIndex=1") + slow)
             writer.write_eof()
             for _ in range(2):
-                await until(lambda: held, seconds=5)
+                await until(lambda: held)
                 await api.ask("GET", "/version")
                 held.pop()()
             assert (await Watching(reader, writer).rest()).count(b"HTTP/1.1 200") == 3

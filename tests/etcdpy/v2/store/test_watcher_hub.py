@@ -266,16 +266,22 @@ def _removes_above(heard: str, path: str) -> bool:
     return action in ("delete", "expire") and path.startswith(key + "/")
 
 
-def test_a_watcher_needs_little_memory() -> None:
+def _cpu_seconds_of_events(watchers: int, writes: int) -> float:
     store = Store()
     heard: list[Event] = []
-    for _ in range(1000):
+    for _ in range(watchers):
         store.watch("/d", True, True, 0, heard.append, heard.clear).resume()
-    began = time.process_time()
-    for _ in range(20):
+    began = time.thread_time()
+    for _ in range(writes):
         put(store, "/d/k")
-    assert len(heard) == 20_000
-    assert (time.process_time() - began) / 20_000 < 5e-6  # it takes 0.15 µs; the limit allows for a slow, busy machine
+    assert len(heard) == watchers * writes
+    return time.thread_time() - began
+
+
+def test_the_cost_for_each_watcher_does_not_grow_with_their_number() -> None:
+    few = min(_cpu_seconds_of_events(100, 300) for _ in range(3))
+    many = min(_cpu_seconds_of_events(3000, 10) for _ in range(3))
+    assert many < 5 * few
 
 
 def test_a_watch_of_the_past_sees_that_its_directory_has_expired() -> None:
