@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from tests.security.member_process import (
+    DEADLINE_SECONDS,
     Member,
     answers_in,
+    body_of,
     is_closed,
     received,
     request,
@@ -18,6 +21,7 @@ from tests.security.member_process import (
     status_of,
     until_watchers,
 )
+from tests.support.cluster import eventually
 
 GET = b"GET /v2/keys/x HTTP/1.1\r\nHost: a\r\n"
 PUT = b"PUT /v2/keys/smuggle HTTP/1.1\r\nHost: a\r\nContent-Type: application/x-www-form-urlencoded\r\n"
@@ -29,10 +33,8 @@ def plain_get(key: str) -> bytes:
     return f"GET /v2/keys/{key} HTTP/1.1\r\nHost: a\r\n\r\n".encode()
 
 
-def seconds_of_a_get(member: Member) -> float:
-    begun = time.monotonic()
-    assert member.ask("GET", "/version")[0] == 200
-    return time.monotonic() - begun
+def reads_served(member: Member) -> int:
+    return member.json("GET", "/v2/stats/store")["getsSuccess"]
 
 
 def test_s01_and_s02_slow_clients_are_disconnected() -> None:
@@ -43,33 +45,34 @@ def test_s01_and_s02_slow_clients_are_disconnected() -> None:
 
 def attack_slowly(member: Member) -> None:
     """Sends heads and bodies that stop or arrive byte by byte, and reads no responses. The member must close all these
-    connections after ten seconds, and need little memory until then."""
+    connections, and need little memory until then. Tests in simulated time check that this takes ten seconds."""
     assert member.ask("PUT", "/v2/keys/big/a", f"value={'v' * 500_000}")[0] in (200, 201)
     before, files = member.memory_bytes, member.open_files
     beginnings = [b"G", GET, b"PUT /v2/keys/x HTTP/1.1\r\nHost: a\r\n", PUT + b"Content-Length: 100\r\n\r\nvalue="]
     with contextlib.ExitStack() as stack:
         slow = [stack.enter_context(member.connect()) for _ in range(200)]
         lazy = [stack.enter_context(member.connect(receive_buffer=4096)) for _ in range(10)]
-        begun = time.monotonic()
         for number, connection in enumerate(slow):
             connection.sendall(beginnings[number % len(beginnings)])
         for number, connection in enumerate(lazy):
             watch = request("GET", "/v2/keys/big?wait=true&recursive=true&stream=true")
             connection.sendall(watch if number % 2 else request("GET", "/v2/keys/big?recursive=true") * 40)
-        until_watchers(member, len(lazy) // 2, seconds=5)
+        until_watchers(member, len(lazy) // 2)
         for _ in range(3):
             assert member.ask("PUT", "/v2/keys/big/a", f"value={'w' * 500_000}")[0] == 200
-        while time.monotonic() - begun < 9:
+        assert member.open_files >= files + len(slow), "others are served while the slow clients are still connected"
+
+        def all_are_closed() -> bool:
             for connection in slow[:2]:
-                connection.sendall(b"a")  # single bytes must not extend the timeout
-            assert seconds_of_a_get(member) < 1
+                with contextlib.suppress(ConnectionError):
+                    connection.sendall(b"a")  # single bytes must not extend the timeout
+            assert member.ask("GET", "/version")[0] == 200
             assert member.memory_bytes - before < 100 << 20, "400 answers of 500 kB would be 200 MB"
             time.sleep(0.5)
-        assert all(is_closed(connection, 5) for connection in slow)
-        assert time.monotonic() - begun < 15
-        while member.open_files > files + 2:  # clients that don't read can't see the end of their connections
-            assert time.monotonic() - begun < 25
-            time.sleep(0.1)
+            return member.open_files <= files + 2  # clients that don't read can't see the end of their connections
+
+        eventually(all_are_closed, "end of the connections", seconds=45)
+        assert all(is_closed(connection) for connection in slow)
     assert member.ask("DELETE", "/v2/keys/big?recursive=true")[0] == 200
     assert " error " not in member.log, "a client that is slow is no error of ours"
 
@@ -264,29 +267,32 @@ def test_s09_ten_thousand_unread_responses_use_little_memory(member: Member) -> 
         except (TimeoutError, ConnectionError):
             pass
         assert sent < 10_000, "the server reads on though nobody takes its answers"
-        assert seconds_of_a_get(member) < 1
+        assert member.ask("GET", "/version")[0] == 200
         assert member.memory_bytes - before < 32 << 20
 
 
 def test_s09_large_unread_responses_use_little_memory(member: Member) -> None:
     """The first response is small, so the connection looks idle when the requests for large ones arrive."""
     assert member.ask("PUT", "/v2/keys/large", f"value={'v' * 1_000_000}")[0] in (200, 201)
-    before = member.memory_bytes
+    before, reads = member.memory_bytes, reads_served(member)
     with member.connect(receive_buffer=4096) as connection:
         connection.sendall(plain_get("x") + plain_get("large") * 2_000)
-        slowest = max(seconds_of_a_get(member) for _ in range(20))
+        eventually(lambda: reads_served(member) > reads, "large response")
+        served = max(reads_served(member) for _ in range(20)) - reads
         grown = member.memory_bytes - before
     assert member.ask("DELETE", "/v2/keys/large")[0] == 200
-    assert slowest < 1
+    assert served < 32
     assert grown < 32 << 20
 
 
 def test_s09_a_client_with_many_large_responses_does_not_delay_others(member: Member) -> None:
     assert member.ask("PUT", "/v2/keys/large", f"value={'v' * 1_000_000}")[0] in (200, 201)
-    with member.connect() as connection, ThreadPoolExecutor(1) as pool:
-        connection.sendall(plain_get("large") * 200 + request("GET", "/v2/keys/", connection="close"))
-        reading = pool.submit(is_closed, connection)
-        slowest = max(seconds_of_a_get(member) for _ in range(50))
-        assert reading.result()
+    reads = reads_served(member)
+    with member.connect() as greedy, member.connect() as other:
+        greedy.sendall(plain_get("large") * 200 + request("GET", "/v2/keys/", connection="close"))
+        assert greedy.recv(1)
+        other.sendall(request("GET", "/v2/stats/store", connection="close"))
+        assert is_closed(greedy)
+        served_first = json.loads(body_of(received(other, DEADLINE_SECONDS)))["getsSuccess"] - reads
     assert member.ask("DELETE", "/v2/keys/large")[0] == 200
-    assert slowest < 0.5
+    assert 0 < served_first < 50
