@@ -30,7 +30,7 @@ from cluster.members.membership import Member, Membership, MembershipError, pack
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES, check_reconfiguration
 from cluster.proposals import MAX_COMMAND_BYTES, Done, Proposals
 from cluster.reads import ReadDone, Reads
-from cluster.ready import StoragePort, TransportPort, process_ready
+from cluster.ready import ApplierPort, StoragePort, TransportPort, process_ready
 from cluster.runtime import Timer
 from raft.errors import InvalidMessage, ProposalDropped
 from raft.messages import NONE, ConfChange, ConfChangeType, EntryType, Message, MessageType, Ready, Role
@@ -91,9 +91,11 @@ class ClusterNode:
         call_later: Callable[[float, Callable[[], None]], Timer],
         on_applied: Callable[[], None],
         on_elected: Callable[[], None] | None = None,
+        applying: ApplierPort | None = None,
     ) -> None:
         """`on_applied` is called after each `Ready` is processed. Then it is possible to begin a snapshot or to change
         peers. What `on_elected` proposes is replicated together with the new leader's first entry.
+        `applying` may wrap `applier`.
 
         `peer_commits` has the highest commit index in the messages of each peer. The peer had these entries on disk."""
         self.membership = membership
@@ -107,6 +109,7 @@ class ClusterNode:
         self._storage = storage
         self._transport = transport
         self._applier = applier
+        self._applying: ApplierPort = applier if applying is None else applying
         self._version = version
         self._proposals = proposals
         self._clock = clock
@@ -207,8 +210,7 @@ class ClusterNode:
         learner = self.membership.get(change.node_id)
         if change.type != ConfChangeType.ADD_VOTER or learner is None or not learner.stays_learner:
             return False
-        heard_at = self._heard_at.get(learner.id)
-        is_silent = heard_at is None or self._last_tick - heard_at > self._config.election_timeout
+        is_silent = self.silent_seconds(learner.id) > self._config.election_timeout
         return is_silent or self.follower_lags().get(learner.id, 0) > CAUGHT_UP_ENTRIES
 
     def _propose_alone(self, proposal_id: int, payload: bytes | ConfChange, done: Done) -> None:
@@ -286,6 +288,14 @@ class ClusterNode:
         """Starts an election, if this member is allowed to."""
         self._do_soon(self._raw.campaign)
 
+    def postpone_election(self) -> None:
+        """See `RawNode.postpone_election`."""
+        self._do_soon(self._raw.postpone_election)
+
+    def silent_seconds(self, member_id: int) -> float:
+        """The time since the member's last message, as of the last tick."""
+        return self._last_tick - self._heard_at.get(member_id, float("-inf"))
+
     def transfer_leadership(self, to: int = 0) -> bool:
         """If this member leads, asks another voter to take over: `to`, or the connected one with the newest log.
         Returns whether there is one."""
@@ -353,7 +363,7 @@ class ClusterNode:
             self._announcement = None
         if ready.soft_state is not None:
             self._note_leader()
-        await process_ready(self._with_time(ready), self._storage, self._transport, self._applier)
+        await process_ready(self._with_time(ready), self._storage, self._transport, self._applying)
         self._raw.advance(ready)
         self._clock.not_before(self._applier.stamp_ns)
         self._reads.confirm(ready.read_states)

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple, Protocol
 from cluster.applier import Applier
 from cluster.clock import ClusterClock
 from cluster.data_loss import DataLossCheck
+from cluster.election_retry import ElectionRetry
 from cluster.errors import ClusterError
 from cluster.first_election import FirstElection
 from cluster.leaving import Leaving
@@ -27,6 +28,7 @@ from cluster.promotion import Promotion
 from cluster.proposals import Proposals
 from cluster.ready import TransportPort
 from cluster.runtime import Runtime
+from cluster.slow_commands import SlowCommands
 from cluster.snapshot_schedule import SnapshotSchedule, head_start
 from cluster.state_machine import StateMachine
 from cluster.storage.directory_file import Origin
@@ -119,6 +121,9 @@ class Replica:
         self._applier.restore(newest)
         self._clock = ClusterClock(runtime.monotonic_ns, runtime.wall_ns, self._clock_file.load())
         self._clock.not_before(self._applier.stamp_ns)
+        self._slow_commands = SlowCommands(
+            self._applier, self.storage, runtime.monotonic_ns, getattr(state_machine, "expected_seconds", None)
+        )
         self.node = ClusterNode(
             NodeConfig(
                 self.id,
@@ -139,6 +144,7 @@ class Replica:
             call_later=runtime.call_later,
             on_applied=self._after_ready,
             on_elected=self._elected,
+            applying=self._slow_commands,
         )
         self._snapshots = SnapshotSchedule(
             applier=self._applier,
@@ -151,6 +157,7 @@ class Replica:
             head_start=head_start(self.id, self._raw.conf_state, config.snapshot_count),
         )
         self._first_election = FirstElection(self.node)
+        self._election_retry = ElectionRetry(self.node)
         self._promotion = Promotion(self.node, self._raw)
         self._upgrade = Upgrade(self.node, version, self._founds)
         self._leaving = Leaving(self._raw, self.membership, self._applier)
@@ -235,8 +242,10 @@ class Replica:
             self.tick()
 
     def tick(self) -> None:
+        self._slow_commands.check(self.node, self._config.tick_seconds)
         self.node.tick()
         self._first_election.check()
+        self._election_retry.check()
         self._promotion.check()
         self._upgrade.check()
         for check in self._checks:

@@ -23,7 +23,11 @@ class UnknownCommand(Exception):
 
 
 class StateMachine(Protocol):
-    """The same commands at the same positions must give the same state and results on every member."""
+    """The same commands at the same positions must give the same state and results on every member.
+
+    If a command can take about an election timeout, add a method `expected_seconds(commands) -> float`, with a rough
+    time for applying them to the present state (`slow_commands`).
+    """
 
     def apply(self, commands: Sequence[Any], position: Position) -> Sequence[Any]:
         """Applies a batch of commands in order, and returns one result for each. A refusal is a result, too. A command

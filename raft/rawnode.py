@@ -159,6 +159,12 @@ class RawNode:
         """Starts an election now, if this member is allowed to."""
         candidate.campaign(self._raft)
 
+    def postpone_election(self) -> None:
+        """Restarts the election timeout of a follower, and a leader's check for a quorum. For a caller that knows why
+        the other members are silent."""
+        if self._raft.lead != NONE:
+            self._raft.election_elapsed = 0
+
     def step(self, message: Message) -> None:
         """Handles a message from another member. A PROP without a sender is this member's own proposal.
 

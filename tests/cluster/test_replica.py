@@ -154,6 +154,8 @@ class Alone:
     """A replica on a disk in memory. This object is its transport, and the test plays the other member."""
 
     uses_certificates = informs_removed = is_stopped = False
+    machine: Callable[[], Counter] = Counter
+    monotonic_ns: Callable[[], int] = int
 
     def __init__(self, name: str = "a", names: str = "ab") -> None:
         self.disk, self.sent = FakeDisk(), list[Message]()
@@ -164,10 +166,13 @@ class Alone:
 
     def open(self, seed: int = 1, **config: Any) -> Replica:
         runtime = real_runtime(asyncio.get_running_loop())._replace(
-            random=random.Random(seed), monotonic_ns=lambda: 0, wall_ns=lambda: 0, run_in_child=self.endless_child
+            random=random.Random(seed),
+            monotonic_ns=self.monotonic_ns,
+            wall_ns=lambda: 0,
+            run_in_child=self.endless_child,
         )
         files = open_storage(self.disk, WAL_DIR, SNAP_DIR, InlineSyncer())
-        self.replica = Replica(files, Counter(), self, runtime, ReplicaConfig(**config))
+        self.replica = Replica(files, self.machine(), self, runtime, ReplicaConfig(**config))
         return self.replica
 
     @contextlib.asynccontextmanager
@@ -684,3 +689,66 @@ def test_a_member_that_holds_the_version_down_is_logged_once(caplog: pytest.LogC
     in_simulated_time(scenario())
     [fields] = [record.fields for record in caplog.records if "version down" in record.message]
     assert (fields["name"], fields["member"]) == ("b", f"{alone.other:x}")
+
+
+@pytest.mark.parametrize("is_split", [False, True])
+def test_a_failed_election_is_retried_once_before_the_next_timeout(is_split: bool) -> None:
+    alone = Alone()
+
+    def attempts() -> int:
+        return sum(message.type == MessageType.PRE_VOTE for message in alone.sent)
+
+    async def scenario() -> None:
+        async with alone.running(election_ticks=30):
+            await alone.hear(MessageType.HEARTBEAT)
+            await until(attempts)
+            if is_split:
+                alone.replica.receive(Message(MessageType.PRE_VOTE_RESP, alone.replica.id, alone.other, 3))
+            await asyncio.sleep(2.9)
+            assert attempts() == 2
+
+    in_simulated_time(scenario())
+
+
+class SlowCounter(Counter):
+    """A command takes as many seconds as it adds."""
+
+    def expected_seconds(self, commands: Sequence[int]) -> float:
+        return sum(commands)
+
+
+def with_slow_commands() -> Alone:
+    alone, counter, loop = Alone(), SlowCounter(), asyncio.get_running_loop()
+    alone.machine, alone.monotonic_ns = lambda: counter, lambda: int((loop.time() + counter.value) * 1e9)
+    return alone
+
+
+@pytest.mark.parametrize(("seconds", "is_connected", "waits"), [(2, True, True), (0, True, False), (2, False, False)])
+def test_a_follower_waits_for_a_leader_that_applies_a_slow_command(
+    seconds: int, is_connected: bool, waits: bool
+) -> None:
+    async def scenario() -> None:
+        async with (alone := with_slow_commands()).running() as replica:
+            entry = Entry(2, 2, data=with_prefix(1, pack_commands(5, [pack_value(seconds)])))
+            await alone.hear(MessageType.APP, log_term=1, index=1, entries=(entry,))
+            if not is_connected:
+                alone.active_since = lambda member_id: None
+            await asyncio.sleep(5)
+            assert bool(replica.node.status.lead) == waits
+            await until(lambda: not replica.node.status.lead, "an election in the end")
+
+    in_simulated_time(scenario())
+
+
+def test_a_leader_waits_for_followers_that_apply_a_slow_command() -> None:
+    async def scenario() -> None:
+        async with (alone := with_slow_commands()).running() as replica:
+            await alone.lead()
+            replica.node.propose(2, alone.ignore)
+            await asyncio.sleep(0.01)
+            await alone.hear(MessageType.APP_RESP, index=replica.storage.last_index)
+            await asyncio.sleep(5)
+            assert replica.node.is_leader
+            await until(lambda: not replica.node.is_leader, "the check for a quorum in the end")
+
+    in_simulated_time(scenario())
