@@ -2,7 +2,7 @@
 
     python -m tests.jepsen.bug BUG MODULE ARGUMENT...
 
-BUG is one of the simulator's (`docs/simulation.md`). MODULE is the program, such as `etcdpy`. It runs from its plain
+BUG is one of the simulator's (`tests/sim/MUTANTS.md`). MODULE is the program, such as `etcdpy`. It runs from its plain
 sources, because a bug can't be planted into compiled modules.
 """
 

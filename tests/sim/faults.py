@@ -27,6 +27,7 @@ class Faults:
         self._stranding = 0, Random(0)
         self._stranded: list[tuple[int, int]] = []
         self._fast: tuple[SimMember, int] | None = None  # with its usual rate
+        self.had_fast_clock = False
 
     def strike(self, fault: Fault) -> None:
         getattr(self, f"_{fault.kind}")(Random(f"{self._world.seed}/fault/{fault.number}"))
@@ -94,6 +95,7 @@ class Faults:
             return
         member = random.choice(followers)
         self._fast = member, member.clock.rate_ppm
+        self.had_fast_clock = True
         member.clock.set_rate(FAST_PPM, world.now)
         world.trace(f"the clock of {member} runs fast")
         others = [other for other in world.members if other != member.id]

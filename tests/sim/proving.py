@@ -1,5 +1,5 @@
 """`python -m tests.sim.proving`: runs the simulation with each planted bug (mutant) and prints the seed and the
-invariant that found it. It writes each result into the table in `docs/simulation.md`.
+invariant that found it. It writes each result into the table in `MUTANTS.md`.
 
 `--resume` continues an interrupted run. `--seconds` limits the time of a run."""
 
@@ -17,11 +17,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from .mutants import MUTANTS, Mutant, planted
+from .plan import V3_EVERY
 from .tuning import make_small
 from .world import Violation, World
 
 STEPS = 5000
-DOCUMENT = Path(__file__).parents[2] / "docs" / "simulation.md"
+DOCUMENT = Path(__file__).with_name("MUTANTS.md")
 BEGIN, END = "<!-- mutants: written by make sim-mutants -->\n", "<!-- end of mutants -->\n"
 HEAD = "| mutant | bug | caught with seed | by |\n|---|---|---|---|\n"
 _NAME = re.compile(r"\| `(\w+)` \|")
@@ -37,7 +38,7 @@ class Caught(NamedTuple):
 
 
 def catch(mutant: Mutant, steps: int = STEPS, deadline: float = float("inf")) -> Caught:
-    """Runs the seeds 1, 2, 3 ... until one finds the bug."""
+    """Runs the seeds 1, 2, 3 ... until one finds the bug. For a bug in v3, only those with v3 clients."""
     try:
         with planted(mutant):
             return _catch(mutant, steps, deadline)
@@ -46,7 +47,8 @@ def catch(mutant: Mutant, steps: int = STEPS, deadline: float = float("inf")) ->
 
 
 def _catch(mutant: Mutant, steps: int, deadline: float) -> Caught:
-    for seed in range(1, mutant.seeds + 1):
+    step = V3_EVERY if mutant.name.startswith("v3_") else 1
+    for seed in range(step, mutant.seeds + 1, step):
         if time.monotonic() > deadline:
             return Caught(mutant.name, None, 0, None)
         caught = _try(mutant.name, seed, steps)

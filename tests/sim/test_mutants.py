@@ -1,5 +1,5 @@
 """The simulation finds planted bugs, which other Raft stores really had. This test uses those that it finds quickly.
-`make sim-mutants` runs all of them and updates the table in `docs/simulation.md`."""
+`make sim-mutants` runs all of them and updates the table in `MUTANTS.md`."""
 
 from __future__ import annotations
 
@@ -24,6 +24,9 @@ QUICK = {
     "log_is_not_synced": "promises kept",
     "apply_has_its_own_clock": "state machine model",
     "the_newest_member_raises_the_version": "ProgramTooOld raised",
+    "v3_watches_see_one_key_of_a_transaction": "v3 watches",
+    "v3_renewed_leases_expire": "v3 leases",
+    "v3_compacted_revisions_are_read": "v3 compaction",
 }
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from etcdpy.v3.commands import Compact, DeleteRange, LeaseExpire, LeaseGrant, LeaseRevoke, Put, Txn
+from etcdpy.v3.commands import Compact, DeleteRange, LeaseExpire, LeaseGrant, LeaseRenew, LeaseRevoke, Put, Txn
 
-from .invariants.v3_watches import V3Watches
 from .releases import NEW
 
 if TYPE_CHECKING:
@@ -15,14 +15,14 @@ if TYPE_CHECKING:
     from .world import World
 
 KEYS = (b"a", b"b", b"c", b"d")
-LEASE = 7
+LEASES = 3
+"""Clients use the newest ones. The others expire."""
 COMMANDS_AT_ONCE = 5
 """Compared with one client of v2."""
 
-TTL_SECONDS = 2
+TTL_SECONDS = 1
 KEPT = 8
 """Revisions that a compaction leaves."""
-EXPIRED_AT_ONCE = 10
 
 
 class V3Clients:
@@ -30,6 +30,7 @@ class V3Clients:
         self._world = world
         self._random = Random(f"{world.seed}/v3")
         self._count = 0
+        self._newest_lease = LEASES
 
     def begin(self) -> None:
         think = self._world.plan.think_ns // COMMANDS_AT_ONCE
@@ -46,24 +47,27 @@ class V3Clients:
             if self._random.random() < 0.2:
                 member.v3.store.trim(self._random.randrange(5))
             command = self._draw(member, b"%d" % self._count)
-            member.node.propose(command, lambda result: world.watch.get(V3Watches).told(command, result))
+            member.node.propose(command, partial(world.watch.v3_answered, command, world.now))
             member.wake()
         self.begin()
 
     def _draw(self, member: SimMember, value: bytes) -> Any:
         random, store = self._random, member.v3.store
         key, other = random.sample(KEYS, 2)
-        choice = random.randrange(20)
+        choice, lease = random.randrange(22), self._newest_lease - random.randrange(LEASES)
         if choice < 9:
-            return Put(key, value, random.choice((0, 0, LEASE)))
+            return Put(key, value, random.choice((0, lease)))
         if choice < 12:
             return DeleteRange(key, random.choice((b"", b"d")))
         if choice < 15:
             return Txn([], [Put(key, value), DeleteRange(other)], [])
         if choice < 16:
             return Compact(max(1, store.revision - KEPT))
-        if choice < 18:
-            return LeaseGrant(LEASE, TTL_SECONDS)
-        if choice < 19:
-            return LeaseRevoke(LEASE)
-        return LeaseExpire(store.keys.leases.due(member.node.now_ns(), 0, 0, EXPIRED_AT_ONCE))
+        if choice < 17:
+            self._newest_lease += 1
+            return LeaseGrant(self._newest_lease, TTL_SECONDS)
+        if choice < 20:
+            return LeaseRenew([lease])
+        if choice < 21 and random.random() < 0.3:
+            return LeaseRevoke(lease)
+        return LeaseExpire([lease])  # as from a leader that has not seen the last renewal

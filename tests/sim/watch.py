@@ -57,6 +57,8 @@ class Watch:
         self._died = self._hooks("died")
         self._asked = self._hooks("asked")
         self._answered = self._hooks("answered")
+        self._v3_applied = self._hooks("v3_applied")
+        self._v3_answered = self._hooks("v3_answered")
         self._at_end = self._hooks("at_end")
 
         self._stepping = self._hooks("stepping")
@@ -70,6 +72,7 @@ class Watch:
         self._dumping = self._hooks("dumping")
         self._stamped = self._hooks("stamped")
         self._assumed_time = self._hooks("assumed_time")
+        self._clocks_compared = self._hooks("clocks_compared")
         self._retiring = self._hooks("retiring")
         self._promoting = self._hooks("promoting")
 
@@ -164,6 +167,11 @@ class Watch:
         for look in self._assumed_time:
             look(member, now_ns)
 
+    def clocks_compared(self, earliest_ns: int) -> None:
+        """A new leader has the time of its voters. This is the earliest of their clocks and its own."""
+        for look in self._clocks_compared:
+            look(earliest_ns)
+
     def retiring(self, member: SimMember) -> None:
         """A member stops because it was removed."""
         for look in self._retiring:
@@ -203,6 +211,14 @@ class Watch:
         for look in self._answered:
             look(operation)
         self.acknowledged = max(self.acknowledged, operation.index)
+
+    def v3_applied(self, member: SimMember, commands: Sequence[Any], position: Position) -> None:
+        for look in self._v3_applied:
+            look(member, commands, position)
+
+    def v3_answered(self, command: Any, asked_ns: int, result: Any) -> None:
+        for look in self._v3_answered:
+            look(command, asked_ns, result)
 
     def at_end(self) -> None:
         for look in self._at_end:

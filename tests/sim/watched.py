@@ -105,6 +105,8 @@ class WatchedStateMachine(StateMachine):
         self._watch.applied(
             self._member, [commands[place] for place in shown], position, [results[place] for place in shown]
         )
+        if len(shown) < len(commands):
+            self._watch.v3_applied(self._member, [one for one in commands if one[-1] >= FIRST_OP], position)
         return results
 
     def membership_changed(self, position: Position) -> None:
@@ -143,7 +145,11 @@ class WatchedClock(ClusterClock):
 
     def become_leader(self, term: int = 0) -> None:
         had_assumed = self._assumed_ns is not None
+        clocks = [self._monotonic_ns() + offset_ns for offset_ns, _ in self._votes]
+        earliest_ns = min([self.now_ns(), *clocks])
         super().become_leader(term)
+        if clocks and self.is_known:
+            self._member.world.watch.clocks_compared(earliest_ns)
         if not self.is_known and not had_assumed:
             self._member.world.watch.assumed_time(self._member, self.now_ns())
 

@@ -38,6 +38,8 @@ from .state_machine_safety import StateMachineSafety
 from .terms_obeyed import TermsObeyed
 from .transfer_ends import TransferEnds
 from .ttl import Ttl
+from .v3_compaction import V3Compaction
+from .v3_leases import V3Leases
 from .v3_watches import V3Watches
 from .watch_contract import WatchContract
 
@@ -73,5 +75,7 @@ ALL: list[type[Any]] = [
     Ttl,
     WatchContract,
     V3Watches,
+    V3Leases,
+    V3Compaction,
     Linearizability,
 ]

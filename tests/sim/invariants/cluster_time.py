@@ -60,6 +60,12 @@ class ClusterTime:
         self._ahead = max(now_ns - self._world.now, self._ceiling())
         self._at = self._world.now
 
+    def clocks_compared(self, earliest_ns: int) -> None:
+        """If a fast clock meets only other wrong ones, no voter has the right time."""
+        if self._world.faults.had_fast_clock and earliest_ns - self._world.now > self._ceiling():
+            self._ahead, self._at = earliest_ns - self._world.now, self._world.now
+            self._watch.time_lost_at = self._world.now
+
     def ticked(self, member: Any, raft: Any) -> None:
         if raft.role != LEADER:
             return

@@ -15,6 +15,13 @@ OVERDUE_NS = SECOND
 TOLERANCE_NS = 1_000_000
 
 
+def earliest_end(watch: Any, asked_ns: int, ttl_ns: int) -> int:
+    """The true time before which a TTL must not end. 0 if the cluster has forgotten the time since the request."""
+    if asked_ns <= watch.time_lost_at:
+        return 0
+    return asked_ns + ttl_ns - ttl_ns * 2 * watch.world.plan.rate_ppm // 1_000_000 - TOLERANCE_NS
+
+
 class Ttl:
     def __init__(self, watch: Any) -> None:
         self._watch = watch
@@ -49,10 +56,7 @@ class Ttl:
             self._set[key] = self._asked.get(event.node.value, self._set.get(key, 0))
             return
         renewed = max(self._set.get(key, 0), self._renewed.get(key, 0))
-        if renewed <= self._watch.time_lost_at:
-            return
-        ttl, rate = self._world.plan.ttl_ns, self._world.plan.rate_ppm
-        allowed = renewed + ttl - ttl * 2 * rate // 1_000_000 - TOLERANCE_NS
+        allowed = earliest_end(self._watch, renewed, self._world.plan.ttl_ns)
         if self._world.now < allowed:
             early = (allowed - self._world.now) / 1e9
             self._world.fail("ttl", f"{key} expired {early:.3f} s early, as {member} applies it")

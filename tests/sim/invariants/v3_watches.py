@@ -82,12 +82,17 @@ class V3Watches:
                 text = f"{member} has {found} at revision {revision}, another member {self._events[revision]}"
                 self._world.fail(NAME, text)
 
+    def values_at(self, revision: int) -> dict[bytes, bytes]:
+        """The keys at a revision, from the events alone."""
+        newest = {pair[0]: pair for number in range(1, revision + 1) for pair in self._events[number]}
+        return {key: pair[1] for key, pair in newest.items() if pair[3]}
+
     def _compare(self, member: Any, raft_index: int) -> None:
         found = zlib.crc32(b"".join((*member.v3.dump_store(), *member.v3.dump())))
         if self._hashes.setdefault(raft_index, found) != found:
             self._world.fail(NAME, f"{member} has another state than others at raft index {raft_index}")
 
-    def told(self, command: Any, result: Any) -> None:
+    def v3_answered(self, command: Any, asked_ns: int, result: Any) -> None:
         if command[-1] == Op.PUT and not isinstance(result, Exception):
             self._acknowledged[result.revision] = command[0], command[1]
 
