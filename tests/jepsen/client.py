@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 from tests.jepsen.connection import Answer, Connection, Refused, Unknown
 from tests.jepsen.history import Outcome, Recorder
+from tests.jepsen.v3_transports import Gateway, Grpc
 
 NO_SUCH_KEY: Final = 100
 PAUSE_SECONDS: Final = 0.2
@@ -33,6 +34,8 @@ class Client:
     def __init__(self, recorder: Recorder, member: str, host: str, port: int) -> None:
         self.member = member
         self.connection = Connection(host, port)
+        self.grpc = Grpc(host, port)
+        self.v3: Gateway | Grpc = Gateway(self.connection)
         self._recorder = recorder
         self._process = recorder.new_process()
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.jepsen.connection import Connection, Refused, Unknown
+from tests.jepsen.v3_transports import Gateway
 from tests.jepsen.workloads.v3 import ask
 from tests.support.cluster import HOST, Member
 
@@ -52,7 +53,7 @@ async def _state(member: Member) -> Any:
     connection = Connection(HOST, member.port)
     try:
         answer = await connection.ask("GET", "/v2/keys/?recursive=true&sorted=true&quorum=true")
-        v3 = await ask(connection, "kv/range", {"key": "\0", "range_end": "\0"})
+        v3 = await ask(Gateway(connection), "kv/range", {"key": "\0", "range_end": "\0"})
     except (Refused, Unknown):
         return None
     finally:

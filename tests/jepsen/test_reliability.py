@@ -1,4 +1,4 @@
-"""The tables of `docs/reliability.md` come from the runs on the disk."""
+"""The summary in `docs/reliability.md` comes from the runs on the disk."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def save_run(directory: Path, command: str, verdict: str, faults: int) -> None:
     (directory / "history.jsonl").write_text("".join(json.dumps(line, separators=(",", ":")) + "\n" for line in lines))
 
 
-def test_the_tables_count_runs_faults_and_verdicts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_summary_counts_runs_faults_and_verdicts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     document = tmp_path / "page.md"
     document.write_text(f"before\n{reliability.BEGIN}old\n{reliability.END}after\n")
     for name, value in {"CHECKOUT": tmp_path, "RUNS": tmp_path / "runs", "DOCUMENT": document}.items():
@@ -36,11 +36,5 @@ def test_the_tables_count_runs_faults_and_verdicts(tmp_path: Path, monkeypatch: 
 
     reliability.main()
 
-    text = document.read_text()
-    assert text.startswith("before\n")
-    assert text.endswith("after\n")
-    assert "old" not in text
-    assert "| kill | 3 times | 2 | 1 passed, 1 void | 2026-12-17 |" in text
-    assert "| pause | 0 times | 0 | none | never |" in text
-    assert "| 2026-12-17 20:57 | 3 | 1 | passed | `make jepsen SEED=1` |" in text
-    assert "half_elects" not in text
+    summary = "Last series: 2 runs with 3 faults and 2 operations; 1 passed, 1 void.\n"
+    assert document.read_text() == f"before\n{reliability.BEGIN}{summary}{reliability.END}after\n"

@@ -26,7 +26,7 @@ CHANGES: Final = frozenset({"write", "create", "cas", "cas-index", "delete", "re
 LOCAL: Final = frozenset({"watch", "follow", "local-read"})
 """These operations succeed without a leader, too."""
 KEY_NOT_FOUND: Final = 100
-DOWN: Final = frozenset({"kill", "io-error", "power-cut", "restart"})
+DOWN: Final = frozenset({"kill", "io-error", "power-cut", "restart", "wiped-disk"})
 """The faults after which a member starts again."""
 
 

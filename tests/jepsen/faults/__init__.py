@@ -18,6 +18,7 @@ from tests.jepsen.faults.pause import Pause
 from tests.jepsen.faults.power_cut import PowerCut
 from tests.jepsen.faults.restart import Restart
 from tests.jepsen.faults.slow import Slow
+from tests.jepsen.faults.wiped_disk import WipedDisk
 
 _ALL: Final = (
     Kill,
@@ -32,6 +33,7 @@ _ALL: Final = (
     BlockedLog,
     Membership,
     Restart,
+    WipedDisk,
 )
 FAULTS: Final[Mapping[str, type[Fault]]] = {fault.name: fault for fault in _ALL}
 """By name, as in the history."""

@@ -28,7 +28,7 @@ class Membership(Fault):
 
     async def start(self, cluster: Cluster, draw: random.Random) -> dict[str, Any]:
         self._removed = draw.choice(cluster.members)
-        await asyncio.to_thread(_remove, cluster, self._removed)
+        await asyncio.to_thread(remove, cluster, self._removed)
         self.had_effect |= await ends(self._removed)
         return value_of([self._removed], has_pids=True)
 
@@ -36,13 +36,13 @@ class Membership(Fault):
         member = self._removed
         member.kill()
         await asyncio.to_thread(_add, cluster, member)
-        await asyncio.to_thread(_delete_data, member)
+        await asyncio.to_thread(delete_data, member)
         if JOINS not in member.command:
             member.command.append(JOINS)
         member.start()
 
 
-def _delete_data(member: Member) -> None:
+def delete_data(member: Member) -> None:
     """A power cut can't bring the data back."""
     shutil.rmtree(member.data_dir / "member")
     directory = os.open(member.data_dir, os.O_RDONLY)
@@ -50,16 +50,16 @@ def _delete_data(member: Member) -> None:
     os.close(directory)
 
 
-def _remove(cluster: Cluster, member: Member) -> None:
+def remove(cluster: Cluster, member: Member) -> None:
     api = _api_of_others(cluster, member)
 
-    def remove() -> bool:
+    def attempt() -> bool:
         ids = [each.id for each in api.members().members if member.peer_url in each.peer_urls]
         for member_id in ids:
             api.remove(member_id)
         return not ids
 
-    _repeat(remove)
+    _repeat(attempt)
 
 
 def _add(cluster: Cluster, member: Member) -> None:

@@ -1,10 +1,12 @@
-"""The v3 API: keys are read and changed, old revisions are compacted, and watches follow the changes."""
+"""The v3 API: keys are read and changed, old revisions are compacted, and watches follow the changes.
+
+Every second user speaks gRPC, the others use the JSON gateway. All work on the same keys, so one history checks both.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import itertools
-import json
 import random
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -13,9 +15,9 @@ from typing import Any, Final
 
 from tests.jepsen.checks.values import COMPARE_FAILED, KEY_NOT_FOUND
 from tests.jepsen.client import Client, Result
-from tests.jepsen.connection import ANSWER_SECONDS, READ_SECONDS, SERVER_ERROR, Broken, Connection, Refused, Unknown
+from tests.jepsen.connection import ANSWER_SECONDS, READ_SECONDS, Broken, Refused
+from tests.jepsen.v3_transports import Gateway, Grpc
 from tests.jepsen.workload import User
-from tests.support.v3_json import decoded, encoded
 
 KEYS: Final = tuple(f"/v3/{name}" for name in "abcde")
 ALL: Final = ("/v3/", "/v30")
@@ -36,7 +38,23 @@ def users() -> Sequence[User]:
     values = itertools.count(1)
     changers = [Changer(values) for _ in range(CHANGERS)]
     followers = [Follower(*(ALL if number % 3 else (KEYS[-1], ""))) for number in range(FOLLOWERS)]
-    return [*changers, *followers, Compactor()]
+    everybody = [*changers, *followers, Compactor()]
+    return [OverGrpc(user) if number % 2 else user for number, user in enumerate(everybody)]
+
+
+class OverGrpc:
+    def __init__(self, user: User) -> None:
+        self._user = user
+
+    async def step(self, client: Client, draw: random.Random) -> None:
+        client.v3 = client.grpc
+        await self._user.step(client, draw)
+
+    async def finish(self, client: Client) -> None:
+        try:
+            await self._user.finish(client)
+        finally:
+            await client.grpc.close()
 
 
 class Changer:
@@ -97,10 +115,10 @@ class Compactor:
         if found.details and (revision := found.details[0] - KEPT) > 0:
 
             async def work() -> Result:
-                await ask(client.connection, "kv/compaction", {"revision": revision})
+                await ask(client.v3, "kv/compaction", {"revision": revision})
                 return Result(revision)
 
-            await client.do("compact", "/v3/", revision, work)
+            await client.do("compact", "/v3/", revision, work, transport=client.v3.name)
 
     async def finish(self, client: Client) -> None:
         """Nothing."""
@@ -111,57 +129,55 @@ class Compactor:
 
 async def read(client: Client, key: str) -> Result:
     async def work() -> Result:
-        answer = await ask(client.connection, "kv/range", {"key": key}, READ_SECONDS)
+        answer = await ask(client.v3, "kv/range", {"key": key}, READ_SECONDS)
         value = answer["kvs"][0]["value"] if "kvs" in answer else None
         return Result(value, details=[_revision(answer)])
 
-    return await client.do("read", key, None, work)
+    return await client.do("read", key, None, work, transport=client.v3.name)
 
 
 async def write(client: Client, key: str, value: str) -> Result:
     async def work() -> Result:
-        return Result(value, details=[_revision(await ask(client.connection, "kv/put", {"key": key, "value": value}))])
+        return Result(value, details=[_revision(await ask(client.v3, "kv/put", {"key": key, "value": value}))])
 
-    return await client.do("write", key, value, work)
+    return await client.do("write", key, value, work, transport=client.v3.name)
 
 
 async def delete(client: Client, key: str) -> Result:
     async def work() -> Result:
-        answer = await ask(client.connection, "kv/deleterange", {"key": key})
+        answer = await ask(client.v3, "kv/deleterange", {"key": key})
         if "deleted" not in answer:
             raise Refused(KEY_NOT_FOUND)
         return Result(details=[_revision(answer)])
 
-    return await client.do("delete", key, None, work)
+    return await client.do("delete", key, None, work, transport=client.v3.name)
 
 
 async def compare_and_swap(client: Client, key: str, old: str, new: str) -> Result:
     async def work() -> Result:
         compare = {"target": "VALUE", "key": key, "value": old}
         answer = await ask(
-            client.connection, "kv/txn", {"compare": [compare], "success": [_put(key, new)], "failure": [_get(key)]}
+            client.v3, "kv/txn", {"compare": [compare], "success": [_put(key, new)], "failure": [_get(key)]}
         )
         if "succeeded" in answer:
             return Result([old, new], details=[_revision(answer)])
         exists = "kvs" in answer["responses"][0]["response_range"]
         raise Refused(COMPARE_FAILED if exists else KEY_NOT_FOUND)
 
-    return await client.do("cas", key, [old, new], work)
+    return await client.do("cas", key, [old, new], work, transport=client.v3.name)
 
 
 async def follow(client: Client, key: str, end: str, after: int, seconds: float) -> Result:
     """Returns the messages of a watch when the connection ends, or after this time."""
     create = {"key": key, "range_end": end, "start_revision": after + 1, "prev_kv": True}
     requests: list[dict[str, Any]] = [{"create_request": create}, {"progress_request": {}}]
-    body = "".join(json.dumps(encoded(request)) for request in requests)
 
     async def work() -> Result:
         messages: list[Any] = []
         reason = None
         try:
-            async with asyncio.timeout(seconds), aclosing(client.connection.lines("POST", "/v3/watch", body)) as lines:
-                async for status, line in lines:
-                    message = _result(status, line)["result"]
+            async with asyncio.timeout(seconds), aclosing(client.v3.responses("watch", requests)) as responses:
+                async for message in responses:
                     if "compact_revision" in message:
                         return Result(None, None, "fail", COMPACTED, [int(message["compact_revision"])])
                     if "events" in message:
@@ -174,7 +190,7 @@ async def follow(client: Client, key: str, end: str, after: int, seconds: float)
             reason = error.args[0]
         return Result({"messages": messages}, error=reason)
 
-    return await client.do("follow", key, {"after": after, "end": end}, work)
+    return await client.do("follow", key, {"after": after, "end": end}, work, transport=client.v3.name)
 
 
 def _event(event: Mapping[str, Any]) -> list[Any]:
@@ -201,24 +217,13 @@ def _revision(answer: Mapping[str, Any]) -> int:
     return int(answer["header"]["revision"])
 
 
-async def ask(connection: Connection, method: str, message: Mapping[str, Any], seconds: float = ANSWER_SECONDS) -> Any:
+async def ask(
+    transport: Gateway | Grpc, method: str, message: Mapping[str, Any], seconds: float = ANSWER_SECONDS
+) -> Any:
     """Returns the answer of a success. Raises Refused or Unknown."""
-    body = json.dumps(encoded(message))
     try:
-        async with asyncio.timeout(seconds), aclosing(connection.lines("POST", f"/v3/{method}", body)) as lines:
-            [answer] = [_result(status, line) async for status, line in lines]
+        async with asyncio.timeout(seconds), aclosing(transport.responses(method, [message])) as responses:
+            [answer] = [response async for response in responses]
     except TimeoutError:
         raise Broken("timeout") from None
     return answer
-
-
-def _result(status: int, line: bytes) -> Any:
-    try:
-        answer = json.loads(line)
-    except ValueError:
-        raise Unknown(f"status {status}, no JSON: {line[:100]!r}") from None
-    if status >= SERVER_ERROR:
-        raise Unknown(f"server error {status}: {answer}")
-    if "error" in answer:
-        raise Refused(str(answer["error"]))
-    return decoded(answer)

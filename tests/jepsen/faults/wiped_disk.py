@@ -1,0 +1,50 @@
+"""Deletes a member's data, and starts it with its old flags. It must refuse to take part. Then it is replaced."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from contextlib import suppress
+from typing import Any, ClassVar
+
+from tests.jepsen.cluster import Cluster, ends
+from tests.jepsen.fault import value_of
+from tests.jepsen.faults.member import JOINS, Membership, delete_data, remove
+
+
+class WipedDisk(Membership):
+    name: ClassVar[str] = "wiped-disk"
+    effect: ClassVar[str] = "a wiped member that ended with the advice to rebuild it"
+
+    async def start(self, cluster: Cluster, draw: random.Random) -> dict[str, Any]:
+        """Half of the time, the leader is killed, too. Then only a follower can stop the member."""
+        await asyncio.to_thread(_wait_for_all, cluster)
+        leader = await cluster.leader_or_any(draw)
+        self._removed = wiped = draw.choice(cluster.members)
+        self._killed = list(dict.fromkeys([wiped, leader] if draw.random() < 0.5 else [wiped]))
+        value = value_of(self._killed, has_pids=True)
+        for member in self._killed:
+            member.kill()
+        await asyncio.to_thread(delete_data, wiped)
+        if JOINS in wiped.command and draw.random() < 0.5:
+            wiped.command.remove(JOINS)
+        wiped.start()
+        return value
+
+    async def observe(self, cluster: Cluster) -> None:
+        wiped = self._removed
+        if await ends(wiped):
+            self.had_effect |= wiped.exit_status == 1 and "member rebuild" in wiped.log_text.splitlines()[-1]
+
+    async def stop(self, cluster: Cluster) -> None:
+        for member in self._killed[1:]:
+            member.start()
+        await asyncio.to_thread(remove, cluster, self._removed)
+        await super().stop(cluster)
+
+
+def _wait_for_all(cluster: Cluster) -> None:
+    """An earlier fault may have left a member that is still joining. Two members without data would be too many."""
+    for member in cluster.members:
+        with suppress(RuntimeError, TimeoutError):  # a partition may be in force
+            member.wait_until_healthy()
