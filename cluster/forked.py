@@ -45,9 +45,11 @@ class ChildFailed(Exception):
         self.pid = pid
 
 
-def run_in_child(work: Callable[[], None], keeps_open: int = _FIRST_DESCRIPTOR - 1) -> Coroutine[Any, Any, None]:
+def run_in_child(
+    work: Callable[[], None], keeps_open: int = _FIRST_DESCRIPTOR - 1, niceness: int = _NICENESS
+) -> Coroutine[Any, Any, None]:
     """Forks a child immediately, and calls `work` there with the present memory. `keeps_open` is a file descriptor that
-    `work` needs.
+    `work` needs. With the default `niceness`, the child hardly runs on a busy machine.
 
     Awaiting the result waits until the child has ended, and raises `ChildFailed` unless `work` has returned. Cancelling
     it kills the child first. `work` may open files, but must not use the event loop, locks or loggers.
@@ -55,7 +57,7 @@ def run_in_child(work: Callable[[], None], keeps_open: int = _FIRST_DESCRIPTOR -
     parent = os.getpid()
     pid = os.fork()
     if pid == 0:
-        _run_child(work, parent, keeps_open)
+        _run_child(work, parent, keeps_open, niceness)
     return _wait_for(pid)
 
 
@@ -103,7 +105,7 @@ async def _wait_until_ended(ended: asyncio.Future[Any]) -> None:
             await asyncio.wait([ended])
 
 
-def _run_child(work: Callable[[], None], parent: int, keeps_open: int) -> None:
+def _run_child(work: Callable[[], None], parent: int, keeps_open: int, niceness: int) -> None:
     status = 1
     try:
         gc.disable()  # a garbage collection would write to all pages, and so copy them
@@ -111,7 +113,7 @@ def _run_child(work: Callable[[], None], parent: int, keeps_open: int) -> None:
         os.closerange(keeps_open + 1, _descriptor_slots())
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
         if os.getppid() == parent:
-            take_lowest_priority()
+            take_lowest_priority(niceness)
             work()
             status = 0
     except OSError as error:
@@ -129,24 +131,24 @@ def _descriptor_slots() -> int:
         return _MOST_DESCRIPTORS
 
 
-def take_lowest_priority() -> None:
-    """Gives this process the lowest priority on the machine. It also starts a new session."""
+def take_lowest_priority(niceness: int = _NICENESS) -> None:
+    """Gives this process a low priority, by default the lowest. It also starts a new session."""
     with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "w") as score:
         score.write(str(_OOM_SCORE))
-    os.nice(_NICENESS)
+    os.nice(niceness)
     # The nice value counts only within a session (sched(7), autogroups). So the child gets its own session, and then
     # this session gets a low priority.
     os.setsid()
     for _ in range(_ATTEMPTS):
-        if _lower_session_priority() != errno.EAGAIN:
+        if _lower_session_priority(niceness) != errno.EAGAIN:
             break
         time.sleep(0.1)  # for users other than root, the kernel accepts one change per 100 ms
 
 
-def _lower_session_priority() -> int:
+def _lower_session_priority(niceness: int) -> int:
     """Returns 0 or the errno. Some kernels don't support this."""
     try:
-        Path("/proc/self/autogroup").write_text(str(_NICENESS))
+        Path("/proc/self/autogroup").write_text(str(niceness))
     except OSError as error:
         return error.errno or 0
     return 0
