@@ -19,7 +19,6 @@ import httptools
 
 from cluster.tls.certificate import Certificate, names_one_of
 from cluster.tls.contexts import Tls
-from etcdpy.golang import openssl
 
 MAX_HEAD_BYTES = 16 << 10
 MAX_ANSWER_BYTES = 1 << 20
@@ -86,6 +85,9 @@ class Dialler:
             status, reason, theirs = await _read_whole_head(connection.reader)
             if status != expect:
                 raise DialError(f"{status} {reason}", status)
+        except OSError as error:
+            connection.abort()
+            raise self._failure(error) from None
         except BaseException:
             connection.abort()
             raise
@@ -100,6 +102,8 @@ class Dialler:
             answer = await _read_answer(connection.reader)
             answer.seconds = perf_counter() - begun
             return answer
+        except OSError as error:
+            raise self._failure(error) from None
         finally:
             connection.abort()
 
@@ -121,12 +125,17 @@ class Dialler:
                     connection = Connection(*await self._connect(parts.hostname, parts.port, **options))
                     tune(connection.writer.get_extra_info("socket"))
         except (OSError, ValueError) as error:
-            raise DialError(describe(error)) from None
+            raise self._failure(error) from None
         reason = tls.check_server(connection.writer.get_extra_info("ssl_object")) if tls and is_tls else None
         if reason is not None:
             connection.abort()
             raise DialError(reason)
         return connection
+
+    def _failure(self, error: Exception) -> DialError:
+        if self._tls is not None and isinstance(error, ssl.SSLError):
+            return DialError(self._tls.config.loader.describe(error))
+        return DialError(describe(error))
 
 
 def _head(url: str, method: str, path: str, headers: Mapping[str, str]) -> bytes:
@@ -137,7 +146,10 @@ def _head(url: str, method: str, path: str, headers: Mapping[str, str]) -> bytes
 
 async def read_head(reader: asyncio.StreamReader) -> tuple[int, str]:
     """Reads a response head. Returns its status and reason phrase. Raises DialError."""
-    return (await _read_whole_head(reader))[:2]
+    try:
+        return (await _read_whole_head(reader))[:2]
+    except OSError as error:
+        raise DialError(describe(error)) from None
 
 
 async def _read_whole_head(reader: asyncio.StreamReader) -> tuple[int, str, dict[str, str]]:
@@ -152,8 +164,6 @@ async def _read_whole_head(reader: asyncio.StreamReader) -> tuple[int, str, dict
         raise DialError("connection closed before an answer") from None
     except (ValueError, asyncio.LimitOverrunError):
         raise DialError("answer is not HTTP/1.1") from None
-    except OSError as error:
-        raise DialError(describe(error)) from None
 
 
 class Answer:
@@ -193,8 +203,6 @@ async def _read_answer(reader: asyncio.StreamReader) -> Answer:
                 raise DialError(f"answer larger than {MAX_ANSWER_BYTES} bytes")
     except (httptools.HttpParserError, httptools.HttpParserUpgrade):
         raise DialError("answer is not HTTP/1.1") from None
-    except OSError as error:
-        raise DialError(describe(error)) from None
     if parser.get_status_code() != 200:
         raise DialError(f"status {parser.get_status_code()}", parser.get_status_code())
     return answer
@@ -212,7 +220,5 @@ def describe(error: BaseException) -> str:
     """A short description of the error, on one line."""
     if isinstance(error, TimeoutError) and not error.errno:
         return "no answer in time"
-    if isinstance(error, ssl.SSLError):
-        return openssl.describe(error)
     text = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
     return " ".join(text.split())[:200] or type(error).__name__
