@@ -210,7 +210,7 @@ bench-registry: .venv/ready-dev compiled
 
 clean:
 	rm -rf .venv build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
-	rm -rf tests/conformance/node/node_modules
+	rm -rf tests/programs/node/node_modules
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
 # Certificates for the members on this machine. Programs that trust pki/ca.pem trust every certificate that pki/ca-key.pem

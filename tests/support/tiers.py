@@ -11,12 +11,13 @@ STARTERS = frozenset(
     {
         *("subprocess", "Popen", "multiprocessing", "fork", "forkpty", "create_subprocess_exec", "posix_spawnp"),
         *("run_in_child", "SnapshotSender", "open_server", "sync_playwright", "getfixturevalue"),
+        *("posix_spawn", "why_impossible"),
     }
 )
 """Names of the standard library, of etcdpy and of other packages that start a process. `getfixturevalue` chooses
 between our server and etcd."""
 
-STARTING_FIXTURES = frozenset({"pytester", "needs_toxiproxy", "usual_priority"})
+STARTING_FIXTURES = frozenset({"pytester", "live", "needs_toxiproxy", "usual_priority"})
 
 FOLLOWED = ("tests.", "bench.", "etcdpy.testing", "etcdpy.compile", "etcdpy.registry.checks")
 
