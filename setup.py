@@ -35,10 +35,10 @@ HOT = {
     "etcdpy/v2/api": "counters keys parse render watch",
     "etcdpy/v2/auth": "access_control check model",
     "etcdpy/v2/store": "event event_history key_node snapshot stats store ttl_heap watcher watcher_hub",
-    "etcdpy/v3": "checks service state_machine",
+    "etcdpy/v3": "admission checks service state_machine",
     "etcdpy/v3/auth": "model permissions tokens",
-    "etcdpy/v3/gateway": "gateway json_codec key_values responses single_keys",
-    "etcdpy/v3/rpc": "access call counters dispatch kv kv_requests watch",
+    "etcdpy/v3/gateway": "gateway json_codec key_values requests responses single_keys",
+    "etcdpy/v3/rpc": "access call counters dispatch fan_out kv kv_requests large_reads streams watch",
     "etcdpy/v3/store": "compaction counters history keyspace leases milestones ranges record runs slices snapshot"
     " sorted_records state_hash store transaction watch_index watcher watches",
 }

@@ -15,6 +15,7 @@ from itertools import chain
 from typing import Any, Final
 
 from cluster.state_machine import Position
+from etcdpy.member import command_costs
 from etcdpy.snapshot_rows import SnapshotFormatError
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store import snapshot
@@ -57,6 +58,10 @@ class StateMachine:
             if login is None or not self.v2.is_administrator(login):
                 return RequestError(ONLY_V2_ROOT)
         return self.v3.apply_one(command, now_ns)
+
+    def expected_seconds(self, commands: Sequence[Any]) -> float:
+        """The approximate time to apply them to the present state."""
+        return command_costs.expected_seconds(commands, self.v2.store.root, self.v3.store.keys)
 
     def used_bytes(self) -> int:
         """The approximate memory of both stores."""

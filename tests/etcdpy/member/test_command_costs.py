@@ -1,0 +1,33 @@
+"""A follower expects a long silence only before commands that delete many keys."""
+
+import pytest
+
+from cluster.state_machine import Position
+from etcdpy.member.command_costs import SECONDS_PER_KEY
+from etcdpy.member.state_machine import StateMachine
+from etcdpy.v2 import commands as v2
+from etcdpy.v2.store.store import Store
+from etcdpy.v3.commands import Admitted, Caller, DeleteRange, LeaseExpire, LeaseGrant, LeaseRevoke, OnBehalf, Put, Txn
+
+
+@pytest.mark.parametrize(
+    ("command", "keys"),
+    [
+        (Put(b"k0"), 0),
+        (DeleteRange(b"k0"), 1),
+        (DeleteRange(b"k", b"l"), 10),
+        (Admitted(None, OnBehalf(Caller("ann", 1), Txn((), [DeleteRange(b"k0")], [DeleteRange(b"k", b"\0")]))), 10),
+        (LeaseRevoke(7), 5),
+        (LeaseExpire([7, 8]), 5),
+        (v2.WithPassword(v2.Access("ann", "/a", True, True), "", v2.Delete("/a", True, True)), 4),
+        (v2.Delete("/a", True, False), 0),
+        (v2.Delete("/a/b/0/none", True, True), 0),
+    ],
+)
+def test_the_time_follows_the_number_of_deleted_keys(command, keys):
+    machine = StateMachine(Store())
+    puts = [Put(b"k%d" % number, lease=7 * (number % 2)) for number in range(10)]
+    machine.apply([LeaseGrant(7, 60), *puts], Position(1, 1, 0))
+    for number in range(3):
+        machine.v2.store.set(f"/a/b/{number}", "", False, None, False, 0)
+    assert machine.expected_seconds([command]) == pytest.approx(keys * SECONDS_PER_KEY)
