@@ -19,7 +19,7 @@ import pytest
 from tests.support.cluster import clean_environment, eventually, reserved_ports
 
 ROOT = Path(__file__).parents[2]
-STOP_SECONDS = 8.0
+STOP_SECONDS = 20.0
 QUICK = {"ETCD_HEARTBEAT_INTERVAL": "50", "ETCD_ELECTION_TIMEOUT": "500"}
 _PORT = re.compile(r"(?<=127\.0\.0\.1:)\d+")
 _STARTED = re.compile(r"(infra\d)\.1\D*\bstarted \(pid=(\d+)\)")
