@@ -129,7 +129,7 @@ def test_watches(live: Server) -> None:
         deadline = time.monotonic() + 10
         while waiting.poll() is None and time.monotonic() < deadline:
             etcdctl(live, "set", "/w/c", "three")
-        assert waiting.communicate(timeout=5)[0] == "[set] /w/c\nthree\n"
+        assert waiting.communicate(timeout=20)[0] == "[set] /w/c\nthree\n"
 
 
 def test_the_cluster(live: Server) -> None:

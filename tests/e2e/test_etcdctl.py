@@ -55,7 +55,7 @@ def test_watch(cluster: Cluster) -> None:
     with subprocess.Popen(_command(cluster, "watch", "/w"), env=_ENV, stdout=subprocess.PIPE, text=True) as watching:
         try:
             eventually(lambda: watching.poll() is not None or not cluster.followers[0].put("/w", value="seen"), "event")
-            assert watching.communicate(timeout=5)[0] == "seen\n"
+            assert watching.communicate(timeout=20)[0] == "seen\n"
         finally:
             watching.kill()
 

@@ -133,7 +133,7 @@ def test_a_failed_fsync_stops_the_member_and_loses_no_acknowledged_write(cluster
     victim = leader if role == "leader" else cluster.followers[0]
     with failing_fsync(victim):
         acknowledged = write_until_it_ends(victim, cluster, role)
-    assert victim.wait(5) == 1
+    assert victim.wait(DEADLINE_SECONDS) == 1
     last = victim.log_text.rstrip().splitlines()[-1]
     assert "sync" in last
     assert "Input/output error" in last

@@ -128,8 +128,8 @@ def test_no_key_expires_early_when_leaders_with_different_clocks_fail(cluster: C
     assert not expiring.early, expiring.early
     cluster.start()
     first = cluster.members[0]
-    eventually(lambda: first.get("/once/0").status == 404, "expiry", seconds=TTL)
-    eventually(lambda: first.get("/refreshed").status == 404, "expiry of what nobody refreshes", seconds=2 * TTL)
+    eventually(lambda: first.get("/once/0").status == 404, "expiry")
+    eventually(lambda: first.get("/refreshed").status == 404, "expiry of what nobody refreshes")
 
 
 def test_no_key_expires_early_after_a_restart_with_a_wrong_clock(cluster: Cluster) -> None:

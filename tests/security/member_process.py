@@ -187,5 +187,5 @@ def frame(*fields: Any) -> bytes:
     return len(payload).to_bytes(4, "big") + payload
 
 
-def until_watchers(member: Member, count: int, seconds: float = DEADLINE_SECONDS) -> None:
-    cluster.eventually(lambda: member.json("GET", "/v2/stats/store")["watchers"] == count, f"{count} watchers", seconds)
+def until_watchers(member: Member, count: int) -> None:
+    cluster.eventually(lambda: member.json("GET", "/v2/stats/store")["watchers"] == count, f"{count} watchers")
