@@ -133,10 +133,11 @@ def token_ttl(value: str) -> int | None:
 
 
 def token_max_age(value: str) -> Any:
-    """For `jwt,pub-key=FILE,ttl=10m`, the lifetime of a token in seconds. As in etcd, the default is five minutes."""
+    """For `jwt,pub-key=FILE,ttl=10m`, the lifetime of a token in seconds. As in etcd, the default is five minutes.
+    0 means that there are no tokens, and so no logins."""
     kind, *options = value.split(",")
     if not kind:
-        return Adjusted(None, "users can still log in with their passwords")
+        return Adjusted(0.0, "no password is accepted for the v3 API, as in etcd: its users need certificates")
     if choice("simple", "jwt")(kind) == "simple":
         return None
     ttl = dict(option.partition("=")[::2] for option in options).get("ttl")

@@ -21,14 +21,15 @@ EXAMPLES = dict(line.partition(" ")[::2] for line in _LINES if not line.startswi
 """Each flag with a value that etcd accepts. A boolean has none."""
 
 _DIFFERENCES = {
-    "auth-token": "`jwt` sets the lifetime of tokens (`ttl`). They are no JWTs, and the keys are not used",
+    "auth-token": "`jwt` sets the lifetime of tokens (`ttl`). They are no JWTs, and the keys are not used."
+    " An empty value turns passwords off only on the command line",
     "auth-token-ttl": "without the flag, tokens don't expire",
     "cipher-suites": "suites without forward secrecy or AEAD are left out, with a warning",
     "cors": "`*` lets other websites only read",
     "enable-v2": "the default is true",
     "host-whitelist": "on loopback, `*` allows only local and advertised names. Health checks allow all",
     "listen-client-http-urls": "these URLs and those of `--listen-client-urls` all serve HTTP and gRPC, with a warning",
-    "listen-metrics-urls": "clients need no certificate there",
+    "listen-metrics-urls": "clients need no certificate there. `/metrics` on the client URLs does need one",
     "log-format": "the default is text",
     "max-request-bytes": "at most 32 MiB apply, with a warning",
     "peer-client-cert-auth": "members with `--peer-cert-file` always verify each other",
