@@ -39,6 +39,9 @@ def _check_times(config: Config) -> None:
 def _check_urls(config: Config, given: Mapping[str, Any]) -> None:
     if "listen-client-urls" in given and "advertise-client-urls" not in given:
         raise ConfigError("--advertise-client-urls is required when --listen-client-urls is set explicitly")
+    taken = {(url.host, url.port) for url in given.get("listen-client-urls", Config().listen_client_urls)}
+    if shared := [url for url in config.listen_client_http_urls if (url.host, url.port) in taken]:
+        raise ConfigError(f"--listen-client-http-urls: --listen-client-urls already has the address of {shared[0]}")
     taken = {(url.host, url.port) for url in config.listen_client_urls}
     for kind, urls in (("peer", config.listen_peer_urls), ("metrics", config.listen_metrics_urls)):
         for url in urls:
@@ -113,8 +116,6 @@ def warnings(config: Config) -> Iterator[str]:
         config.peer_cert_file or config.peer_key_file,
         config.peer_client_cert_auth,
     )
-    if config.listen_client_http_urls:
-        yield "--listen-client-http-urls: unlike in etcd, all client URLs serve both HTTP and gRPC"
     revisions, seconds = config.auto_compaction_retention
     if config.auto_compaction_mode == "revision" and seconds and not revisions:
         yield "--auto-compaction-retention is a time, but --auto-compaction-mode is revision: nothing is compacted"

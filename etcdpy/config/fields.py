@@ -82,7 +82,8 @@ _or_peer_default = partial(with_synonyms, synonyms={"": DEFAULT_PEER_URL})
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class Config:
-    """A member's settings. `initial_cluster` maps each member's name to its peer URLs; `warnings` are for the log."""
+    """A member's settings. `initial_cluster` maps each member's name to its peer URLs; `warnings` are for the log.
+    `listen_client_urls` includes `listen_client_http_urls`."""
 
     name: str = _member("default", unicode_text, "Human-readable name of this member.")
     data_dir: str = _member("", text, "Directory for this member's data (default: ${name}.etcd).")
@@ -104,7 +105,9 @@ class Config:
         DEFAULT_CLIENT_URL, _or_client_default(listen_urls), "URLs to listen on for clients."
     )
     listen_client_http_urls: tuple[Url, ...] = _member(
-        "", optional_listen_urls, "More URLs to listen on for clients. They are added to --listen-client-urls."
+        "",
+        optional_listen_urls,
+        "URLs to listen on for HTTP only. Then --listen-client-urls serve gRPC and health checks.",
     )
     listen_metrics_urls: tuple[Url, ...] = _member(
         "", optional_listen_urls, "URLs to listen on for /metrics and /health only, without client certificates."

@@ -17,7 +17,8 @@ from etcdpy.http.app import App, Route
 from etcdpy.http.connection import Server
 from etcdpy.http.fast_lane import Answer, Lane
 from etcdpy.http.guard import Guard, own_host_names
-from etcdpy.http.request import Handler
+from etcdpy.http.request import Handler, Request
+from etcdpy.http.responses import Response, message_response
 from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.member.snapshot_download import SnapshotDownload
 from etcdpy.member.state_machine import StateMachine
@@ -44,11 +45,12 @@ AiohttpHandler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 class Listener(NamedTuple):
     """`protocol` is for `loop.create_server`. `close` closes all connections. Before that, `drain` lets open calls
-    finish, while the member still takes part in the cluster."""
+    finish, while the member still takes part in the cluster. If HTTP has URLs of its own, `http` is their protocol."""
 
     protocol: Callable[[], asyncio.BaseProtocol]
     close: Callable[[], Awaitable[None]]
     drain: Callable[[], Awaitable[None]] | None = None
+    http: Callable[[], asyncio.BaseProtocol] | None = None
 
 
 class Ports(NamedTuple):
@@ -136,6 +138,8 @@ def _client_port(
     )
 
     grpc = grpc_server(config, v3.dispatch)
+    without_data = {path: route for path, route in routes.items() if route.any_host or path == "/version"}
+    probes = Server(App({**without_data, "/": Route((), _only_grpc)}, guard).serve, waiting)
 
     async def drain() -> None:
         v3.dispatch.stop()
@@ -144,12 +148,20 @@ def _client_port(
     async def close() -> None:
         lane.close()
         await server.shutdown(CLOSE_SECONDS)
+        await probes.shutdown(CLOSE_SECONDS)
         v2.close()
         v3.close()
         if audit:
             audit.close()
 
-    return Listener(grpc.beside(lane if config.fast_lane else server), close, drain)
+    http = lane if config.fast_lane else server
+    if config.listen_client_http_urls:
+        return Listener(grpc.beside(probes), close, drain, http)
+    return Listener(grpc.beside(http), close, drain)
+
+
+async def _only_grpc(request: Request) -> Response:
+    return message_response(400, "this URL serves only gRPC: use the member's --listen-client-http-urls").closing()
 
 
 def _pages(cluster: ClusterService, download: SnapshotDownload, gate: Gate, metrics: Handler) -> dict[str, Route]:

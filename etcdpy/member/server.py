@@ -174,7 +174,8 @@ class Server:
         for url in config.listen_peer_urls:
             await self._acceptor.listen(url, peers.protocol, self._tls.peers, limit_for_peers())
         for url in config.listen_client_urls:
-            await self._acceptor.listen(url, clients.protocol, self._tls.clients, limit_for_clients())
+            protocol = clients.http if clients.http and url in config.listen_client_http_urls else clients.protocol
+            await self._acceptor.listen(url, protocol, self._tls.clients, limit_for_clients())
             log.info("listening for clients", extra={"fields": {"url": str(url)}})
         for url in config.listen_metrics_urls:
             await self._acceptor.listen(url, metrics.protocol, self._tls.metrics, limit_for_clients())

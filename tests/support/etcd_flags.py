@@ -28,7 +28,7 @@ _DIFFERENCES = {
     "cors": "`*` lets other websites only read",
     "enable-v2": "the default is true",
     "host-whitelist": "on loopback, `*` allows only local and advertised names. Health checks allow all",
-    "listen-client-http-urls": "these URLs and those of `--listen-client-urls` all serve HTTP and gRPC, with a warning",
+    "listen-client-http-urls": "the URLs for gRPC still answer health checks and `/version`",
     "listen-metrics-urls": "clients need no certificate there. `/metrics` on the client URLs does need one",
     "log-format": "the default is text",
     "max-request-bytes": "at most 32 MiB apply, with a warning",

@@ -56,7 +56,7 @@ def test_the_table_in_the_documentation_is_current():
             "--listen-client-http-urls=http://[::1]:1",
             "listen_client_urls",
             (Url("http", "localhost", 2379), Url("http", "::1", 1)),
-            "both HTTP and gRPC",
+            None,
         ),
         ("--auth-token=jwt,pub-key=a,ttl=10m", "auth_token_max_age", 600, "are no JWTs"),
         ("--auth-token=jwt,pub-key=a", "auth_token_max_age", 300, "are no JWTs"),
