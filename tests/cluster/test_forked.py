@@ -167,7 +167,7 @@ def test_the_child_process_repeats_a_refused_change_of_its_priority(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     told, answers = tmp_path / "told", [errno.ENOENT, errno.EAGAIN, errno.EAGAIN]
-    monkeypatch.setattr(forked, "_lower_session_priority", answers.pop)
+    monkeypatch.setattr(forked, "_lower_session_priority", lambda _: answers.pop())
     asyncio.run(in_child(lambda: told.write_text(str(answers))))
     assert told.read_text() == "[]"
 
