@@ -12,7 +12,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -30,7 +30,6 @@ from tests.support.terminal import Terminal
 from tests.support.v3 import call
 
 ETCDCTL: Final = shutil.which("etcdctl")
-LONGEST_WAIT_SECONDS: Final = 0.5
 
 
 def ctl(*words: object, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -65,15 +64,14 @@ def restore(file: Path, cluster: Cluster) -> None:
 
 
 @contextmanager
-def counting(etcd: Client) -> Iterator[list[tuple[int, float]]]:
-    """Another client sets /count to 0, 1, 2 and so on. Yields the index and the duration of each write."""
-    written: list[tuple[int, float]] = []
+def counting(etcd: Client) -> Iterator[list[int]]:
+    """Another client sets /count to 0, 1, 2 and so on. Yields the index of each write."""
+    written: list[int] = []
     ended = threading.Event()
 
     def count() -> None:
         while not ended.is_set():
-            begun = time.monotonic()
-            written.append((etcd.set("/count", str(len(written))).index, time.monotonic() - begun))
+            written.append(etcd.set("/count", str(len(written))).index)
 
     thread = threading.Thread(target=count)
     thread.start()
@@ -82,6 +80,11 @@ def counting(etcd: Client) -> Iterator[list[tuple[int, float]]]:
     finally:
         ended.set()
         thread.join()
+
+
+def wait_for_more(written: list[int]) -> None:
+    count = len(written) + 50
+    eventually(lambda: len(written) > count, "writes")
 
 
 def test_a_cluster_comes_back_from_the_snapshot_of_a_busy_one(tmp_path: Path) -> None:
@@ -100,15 +103,16 @@ def test_a_cluster_comes_back_from_the_snapshot_of_a_busy_one(tmp_path: Path) ->
             etcd.set(f"/large/{number}", "x" * 1_000_000)
         catch_up(cluster)
         with counting(other) as written:
-            eventually(lambda: len(written) > 50, "writes")
-            for _ in range(3):  # a busy machine sometimes pauses, but a save that blocks others does so each time
-                first = len(written)
-                saved = save(cluster, file)
-                eventually(partial(lambda count: len(written) > count, len(written) + 1), "writes after the snapshot")
-                longest = max(seconds for _, seconds in written[first:])
-                if longest < LONGEST_WAIT_SECONDS:
-                    break
-        assert longest < LONGEST_WAIT_SECONDS
+            with closing(cluster.leader.connection()) as download:
+                download.request("POST", "/snapshot")
+                response = download.getresponse()
+                assert response.read(1)
+                wait_for_more(written)
+                children = Path(f"/proc/{cluster.leader.pid}/task/{cluster.leader.pid}/children")
+                assert children.read_text(), "the writes went on while another process was still encoding"
+                response.close()
+            saved = save(cluster, file)
+            wait_for_more(written)
         before = etcd.get("/", recursive=True)
         last_seen = etcd.set("/last", "1").index
 
@@ -119,7 +123,7 @@ def test_a_cluster_comes_back_from_the_snapshot_of_a_busy_one(tmp_path: Path) ->
             kept = {node.key: node for node in before.nodes}
             assert etcd.get("/kept").modified_index == kept["/kept"].modified_index
             counted = etcd.get("/count")
-            expected = [index for index, _ in written if index <= saved["revision"]]
+            expected = [index for index in written if index <= saved["revision"]]
             assert (counted.value, counted.modified_index) == (str(len(expected) - 1), expected[-1])
             assert len(etcd.get("/large").nodes) == 20
             leased = etcd.get("/directory/leased").ttl

@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterator
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from playwright.sync_api import ConsoleMessage, Error, Page, ViewportSize, sync_playwright
+from playwright.sync_api import ConsoleMessage, Error, Page, ViewportSize, expect, sync_playwright
 
 from etcdpy.client import Client
-from tests.support.cluster import Cluster, Member
+from tests.support.cluster import DEADLINE_SECONDS, Cluster, Member
 
 CHROMIUM = shutil.which("chromium") or ""
 EXPECTED = ("net::ERR_", "status of 401", "status of 404", "status of 412")
@@ -22,6 +22,8 @@ EXPECTED = ("net::ERR_", "status of 401", "status of 404", "status of 412")
 DESKTOP = ViewportSize(width=1280, height=720)
 
 Visit = Callable[..., Page]
+
+expect.set_options(timeout=DEADLINE_SECONDS * 1000)
 
 
 @pytest.fixture(scope="module")

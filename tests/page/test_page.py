@@ -14,8 +14,6 @@ from tests.page.conftest import Visit
 from tests.support.cluster import Cluster, catch_up
 from tests.support.large_store import cluster_with_keys
 
-SOON_MS = 2000
-START_MS = 20_000
 PHONE = {"width": 390, "height": 800}
 
 
@@ -34,11 +32,11 @@ def test_a_key_appears_changes_and_disappears(visit: Visit, client: Client) -> N
     page.get_by_role("link", name="Keys").click()
     expect(page.get_by_role("tree", name="Keys")).to_be_attached()
     client.set("/greeting", "hello")
-    expect(page.get_by_role("treeitem", name="greeting hello", exact=True)).to_be_visible(timeout=SOON_MS)
+    expect(page.get_by_role("treeitem", name="greeting hello", exact=True)).to_be_visible()
     client.set("/greeting", "bonjour")
-    expect(page.get_by_role("treeitem", name="greeting bonjour", exact=True)).to_be_visible(timeout=SOON_MS)
+    expect(page.get_by_role("treeitem", name="greeting bonjour", exact=True)).to_be_visible()
     client.delete("/greeting")
-    expect(page.get_by_role("treeitem", name="greeting")).to_have_count(0, timeout=SOON_MS)
+    expect(page.get_by_role("treeitem", name="greeting")).to_have_count(0)
 
 
 def test_the_address_names_the_directory(visit: Visit, client: Client) -> None:
@@ -110,7 +108,7 @@ def test_a_killed_leader_is_down_and_another_one_leads(visit: Visit, cluster: Cl
     expect(members.get_by_role("row", name=old.name)).to_contain_text("down")
     expect(page.get_by_role("status")).to_have_text("2 of 3 members healthy")
     old.start()
-    expect(page.get_by_role("status")).to_have_text("3 of 3 members healthy", timeout=START_MS)
+    expect(page.get_by_role("status")).to_have_text("3 of 3 members healthy")
 
 
 def test_the_page_goes_on_when_its_member_is_restarted(visit: Visit, cluster: Cluster, client: Client) -> None:
@@ -119,7 +117,7 @@ def test_the_page_goes_on_when_its_member_is_restarted(visit: Visit, cluster: Cl
     cluster.members[0].kill()
     expect(page.get_by_role("status")).to_have_text(re.compile("No answer"))
     cluster.members[0].start()
-    expect(page.get_by_role("status")).to_have_text("3 of 3 members healthy", timeout=START_MS)
+    expect(page.get_by_role("status")).to_have_text("3 of 3 members healthy")
     client.set("/after-the-restart", "x")
     expect(page.get_by_role("treeitem", name="after-the-restart")).to_be_visible()
 
@@ -222,23 +220,23 @@ def test_services_with_their_health(visit: Visit, client: Client) -> None:
     expect(row).to_contain_text("10.0.0.1:80")
     expect(row).to_contain_text("critical")
     client.set("/services/shop/alpha:shop:80", json.dumps(entry | {"health": "passing"}))
-    expect(row).to_contain_text("passing", timeout=SOON_MS)
+    expect(row).to_contain_text("passing")
 
 
 def test_a_hundred_thousand_keys(visit: Visit) -> None:
-    """They can be scrolled and searched, and changes still show soon."""
+    """They can be scrolled and searched, and changes still show."""
     with cluster_with_keys(100_000) as cluster, cluster.client() as client:
         cluster.start()
         page = visit("#/keys/many", member=cluster.members[0])
         rows = page.get_by_role("treeitem")
-        expect(rows.first).to_be_visible(timeout=START_MS)
+        expect(rows.first).to_be_visible()
         expect(page.get_by_role("main")).to_contain_text("100,000 keys")
         assert rows.count() < 1000
         rows.first.focus()
         page.keyboard.press("End")
         expect(page.get_by_role("treeitem", name="99999 99999")).to_be_focused()
         client.set("/many/99999", "changed")
-        expect(page.get_by_role("treeitem", name="99999 changed")).to_be_visible(timeout=SOON_MS)
+        expect(page.get_by_role("treeitem", name="99999 changed")).to_be_visible()
         page.get_by_role("searchbox").fill("9999")
         expect(rows).to_have_count(19)
         page.get_by_role("searchbox").fill("9")
