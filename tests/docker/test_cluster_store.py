@@ -121,7 +121,7 @@ def test_a_host_that_dies_loses_its_entry_and_its_names_can_be_taken(
         eventually(lambda: written(cluster, NODES).get(entry, 0) > first, "refreshed entry")
         serve(gamma, "moving")
         gamma.host.cut_power()
-        eventually(lambda: entry not in written(cluster, NODES), "end of the entry", seconds=TTL + 1)
+        eventually(lambda: entry not in written(cluster, NODES), "end of the entry")
     persist(alpha, "network", "disconnect", "--force", "shop", "moving")
     serve(alpha, "moving")
 

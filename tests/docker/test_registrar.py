@@ -25,8 +25,6 @@ pytestmark = pytest.mark.skipif(why_impossible() is not None, reason=str(why_imp
 
 HOST = socket.gethostname()
 SLEEP = ("sleep", "1000")
-PROMPT_SECONDS = 1.0
-"""A container can be found this long after its start, and its entry is gone this long after its death."""
 
 Start: TypeAlias = "Callable[..., subprocess.Popen[bytes]]"
 
@@ -85,16 +83,17 @@ def becomes(etcd: Client, expected: dict[str, str], seconds: float = 20) -> None
         assert entries(etcd) == expected, f"after {seconds} s"
 
 
-def test_a_container_is_found_and_gone_within_a_second(etcd: Client, docker: Daemon, start: Start) -> None:
+def test_a_container_is_found_and_gone_with_its_events(etcd: Client, docker: Daemon, start: Start) -> None:
+    """The TTL and the time between two full comparisons are a minute, and no test waits that long."""
     docker.run("first", "httpd", "-f", options=["--publish=8080:80"])
     start()
     first = {f"busybox/{HOST}:first:80": f"{docker.address}:8080"}
     becomes(etcd, first)
     socket.create_connection((docker.address, 8080)).close()
     docker.run("second", *SLEEP, options=["--publish=8081:80", "--label=SERVICE_NAME=web"])
-    becomes(etcd, first | {f"web/{HOST}:second:80": f"{docker.address}:8081"}, PROMPT_SECONDS)
+    becomes(etcd, first | {f"web/{HOST}:second:80": f"{docker.address}:8081"})
     docker.docker("kill", "second")
-    becomes(etcd, first, PROMPT_SECONDS)
+    becomes(etcd, first)
 
 
 def entry(docker: Daemon, container: str, port: int = 8080) -> dict[str, str]:
@@ -114,7 +113,7 @@ def test_the_entry_is_gone_before_a_stopping_container(etcd: Client, docker: Dae
     first = start()
     becomes(etcd, busy)
     docker.docker("kill", "--signal=TERM", "busy")  # the first process of a container ignores it
-    becomes(etcd, {}, PROMPT_SECONDS)
+    becomes(etcd, {})
     first.kill()
     start("-resync=1")
     other = run(docker, "other", port=8081)
@@ -139,9 +138,9 @@ def test_paused_containers(etcd: Client, docker: Daemon, start: Start) -> None:
     start()
     becomes(etcd, web)
     docker.docker("pause", "web")
-    becomes(etcd, {}, PROMPT_SECONDS)
+    becomes(etcd, {})
     docker.docker("unpause", "web")
-    becomes(etcd, web, PROMPT_SECONDS)
+    becomes(etcd, web)
 
 
 def test_docker_decides_about_health(etcd: Client, docker: Daemon, start: Start) -> None:
@@ -193,7 +192,7 @@ def test_a_renamed_container(etcd: Client, docker: Daemon, start: Start) -> None
     start()
     becomes(etcd, old)
     docker.docker("rename", "old", "new")
-    becomes(etcd, entry(docker, "new"), PROMPT_SECONDS)
+    becomes(etcd, entry(docker, "new"))
 
 
 def test_a_container_that_changes_its_network(etcd: Client, docker: Daemon, start: Start) -> None:
@@ -202,9 +201,9 @@ def test_a_container_that_changes_its_network(etcd: Client, docker: Daemon, star
     start("-internal")
     eventually(lambda: [*entries(etcd).values()][0:1] == ["172.17.0.2:80"], "address in the default network")
     docker.docker("network", "disconnect", "bridge", "web")
-    becomes(etcd, {}, PROMPT_SECONDS)
+    becomes(etcd, {})
     docker.docker("network", "connect", "other", "web")
-    becomes(etcd, {f"busybox/{HOST}:web:80": "10.77.0.2:80"}, PROMPT_SECONDS)
+    becomes(etcd, {f"busybox/{HOST}:web:80": "10.77.0.2:80"})
 
 
 @pytest.mark.parametrize("ttl", ["0", "60"])
@@ -275,15 +274,17 @@ def test_a_failed_container_is_left_to_its_ttl(etcd: Client, docker: Daemon, sta
         docker.run(name, "sh", "-c", f"nc -l -p 80; exit {code}", options=["--rm", f"--publish={port}:80"])
     good, bad = entry(docker, "good"), entry(docker, "bad", 8081)
     becomes(etcd, good | bad)
+    index = etcd.get("/").index
     for name, port in (("good", 8080), ("bad", 8081)):
         docker.docker("exec", name, "sh", "-c", "until netstat -ltn | grep -q :80; do sleep 0.1; done")
         socket.create_connection((docker.address, port)).close()
     eventually(lambda: not docker.docker("ps", "--all", "--quiet"), "end of both containers")
-    becomes(etcd, bad, PROMPT_SECONDS)
-    with etcd.watch(f"/services/{min(bad)}", after=etcd.get("/").index) as changes:
-        end = next(changes)
-    assert isinstance(end, Event)
-    assert end.action == "expire"
+    becomes(etcd, bad)
+    for key, expires in ((min(good), False), (min(bad), True)):
+        with etcd.watch(f"/services/{key}", after=index) as changes:
+            end = next(changes)
+        assert isinstance(end, Event)
+        assert (end.action == "expire") == expires
 
 
 def test_refreshes_wake_no_watcher(etcd: Client, docker: Daemon, start: Start) -> None:

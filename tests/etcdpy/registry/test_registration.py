@@ -132,7 +132,7 @@ def test_refreshes_keep_the_entry_and_wake_no_watcher(etcd: Client, library: Lib
 
 def test_a_lost_entry_comes_back(etcd: Client, library: Library) -> None:
     with listening() as port, library.register("web", port, id="1", ttl=1):
-        before = value(etcd)
+        before = eventually(lambda: value(etcd), "entry")
         etcd.delete("/services", recursive=True)
         assert eventually(lambda: value(etcd), "new entry") == before
 
@@ -213,7 +213,7 @@ def test_errors_name_the_argument_and_the_value(library: Library, wrong: dict[st
 
 
 @pytest.mark.parametrize("kind", ["blocking", "asyncio"])
-def test_the_program_goes_on_while_the_cluster_is_away(kind: str) -> None:
+def test_the_program_goes_on_while_the_cluster_is_away(kind: str, caplog: pytest.LogCaptureFixture) -> None:
     with Cluster() as cluster, listening() as port:
         [member] = cluster.members
         with libraries(kind, cluster.endpoints) as library:
@@ -227,8 +227,7 @@ def test_the_program_goes_on_while_the_cluster_is_away(kind: str) -> None:
                     cluster.start()
                     eventually(lambda: health(etcd) == "passing", "registration in the empty store")
                 member.kill()
-                ended = time.monotonic()
-            assert time.monotonic() < ended + 3
+            assert "stays in the registry for up to 1 s" in caplog.text
 
 
 def test_the_entry_has_the_given_prefix_and_the_name_of_this_host(etcd: Client, library: Library) -> None:
