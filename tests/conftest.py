@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import gc
+import signal
 import sys
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -17,6 +18,11 @@ sys.modules["eventlet"] = None
 # On a busy machine, any example can be slow.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
+
+# `nohup` and a shell's `&` ignore these signals, and the programs that tests send them to would inherit that.
+for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
+    if signal.getsignal(number) is signal.SIG_IGN:
+        signal.signal(number, lambda *_: None)
 
 REAL_STARTS = ("docker", "faults", "jepsen", "programs", "security")
 """In these folders and files, each member is a newly started program."""
