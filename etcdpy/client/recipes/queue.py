@@ -2,7 +2,10 @@
 
 The server numbers the entries. The value of an entry begins with a unique mark of the client that put it there. To take
 an entry, a client writes its own mark into it and gives it a TTL. So both clients can check the result after a lost
-answer. When the taker knows the result, it deletes the entry, so that listings contain only waiting values."""
+answer.
+
+Taken entries would make the listings of a busy queue long. So the taker deletes its own in batches, after it has
+written their marks to a receipt in a hidden directory. It never deletes those of others, who may still need them."""
 
 from __future__ import annotations
 
@@ -15,16 +18,16 @@ from etcdpy.client.errors import CompareFailed, EtcdError, KeyNotFound, Unavaila
 from etcdpy.client.flow import Flow, Sleep, now
 from etcdpy.client.keys import checked_value, delete, get, post, put
 from etcdpy.client.session import Session
-from etcdpy.client.signals import is_from_signal_handler
-from etcdpy.client.values import Event, Node
-from etcdpy.client.watching import Watching, await_change
+from etcdpy.client.values import Node
+from etcdpy.client.watching import await_change
 
 TAKEN_SECONDS: Final = 30
-"""The time for which the server remembers a taken entry that its taker doesn't delete."""
+"""The time for which the server remembers a taken entry, or its receipt."""
 
-DELETE_SECONDS: Final = 1.0
-HISTORY_EVENTS: Final = 900
-"""Members keep 1,000 events, and more arrive during a search."""
+MOST_TAKEN: Final = 8
+"""If the directory has more taken entries, a taker deletes its own."""
+
+SWEEP_SECONDS: Final = 1.0
 
 MISSES_IN_A_ROW: Final = 8
 """After this number of entries that others have taken, a new listing is cheaper than more attempts."""
@@ -39,35 +42,28 @@ class Queue:
         self._known: deque[Node] = deque()
         """The entries at the last listing, oldest first. Other clients may have taken them since."""
         self._index = 0
+        self._receipts = f"{path.rstrip('/')}/_taken"
+        self._own: dict[str, str] = {}
+        """The keys and texts of the entries that this object has taken, and not deleted."""
+        self._taken_by_others = 0
 
     def put(self, value: str) -> Flow[None]:
         """Raises UnknownOutcome if the answer got lost and no entry is found, because it may still arrive."""
-        mark, before = secrets.token_hex(8), self._index
+        mark = secrets.token_hex(8)
         try:
             yield from post(self._session, self._path, f"{mark} {checked_value(value)}", None)
         except UnknownOutcome:
             with contextlib.suppress(EtcdError):  # such an error would say that nothing was changed
-                if (yield from self._has_arrived(mark, before)):
+                if (yield from self._has_arrived(mark)):
                     return
             raise
 
-    def _has_arrived(self, mark: str, after: int) -> Flow[bool]:
-        """If another client has taken the entry already, only the history has it."""
+    def _has_arrived(self, mark: str) -> Flow[bool]:
+        """The receipts are read last, because one is written before its entries are deleted."""
         if any((node.value or "").startswith(mark) for node in (yield from self._read())):
             return True
-        last = self._index
-        after = max(after, last - HISTORY_EVENTS)
-        history = Watching(self._session, self._path, recursive=True, after=after, timeout=RETRY_SECONDS)
-        try:
-            while isinstance(event := (yield from history.next()), Event) and event.index <= last:
-                if (event.node.value or "").startswith(mark):
-                    return True
-        except TimeoutError as error:
-            if is_from_signal_handler(error):
-                raise
-        finally:
-            history.close()
-        return False
+        receipts = yield from get(self._session, self._receipts, quorum=True)
+        return any(mark in (node.value or "").split() for node in receipts.nodes)
 
     def get(self, wait: float | None) -> Flow[str]:
         """Returns the oldest value. Raises TimeoutError if there is none within `wait` seconds."""
@@ -77,15 +73,22 @@ class Queue:
                 if (entry := self._next_known()) is None:
                     break
                 if (yield from self._take(entry)):
-                    with contextlib.suppress(EtcdError):  # its TTL removes the entry, too
-                        yield from delete(self._session, entry.key, DELETE_SECONDS)
+                    if len(self._own) + self._taken_by_others > MOST_TAKEN:
+                        with contextlib.suppress(EtcdError):  # the TTL removes the entries, too
+                            yield from self._sweep()
                     return (entry.value or "").partition(" ")[2]
-            self._known = deque(node for node in (yield from self._read()) if node.ttl is None)
+            self._remember((yield from self._read()))
             if self._known:
                 continue
             if now() >= deadline:
                 raise TimeoutError(f"nothing came into {self._path} within {wait} s")
             yield from await_change(self._session, self._path, self._index, deadline - now(), recursive=True)
+
+    def _remember(self, entries: list[Node]) -> None:
+        self._known = deque(node for node in entries if node.ttl is None)
+        taken = [node.key for node in entries if node.ttl is not None]
+        self._own = {key: text for key in taken if (text := self._own.get(key))}
+        self._taken_by_others = len(taken) - len(self._own)
 
     def _next_known(self) -> Node | None:
         try:
@@ -100,7 +103,9 @@ class Queue:
         is_in_doubt = False
         while True:
             try:
-                return (yield from self._mark(entry, text))
+                if is_taken := (yield from self._mark(entry, text)):
+                    self._own[entry.key] = text
+                return is_taken
             except (Unavailable, UnknownOutcome) as error:
                 is_in_doubt |= isinstance(error, UnknownOutcome)
                 if not is_in_doubt:
@@ -121,6 +126,14 @@ class Queue:
                 return False
             return node.value == text
         return True
+
+    def _sweep(self) -> Flow[None]:
+        own, self._own = self._own.copy(), {}  # another thread may still add to the old one
+        marks = " ".join(text.partition(" ")[0] for text in own.values())
+        yield from post(self._session, self._receipts, marks, TAKEN_SECONDS, timeout=SWEEP_SECONDS)
+        for key, text in own.items():
+            with contextlib.suppress(KeyNotFound):
+                yield from delete(self._session, key, SWEEP_SECONDS, prevValue=text)
 
     def _read(self) -> Flow[list[Node]]:
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 import threading
 from collections.abc import Iterator
@@ -9,6 +10,8 @@ from collections.abc import Iterator
 import pytest
 
 from etcdpy.client import Client, Unavailable, UnknownOutcome
+from etcdpy.client.flow import Exchange, Flow
+from etcdpy.client.http import ConnectionFailed
 from etcdpy.client.recipes import queue
 from etcdpy.client.session import Session
 from tests.etcdpy.client.dialogue import (
@@ -83,12 +86,11 @@ def take(member: Dialogue, wait: float | None = 0) -> object:
     return member.play(queue.Queue(member.session, "/jobs").get(wait))
 
 
-def test_the_oldest_free_entry_is_taken_and_then_deleted() -> None:
+def test_the_oldest_free_entry_is_taken_and_keeps_its_mark_for_a_while() -> None:
     entries = [file("/jobs/10", "new c", 10), file("/jobs/9", "old a b", 9, 11), file("/jobs/8", "taken", 8, ttl=0)]
-    member = Dialogue(found(directory("/jobs", directory("/jobs/inner"), *entries)), TAKEN, TAKEN)
+    member = Dialogue(found(directory("/jobs", directory("/jobs/inner"), *entries)), TAKEN)
     assert take(member) == "a b"
     assert re.fullmatch(r"PUT /jobs/9 value=old\+taken\+by\+\w+&ttl=30&prevIndex=11", member.requests[1])
-    assert member.requests[2] == "DELETE /jobs/9"
 
 
 @pytest.mark.parametrize("taking", [(CHANGED, TAKEN), (GONE, GONE), (BROKEN, CHANGED, TAKEN)])
@@ -98,7 +100,7 @@ def test_a_value_that_another_client_has_taken_is_not_returned(taking: tuple[Rep
 
 
 def test_a_reader_without_an_answer_recognizes_its_own_mark_when_the_cluster_is_back() -> None:
-    member: Dialogue = Dialogue(JOBS, BROKEN, REFUSED, CHANGED, lambda: found(file("/jobs/1", member.written[0])), GONE)
+    member: Dialogue = Dialogue(JOBS, BROKEN, REFUSED, CHANGED, lambda: found(file("/jobs/1", member.written[0])))
     assert take(member) == "a b"
 
 
@@ -119,39 +121,66 @@ def test_a_reader_waits_for_the_first_change_after_its_listing() -> None:
 
 @pytest.mark.parametrize("failure", [REFUSED, stream(BROKEN), stream(None)])
 def test_a_reader_whose_watch_fails_reads_again_after_a_pause(failure: Step) -> None:
-    member = Dialogue(GONE, failure, JOBS, TAKEN, REFUSED)
+    member = Dialogue(GONE, failure, JOBS, TAKEN)
     assert take(member, wait=None) == "a b"
     assert 0 < member.seconds <= 15
 
 
 def test_a_writer_without_an_answer_looks_for_its_mark_and_not_for_its_value() -> None:
-    member = Dialogue(BROKEN, JOBS, stream(None))
+    member = Dialogue(BROKEN, JOBS, GONE)
     with pytest.raises(UnknownOutcome):
         member.play(queue.Queue(member.session, "/jobs").put("a b"))
 
 
-def test_a_writer_without_an_answer_finds_its_value_in_the_history_if_it_was_taken() -> None:
-    history = stream()
+@pytest.mark.parametrize("later", [0, 3 * queue.MOST_TAKEN])
+def test_a_writer_without_an_answer_knows_that_its_value_was_taken(etcd: Client, url: str, later: int) -> None:
+    def answer_is_lost_for_long() -> Flow[None]:
+        flow = queue.Queue(writer.session, "/jobs").put("first")
+        effect = next(flow)
+        assert isinstance(effect, Exchange)
+        assert effect.request.writes
+        yield effect
+        jobs = etcd.queue("/jobs")
+        assert jobs.get(0) == "first"
+        for _ in range(later):
+            jobs.put("later")
+            jobs.get(0)
+        effect = flow.throw(ConnectionFailed("no answer in time", sent=True, silent=True))
+        with contextlib.suppress(StopIteration):
+            while True:
+                assert "wait=true" not in effect.request.target, "a busy cluster has cleared its history"
+                effect = flow.send((yield effect))
 
-    def taken() -> Reply:
-        history.left += [{"action": "create", "node": file("/jobs/5", member.written[0])}]
-        return found(directory("/jobs"))
-
-    member = Dialogue(BROKEN, taken, history)
-    member.play(queue.Queue(member.session, "/jobs").put("a b"))
-    assert not history.is_open
+    with Client(url) as writer:
+        writer.get("/")
+        writer.run(answer_is_lost_for_long())
 
 
-def test_taken_values_are_not_listed_again(etcd: Client) -> None:
-    for number in range(5):
-        etcd.queue("/jobs").put(str(number))
-        assert etcd.queue("/jobs").get() == str(number)
-    assert etcd.ls("/jobs") == []
+@pytest.mark.parametrize("backlog", [1, 3 * queue.MOST_TAKEN])
+@pytest.mark.parametrize("is_reused", [True, False])
+def test_few_taken_values_stay_in_the_listing(etcd: Client, backlog: int, is_reused: bool) -> None:
+    jobs = etcd.queue("/jobs")
+    for _ in range(3 * queue.MOST_TAKEN // backlog):
+        for number in range(backlog):
+            jobs.put(str(number))
+        for number in range(backlog):
+            assert (jobs if is_reused else etcd.queue("/jobs")).get(0) == str(number)
+    assert len(etcd.ls("/jobs")) <= queue.MOST_TAKEN
+
+
+def test_a_reader_deletes_only_its_own_entry_and_only_with_a_receipt() -> None:
+    others = [file(f"/jobs/{number}", "taken", number, ttl=9) for number in range(2, 2 + queue.MOST_TAKEN)]
+    busy = found(directory("/jobs", file("/jobs/1", "mark a b"), *others))
+    member = Dialogue(busy, TAKEN, TAKEN, GONE)
+    assert take(member) == "a b"
+    assert member.requests[2] == "POST /jobs/_taken value=mark&ttl=30"
+    assert re.fullmatch(r"DELETE /jobs/1\?prevValue=mark\+taken\+by\+\w+", member.requests[3])
+    assert take(Dialogue(busy, TAKEN, BROKEN)) == "a b"
 
 
 def test_a_reader_with_an_old_listing_does_not_try_all_values_that_others_took() -> None:
     old = found(directory("/jobs", *(file(f"/jobs/{number}", "mark old", number) for number in range(500))))
-    member = Dialogue(old, *[GONE, GONE] * queue.MISSES_IN_A_ROW, JOBS, TAKEN, TAKEN)
+    member = Dialogue(old, *[GONE, GONE] * queue.MISSES_IN_A_ROW, JOBS, TAKEN)
     assert take(member) == "a b"
 
 
