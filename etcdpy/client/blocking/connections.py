@@ -149,6 +149,8 @@ class Connections:
                 else:
                     effect = flow.send(result)
         except StopIteration as end:
+            if end.__traceback__ and end.__traceback__.tb_next:  # not the flow's end: a signal handler has raised it
+                raise
             value: T = end.value
             return value
         finally:

@@ -104,6 +104,16 @@ def test_green_threads(cluster, patch):
         [thread.start() for thread in threads]
         [thread.join() for thread in threads]
         assert order == ["in", "out"] * 4
+
+        together = threading.Barrier(8)
+        def hold(number):  # the keepers of these locks start at the same time
+            for _ in range(5):
+                together.wait()
+                with etcd.lock(f"/green/locks/{number}", ttl=60):
+                    pass
+        threads = [threading.Thread(target=hold, args=[number]) for number in range(8)]
+        [thread.start() for thread in threads]
+        [thread.join() for thread in threads]
         assert signal.pthread_sigmask(signal.SIG_BLOCK, []) == set()
         with etcd.lease("/green/lease", "", ttl=60):
             assert subprocess.call(["sh", "-c", "kill $$"]) == -signal.SIGTERM
@@ -174,7 +184,9 @@ def test_the_exception_of_a_signal_handler_ends_the_wait_of_a_watch(cluster, ala
         assert etcd.set("/alarm", "1").index == next(watch).index
 
 
-@pytest.mark.parametrize(("scheme", "kind"), [("http", TimeoutError), ("https", OSError), ("https", ValueError)])
+@pytest.mark.parametrize(
+    ("scheme", "kind"), [("http", TimeoutError), ("https", OSError), ("https", ValueError), ("http", StopIteration)]
+)
 def test_the_exception_of_a_signal_handler_ends_a_request(alarm, scheme, kind):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         etcd = Client(f"{scheme}://localhost:{silent.getsockname()[1]}", timeout=30)
