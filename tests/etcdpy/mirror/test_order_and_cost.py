@@ -2,13 +2,15 @@
 
 import pytest
 
-from etcdpy.client import Resync
+from etcdpy.client import Resync, watching
 from etcdpy.client.watching import SILENCE_SECONDS
-from etcdpy.mirror import source
+from etcdpy.mirror import quiet_watch, source
+from etcdpy.mirror.following import Following
 from etcdpy.mirror.quiet_watch import KEYS_PER_SECOND, QuietWatch
 from tests.etcdpy.client.dialogue import Dialogue, directory, file, found, stream
 from tests.etcdpy.client.script import REFUSED, answer
 from tests.etcdpy.mirror.sides import present
+from tests.support.waiting import until
 
 
 def test_a_queue_is_taken_in_the_same_order_at_the_destination(sides, here, there, monkeypatch):
@@ -35,6 +37,22 @@ def test_refreshed_keys_are_read_without_the_others(sides, here, skip, monkeypat
     skip(600)
     sides.run(copying.keep_alive())
     assert sorted(asked) == sorted(f"/alive{number}" for number in range(20))
+
+
+def test_refreshes_that_clear_the_history_do_not_make_the_watch_read_the_source(sides, here, monkeypatch):
+    monkeypatch.setattr(watching, "SILENCE_SECONDS", 0.02)
+    monkeypatch.setattr(quiet_watch, "KEYS_PER_SECOND", 0.001)  # so two keys are a large store
+    here.set("/alive", "", ttl=1000)
+    following = Following(sides.source, ("/",))
+    sides.run(following.start())
+    for _ in range(1001):
+        here.refresh("/alive", 1000)
+    reads, waits, get, receive = [], [], watching.get, watching.Receive
+    monkeypatch.setattr(watching, "get", lambda *words, **flags: reads.append(flags) or get(*words, **flags))
+    monkeypatch.setattr(watching, "Receive", lambda *words: waits.append(words) or receive(*words))
+    sides.run(until(lambda: len(waits) > 3))
+    sides.run(following.stop())
+    assert reads == []
 
 
 class Checked(Dialogue):
