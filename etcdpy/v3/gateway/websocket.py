@@ -1,4 +1,4 @@
-"""Runs a call over a websocket, as etcd's grpc-websocket-proxy does: each message is one JSON text."""
+"""Runs a call over a websocket, as etcd's grpc-websocket-proxy does: each response is one message in JSON."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ from etcdpy.http.websocket import WebSocket
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.gateway.json_codec import codec_of
 from etcdpy.v3.gateway.outbox import Outbox
-from etcdpy.v3.gateway.requests import Limits, decode
+from etcdpy.v3.gateway.requests import Limits, decode, decode_all
 from etcdpy.v3.rpc.call import Call, Session
 from etcdpy.v3.rpc.dispatch import Dispatch
 from etcdpy.v3.rpc.methods import Method
+from etcdpy.v3.schema.kinds import Fields
 
 BEARER: Final = "Bearer"
 
@@ -58,7 +59,8 @@ async def _read(method: Method, socket: WebSocket, session: Session, outbox: Out
     error = None
     try:
         while (message := await socket.receive()) is not None:
-            session.receive(decode(codec_of(method.request), message, limits))
+            for request in _requests_in(message, method, limits):
+                session.receive(request)
             await outbox.wants_requests.wait()
             await outbox.drained()
     except RequestError as refusal:
@@ -66,3 +68,9 @@ async def _read(method: Method, socket: WebSocket, session: Session, outbox: Out
     finally:
         session.close()
         outbox.finish(error)
+
+
+def _requests_in(message: bytes, method: Method, limits: Limits) -> list[Fields]:
+    """As in a body, there may be several, or none. Raises RequestError."""
+    codec = codec_of(method.request)
+    return decode_all(codec, message, limits) if method.streams_requests else [decode(codec, message, limits)]

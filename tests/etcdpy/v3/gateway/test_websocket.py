@@ -40,10 +40,21 @@ def test_an_invalid_or_too_large_message_ends_the_stream():
         async with aiohttp.ClientSession() as session:
             async with session.ws_connect(url) as socket:
                 await socket.send_str('{"create_request": 7}')
-                assert (await socket.receive_json())["error"]["grpc_code"] == 3
+                assert (await socket.receive_json())["error"]["grpc_code"] == 2  # as for a body
                 assert (await socket.receive()).type == aiohttp.WSMsgType.CLOSE
             async with session.ws_connect(url) as socket:
                 await socket.send_str(" " * 600_000)
                 assert (await socket.receive()).type != aiohttp.WSMsgType.TEXT
 
     run(scenario, max_request_bytes=1000)
+
+
+def test_a_message_has_any_number_of_requests():
+    async def scenario(api):
+        url = f"http://127.0.0.1:{api.port}/v3/lease/keepalive"
+        async with aiohttp.ClientSession() as session, session.ws_connect(url) as socket:
+            for message in ('{"ID": 1}\n{"ID": 2}\n', "", "\n", '{"ID": 3}'):
+                await socket.send_str(message)
+            assert [(await socket.receive_json())["result"].get("ID") for _ in range(3)] == ["1", "2", "3"]
+
+    run(scenario)
