@@ -102,6 +102,8 @@ def make_token(state: AuthState, name: str, issued_ns: int = 0) -> str:
     if not state.secret:
         raise RequestError(NO_LEADER)
     encoded = urlsafe_b64encode(name.encode("utf-8", "surrogateescape")).decode()
+    if issued_ns:
+        encoded = encoded.rstrip("=")  # browsers send a token as a websocket's subprotocol, which can't contain it
     issued = f".{issued_ns}" if issued_ns else ""
     signed = f"{name}\0{state.users[name].password_hash}{issued}".encode("utf-8", "surrogateescape")
     signature = urlsafe_b64encode(hmac.digest(state.secret, signed, "sha256")).decode()[:SIGNATURE_CHARACTERS]
@@ -119,7 +121,7 @@ def _verified(state: AuthState, token: str) -> tuple[str, int]:
     """The name and the time of the login, or 0. Raises RequestError."""
     encoded, _, issued = token.rpartition(".")[0].partition(".")
     try:
-        name = urlsafe_b64decode(encoded.encode("ascii")).decode("utf-8", "surrogateescape")
+        name = urlsafe_b64decode(encoded.encode("ascii") + b"==").decode("utf-8", "surrogateescape")
         issued_ns = int(issued or "0")
         if state.secret and name in state.users and hmac.compare_digest(token, make_token(state, name, issued_ns)):
             return name, issued_ns

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hmac
+import re
 from base64 import urlsafe_b64encode
 from typing import Any
 
@@ -141,3 +142,13 @@ def test_until_the_old_secret_is_replaced_tokens_are_those_of_version_0_2() -> N
     computed = urlsafe_b64encode(hmac.digest(b"secret", b"bob\0hash 1", "sha256")).decode().rstrip("=")
     assert tokens.issue("bob") == f"Ym9i.{computed}"
     assert tokens.caller_of(f"Ym9i.{computed}")
+
+
+@pytest.mark.parametrize("name", ["kube", "admin", "joe", "änn?"])
+def test_a_token_is_a_valid_subprotocol_of_a_websocket(name: str) -> None:
+    state = state_with(UserAdd(name, "hash"))
+    state.replace_secret(0, b"new secret")
+    tokens = Tokens(state, lambda: 1)
+    token = tokens.issue(name)
+    assert re.fullmatch(r"[A-Za-z0-9._-]+", token)
+    assert tokens.caller_of(token) == Caller(name, state.revision)
