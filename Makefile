@@ -29,7 +29,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry kube test test-unit test-programs test-all programs test-compiled test-faults test-docker test-debian install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
+.PHONY: help run registry kube test test-unit test-programs test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
@@ -50,6 +50,7 @@ help:
 	@echo 'make test-compiled       run the tests with compiled modules'
 	@echo 'make test-faults         test power cuts, broken disks, wrong clocks and attacks on the ports'
 	@echo 'make test-docker         test with real Docker daemons on simulated hosts (as root)'
+	@echo 'make test-platform       run the tests that depend on the versions of Python, OpenSSL and Docker'
 	@echo 'make test-debian         run the tests with compiled modules on another Debian; SUITE=trixie (as root)'
 	@echo 'make test-all            all of the above, the simulator and jepsen: the check before a release (as root)'
 	@echo 'make sim                 simulate clusters with random faults; SEEDS=500 STEPS=5000, or a single SEED=7'
@@ -110,6 +111,14 @@ test-faults: .venv/ready-dev
 
 test-docker: .venv/ready-dev
 	$(PYTEST) tests/docker
+
+# What depends on the version of Python, OpenSSL, the C library or Docker.
+test-platform: .venv/ready-dev
+	$(PYTEST) -n 3 --dist loadfile $(addprefix tests/,cluster/tls cluster/test_forked.py cluster/storage/test_disk.py \
+		cluster/storage/test_syncer.py etcdpy/pki etcdpy/process etcdpy/grpc etcdpy/http/test_app.py \
+		etcdpy/client/test_tls.py etcdpy/client/test_connections.py etcdpy/client/test_host_programs.py \
+		etcdpy/cli/test_child.py integration/test_https_clients.py integration/test_https_peers.py e2e/test_process.py \
+		e2e/test_readme.py compatibility docker/test_two_hosts.py)
 
 test-debian:
 	.ci/debian $(SUITE) bash -c '.ci/packages && make test-compiled test'

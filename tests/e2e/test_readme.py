@@ -154,8 +154,8 @@ class Tour:
         if command == "make run":
             self.terminals.append(user.begin(command))
             eventually(lambda: user.output.read_text().count("member started") == 3, "start of the members", 60)
-        elif command == "make install":
-            pass  # all is installed
+        elif " install " in command or command == "make test":
+            pass  # all is installed, and the tests are running
         elif "honcho start" in command:
             self.terminals.append(user.begin(command.replace("infra1", self._leader)))
         elif "watch" in command:
