@@ -27,6 +27,7 @@ HOT = {
     "cluster/transport": "frame inbound outbound stats transport",
     "etcdpy": "cluster_service histogram quota snapshot_rows",
     "etcdpy/golang": "form json_string path quote",
+    "etcdpy/grpc": "call connection framing head http2 inbox outbox pings",
     "etcdpy/http": "boundaries client_name fast_lane guard request request_line responses stream two_threads wire",
     "etcdpy/login": "credentials rate_limit verifier",
     "etcdpy/member": "command_shapes command_versions state_machine",
@@ -38,6 +39,7 @@ HOT = {
     "etcdpy/v3": "admission checks service state_machine",
     "etcdpy/v3/auth": "model permissions tokens",
     "etcdpy/v3/gateway": "gateway json_codec key_values requests responses single_keys",
+    "etcdpy/v3/grpc": "events kv_requests kv_responses records service wire",
     "etcdpy/v3/rpc": "access call counters dispatch fan_out kv kv_requests large_reads streams watch",
     "etcdpy/v3/store": "compaction counters history keyspace leases milestones ranges record runs slices snapshot"
     " sorted_records state_hash store transaction watch_index watcher watches",
