@@ -20,6 +20,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 _READING: Final = struct.Struct(">?qQQ")
+_LAST_NS: Final = (1 << 63) - 1
 
 
 class Reading(NamedTuple):
@@ -33,7 +34,7 @@ class Reading(NamedTuple):
 
 
 def pack_reading(reading: Reading) -> bytes:
-    return _READING.pack(*reading)
+    return _READING.pack(*reading._replace(now_ns=min(reading.now_ns, _LAST_NS)))
 
 
 def unpack_reading(data: bytes) -> Reading | None:

@@ -24,7 +24,7 @@ from cluster.storage.clock_file import ClockFile
 from cluster.storage.directory_file import Directory, DirectoryFile, Origin, directory_path, write_directory
 from cluster.storage.disk import Disk
 from cluster.storage.etcd_programs import keep_etcd_out, refuse_etcds_log
-from cluster.storage.failures import DiskFull, StorageFailed
+from cluster.storage.failures import REBUILD, DiskFull, StorageFailed
 from cluster.storage.snapshot_files import SNAPSHOTS_KEPT, SnapshotName, Snapshotter
 from cluster.storage.snapshot_format import CorruptSnapshot, SnapshotReader
 from cluster.storage.syncer import Syncer
@@ -321,7 +321,7 @@ def create_storage(
     snapshotter = Snapshotter(disk, snap_dir)
     snapshotter.clean()
     if any(name.index > LAST_FIRST_INDEX for name in snapshotter.names()):
-        raise CorruptLog(wal_dir, 0, "the log is missing, but there are snapshots of a member")
+        raise CorruptLog(wal_dir, 0, f"the log is missing, but there are snapshots of a member: {REBUILD}")
     snapshotter.write(first, header, pieces)
     write_directory(disk, directory_path(snap_dir), Directory(origin))
     WAL.create(disk, wal_dir, metadata, next_index=first.index + 1).close()

@@ -32,7 +32,7 @@ def main() -> None:
     runs = [run for run in runs if "BUG=" not in run.command]
     before, rest = DOCUMENT.read_text().split(BEGIN)
     faults, operations = sum(run.faults for run in runs), sum(run.operations for run in runs)
-    text = f"Last series: {len(runs)} runs with {faults:,} faults and {operations:,} operations; {_verdicts(runs)}.\n"
+    text = f"Runs of the last series: {_verdicts(runs)}, with {faults:,} faults and {operations:,} operations.\n"
     DOCUMENT.write_text(before + BEGIN + text + END + rest.split(END)[1])
     print(f"{DOCUMENT.relative_to(CHECKOUT)}: {len(runs)} runs, {_verdicts(runs)}")
 

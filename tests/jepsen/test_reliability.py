@@ -36,5 +36,5 @@ def test_the_summary_counts_runs_faults_and_verdicts(tmp_path: Path, monkeypatch
 
     reliability.main()
 
-    summary = "Last series: 2 runs with 3 faults and 2 operations; 1 passed, 1 void.\n"
+    summary = "Runs of the last series: 1 passed, 1 void, with 3 faults and 2 operations.\n"
     assert document.read_text() == f"before\n{reliability.BEGIN}{summary}{reliability.END}after\n"

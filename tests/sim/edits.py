@@ -580,7 +580,7 @@ EDITS = [
         'reason = ""',
     ),
     Edit(
-        "peers_are_not_stored",
+        "lost_data_peers_are_not_stored",
         "a member forgets the data directories of its peers at a restart",
         "cluster.data_loss:DataLossCheck.__init__",
         "self._directory = file.saved ",
@@ -588,7 +588,7 @@ EDITS = [
         seeds=300,
     ),
     Edit(
-        "only_empty_directories_are_noticed",
+        "lost_data_of_older_copies_is_ignored",
         "a member with an older copy of its directory votes under its old id",
         "cluster.data_loss:DataLossCheck._lack",
         "own, last_index = self._directory, self._storage.last_index",

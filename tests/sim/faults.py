@@ -257,20 +257,24 @@ class Faults:
         member.disk.on_sync = None
         disk, member.disk.on_sync = copy.deepcopy(member.disk), member.synced
         self._world.start_later(member, 200 * MILLISECOND)
-        self._world.after(2 * SECOND, "fault", None, self._lose_data, member, disk, member.life, random)
+        self._lose_data(member, disk, member.life, random)
 
-    def _lose_data(self, member: SimMember, older_copy: SimDisk | None, life: int, random: Random) -> None:
-        """Only if the cluster can lose a member, and all others can tell. Often, they restart, too."""
+    def _lose_data(
+        self, member: SimMember, older_copy: SimDisk | None, life: int, random: Random, tries: int = 20
+    ) -> None:
+        """Waits until the cluster can lose a member, and all others can tell. Often, they restart, too."""
         world = self._world
-        world.churn.set_up()
-        if world.healing_since is not None or member.state != RUNNING or not world.churn.may_lose_one():
+        if world.healing_since is not None or not tries:
             return
-        if world.network.handshakes.all_know(member, life):
+        world.churn.set_up()
+        if member.state == RUNNING and world.churn.may_lose_one() and world.network.handshakes.all_know(member, life):
             for stopped in world.running() if random.random() < 0.5 else [member]:
                 self._stop(stopped, random, power=True)
             member.lose_data(older_copy)
             world.network.handshakes.forget(member)
             world.trace(f"{member} gets {'an older copy of its' if older_copy else 'an empty'} disk")
+        else:
+            world.after(200 * MILLISECOND, "fault", None, self._lose_data, member, older_copy, life, random, tries - 1)
 
     def _needless_snapshot(self, random: Random, tries: int = 40) -> None:
         """Sends a snapshot that the receiver doesn't need. Prefers members that have all its entries, but don't know

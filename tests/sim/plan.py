@@ -68,6 +68,10 @@ FAULTS = {
 V3_EVERY = 3
 """The multiples of this seed also have clients of the v3 API."""
 
+DATA_LOSS_EVERY = 7
+DATA_LOSS_FAULTS = ["wiped_disk", "older_copy", "kill", "power_cut", "split", "transfer"]
+"""A disk is lost only while the members are steady. So the multiples of `DATA_LOSS_EVERY` have only these faults."""
+
 
 class Plan:
     def __init__(self, seed: int, steps: int) -> None:
@@ -106,7 +110,7 @@ class Plan:
             auto_compaction_mode="revision",
             auto_compaction_retention=(20, 0.0),
         )
-        self.faults = _schedule(Random(f"{seed}/faults"), steps)
+        self.faults = _schedule(Random(f"{seed}/faults"), steps, loses_data=seed % DATA_LOSS_EVERY == 0)
 
     @property
     def replica_config(self) -> ReplicaConfig:
@@ -128,8 +132,10 @@ class Plan:
         )
 
 
-def _schedule(random: Random, steps: int) -> list[Fault]:
+def _schedule(random: Random, steps: int, *, loses_data: bool) -> list[Fault]:
     kinds = [kind for kind in FAULTS if random.random() < 0.6] or ["kill"]
+    if loses_data:
+        kinds = DATA_LOSS_FAULTS
     weights = [FAULTS[kind] for kind in kinds]
     count = int(steps / random.choice((60, 120, 300)))
     at = sorted(random.randrange(100, max(101, steps)) for _ in range(count))

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from .mutants import MUTANTS, Mutant, planted
-from .plan import V3_EVERY
+from .plan import DATA_LOSS_EVERY, V3_EVERY
 from .tuning import make_small
 from .world import Violation, World
 
@@ -25,6 +25,7 @@ STEPS = 5000
 DOCUMENT = Path(__file__).with_name("MUTANTS.md")
 BEGIN, END = "<!-- mutants: written by make sim-mutants -->\n", "<!-- end of mutants -->\n"
 HEAD = "| mutant | bug | caught with seed | by |\n|---|---|---|---|\n"
+_SPECIAL_SEEDS = {"v3_": V3_EVERY, "lost_data_": DATA_LOSS_EVERY}
 _NAME = re.compile(r"\| `(\w+)` \|")
 
 
@@ -38,7 +39,7 @@ class Caught(NamedTuple):
 
 
 def catch(mutant: Mutant, steps: int = STEPS, deadline: float = float("inf")) -> Caught:
-    """Runs the seeds 1, 2, 3 ... until one finds the bug. For a bug in v3, only those with v3 clients."""
+    """Runs the seeds 1, 2, 3 ... until one finds the bug. For some bugs, only the `_SPECIAL_SEEDS`."""
     try:
         with planted(mutant):
             return _catch(mutant, steps, deadline)
@@ -47,7 +48,7 @@ def catch(mutant: Mutant, steps: int = STEPS, deadline: float = float("inf")) ->
 
 
 def _catch(mutant: Mutant, steps: int, deadline: float) -> Caught:
-    step = V3_EVERY if mutant.name.startswith("v3_") else 1
+    step = next((every for prefix, every in _SPECIAL_SEEDS.items() if mutant.name.startswith(prefix)), 1)
     for seed in range(step, mutant.seeds + 1, step):
         if time.monotonic() > deadline:
             return Caught(mutant.name, None, 0, None)
