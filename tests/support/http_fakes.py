@@ -236,6 +236,8 @@ async def running_api(**options: Any) -> AsyncIterator[Api]:
     finally:
         for server, listener in zip(servers, listeners, strict=True):
             server.close()
+            if listener.drain is not None:
+                await listener.drain()
             await listener.close()
             await server.wait_closed()
 
