@@ -107,7 +107,7 @@ test-compiled: .venv/ready-dev compiled
 		tests/fuzz $(addprefix --ignore=tests/etcdpy/,cli client mirror registry testing)
 
 test-faults: .venv/ready-dev
-	$(PYTEST) $(FAULT_TESTS)
+	$(PYTEST) -n 3 --dist loadfile $(FAULT_TESTS)
 
 test-docker: .venv/ready-dev
 	$(PYTEST) tests/docker
