@@ -77,7 +77,8 @@ class DataLossCheck:
 
     def introduce(self, peer: int) -> Introduction:
         own = self._directory
-        return Introduction(own.id, own.runs[-1] if own.runs else 0, self._is_in_restored_cluster, *self._known(peer))
+        run = own.runs[-1] if own.runs else 0
+        return Introduction(own.id, run, self._is_in_restored_cluster, *self._known(peer), own.origin)
 
     def _known(self, peer: int) -> KnownPeer:
         node, known = self._node, self._directory.peers.get(peer, KnownPeer())
@@ -114,11 +115,14 @@ class DataLossCheck:
         reason = self._lack(theirs)
         if reason and self._is_in_restored_cluster and theirs.your_directory_id != self._directory.id:
             return False  # the peer is left over from before the restore, and stops
-        if not reason and theirs.is_restored and self._known(peer).directory_id not in (0, theirs.directory_id):
-            reason = "was restored from a backup together with the cluster, and this data directory is from before that"
+        # The first snapshots of these two have the same index and term, so raft would take them for equal.
+        begins_otherwise = {self._directory.origin, theirs.origin} == {Origin.FOUNDED, Origin.RESTORED}
+        is_replaced = self._known(peer).directory_id not in (0, theirs.directory_id)
+        if not reason and theirs.is_restored and (is_replaced or begins_otherwise):
+            reason = "was restored from a backup together with the cluster, and this data directory was not"
         if reason:
             self._lose(peer, reason)
-        return not reason
+        return not reason and not begins_otherwise
 
     def _lack(self, theirs: Introduction) -> str:
         """What the peer knows and this directory lacks, as the end of a sentence about the peer."""

@@ -14,7 +14,8 @@ from cluster.members.cluster_version import ClusterVersion
 from cluster.members.membership import Member, Membership
 from cluster.proposals import Proposals
 from cluster.state_machine import StateMachine
-from cluster.storage.durable import OpenedStorage
+from cluster.storage.directory_file import Origin
+from cluster.storage.durable import LAST_FIRST_INDEX, OpenedStorage
 from raft import confchange
 from raft.messages import ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState, Snapshot
 
@@ -24,9 +25,13 @@ _ALL = 1 << 62
 
 
 async def force_new_cluster(files: OpenedStorage, state_machine: StateMachine, version: ClusterVersion) -> None:
-    """Rewrites the files of a stopped member, and closes them. Changes nothing if it is already the only member.
-    `state_machine` can't be used afterwards. Raises the storage's errors and ProgramTooOld."""
+    """Rewrites the files of a stopped member, and closes them. Changes nothing if it is already the only member, or
+    has never had data. `state_machine` can't be used afterwards. Raises the storage's errors and ProgramTooOld."""
     storage, own_id = files.storage, files.metadata.member_id
+    if _has_no_data(files):
+        log.warning("--force-new-cluster is ignored, because this member has no data")
+        storage.close()
+        return
     membership = Membership(files.metadata.cluster_id)
     applier = Applier(
         state_machine,
@@ -52,6 +57,12 @@ async def force_new_cluster(files: OpenedStorage, state_machine: StateMachine, v
     if files.directory_file is not None:  # the operator accepts what this member has lost
         files.directory_file.save_soon(files.directory_file.saved._replace(loss=None))
     storage.close()
+
+
+def _has_no_data(files: OpenedStorage) -> bool:
+    """The directory may have been emptied. Then the other members have the only copies, and must not be removed."""
+    is_founder = files.directory_file is not None and files.directory_file.saved.origin == Origin.FOUNDED
+    return files.storage.last_index <= (LAST_FIRST_INDEX if is_founder else 0)
 
 
 def _removes(member_id: int, entry: Entry) -> bool:

@@ -21,7 +21,14 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from cluster.storage.clock_file import ClockFile
-from cluster.storage.directory_file import Directory, DirectoryFile, Origin, directory_path, write_directory
+from cluster.storage.directory_file import (
+    Directory,
+    DirectoryFile,
+    Origin,
+    directory_path,
+    read_directory,
+    write_directory,
+)
 from cluster.storage.disk import Disk
 from cluster.storage.etcd_programs import keep_etcd_out, refuse_etcds_log
 from cluster.storage.failures import REBUILD, DiskFull, StorageFailed
@@ -36,6 +43,8 @@ from raft.messages import ConfState, Entry, HardState, Snapshot
 from raft.storage import MemoryStorage
 
 log = logging.getLogger(__name__)
+
+_HALF_LOST: Final = f"Check --data-dir and --wal-dir. If the files are lost, {REBUILD}"
 
 DISK_FULL_PAUSE_SECONDS: Final = 0.5
 
@@ -320,8 +329,10 @@ def create_storage(
         raise ValueError(f"a member cannot begin at index {first.index}")
     snapshotter = Snapshotter(disk, snap_dir)
     snapshotter.clean()
-    if any(name.index > LAST_FIRST_INDEX for name in snapshotter.names()):
-        raise CorruptLog(wal_dir, 0, f"the log is missing, but there are snapshots of a member: {REBUILD}")
+    before = read_directory(disk, directory_path(snap_dir))
+    has_data = before.id or (before.origin == Origin.RESTORED and origin != Origin.RESTORED)
+    if has_data or any(name.index > LAST_FIRST_INDEX for name in snapshotter.names()):
+        raise CorruptLog(wal_dir, 0, f"the log is missing, but there are snapshots of a member. {_HALF_LOST}")
     snapshotter.write(first, header, pieces)
     write_directory(disk, directory_path(snap_dir), Directory(origin))
     WAL.create(disk, wal_dir, metadata, next_index=first.index + 1).close()
@@ -384,6 +395,5 @@ def _choose_snapshot(disk: Disk, wal_dir: str, snapshotter: Snapshotter) -> tupl
             snapshotter.set_aside(newer)
         snapshotter.remove(unmarked)
         return reader, replayed, tail
-    raise next(
-        iter(damaged.values()), CorruptSnapshot(snapshotter.directory, 0, "the snapshot before the log is missing")
-    )
+    missing = CorruptSnapshot(snapshotter.directory, 0, f"the snapshot before the log is missing. {_HALF_LOST}")
+    raise next(iter(damaged.values()), missing)

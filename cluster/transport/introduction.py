@@ -18,7 +18,7 @@ _NUMBER = re.compile("[0-9a-f]{1,16}")
 
 class Introduction(NamedTuple):
     """The sender's directory, and the sender's knowledge of the receiver's. 0 means unknown. `is_restored` is set if
-    the sender has taken part in a cluster that was restored from a backup."""
+    the sender has taken part in a cluster that was restored from a backup. `origin` is that of its directory."""
 
     directory_id: int
     run: int
@@ -26,6 +26,7 @@ class Introduction(NamedTuple):
     your_directory_id: int
     your_run: int
     your_last_index: int
+    origin: int = 0
 
 
 class DataCheck(Protocol):

@@ -15,7 +15,7 @@ from cluster.data_loss import RUNS_KEPT
 from cluster.members.cluster_version import ClusterVersion
 from cluster.members.membership import Member, Membership
 from cluster.new_cluster import force_new_cluster
-from cluster.storage.failures import DataLost
+from cluster.storage.failures import DataCorrupt, DataLost
 from cluster.storage.syncer import InlineSyncer
 from cluster.transport.introduction import HEADER, Introduction, as_header, from_headers
 from raft.messages import Entry, HardState, Message, MessageType
@@ -168,6 +168,17 @@ async def test_a_member_that_was_restored_alone_stops() -> None:
 
 
 @scenario
+async def test_a_member_that_was_left_out_of_a_restore_never_takes_part() -> None:
+    """Its empty first snapshot has the index and the term of the restored one, so raft would see no difference."""
+    a, c = Machine("a", restored=True), Machine("c")
+    assert await meet(a, c) == [False, False]
+    await a.append(1)
+    assert await meet(a, c) == [False, False]
+    assert "restored from a backup" in c.loss
+    assert not a.loss
+
+
+@scenario
 async def test_a_stranger_stops_only_a_founder_that_has_met_nobody() -> None:
     a, c = Machine("a"), Machine("c")
     await meet(a, Machine("b"))
@@ -189,12 +200,36 @@ async def test_the_urls_of_a_replaced_member_are_no_loss_for_its_successor() -> 
 @scenario
 async def test_force_new_cluster_accepts_the_loss() -> None:
     c = Machine("c")
+    await c.append(1)
     c.check.accepts(1, Introduction(1, 1, 0, 0, 0, 50))
     assert c.loss
     c.disk = c.disk.power_cut(1)
     await force_new_cluster(open_storage(c.disk, WAL_DIR, SNAP_DIR, InlineSyncer()), Counter(), ClusterVersion())
     c.start()
     assert c.replica.membership.voters == (c.id,)
+
+
+@scenario
+async def test_force_new_cluster_on_an_emptied_directory_removes_no_member_that_has_the_data() -> None:
+    for restored, voters in ((False, 3), (True, 1)):
+        c = Machine("c", restored=restored)
+        c.disk = c.disk.power_cut(1)
+        await force_new_cluster(open_storage(c.disk, WAL_DIR, SNAP_DIR, InlineSyncer()), Counter(), ClusterVersion())
+        c.start()
+        assert len(c.replica.membership.voters) == voters
+
+
+@scenario
+async def test_a_start_with_a_wrong_wal_dir_is_refused_and_changes_nothing() -> None:
+    a, c, restored = Machine("a"), Machine("c"), FakeDisk()
+    await meet(a, c)
+    initial = InitialCluster("c", URLS, "")
+    create_first_member(restored, DataDir("/", WAL_DIR, SNAP_DIR, []), initial, Counter().dump(), restored=True)
+    for disk in (c.disk, restored):
+        with pytest.raises(DataCorrupt, match=r"--wal-dir.*etcdpyctl member rebuild"):
+            create_first_member(disk, DataDir("/", "/elsewhere", SNAP_DIR, []), initial, Counter().dump())
+    c.start()
+    assert await meet(a, c) == [True, True]
 
 
 @scenario
