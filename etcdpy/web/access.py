@@ -118,9 +118,11 @@ class Access:
         return Viewer(v2 or "", v3 or "", is_current)
 
     async def _catch_up(self) -> bool:
+        """The first time, it waits as long as any request. Otherwise, a member with a slow link would show nothing."""
+        seconds = CATCH_UP_SECONDS if self._has_caught_up else None
         if self._cluster.node.status.lead:
             with suppress(ClusterError, TimeoutError):
-                await asyncio.wait_for(self._cluster.check_linearizable(), CATCH_UP_SECONDS)
+                await asyncio.wait_for(self._cluster.check_linearizable(), seconds)
                 self._has_caught_up = True
                 return True
         return False

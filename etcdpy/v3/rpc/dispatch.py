@@ -170,20 +170,23 @@ class Dispatch:
             raise refusal
         if is_linearizable or not method.is_local:
             await self._service.confirm()
-        elif method is methods.SNAPSHOT or (call.token is not None and not self._access.name_of(call)):
-            await self._catch_up()
+        elif method is methods.SNAPSHOT:
+            await self._catch_up(None)
+        elif call.token is not None and not self._access.name_of(call) and self._has_leader():
+            await self._catch_up(CATCH_UP_SECONDS)
         if self._service.is_learner and not self._has_caught_up:
             # A member that has just joined knows the other members before it knows the users.
-            await self._catch_up()
+            if self._has_leader():
+                await self._catch_up(None)
             if not self._has_caught_up:
                 raise RequestError(NO_LEADER)
         return call if method.who is Who.ANYONE else await self._access.verified(call)
 
-    async def _catch_up(self) -> None:
-        if self._has_leader():
-            with suppress(RequestError, TimeoutError):
-                await asyncio.wait_for(self._service.confirm(), CATCH_UP_SECONDS)
-                self._has_caught_up = True
+    async def _catch_up(self, seconds: float | None) -> None:
+        """With None, it waits as long as any request. Without a majority, this member's own state decides."""
+        with suppress(RequestError, TimeoutError):
+            await asyncio.wait_for(self._service.confirm(), seconds)
+            self._has_caught_up = True
 
     # Calls with a task
 

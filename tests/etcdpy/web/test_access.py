@@ -1,5 +1,6 @@
 """The routes of the web UI show a user of either API only what that user may read, by current users and roles."""
 
+import asyncio
 import json
 
 import bcrypt
@@ -98,6 +99,17 @@ def test_a_member_that_has_never_caught_up_shows_nothing(route):
         assert await ask(api, route) == 503
 
     run(scenario, auth_guest="none")
+
+
+def test_a_member_with_a_slow_link_shows_its_keys(monkeypatch):
+    async def scenario(api):
+        await fill(api)
+        monkeypatch.setattr("etcdpy.web.access.CATCH_UP_SECONDS", 0)
+        api.node.read_index = lambda done: asyncio.get_running_loop().call_later(0.01, done, None)
+        for _ in range(2):
+            assert len((await ask(api, "v3/keys"))["nodes"]) == 3
+
+    run(scenario)
 
 
 def test_a_search_during_which_authentication_begins_releases_nothing(monkeypatch):

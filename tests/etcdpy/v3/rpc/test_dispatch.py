@@ -1,5 +1,6 @@
 """Admission and counting, which are the same for all transports."""
 
+import asyncio
 import base64
 import hashlib
 import json
@@ -96,6 +97,35 @@ def test_a_member_that_has_just_joined_releases_nothing_before_it_has_caught_up(
             assert (await ask(api, path, {})).status == 503
 
     run(scenario)
+
+
+def answers_late(node, monkeypatch, catch_up=lambda: None):
+    """Makes each ReadIndex take longer than a local method waits for it."""
+    monkeypatch.setattr("etcdpy.v3.rpc.dispatch.CATCH_UP_SECONDS", 0)
+    node.read_index = lambda done: asyncio.get_running_loop().call_later(0.01, lambda: (catch_up(), done(None)))
+
+
+def test_a_learner_with_a_slow_link_answers(monkeypatch):
+    async def scenario(api):
+        [own] = api.node.membership.members
+        api.node.membership = Membership(1, [own._replace(is_learner=True)])
+        answers_late(api.node, monkeypatch)
+        assert (await result(api, "maintenance/status", {}))["isLearner"]
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("lead", [0, 1])
+def test_a_member_with_a_slow_link_catches_up_before_it_sends_a_snapshot(monkeypatch, lead):
+    async def scenario(api):
+        await enable_users(api)
+        auth = api.node.state.v3.auth
+        auth.enabled = False
+        api.node.status = api.node.status._replace(lead=lead)
+        answers_late(api.node, monkeypatch, lambda: setattr(auth, "enabled", True))
+        assert b"name is empty" in (await ask(api, "maintenance/snapshot", {})).body
+
+    run(scenario, ALL[:1])
 
 
 def test_the_root_of_v2_logs_in_through_grpc_and_enables_authentication_in_v3():
