@@ -54,7 +54,7 @@ help:
 	@echo 'make test-debian         run the tests with compiled modules on another Debian; SUITE=trixie (as root)'
 	@echo 'make test-all            all of the above, the simulator and jepsen: the check before a release (as root)'
 	@echo 'make sim                 simulate clusters with random faults; SEEDS=500 STEPS=5000, or a single SEED=7'
-	@echo 'make sim-mutants         check that the simulation finds known bugs, and write docs/simulation.md; RESUME=1'
+	@echo 'make sim-mutants         check that the simulation finds known bugs, and write tests/sim/MUTANTS.md; RESUME=1'
 	@echo 'make conformance         send random requests to etcd and etcdpy, and compare; SEEDS=20 REQUESTS=2000'
 	@echo 'make conformance-v3      the same for the v3 API'
 	@echo 'make etcd-v3             build etcd 3.5.36 with Go; tests and benchmarks compare the v3 API with it'

@@ -110,7 +110,7 @@ def test_without_a_majority_a_member_is_not_rebuilt(cluster: Cluster) -> None:
     third.kill()
     done = rebuild(victim, [second])
     assert done.returncode == 1, done.stdout
-    assert "rejected" in done.stderr
+    assert "cannot remove member" in done.stderr
     assert segments(victim)[-1].exists()
     cluster.start()
     assert ids_by_name(second) == before
