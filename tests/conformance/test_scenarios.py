@@ -34,7 +34,9 @@ def pool() -> Iterator[ThreadPoolExecutor]:
 @pytest.fixture(scope="module")
 def servers(pool: ThreadPoolExecutor) -> Iterator[dict[str, Server]]:
     with contextlib.ExitStack() as stack:
-        started = list(pool.map(lambda flags: stack.enter_context(etcdpy(*flags)), SETTINGS.values()))
+        started = list(
+            pool.map(lambda flags: stack.enter_context(etcdpy("--unsafe-no-fsync", *flags)), SETTINGS.values())
+        )
         yield dict(zip(SETTINGS, started, strict=True))
 
 
