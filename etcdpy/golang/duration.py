@@ -6,7 +6,8 @@ import re
 from typing import Final
 
 _SECONDS: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-_PART: Final = re.compile(r"(\d+\.?\d*|\.\d+)(ns|us|µs|μs|ms|s|m|h)")
+_PART: Final = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)")
+_DURATION: Final = re.compile(f"(?:{_PART.pattern})+")
 
 
 def parse_duration(text: str) -> float:
@@ -15,7 +16,6 @@ def parse_duration(text: str) -> float:
     rest = text.removeprefix("-") if text.startswith("-") else text.removeprefix("+")
     if rest == "0":
         return 0.0
-    parts = _PART.findall(rest)
-    if not rest or "".join(number + unit for number, unit in parts) != rest:
+    if not _DURATION.fullmatch(rest):
         raise ValueError(f"invalid duration {text!r}")
-    return sign * sum(float(number) * _SECONDS[unit] for number, unit in parts)
+    return sign * sum(float(number) * _SECONDS[unit] for number, unit in _PART.findall(rest))
