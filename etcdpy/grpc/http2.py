@@ -44,6 +44,8 @@ _GOAWAY: Final = 7
 _END_HEADERS: Final = 4
 _REQUEST_UP_TO_A_VALUE: Final = b"\x82\x86\x84\x01\x01a\x00\x01b"
 """GET http://a/ with a header "b"."""
+_GO_CLIENT_CLOSES: Final = b"GOAWAY: invalid last_stream_id"
+"""Before grpc-go closes a connection, it sends GOAWAY with its own last stream. The library calls that an error."""
 
 # Compiled code finds these faster than the attributes of a module.
 _RequestReceived: Final[Any] = ngh2.RequestReceived
@@ -149,7 +151,8 @@ class Http2:
         elif isinstance(event, ngh2.SettingsReceived):
             listener.settings_received()
         elif isinstance(event, ngh2.ConnectionClosed):
-            listener.connection_ended(event.error_code, event.debug_data.decode("ascii", "replace"))
+            error_code = NO_ERROR if event.debug_data == _GO_CLIENT_CLOSES else event.error_code
+            listener.connection_ended(error_code, event.debug_data.decode("ascii", "replace"))
 
     def acknowledge(self, stream: int, size: int) -> None:
         """Lets the client send `size` more bytes. All received data must be acknowledged, also of closed streams."""

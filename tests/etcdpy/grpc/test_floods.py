@@ -16,6 +16,7 @@ from tests.support.http2 import (
     CONTINUATION,
     DATA,
     END_HEADERS,
+    GOAWAY,
     HEADERS,
     PING,
     PREFACE,
@@ -176,3 +177,11 @@ async def test_an_incomplete_preface_is_not_waited_for(toy, monkeypatch, sent):
     client = await toy.connect_raw()
     client.transport.write(PREFACE[:sent])
     await until(lambda: client.is_closed)
+
+
+@with_toy()
+async def test_the_goaway_of_a_go_client_that_closes_is_not_logged(toy, caplog):
+    client = await toy.connect_raw()
+    client.begin(request_frames(1, "/echo", b"") + frame(GOAWAY, 0, 0, struct.pack(">II", 1, 0)))
+    await until(lambda: client.goaways)
+    assert "connection closed" not in caplog.text
