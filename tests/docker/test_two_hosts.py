@@ -13,6 +13,7 @@ from pathlib import Path
 import dns.resolver
 import pytest
 
+from etcdpy.client import Client
 from tests.support.cluster import Cluster, eventually
 from tests.support.docker import Daemon, Host, Network, why_impossible
 
@@ -67,6 +68,8 @@ def hosts(network: Network, members: str, names: dns.resolver.Resolver, ttl: int
             daemon.host.start(*registrar, log=daemon.directory / "registrar.log")
         alpha.run("client", "sleep", "1000", options=[f"--dns={names.nameservers[0]}"])
         yield alpha, beta
+    with Client(f"http://{members.partition(',')[0]}") as etcd:
+        etcd.delete("/services", recursive=True)  # entries with a long TTL outlive their hosts
 
 
 def serve(host: Daemon) -> None:
