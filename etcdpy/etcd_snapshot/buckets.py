@@ -17,7 +17,8 @@ ALARMS: Final = b"alarm"
 AUTH: Final = b"auth"
 USERS: Final = b"authUsers"
 ROLES: Final = b"authRoles"
-MEMBERSHIP: Final = (b"cluster", b"members", b"members_removed")
+MEMBERS: Final = b"members"
+MEMBERSHIP: Final = (b"cluster", MEMBERS, b"members_removed")
 V2: Final = b"etcdpy_v2"
 
 SCHEDULED_COMPACTION: Final = b"scheduledCompactRev"

@@ -36,12 +36,21 @@ class SnapshotFile:
     @property
     def has_hash(self) -> bool:
         """A copy of a member's `member/snap/db` has none. Pages are whole sectors, so the size tells."""
-        return self._size % _SECTOR_BYTES == HASH_BYTES
+        return self._size % _SECTOR_BYTES != 0
+
+    @property
+    def has_old_v2(self) -> bool:
+        """Whether etcd has served a file of ours, and saved this one. Only etcd writes members."""
+        return buckets.V2 in self.database.buckets and any(self.items(buckets.MEMBERS))
 
     def verify_hash(self) -> None:
         if not self.has_hash:
             raise DamagedFile(
                 "the SHA-256 at the end of the file is missing. For a copy of member/snap/db, use --skip-hash-check"
+            )
+        if (rest := self._size % _SECTOR_BYTES) != HASH_BYTES:
+            raise DamagedFile(
+                f"the file is truncated, or has extra bytes: {rest} follow its pages, expected {HASH_BYTES}"
             )
         checksum, total = hashlib.sha256(), self._size - HASH_BYTES
         self._file.seek(0)

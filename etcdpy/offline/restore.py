@@ -46,6 +46,8 @@ def restore(
     errors, and then leaves nothing behind."""
     data_dir = Path(os.path.abspath(data_dir))
     wal_dir = Path(os.path.abspath(wal_dir)) if wal_dir else None
+    if wal_dir is not None and data_dir.is_relative_to(wal_dir):
+        raise CannotRestore(f"--wal-dir {wal_dir} must not be or contain the data directory")
     has_own_place = wal_dir is not None and not wal_dir.is_relative_to(data_dir)
     places = [wal_dir, data_dir] if wal_dir is not None and has_own_place else [data_dir]
     for place in places:

@@ -66,6 +66,12 @@ def is_from_etcd(path: Path) -> bool:
     raise InvalidSnapshot(f"{path}: not a snapshot of etcdpy or etcd: {cause}")
 
 
+def has_old_v2(path: Path) -> bool:
+    """`SnapshotFile.has_old_v2` for a file in etcd's format. Raises InvalidSnapshot."""
+    with _reading(path), path.open("rb") as file:
+        return SnapshotFile(file, no_progress).has_old_v2
+
+
 def read_status(path: Path, progress: Progress = no_progress) -> Status:
     """Checks the whole file. Raises InvalidSnapshot."""
     with _reading(path):
@@ -119,6 +125,6 @@ def _reading(path: Path) -> Iterator[None]:
     except DataCorrupt as error:
         raise InvalidSnapshot(str(error)) from None
     except OSError as error:
-        raise InvalidSnapshot(f"{path}: cannot be read: {error.strerror}") from None
+        raise InvalidSnapshot(f"{path}: cannot be read: {error.strerror or error}") from None
     except (ValueError, TypeError, LookupError, AttributeError, OverflowError) as error:
         raise InvalidSnapshot(f"{path}: damaged snapshot: {error}") from None

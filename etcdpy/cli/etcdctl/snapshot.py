@@ -138,13 +138,19 @@ def restore(_: Connection, options: Options) -> None:
         raise Failure(1, "Error: --mark-compacted is required if --bump-revision is above 0, and not allowed otherwise")
     with _one_line_errors(), _progress_line(file) as progress:
         from etcdpy.offline.restore import restore as restore_member
-        from etcdpy.offline.snapshot_file import is_from_etcd
+        from etcdpy.offline.snapshot_file import has_old_v2, is_from_etcd
 
-        keeps_revision = is_from_etcd(file) and not bump
+        from_etcd = is_from_etcd(file)
+        is_v2_old = from_etcd and has_old_v2(file)
         revision = restore_member(
             file, initial, data_dir, wal_dir, verifies=verifies, bump_revision=bump, progress=progress
         )
-    if keeps_revision:
+    if is_v2_old:
+        print(
+            "The v2 keys and users are those of the earlier move from etcdpy to etcd. etcd has never updated them.",
+            file=sys.stderr,
+        )
+    if from_etcd and not bump:
         print(
             f"The v3 revision is {revision}, as in the file. If clients have seen later revisions, the revision goes"
             " back for them: restore with --bump-revision 1000000000 --mark-compacted instead.",

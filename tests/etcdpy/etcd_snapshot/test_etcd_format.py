@@ -6,6 +6,7 @@ import hashlib
 import io
 import os
 from functools import partial
+from pathlib import Path
 from random import Random
 
 import pytest
@@ -22,6 +23,8 @@ from etcdpy.offline.snapshot_file import InvalidSnapshot, load_for_new_cluster, 
 from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
 from etcdpy.v3 import commands as v3
 from etcdpy.v3.auth.model import User
+from tests.support import forking
+from tests.support.cluster import clean_environment
 
 SECOND = 10**9
 NOW = 1_800_000_000 * SECOND
@@ -216,3 +219,44 @@ def test_a_file_of_neither_format_is_described(file, content, cause):
     file.write_bytes(content)
     with pytest.raises(InvalidSnapshot, match=f"not a snapshot of etcdpy or etcd: .*{cause}"):
         read_status(file)
+
+
+@pytest.mark.parametrize("change", [lambda data: data[:-1], lambda data: data[:-31], lambda data: data + b"\n"])
+def test_a_file_with_a_part_of_its_hash_or_more_bytes_is_damaged(file, change):
+    file.write_bytes(change(etcd_file(file, key=[put(2, b"a")]).read_bytes()))
+    for read in (read_status, load_for_new_cluster):
+        with pytest.raises(InvalidSnapshot, match="truncated, or has extra bytes"):
+            read(file)
+    assert load_for_new_cluster(file, verifies=False).v3.store.revision == 2
+
+
+def test_a_pipe_is_refused_with_the_cause():
+    source, sink = os.pipe()
+    with open(source, "rb"), open(sink, "wb", buffering=0) as output:
+        output.write(bytes(100))
+        with pytest.raises(InvalidSnapshot, match="not seekable"):
+            read_status(Path(f"/dev/fd/{source}"))
+
+
+@pytest.mark.parametrize("data_dir", ["new", "new/data"])
+def test_the_wal_directory_cannot_be_or_contain_the_data_directory(file, data_dir):
+    with pytest.raises(CannotRestore, match="--wal-dir"):
+        restore(etcd_file(file), INITIAL, file.parent / data_dir, file.parent / "new")
+    assert os.listdir(file.parent) == [file.name]
+
+
+def test_restore_says_that_v2_is_old_if_etcd_has_served_the_file(file):
+    def warns(name):
+        words = ("snapshot", "restore", str(file), "--data-dir", str(file.parent / name))
+        done = forking.run(forking.ETCDPYCTL, *words, env=clean_environment())
+        assert done.returncode == 0, done.stderr
+        return "v2 keys and users" in done.stderr
+
+    members = [(b"8e9e05c52164694d", b"{}")]
+    export(StateMachine(Store()), file)
+    assert not warns("only-etcdpy")
+    v2 = list(Database(io.BytesIO(file.read_bytes())).items(buckets.V2))
+    etcd_file(file, members=members)
+    assert not warns("only-etcd")
+    etcd_file(file, members=members, etcdpy_v2=v2)
+    assert warns("there-and-back")
