@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias
 from urllib.parse import quote
 
 from aiodocker import Docker, DockerError
-from aiohttp import ClientError, ClientTimeout
+from aiohttp import ClientError, ClientSession, ClientTimeout
 
 from etcdpy.registry.containers.container import Container, read_container
 
@@ -25,6 +25,8 @@ log = logging.getLogger(__name__)
 ENDS: Final = ("die", "died")
 """Before version 4.4, Podman's filter knows only the second word."""
 EVENTS: Final = ("start", *ENDS, "kill", "pause", "unpause", "health_status", "rename", "connect", "disconnect")
+EVENT_BYTES: Final = 1 << 30
+"""An event is one line with all labels of its container. aiohttp refuses lines that are too long for its buffer."""
 ANSWER_SECONDS: Final = 15.0
 STOP_SECONDS: Final = 3600
 """Docker doesn't tell the timeout of `docker stop -t`, nor whether a signal came from this command. So a container
@@ -54,6 +56,8 @@ async def connect(url: str) -> AsyncIterator[Daemon]:
         docker = Docker(url=url, timeout=ClientTimeout(total=ANSWER_SECONDS))
     except ValueError:
         raise ValueError(f"Docker host {url!r}: expected unix://PATH or tcp://HOST:PORT") from None
+    docker.session.detach()  # aiodocker has made the connector for the URL, but has no option for the buffer
+    docker.session = ClientSession(connector=docker.connector, read_bufsize=EVENT_BYTES)
     async with docker:
         try:
             version, info = await docker.version(), await _info(docker)

@@ -182,6 +182,18 @@ def test_labels_are_only_data(site):
     site.run(scenario)
 
 
+def test_a_huge_label_does_not_stop_the_registrar(site):
+    async def scenario():
+        docker = await site.daemon()
+        docker.start("before", **labelled(notes="x" * 2_000_000))
+        async with site.registrar(docker):
+            docker.start("after", **labelled(notes="<" * 2_000_000))
+            docker.start("other")
+            await site.has("before", "after", "other")
+
+    site.run(scenario)
+
+
 def test_podman_s_ways_of_ending_a_container(site):
     async def scenario():
         docker = await site.daemon("podman")
