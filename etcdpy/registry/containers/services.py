@@ -141,16 +141,18 @@ def _services(
         warn(f"only {MOST_PORTS} of its {len(ports)} ports are registered")
     places = {port: places[port] for port in ports[:MOST_PORTS]}
     tags = {} if settings.of(0).get("ignore") else _label_tags(container, places, settings, rules, warn)
-    for number, (port, place) in enumerate(places.items()):
+    checks = 0
+    for port, place in places.items():
         own = settings.of(port.number)
         instance = _instance(container, port, place, own, has_siblings, tags.get(port, ()), rules)
         if not _is_valid_key(instance.name, instance.id):
             warn(f"not registered: the name {instance.name[:80]!r} and the id {instance.id[:80]!r} make no valid key")
             continue
         instance, plan = _with_plan(_limited(instance, len(places), warn), own, place.problem, warn)
-        if plan and number >= MOST_CHECKS:
-            warn(f"only its first {MOST_CHECKS} ports are checked")
-            plan = None
+        checks += plan is not None
+        if plan and checks > MOST_CHECKS:
+            warn(f"only {MOST_CHECKS} of its checks are run, and the other ports with a check are critical")
+            instance, plan = replace(instance, health=CRITICAL), None
         yield _Service(instance, plan, container, port, bool(own.get("id")) or "/" in instance.name)
 
 

@@ -16,9 +16,16 @@ NOT_ATTRIBUTES: Final = ("name", "id", "tags", "ignore")
 
 _SECRET_NAME: Final = re.compile(
     r"pass(w|phrase|code)|secret|token|credential|private|authoriz|bearer|cookie|signature|base64|connection_?string"
-    r"|(keys?|pass|pwd|auth|jwt|dsn)(?![a-z])|(?<![a-z])(pw|psk|pin|otp|salt|creds?|certs?|pem|hmac|hex)(?![a-z])"
+    r"|key(id|pair|store|ring|tab)|webhook|(keys?|pass|pwd?|auth|jwt|dsn)(?![a-z])"
+    r"|(?<![a-z])(psk|pin|otp|salt|creds?|certs?|pem|hmac|hex)(?![a-z])"
 )
-_URL_WITH_PASSWORD: Final = re.compile(r"://[^/@:\s]*:[^/@\s]+@")
+_SECRET_VALUE: Final = re.compile(
+    r"://[^/:\s]*:([^/@\s]+|(?![0-9]+/)[^@\s]{1,256})@"  # a URL with a password
+    r"|\A[^/:\s]+:[^@\s]+@(tcp|unix)\("  # the same for Go's MySQL driver
+    r"|(pass(word|wd)?|pwd|secret|token|key|sig(nature)?)(=|\"\s*:)"  # in a query, a connection string or JSON
+    r"|private key-----|\Abearer\s",
+    re.IGNORECASE,
+)
 
 
 class Settings(NamedTuple):
@@ -38,7 +45,7 @@ class Settings(NamedTuple):
             name: value
             for name, value in {**self.general, **self.special}.items()
             if name not in NOT_ATTRIBUTES and not name.startswith("check_")
-            if name not in self.from_environment or not (looks_secret(name) or _URL_WITH_PASSWORD.search(value))
+            if name not in self.from_environment or not (looks_secret(name) or _SECRET_VALUE.search(value))
         }
 
 

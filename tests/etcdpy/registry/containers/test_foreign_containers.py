@@ -63,19 +63,46 @@ def test_one_container_gets_neither_a_thousand_threads_nor_the_whole_store():
     plans = found(inspected(ExposedPorts={"1-100": {}}, labels=labels), rules=INTERNAL).plans
     assert (len(plans), len([*filter(None, plans.values())])) == (100, MOST_CHECKS)
     assert not any(one.attributes for one in plans)
+    assert {one.health for one, plan in plans.items() if plan is None} == {"critical"}
+
+
+def test_ports_without_a_check_do_not_use_up_the_checks():
+    labels = {f"SERVICE_{port}_NAME": f"port{port}" for port in range(1, 101)} | {"SERVICE_99_CHECK_TCP": "true"}
+    plans = found(inspected(ExposedPorts={"1-100": {}}, labels=labels), rules=INTERNAL).plans
+    assert ([one.port for one, plan in plans.items() if plan], {one.health for one in plans}) == ([99], {"passing"})
 
 
 SECRETS = [
     *("PASSWORD_DB", "KEY", "80_KEY", "DB_PASS", "DBPASS", "APIKEY", "API_KEY_2", "ROLE_KEY", "AUTH", "TOKEN"),
     *("BASE64_64_APP", "CLIENT_SECRET", "PWD", "CREDENTIALS", "PRIVATE_PEM", "JWT", "SENTRY_DSN", "Passphrase"),
+    *("ACCESSKEYID", "KEYPAIR", "KEYSTORE", "DBPW", "ROOTPASS2", "WEBHOOK_URL"),
+]
+SECRET_VALUES = [
+    "URL=postgres://ann:hunter2@db/shop",
+    "URL=amqp://ann@shop:hunter2/+@queue",
+    "DB=ann:hunter2@tcp(db:3306)/shop",
+    "DB=jdbc:postgresql://db/shop?user=ann&password=hunter2",
+    "BUS=Endpoint=sb://bus/;SharedAccessKey=hunter2",
+    'ACCOUNT_JSON={"type": "service_account", "private_key": "hunter2"}',
+    "IDENTITY=-----BEGIN OPENSSH PRIVATE KEY-----\nhunter2",
+    "HEADER=Bearer hunter2",
 ]
 
 
-@pytest.mark.parametrize("variable", [*(f"{name}=hunter2" for name in SECRETS), "URL=postgres://ann:hunter2@db/shop"])
+@pytest.mark.parametrize("variable", [*(f"{name}=hunter2" for name in SECRETS), *SECRET_VALUES])
 def test_a_secret_in_the_environment_is_not_stored_even_on_request(variable):
     rules = replace(RULES, published=frozenset({variable.partition("=")[0].lower()}))
     (one,) = instances(inspected(env=[f"SERVICE_{variable}"]), rules=rules)
     assert "hunter2" not in write(one, Format.JSON)
+
+
+@pytest.mark.parametrize(
+    "value",
+    ["https://auth:8443/login?next=/a", "auth:8080", "https://a.test:8443/@ann", "mailto:ann@a.test", "zone=east"],
+)
+def test_an_ordinary_value_is_stored(value):
+    (one,) = instances(inspected(env=[f"SERVICE_NOTE={value}"]))
+    assert one.attributes == {"note": value}
 
 
 def test_only_labels_and_requested_variables_are_published():
