@@ -63,7 +63,8 @@ def _readable(etcd: Client, prefix: str | None, name: str) -> list[str]:
 
 def _has_entry(etcd: Client, prefix: str, name: str, id: str | None) -> bool:
     """A service may have none at the moment, because the plain formats have no entry for a critical instance."""
-    if not name or id == "":
+    parts = name.split("/") if id is None else [*name.split("/"), *id.split("/")]
+    if not {"", ".", ".."}.isdisjoint(parts):  # the store would find `web/`, but its mark would match nothing
         return False
     try:
         node = etcd.get(key_of(prefix, name, id or "").rstrip("/"), quorum=True)

@@ -54,7 +54,9 @@ def test_the_mark_outlives_the_entry_and_discovery_follows_it(etcd):
             assert next(changes).action == "added"
 
 
-@pytest.mark.parametrize("words", [["db"], ["web", "2"], ["web", ""], ["web/1"], [""], [".."]])
+@pytest.mark.parametrize(
+    "words", [["db"], ["web", "2"], ["web", ""], ["web/1"], [""], [".."], ["."], ["web/"], ["web", "/1"]]
+)
 @pytest.mark.parametrize("command", ["disable", "enable"])
 def test_a_mistyped_name_is_an_error(etcd, command, words):
     etcd.set("/services/web/1", "10.0.0.1:80")
