@@ -34,8 +34,8 @@ def named_ports(labels: Mapping[str, str]) -> dict[str, Port]:
 def tags_by_port(labels: Mapping[str, str], ports: Mapping[Port, int], *, is_named: bool) -> dict[Port, list[str]]:
     """`ports` has the registered number of each port of the container. `is_named` tells whether the user has named
     the service. Raises ValueError if Traefik could not reach the container."""
-    own = {label: value for label, value in sorted(labels.items()) if label.startswith(f"{PREFIX}.")}
-    if not own or own.get(ENABLE, "").lower() in ("false", "f", "0"):
+    own = _own_labels(labels)
+    if not own or own.get(ENABLE) == "false":
         return {port: [f"{label}={value}" for label, value in own.items()] for port in ports}
     named = named_ports(own)
     missing = [port for port in named.values() if port not in ports]
@@ -51,6 +51,19 @@ def tags_by_port(labels: Mapping[str, str], ports: Mapping[Port, int], *, is_nam
     if not is_named:
         tags |= _own_services(own, ports[main])
     return {main: [f"{label}={value}" for label, value in tags.items()]}
+
+
+def _own_labels(labels: Mapping[str, str]) -> dict[str, str]:
+    """Traefik reads `traefik.enable…` and `traefik.consulcatalog.…` from the sorted tags of all instances of a service.
+    It skips the whole service if one is invalid, or if `false` comes last. So `traefik.enable` gets one spelling, and
+    the others are left out."""
+    own = {}
+    for label, value in sorted(labels.items()):
+        if label.lower() == ENABLE:
+            own[ENABLE] = "true" if value.lower() in ("true", "t", "1") else "false"
+        elif label.startswith(f"{PREFIX}.") and not label.lower().startswith((ENABLE, f"{PREFIX}.consulcatalog.")):
+            own[label] = value
+    return own
 
 
 def _own_services(labels: Mapping[str, str], port: int) -> dict[str, str]:
