@@ -230,6 +230,12 @@ def test_traefik_gets_no_route_to_a_port_that_is_not_published():
     assert "the port 3000 isn't published" in str(result.warnings)
 
 
+@pytest.mark.parametrize(("value", "tag"), [("True", "true"), ("1", "true"), ("yes", "false")])
+def test_a_typo_makes_no_tag_for_which_traefik_would_skip_the_whole_service(value, tag):
+    labels = {"traefik.enable": value, "traefik.enabled": "true", "traefik.consulcatalog.connect": "maybe"}
+    assert tags(inspected(labels=labels)) == {8080: {"traefik.enable": tag}}
+
+
 def test_other_labels_and_a_refusal_go_to_all_instances():
     document = inspected(ports=TWO_PORTS, labels={"traefik.enable": "false", "prometheus.path": "/m"})
     both = {"traefik.enable": "false", "prometheus.path": "/m"}
