@@ -25,7 +25,7 @@ from .report import markdown, quantity
 from .result import ETCD, ETCD_FOR_V3, ETCDPY, Result
 from .scale import FULL, QUICK, Scale
 from .servers import Product
-from .workloads import AGAINST_ETCD_V3, HEADLINES, PARTS, QUICK_PARTS, Figure, Figures
+from .workloads import AGAINST_ETCD_V3, HEADLINES, ONCE, PARTS, QUICK_PARTS, Figure, Figures
 from .wrk import check_installed
 
 
@@ -53,7 +53,7 @@ def main(quick: bool, parts: tuple[str, ...], etcd: str, etcdpy: str) -> None:
     except BenchError as error:
         raise click.ClickException(str(error)) from error
     click.echo(markdown(result))
-    _write(result)
+    _write(result, "part" if parts else result.scale.name)
 
 
 def _products(etcd: str, etcdpy: str) -> tuple[Product, Product]:
@@ -79,7 +79,7 @@ def _measure(products: tuple[Product, Product], plain: Product | None, scale: Sc
     for number in range(1, scale.rounds + 1):
         for rounds in result.rounds.values():
             rounds.append({})
-        for part in parts:
+        for part in parts if number == 1 else (part for part in parts if part not in ONCE):
             compared = for_v3 if part in AGAINST_ETCD_V3 else products
             for product in compared + also if part in HEADLINES else compared:
                 _measure_part(result, product, part, f"round {number}/{scale.rounds} {product.name} {part}")
@@ -116,8 +116,8 @@ def _say(text: str) -> None:
 _STARTED = time.monotonic()
 
 
-def _write(result: Result) -> None:
-    path = result_path(result.date, result.scale.name)
+def _write(result: Result, name: str) -> None:
+    path = result_path(name)
     path.with_suffix(".json").write_text(result.to_json())
     path.with_suffix(".md").write_text(markdown(result))
     _say(f"wrote {path}.json and .md")

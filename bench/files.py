@@ -15,13 +15,15 @@ ETCD_V3: Final = _CHECKOUT / "build" / "etcd-3.5.36" / "etcd"
 """The etcd with which the v3 API is compared. No distribution has this version."""
 NO_ETCD_V3: Final = "no etcd 3.5.36: `make etcd-v3` builds it with Go"
 
+CONDA_PROGRAMS: Final = _CHECKOUT / "build" / "conda" / "bin"
+
 _OPEN_FILES: Final = 16_384
 
 
-def result_path(date: str, name: str) -> Path:
-    """The path of a new result, without its suffix. `date` is in ISO format."""
+def result_path(name: str) -> Path:
+    """The path of a result, without its suffix. A new run replaces the last one of its kind."""
     RESULTS.mkdir(exist_ok=True)
-    return RESULTS / f"{date[:16].replace(' ', '-').replace(':', '')}-{name}"
+    return RESULTS / name
 
 
 def allow_open_files() -> None:

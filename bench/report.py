@@ -20,7 +20,8 @@ def markdown(result: Result) -> str:
 def _head(result: Result) -> Iterator[str]:
     machine, scale = result.machine, result.scale
     rounds = (
-        f"medians of {scale.rounds} rounds, alternating between the two servers"
+        f"medians of {scale.rounds} rounds, alternating between the servers"
+        " (one round for the parts with many keys or Kubernetes)"
         if scale.rounds > 1
         else "one round only"
     )

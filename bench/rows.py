@@ -118,6 +118,8 @@ def table(scale: Scale) -> tuple[Row, ...]:
             DURING_SNAPSHOTS,
         ),
         *_grpc_rows(scale),
+        Row("resident memory under an idle Kubernetes control plane", "kube.resident.MiB", "MiB", at_most(1)),
+        Row("CPU time under it, as a share of one core", "kube.cpu.%", "%", at_most(1)),
         *_stall_rows(),
         *_move_rows(scale),
     )

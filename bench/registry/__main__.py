@@ -118,7 +118,7 @@ def main(hosts: int, seconds: int) -> None:
                 result = Result(date, etcdpy.version(), describe(DATA), **measure(cluster, hosts, seconds))
         except BenchError as error:
             raise click.ClickException(str(error)) from error
-    path = result_path(date, "registry")
+    path = result_path("registry")
     path.with_suffix(".json").write_text(result.to_json())
     path.with_suffix(".md").write_text(result.to_markdown())
     click.echo(result.to_markdown())
