@@ -33,7 +33,7 @@ export MYPY_CACHE_DIR := .venv/cache/mypy
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
-	@echo 'make registry            find containers by name: a cluster, the registrar, DNS and two containers'
+	@echo 'make registry            find containers by name: a cluster, the registrar, DNS, the catalog and two containers'
 	@echo 'make kube                run a Kubernetes control plane on the cluster'
 	@echo 'make test                run the tests; JOBS=4'
 	@echo 'make test-unit           run only the tests that start no process'
@@ -214,7 +214,7 @@ bench-clients: .venv/ready-dev compiled
 bench-dns: .venv/ready-dev compiled
 	$(BIN)/python -m bench.dns
 
-bench-registry: .venv/ready-dev compiled
+bench-registry: .venv/ready-dev compiled programs
 	$(BIN)/python -m bench.registry
 
 clean:
