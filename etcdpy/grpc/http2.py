@@ -107,8 +107,8 @@ class Http2:
     def receive(self, data: bytes) -> None:
         try:
             self._receive_data(data)
-        except ngh2.DenialOfServiceError as error:
-            self.fail(ENHANCE_YOUR_CALM, str(error))
+        except ngh2.DenialOfServiceError as flood:
+            self.fail(ENHANCE_YOUR_CALM, str(flood))
         except (ngh2.NGH2Error, ValueError) as error:
             self.fail(PROTOCOL_ERROR, str(error))
         else:

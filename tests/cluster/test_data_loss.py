@@ -42,6 +42,7 @@ class Machine:
         self.disk = disk or self.disk.power_cut(1)
         files = open_storage(self.disk, WAL_DIR, SNAP_DIR, InlineSyncer(), config=CONFIG)
         runtime, transport = real_runtime(asyncio.get_running_loop())._replace(random=RANDOM), Mock()
+        transport.send.return_value = None
         self.replica = Replica(files, Counter(), transport, runtime)
         self.id, self.check = self.replica.id, transport.data_check
 

@@ -105,7 +105,11 @@ def test_a_member_with_a_slow_link_shows_its_keys(monkeypatch):
     async def scenario(api):
         await fill(api)
         monkeypatch.setattr("etcdpy.web.access.CATCH_UP_SECONDS", 0)
-        api.node.read_index = lambda done: asyncio.get_running_loop().call_later(0.01, done, None)
+
+        def read_index(done):
+            asyncio.get_running_loop().call_later(0.01, done, None)
+
+        api.node.read_index = read_index
         for _ in range(2):
             assert len((await ask(api, "v3/keys"))["nodes"]) == 3
 

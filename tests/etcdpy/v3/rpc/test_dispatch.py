@@ -102,7 +102,11 @@ def test_a_member_that_has_just_joined_releases_nothing_before_it_has_caught_up(
 def answers_late(node, monkeypatch, catch_up=lambda: None):
     """Makes each ReadIndex take longer than a local method waits for it."""
     monkeypatch.setattr("etcdpy.v3.rpc.dispatch.CATCH_UP_SECONDS", 0)
-    node.read_index = lambda done: asyncio.get_running_loop().call_later(0.01, lambda: (catch_up(), done(None)))
+
+    def read_index(done):
+        asyncio.get_running_loop().call_later(0.01, lambda: (catch_up(), done(None)))
+
+    node.read_index = read_index
 
 
 def test_a_learner_with_a_slow_link_answers(monkeypatch):
