@@ -59,6 +59,6 @@ ENV ETCD_DATA_DIR=/etcdpy/data \
     ETCD_ADVERTISE_CLIENT_URLS=https://localhost:2379 \
     ETCD_AUTO_TLS=true
 CMD ["etcdpy"]
-# Healthy: this member answers, and knows a majority of the members. Status 4 means that the member wants a password.
+# Healthy: this member responds, and knows a majority of the members. It may also want a password, or have no v2 API.
 HEALTHCHECK --interval=10s --start-period=30s \
-    CMD etcdpyctl --no-sync ls --quorum / || [ $? = 4 ]
+    CMD said=$(etcdpyctl --no-sync ls --quorum / 2>&1) || case "$said" in *credentials*|*"no v2 API"*) ;; *) false ;; esac
