@@ -23,7 +23,7 @@ def test_a_member_is_healthy_only_with_a_majority():
 
 
 def test_a_member_that_wants_a_password_is_healthy():
-    with Cluster(flags=["--auth-guest=none", "--bcrypt-cost=4"]) as cluster:
+    with Cluster(1, flags=["--auth-guest=none", "--bcrypt-cost=4"]) as cluster:
         [member] = cluster.members
         member.request("PUT", "/v2/auth/users/root", '{"user":"root","password":"secret"}')
         assert member.request("PUT", "/v2/auth/enable").status == 200
@@ -31,5 +31,5 @@ def test_a_member_that_wants_a_password_is_healthy():
 
 
 def test_a_member_without_v2_is_healthy():
-    with Cluster(flags=["--enable-v2=false"]) as cluster:
+    with Cluster(1, flags=["--enable-v2=false"]) as cluster:
         assert is_healthy(cluster.members[0])
