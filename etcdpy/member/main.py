@@ -28,6 +28,7 @@ from etcdpy.config.srv_records import SrvRecord
 from etcdpy.config.usage import help_text, version_text
 from etcdpy.process import logs
 from etcdpy.process.descriptors import raise_limit
+from etcdpy.process.threads import share_interpreter
 
 if TYPE_CHECKING:
     from cluster.transport.dial import Connect
@@ -79,6 +80,7 @@ def _run(config: Config, connect: Connect | None) -> int:
     for warning in config.warnings:
         log.warning(warning)
     raise_limit()
+    share_interpreter()
     # No core dumps: memory can contain passwords, and a crash must not write them to a file.
     _, hard_limit = resource.getrlimit(resource.RLIMIT_CORE)
     resource.setrlimit(resource.RLIMIT_CORE, (0, hard_limit))

@@ -121,6 +121,14 @@ def test_a_member_may_open_as_many_files_as_possible_and_writes_no_core_dump(mon
     assert (resource.getrlimit(resource.RLIMIT_NOFILE)[0], resource.getrlimit(resource.RLIMIT_CORE)[0]) == (files, 0)
 
 
+def test_other_threads_get_the_interpreter_within_a_slice_of_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise, no fsync is reported while a large response is sent. Its slices take about half a millisecond."""
+    sys.setswitchinterval(0.005)
+    serve_instead(monkeypatch, 0)
+    assert command.main(["--log-level", "error"]) == 0
+    assert sys.getswitchinterval() < 0.00025
+
+
 def test_an_inherited_sigchld_setting_is_reset(monkeypatch: pytest.MonkeyPatch) -> None:
     serve_instead(monkeypatch, 0)
     before = signal.signal(signal.SIGCHLD, signal.SIG_IGN)
