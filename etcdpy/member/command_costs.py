@@ -1,6 +1,7 @@
 """Estimates how long commands take to apply, so that a follower can tell a busy leader from a dead one.
 
-Only deletions take seconds: all other work is limited by the size of a request (`cluster/slow_commands.py`).
+Only deletions and comparisons of ranges take seconds: all other work is limited by the size of a request
+(`cluster/slow_commands.py`).
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from etcdpy.v3.store import ranges
 from etcdpy.v3.store.keyspace import Keyspace
 
 SECONDS_PER_KEY: Final = 4e-6
+COMPARISONS_PER_DELETION: Final = 6
 _WRAPPERS: Final = frozenset((Op2.ON_BEHALF, Op2.WITH_PASSWORD, Op3.ON_BEHALF, Op3.ADMITTED))
 
 
@@ -23,12 +25,14 @@ def expected_seconds(commands: Sequence[Any], root: Directory, keys: Keyspace) -
 
 
 def _deleted(command: Sequence[Any], root: Directory, keys: Keyspace) -> int:
-    """The number of keys that the command may delete."""
+    """The number of keys that the command may delete. Comparisons count as the deletions that take as long."""
     op = command[-1]
     if op in _WRAPPERS:
         return _deleted(command[-2], root, keys)
     if op == Op3.TXN:
-        return max(sum(_deleted(one, root, keys) for one in branch) for branch in command[1:3])
+        compared = sum(ranges.count(keys, compare[0], compare[1]) for compare in command[0])
+        deleted = max(sum(_deleted(one, root, keys) for one in branch) for branch in command[1:3])
+        return compared // COMPARISONS_PER_DELETION + deleted
     if op == Op3.DELETE_RANGE:
         return ranges.count(keys, command[0], command[1])
     if op in (Op3.LEASE_REVOKE, Op3.LEASE_EXPIRE):

@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 
 from etcdpy.cluster_service import awaited
 from etcdpy.v3.checks import check
-from etcdpy.v3.commands import Compact, Op, Operation, Put, Range, Txn
+from etcdpy.v3.commands import Compact, DeleteRange, Op, Operation, Put, Range, Txn
 from etcdpy.v3.errors import EMPTY_USER, INVALID_TOKEN, OLD_AUTH_REVISION, ONLY_V2_ROOT, RequestError
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
@@ -90,7 +90,7 @@ class Keys:
                     request.confirmed(None)
                 else:
                     service.read_index(request.confirmed)
-            elif command.op != Op.DELETE_RANGE and not service.quota.has_space(_new_bytes(command)):
+            elif not isinstance(command, DeleteRange) and not service.quota.has_space(_new_bytes(command)):
                 self._refuse_without_space(request)
             else:
                 assert not isinstance(command, Range)
@@ -111,7 +111,9 @@ class Keys:
             caller = self._access.caller(call)
             if machine.auth.enabled:
                 check_permission(machine, read, caller)
-            return machine.store.begin_txn(read) if read.op == Op.TXN else machine.store.begin_range(read)
+            if isinstance(read, Range):
+                return machine.store.begin_range(read, not read.end or self.large_reads.has_time())
+            return machine.store.begin_read_txn(read)
         except RequestError as refusal:
             return refusal
 
@@ -171,8 +173,10 @@ class _Request:
 def is_read(command: Operation) -> bool:
     """As in etcd, a nested transaction counts as a write."""
     if not isinstance(command, Txn):
-        return command.op == Op.RANGE
-    return all(one is not None and one.op == Op.RANGE for one in (*command.success, *command.failure))
+        return isinstance(command, Range)
+    return all(isinstance(one, Range) for one in command.success) and all(
+        isinstance(one, Range) for one in command.failure
+    )
 
 
 def _new_bytes(command: Operation) -> int:

@@ -23,6 +23,18 @@ class LargeReads:
     def __init__(self) -> None:
         self._waiting: deque[tuple[RangeResult | TxnResult, Callable[[Any], None]]] = deque()
         self._is_scheduled = False
+        self._turn_ends = 0.0
+
+    def has_time(self) -> bool:
+        """Whether a new range may take its first steps at once. One ReadIndex can release thousands together."""
+        now: float = perf_counter()
+        if not self._turn_ends:
+            self._turn_ends = now + SLICE_SECONDS
+            asyncio.get_running_loop().call_soon(self._end_turn)
+        return now < self._turn_ends
+
+    def _end_turn(self) -> None:
+        self._turn_ends = 0.0
 
     def complete(self, result: RangeResult | TxnResult, done: Callable[[Any], None]) -> None:
         """Calls `done` later, with the result or a RequestError."""
@@ -36,16 +48,24 @@ class LargeReads:
 
     def _run_slice(self) -> None:
         self._is_scheduled = False
-        result, done = self._waiting.popleft()
-        self._schedule()
         end = perf_counter() + SLICE_SECONDS
+        try:
+            while self._waiting and self._advance_first(end):
+                pass
+        finally:
+            self._schedule()
+
+    def _advance_first(self, end: float) -> bool:
+        """Returns whether there is time for the next result."""
+        result, done = self._waiting.popleft()
         try:
             for _ in result.rest or ():
                 if perf_counter() > end:
-                    self.complete(result, done)
-                    return
+                    self._waiting.append((result, done))
+                    return False
         except RequestError as refusal:
             done(refusal)
-            return
-        result.rest = None
-        done(result)
+        else:
+            result.rest = None
+            done(result)
+        return perf_counter() <= end

@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Any, Final
 
-from etcdpy.v3.store import compaction, ranges, slices, transaction
+from etcdpy.v3.store import compaction, ranges, read_transaction, slices, transaction
 from etcdpy.v3.store.counters import Counters
 from etcdpy.v3.store.keyspace import NO_READ, Keyspace
 from etcdpy.v3.store.leases import Lease
@@ -59,16 +59,23 @@ class Store:
         self.counters.ranges += 1
         return ranges.read(self.keys, request)
 
-    def begin_range(self, request: Sequence[Any]) -> RangeResult:
-        """Like `range`, but leaves most of the work for a large range to the result's `rest`."""
+    def begin_range(self, request: Sequence[Any], has_time: bool = True) -> RangeResult:
+        """Like `range`, but leaves most of the work for a large range to the result's `rest`. Without `has_time`, it
+        leaves all work for any range of several keys."""
         self.counters.ranges += 1
         result = ranges.begin(self.keys, request)
         rest = result.rest
         if rest is not None:
-            is_complete = len(list(islice(rest, FIRST_STEPS))) < FIRST_STEPS
+            is_complete = has_time and len(list(islice(rest, FIRST_STEPS))) < FIRST_STEPS
             revision = request[3] if request[3] > 0 else result.revision
             result.rest = None if is_complete else slices.pinned(self.keys, revision, rest)
         return result
+
+    def begin_read_txn(self, command: Sequence[Any]) -> TxnResult:
+        """Like `begin_txn` for a transaction of ranges, but comparisons of several keys are left to `rest`, too."""
+        if not any(compare[1] for compare in command[0]):
+            return self.begin_txn(command)
+        return self._end_txn(command, read_transaction.begin(self.keys, command, self.counters.count_operations))
 
     def hash(self, revision: int = 0) -> StateHash:
         """Begins a hash of all keys at a revision (0: the newest one)."""

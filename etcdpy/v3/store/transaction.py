@@ -12,14 +12,13 @@ The rows of a transaction are the fields of the tuples in `etcdpy.v3.commands`, 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from itertools import chain, repeat
-from operator import attrgetter, eq, gt, lt, ne
+from collections.abc import Iterator, Sequence
+from itertools import chain
 from typing import Any, Final, TypeAlias
 
-from etcdpy.v3.commands import OPEN_END, CompareResult, CompareTarget, Op
+from etcdpy.v3.commands import OPEN_END, Op
 from etcdpy.v3.errors import COMPACTED, FUTURE_REVISION, KEY_NOT_FOUND, TOO_MANY_OPERATIONS, RequestError
-from etcdpy.v3.store import ranges, slices
+from etcdpy.v3.store import comparisons, ranges, slices
 from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.record import Record
@@ -87,23 +86,6 @@ _PUT: Final = int(Op.PUT)
 _DELETE_RANGE: Final = int(Op.DELETE_RANGE)
 _TXN: Final = int(Op.TXN)
 
-_NO_KEY: Final = Record(b"", b"", 0, 0, 0, 0)
-
-_TARGETS: Final[dict[int, Callable[[Record], Any]]] = {
-    CompareTarget.VERSION: attrgetter("version"),
-    CompareTarget.CREATE: attrgetter("create_revision"),
-    CompareTarget.MOD: attrgetter("mod_revision"),
-    CompareTarget.VALUE: attrgetter("value"),
-    CompareTarget.LEASE: attrgetter("lease"),
-}
-
-_COMPARISONS: Final[dict[int, Callable[[Any, Any], bool]]] = {
-    CompareResult.EQUAL: eq,
-    CompareResult.GREATER: gt,
-    CompareResult.LESS: lt,
-    CompareResult.NOT_EQUAL: ne,
-}
-
 
 def execute(keys: Keyspace, txn: Sequence[Any]) -> TxnResult:
     """Like `begin`, with a complete result, and with the limit of version 0.2: each range counts with all its keys."""
@@ -118,9 +100,10 @@ def execute(keys: Keyspace, txn: Sequence[Any]) -> TxnResult:
 
 def begin(keys: Keyspace, txn: Sequence[Any]) -> TxnResult:
     """The caller ends the revision."""
-    visits_left = MAX_VISITS + len(keys.living) - _compared(keys, txn)
-    if visits_left < 0:
-        raise RequestError(TOO_MANY_OPERATIONS)
+    if _is_guarded_put(txn) and comparisons.holds(keys, txn[0][0]):
+        _check_puts(keys, txn[1])
+        return TxnResult(keys.next_revision, True, [put(keys, txn[1][0])])
+    visits_left = visits_after_comparisons(keys, txn)
     branch = _choose(keys, txn)
     operations = branch.flat
     _check_puts(keys, operations)
@@ -135,6 +118,22 @@ def begin(keys: Keyspace, txn: Sequence[Any]) -> TxnResult:
         oldest = min([read[3] if read[3] > 0 else keys.revision for read in reads])
         result.rest = slices.pinned(keys, oldest, chain(*run.postponed))
     return result
+
+
+def _is_guarded_put(txn: Sequence[Any]) -> bool:
+    """Whether it compares one key, and then puts one. Nearly all writes of Kubernetes do, and no limit affects them."""
+    compares, success, failure, _ = txn
+    if len(compares) != 1 or compares[0][1] or len(success) != 1 or success[0][-1] != _PUT:
+        return False
+    return not failure or (len(failure) == 1 and failure[0][-1] == _RANGE)
+
+
+def visits_after_comparisons(keys: Keyspace, txn: Sequence[Any]) -> int:
+    """How many more keys the transaction may visit. Raises RequestError."""
+    visits_left = MAX_VISITS + len(keys.living) - _compared(keys, txn)
+    if visits_left < 0:
+        raise RequestError(TOO_MANY_OPERATIONS)
+    return visits_left
 
 
 def _compared(keys: Keyspace, txn: Sequence[Any]) -> int:
@@ -195,7 +194,7 @@ def delete_range(keys: Keyspace, command: Sequence[Any]) -> DeleteResult:
 
 
 def _choose(keys: Keyspace, txn: Sequence[Any]) -> _Branch:
-    branch = _Branch(all(_holds(keys, compare) for compare in txn[0]))
+    branch = _Branch(all(comparisons.holds(keys, compare) for compare in txn[0]))
     for row in txn[1] if branch.succeeded else txn[2]:
         if row[-1] == _TXN:
             nested = _choose(keys, row)
@@ -205,23 +204,6 @@ def _choose(keys: Keyspace, txn: Sequence[Any]) -> _Branch:
             branch.operations.append(row)
             branch.flat.append(row)
     return branch
-
-
-def _holds(keys: Keyspace, compare: Sequence[Any]) -> bool:
-    """Whether the comparison holds for all keys of the range. An empty range counts as a missing key."""
-    key, end, target, result, operand = compare
-    records = ranges.between(keys, key, end)
-    if not records:
-        if target == CompareTarget.VALUE:
-            return False
-        records = [_NO_KEY]
-    comparison = _COMPARISONS.get(result)
-    field = _TARGETS.get(target)
-    if comparison is None or field is None:  # unknown numbers, as in etcd: the result holds, the target is equal
-        return comparison is None or comparison(0, 0)
-    if len(records) == 1:
-        return comparison(field(records[0]), operand)
-    return all(map(comparison, map(field, records), repeat(operand)))
 
 
 def _check_puts(keys: Keyspace, operations: Sequence[Any]) -> None:

@@ -1,4 +1,4 @@
-"""A follower expects a long silence only before commands that delete many keys."""
+"""A follower expects a long silence only before commands that delete or compare many keys."""
 
 import pytest
 
@@ -7,7 +7,18 @@ from etcdpy.member.command_costs import SECONDS_PER_KEY
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2 import commands as v2
 from etcdpy.v2.store.store import Store
-from etcdpy.v3.commands import Admitted, Caller, DeleteRange, LeaseExpire, LeaseGrant, LeaseRevoke, OnBehalf, Put, Txn
+from etcdpy.v3.commands import (
+    Admitted,
+    Caller,
+    Compare,
+    DeleteRange,
+    LeaseExpire,
+    LeaseGrant,
+    LeaseRevoke,
+    OnBehalf,
+    Put,
+    Txn,
+)
 
 
 @pytest.mark.parametrize(
@@ -17,6 +28,7 @@ from etcdpy.v3.commands import Admitted, Caller, DeleteRange, LeaseExpire, Lease
         (DeleteRange(b"k0"), 1),
         (DeleteRange(b"k", b"l"), 10),
         (Admitted(None, OnBehalf(Caller("ann", 1), Txn((), [DeleteRange(b"k0")], [DeleteRange(b"k", b"\0")]))), 10),
+        (Txn([Compare(b"k", b"l", 0, 0, 0)] * 3, [Put(b"a")], []), 5),
         (LeaseRevoke(7), 5),
         (LeaseExpire([7, 8]), 5),
         (v2.WithPassword(v2.Access("ann", "/a", True, True), "", v2.Delete("/a", True, True)), 4),

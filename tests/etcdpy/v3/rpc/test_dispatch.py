@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import hashlib
+import itertools
 import json
 
 import pytest
@@ -13,9 +14,9 @@ from cluster.members.membership import Membership
 from etcdpy.cluster_service import ClusterService, awaited
 from etcdpy.config.config import Config
 from etcdpy.quota import Quota
-from etcdpy.v3.commands import Put, UserChangePassword, UserRevokeRole
+from etcdpy.v3.commands import Compare, Put, Range, Txn, UserChangePassword, UserRevokeRole
 from etcdpy.v3.errors import RequestError
-from etcdpy.v3.rpc import methods
+from etcdpy.v3.rpc import large_reads, methods
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.methods import METHODS, Who
 from etcdpy.v3.v3_api import V3Api
@@ -151,6 +152,27 @@ def test_the_root_of_v2_logs_in_through_grpc_and_enables_authentication_in_v3():
 def api_of(node):
     cluster, quota = ClusterService(node, lambda: 1.0), Quota(int, 1 << 20)
     return V3Api(Config(), cluster, node.state.v3, quota, lambda: False, None, None, v2_logins=node.state.v2)
+
+
+@pytest.mark.plain
+@pytest.mark.parametrize(
+    ("method", "read"),
+    [(methods.RANGE, Range(b"a", b"b")), (methods.TXN, Txn([Compare(b"a", b"b", 0, 1, 0)], [Range(b"a")], []))],
+)
+def test_reads_of_several_keys_that_arrive_together_are_spread_over_iterations_of_the_loop(monkeypatch, method, read):
+    monkeypatch.setattr(large_reads, "perf_counter", itertools.count(1, large_reads.SLICE_SECONDS / 10).__next__)
+
+    async def scenario(api):
+        await result(api, "kv/put", {"key": "a"})
+        dispatch, results = api_of(api.node).dispatch, []
+        for _ in range(100):
+            dispatch.kv(method, read, True, Call(), results.append)
+        assert len(results) < 20
+        await until(lambda: len(results) == 100)
+        ranges = results if method is methods.RANGE else [one.responses[0] for one in results]
+        assert {one.records[0].key for one in ranges} == {b"a"}
+
+    run(scenario, GRPC)
 
 
 def test_a_common_name_is_the_user_only_in_grpc_and_only_without_a_token():

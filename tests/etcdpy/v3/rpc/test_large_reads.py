@@ -37,3 +37,30 @@ def test_one_slice_runs_in_each_iteration_of_the_loop_and_a_failure_ends_only_it
     long, failure = read("a", 3), RequestError(COMPACTED)
     asyncio.run(scenario())
     assert ("".join(steps).rstrip("."), results, long.rest) == ("a.b.a..a", [failure, long], None)
+
+
+@pytest.mark.plain
+def test_short_reads_share_a_slice(monkeypatch):
+    monkeypatch.setattr(large_reads, "perf_counter", lambda: 1.0)
+
+    async def scenario():
+        reads, results = large_reads.LargeReads(), []
+        for _ in range(100):
+            reads.complete(RangeResult(1, [], 0, False, False), results.append)
+        await asyncio.sleep(0)
+        return len(results)
+
+    assert asyncio.run(scenario()) == 100
+
+
+@pytest.mark.plain
+def test_ranges_that_begin_together_take_first_steps_only_for_one_slice(monkeypatch):
+    monkeypatch.setattr(large_reads, "perf_counter", itertools.count(1, 0.4 * large_reads.SLICE_SECONDS).__next__)
+
+    async def scenario():
+        reads = large_reads.LargeReads()
+        turn = [reads.has_time() for _ in range(5)]
+        await asyncio.sleep(0)
+        return turn, reads.has_time()
+
+    assert asyncio.run(scenario()) == ([True, True, True, False, False], True)

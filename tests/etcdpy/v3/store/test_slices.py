@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from etcdpy.v3.commands import DeleteRange, Put, Range, Txn
+from etcdpy.v3.commands import Compare, CompareResult, CompareTarget, DeleteRange, Put, Range, Txn
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.store import slices
 from etcdpy.v3.store.record import Record
@@ -37,6 +37,11 @@ class Both:
         revision = of([0, self.draw.randint(max(self.model.compacted, 1), self.model.revision)])
         options = of([0, 1, 7, 90]), revision, of([0, 0, 1, 2]), of(range(5)), False, of([False] * 5 + [True])
         return Range(*self.span(), *options, of([0, 0, self.model.revision // 2]))
+
+    def compare(self) -> Compare:
+        target, result = self.draw.choice(list(CompareTarget)), self.draw.choice(list(CompareResult))
+        number = self.draw.choice([0, 0, self.model.revision, self.model.revision + 1])
+        return Compare(*self.span(), target, result, b"9" if target == CompareTarget.VALUE else number)
 
     def puts(self, count: int) -> list[Any]:
         return [Put(key, b"%d" % self.draw.randrange(5)) for key in self.draw.sample(KEYS, count)]
@@ -72,6 +77,52 @@ def test_a_read_in_slices_sees_one_revision(seed: int, monkeypatch: pytest.Monke
             for target in (both.store, both.model):
                 target.compact(both.model.revision - 3)
             both.store.trim(10**6)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_transaction_that_only_reads_compares_and_reads_one_revision(seed: int, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(slices, "SLICE_KEYS", 9)
+    both, outcomes = Both(seed), set()
+    for _ in range(60):
+        txn = Txn([both.compare() for _ in range(both.draw.randint(1, 2))], [both.read()], [both.read(), both.read()])
+        result, expected = both.store.begin_read_txn(txn), both.expected(txn)
+        both.write()
+        for number, _ in enumerate(result.rest or ()):
+            if number == 1:
+                both.write()
+        assert plain(result) == expected
+        outcomes.add(result.succeeded)
+    assert outcomes == {True, False}
+
+
+def store_with_keys(count: int) -> Store:
+    store = Store()
+    store.txn(Txn([], [Put(b"%06d" % number) for number in range(count)], []))
+    return store
+
+
+ALL_EXIST = Compare(b"\0", b"\0", CompareTarget.VERSION, CompareResult.GREATER, 0)
+
+
+def test_a_comparison_of_many_keys_has_a_step_for_each_slice_until_one_decides() -> None:
+    store = store_with_keys(5 * slices.SLICE_KEYS)
+    holds, fails = (store.begin_read_txn(Txn([one], [], [])) for one in (ALL_EXIST, ALL_EXIST._replace(operand=1)))
+    assert (len(list(holds.rest)), len(list(fails.rest))) == (6, 0)
+    assert (holds.succeeded, fails.succeeded) == (True, False)
+
+
+def test_only_the_branch_that_a_comparison_in_slices_chooses_can_fail_and_is_counted() -> None:
+    store, future = store_with_keys(3), [Range(b"a", revision=99)]
+    list(store.begin_read_txn(Txn([ALL_EXIST], [Range(b"a")] * 2, future)).rest)
+    assert store.counters.ranges == 3
+    with pytest.raises(RequestError, match="future revision"):
+        list(store.begin_read_txn(Txn([ALL_EXIST], future, [])).rest)
+
+
+def test_a_comparison_in_slices_keeps_compaction_from_freeing_its_revision() -> None:
+    store = store_with_keys(3)
+    store.begin_read_txn(Txn([ALL_EXIST], [], []))
+    assert store.take_oldest_read() == store.revision
 
 
 @pytest.mark.parametrize("watches", [20, 250])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import nullcontext
+from random import Random
 from typing import Any
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from etcdpy.v3.commands import Compare, CompareResult, CompareTarget, DeleteRange, Put, Range, Txn
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.store.store import Store
+from tests.etcdpy.v3.store.test_store import outcome, plain
 
 KEYS = 2_000
 EXISTS = Compare(b"\0", b"\0", CompareTarget.VERSION, CompareResult.GREATER, 0)
@@ -97,3 +99,19 @@ def test_a_put_that_keeps_a_deleted_value_stops_a_transaction_before_its_writes(
     with pytest.raises(RequestError, match="key not found") if is_deleted else nullcontext():
         store.txn(Txn([], [DeleteRange(b"b", b"d"), Put(key, ignore_value=True)], []))
     assert store.range(ALL).count == (4 if is_deleted else 2)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_one_comparison_with_one_put_has_the_result_of_any_other_transaction(seed: int) -> None:
+    of, short, general = Random(seed).choice, Store(), Store()
+    for store in (short, general):
+        store.grant_lease(7, 60, 0)
+    for _ in range(300):
+        key, other = of([b"a", b"b", b"c"]), b"%d" % of(range(50))
+        compare = Compare(key, b"", CompareTarget.MOD, of(list(CompareResult)), of([0, short.revision]))
+        put = Put(of([key, other]), b"", of([0, 0, 7, 8]), of([False, True]), of([False, False, True]))
+        failure = of([[], [Range(key)]])
+        expected = outcome(general.begin_txn, Txn([compare, compare], [put], failure))
+        assert outcome(short.begin_txn, Txn([compare], [put], failure)) == expected
+    assert plain(short.range(ALL)) == plain(general.range(ALL))
+    assert short.counters.puts == general.counters.puts > 0
