@@ -100,6 +100,8 @@ class Connection(Listener):
         self._calls: dict[int, Call] = {}
         self._refused: set[int] = set()
         self._methods: dict[Headers, Method] = {}
+        self._last_headers: Headers = ()  # comparing headers is faster than hashing them
+        self._last_method: Method | None = None
         self._unread = b""
         self._timed_up_to = 0  # the last stream that `tick` has seen
         self._read_ahead = 0
@@ -220,10 +222,12 @@ class Connection(Listener):
                     timeout = parse_timeout(headers[index][1])
                     headers = headers[:index] + headers[index + 1 :]
                     break
-            method = self._methods.get(headers)
+            method = self._last_method if headers == self._last_headers else self._methods.get(headers)
             if method is None:  # it may keep a header, such as a token
                 head_bytes = sum([len(name) + len(value) + 32 for name, value in headers])
                 method = self._route(headers, head_bytes)
+            else:
+                self._last_headers, self._last_method = headers, method
         except StatusError as error:
             self._refused.add(stream)
             Stream(self._outbox, stream).finish(error)

@@ -12,10 +12,12 @@ from typing import Any, Final
 
 from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import Node
-from etcdpy.v3.commands import Admitted, Command
+from etcdpy.v3.commands import Admitted, Command, Op, from_row
 from etcdpy.v3.errors import ONLY_V2_ROOT, RequestError
 
 ADMITTED_SINCE: Final = Version(0, 3)
+
+_ADMITTED: Final = int(Op.ADMITTED)
 
 
 def propose_admitted(
@@ -31,7 +33,7 @@ def propose_admitted(
     Members of version 0.2 don't know `Admitted`. While the cluster has some, this member first catches up, and decides.
     """
     if _knows_admitted(node.cluster_version):
-        node.propose(Admitted(v2_login, command), done)
+        node.propose(from_row(Admitted, (v2_login, command, _ADMITTED)), done)
     elif v2_login is not None:
         node.propose(command, done)
     else:

@@ -15,6 +15,10 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 OPEN_END: Final = b"\0"
 
+from_row: Final[Any] = tuple.__new__
+"""`from_row(Put, fields)` makes a command of all its fields. Its constructor is a Python function, and three times as
+slow."""
+
 
 class Op(IntEnum):
     RANGE = 20

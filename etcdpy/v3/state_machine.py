@@ -13,7 +13,7 @@ import msgpack
 
 from cluster.state_machine import UnknownCommand
 from etcdpy.v3.auth.model import AuthState
-from etcdpy.v3.commands import AlarmKind, Caller, Op, PermissionKind
+from etcdpy.v3.commands import AlarmKind, Caller, Op, PermissionKind, from_row
 from etcdpy.v3.errors import CORRUPT, EMPTY_USER, NO_SPACE, RequestError
 from etcdpy.v3.store import snapshot
 from etcdpy.v3.store.keyspace import Keyspace
@@ -90,7 +90,7 @@ class VersionedStateMachine:
         if is_admitted:  # `etcdpy/member/state_machine.py` has checked its login
             command = command[1]
         if command[-1] == _ON_BEHALF:
-            caller, command = Caller(*command[0]), command[1]
+            caller, command = from_row(Caller, command[0]), command[1]
         try:
             return self._apply(command, now_ns, caller, is_admitted)
         except RequestError as refusal:

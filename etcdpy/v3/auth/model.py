@@ -31,6 +31,7 @@ from etcdpy.v3.errors import (
 ROOT: Final = "root"
 """The name of a user and of a role. The role may do everything."""
 
+_READ: Final = int(PermissionKind.READ)
 _READING: Final = frozenset((PermissionKind.READ, PermissionKind.READWRITE))
 _WRITING: Final = frozenset((PermissionKind.WRITE, PermissionKind.READWRITE))
 
@@ -153,7 +154,7 @@ class AuthState:
             read = [(one.key, one.end) for one in granted if one.kind in _READING]
             write = [(one.key, one.end) for one in granted if one.kind in _WRITING]
             permissions = self._permissions[name] = Permissions(Ranges(read), Ranges(write))
-        return permissions.read if kind == PermissionKind.READ else permissions.write
+        return permissions.read if kind == _READ else permissions.write
 
     # Snapshots
 

@@ -29,11 +29,8 @@ class Ranges:
         place = bisect_right(self._begins, key) - 1
         if place < 0:
             return False
-        if end != OPEN_END and end <= key:
-            end = b""
         limit = self._ends[place]
-        after = _end_of(key, end) or None
-        return limit is None or (after is not None and key < limit and after <= limit)
+        return limit is None or (key < limit and (not end or (end != OPEN_END and end <= limit)))
 
     def end_after(self, key: bytes) -> bytes | None:
         """Where the range that contains this key ends. None if it has no end."""

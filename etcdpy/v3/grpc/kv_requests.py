@@ -9,14 +9,11 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from etcdpy.v3.commands import Compare, CompareTarget, DeleteRange, Op, Put, Range, Txn
+from etcdpy.v3.commands import Compare, CompareTarget, DeleteRange, Op, Put, Range, Txn, from_row
 from etcdpy.v3.errors import TOO_MANY_OPERATIONS, RequestError
 from etcdpy.v3.grpc.codec import MAX_VALUES
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, Reader
 from etcdpy.v3.rpc.kv_requests import MAX_DEPTH
-
-_new: Final[Any] = tuple.__new__
-"""The constructor of a named tuple is a Python function, and three times as slow."""
 
 _VALUE: Final = int(CompareTarget.VALUE)
 _FIRST_OPERAND: Final = 4
@@ -54,7 +51,7 @@ class KvReader(Reader):
         if op == _TXN:
             return self._txn(depth)
         key, end = self.read_bytes(1 << 3 | LENGTH), self.read_bytes(2 << 3 | LENGTH)
-        return _new(DeleteRange, (key, end, self.read_bool(3 << 3 | VARINT), _DELETE_RANGE))
+        return from_row(DeleteRange, (key, end, self.read_bool(3 << 3 | VARINT), _DELETE_RANGE))
 
     def _range(self) -> Any:
         key, end = self.read_bytes(1 << 3 | LENGTH), self.read_bytes(2 << 3 | LENGTH)
@@ -66,7 +63,7 @@ class KvReader(Reader):
         keys_only, count_only = self.read_bool(8 << 3 | VARINT), self.read_bool(9 << 3 | VARINT)
         min_mod, max_mod = self.read_int64(10 << 3 | VARINT), self.read_int64(11 << 3 | VARINT)
         min_create, max_create = self.read_int64(12 << 3 | VARINT), self.read_int64(13 << 3 | VARINT)
-        return _new(
+        return from_row(
             Range,
             (key, end, limit, revision, order, target, keys_only, count_only,
              min_mod, max_mod, min_create, max_create, _RANGE),
@@ -76,7 +73,7 @@ class KvReader(Reader):
         key, value = self.read_bytes(1 << 3 | LENGTH), self.read_bytes(2 << 3 | LENGTH)
         lease, prev_kv = self.read_int64(3 << 3 | VARINT), self.read_bool(4 << 3 | VARINT)
         ignore_value, ignore_lease = self.read_bool(5 << 3 | VARINT), self.read_bool(6 << 3 | VARINT)
-        return _new(Put, (key, value, lease, prev_kv, ignore_value, ignore_lease, _PUT))
+        return from_row(Put, (key, value, lease, prev_kv, ignore_value, ignore_lease, _PUT))
 
     def _txn(self, depth: int) -> Any:
         if depth > MAX_DEPTH:
@@ -85,7 +82,7 @@ class KvReader(Reader):
         while self.has(1 << 3 | LENGTH):
             compares.append(self._compare())
         success = self._branch(2 << 3 | LENGTH, depth)
-        return _new(Txn, (compares, success, self._branch(3 << 3 | LENGTH, depth), _TXN))
+        return from_row(Txn, (compares, success, self._branch(3 << 3 | LENGTH, depth), _TXN))
 
     def _compare(self) -> Any:
         """As in etcd, an operand for another target counts as zero. Here that is unusual."""
@@ -99,7 +96,7 @@ class KvReader(Reader):
             operand = self.read_int64(_FIRST_OPERAND + target << 3 | VARINT)
         end = self.read_bytes(64 << 3 | LENGTH)
         self.leave(outer)
-        return _new(Compare, (key, end, target, result, operand))
+        return from_row(Compare, (key, end, target, result, operand))
 
     def _branch(self, tag: int, depth: int) -> list[Any]:
         """The four fields of a RequestOp are in the order of their `Op`."""

@@ -9,17 +9,19 @@ If the v2 API has users and this one has none, only v2's root may use this one. 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from etcdpy.cluster_service import awaited
 from etcdpy.login.credentials import Credentials
 from etcdpy.v3.admission import propose_admitted
 from etcdpy.v3.auth.tokens import Tokens
-from etcdpy.v3.commands import Caller, Command, OnBehalf
+from etcdpy.v3.commands import Caller, Command, OnBehalf, Op, from_row
 from etcdpy.v3.errors import EMPTY_USER, ONLY_V2_ROOT, UNKNOWN, ErrorKind, RequestError
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.methods import Who
 from etcdpy.v3.service import Service, result_of
+
+_ON_BEHALF: Final = int(Op.ON_BEHALF)
 
 V2Administrator: TypeAlias = Callable[[Credentials], Awaitable[str | None]]
 """Returns the name of a v2 user with the role root, or None."""
@@ -76,7 +78,7 @@ class Access:
     def propose(self, command: Command, call: Call, done: Callable[[Any], None]) -> None:
         """Replicates a client's command. `done` gets its result or a RequestError. May raise that, too."""
         caller = self.caller(call)
-        full: Command = command if caller is None else OnBehalf(caller, command)
+        full: Command = command if caller is None else from_row(OnBehalf, (caller, command, _ON_BEHALF))
         propose_admitted(self._node, full, call.v2_login, self.is_restricted, lambda result: done(result_of(result)))
 
     async def write(self, command: Command, call: Call) -> Any:

@@ -40,6 +40,13 @@ async def test_a_request_may_come_byte_by_byte_and_end_with_an_empty_frame(toy):
 
 
 @with_toy()
+async def test_each_call_of_a_connection_is_served_by_its_own_headers(toy):
+    client = await toy.connect()
+    for path in ["/echo"] * 3 + ["/bug", "/echo", "/bug", "/bug", "/other", "/bug", "/echo"]:
+        assert (await client.call(path, b"")).status[0] == {"/echo": 0, "/bug": 13, "/other": 12}[path]
+
+
+@with_toy()
 async def test_gzip_is_understood(toy):
     client = await toy.connect()
     stream = client.open("/chat", message(gzip.compress(b"small"), 1) + message(b"plain"), headers=GZIP)
