@@ -40,7 +40,7 @@ HOT = {
     "etcdpy/v3/auth": "model permissions tokens",
     "etcdpy/v3/gateway": "gateway json_codec key_values requests responses single_keys",
     "etcdpy/v3/grpc": "events kv_requests kv_responses records service wire",
-    "etcdpy/v3/rpc": "access call counters dispatch fan_out kv kv_requests large_reads streams watch",
+    "etcdpy/v3/rpc": "access call counters dispatch fan_out kv kv_requests large_reads range_queue streams watch",
     "etcdpy/v3/store": "compaction comparisons counters history keyspace leases milestones ranges record runs slices"
     " snapshot sorted_records state_hash store transaction watch_index watcher watches",
 }

@@ -1,7 +1,6 @@
 """Estimates how long commands take to apply, so that a follower can tell a busy leader from a dead one.
 
-Only deletions and comparisons of ranges take seconds: all other work is limited by the size of a request
-(`cluster/slow_commands.py`).
+It counts deletions and comparisons of ranges, which can take seconds (`cluster/slow_commands.py`).
 """
 
 from __future__ import annotations
@@ -14,6 +13,7 @@ from etcdpy.v2.store.key_node import Directory, Node
 from etcdpy.v3.commands import Op as Op3
 from etcdpy.v3.store import ranges
 from etcdpy.v3.store.keyspace import Keyspace
+from etcdpy.v3.store.transaction import MAX_VISITS
 
 SECONDS_PER_KEY: Final = 4e-6
 COMPARISONS_PER_DELETION: Final = 6
@@ -31,6 +31,8 @@ def _deleted(command: Sequence[Any], root: Directory, keys: Keyspace) -> int:
         return _deleted(command[-2], root, keys)
     if op == Op3.TXN:
         compared = sum(ranges.count(keys, compare[0], compare[1]) for compare in command[0])
+        if compared > MAX_VISITS + len(keys.living):  # it is refused
+            return 0
         deleted = max(sum(_deleted(one, root, keys) for one in branch) for branch in command[1:3])
         return compared // COMPARISONS_PER_DELETION + deleted
     if op == Op3.DELETE_RANGE:

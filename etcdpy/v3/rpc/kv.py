@@ -17,6 +17,7 @@ from etcdpy.v3.errors import EMPTY_USER, INVALID_TOKEN, OLD_AUTH_REVISION, ONLY_
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.large_reads import LargeReads
+from etcdpy.v3.rpc.range_queue import RangeQueue
 from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 from etcdpy.v3.state_machine import check as check_permission
@@ -43,6 +44,7 @@ class Keys:
         self._machine = service.machine
         self._access = access
         self._max_txn_operations = max_txn_operations
+        self.range_queue = RangeQueue()
         self.large_reads = LargeReads()
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -111,9 +113,7 @@ class Keys:
             caller = self._access.caller(call)
             if machine.auth.enabled:
                 check_permission(machine, read, caller)
-            if isinstance(read, Range):
-                return machine.store.begin_range(read, not read.end or self.large_reads.has_time())
-            return machine.store.begin_read_txn(read)
+            return machine.store.begin_range(read) if isinstance(read, Range) else machine.store.begin_read_txn(read)
         except RequestError as refusal:
             return refusal
 
@@ -152,7 +152,15 @@ class _Request:
         self.attempts = 0
 
     def confirmed(self, failure: RequestError | None) -> None:
-        self.finish(self.keys.read_now(self.command, self.call) if failure is None else failure)
+        if failure is not None:
+            self.finish(failure)
+        elif isinstance(self.command, Range) and self.command.end:
+            self.keys.range_queue.add(self.read)
+        else:
+            self.read()
+
+    def read(self) -> None:
+        self.finish(self.keys.read_now(self.command, self.call))
 
     def finish(self, result: Any) -> None:
         if isinstance(result, RequestError) and self.attempts < LOGIN_ATTEMPTS and self._may_pass_later(result):

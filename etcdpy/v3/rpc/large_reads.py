@@ -1,4 +1,4 @@
-"""Completes the results of large ranges in slices.
+"""Completes the results of large ranges and comparisons in slices.
 
 The results take turns, and all of them together get one slice in each iteration of the event loop. So many large reads
 delay other clients no more than one does.
@@ -23,18 +23,6 @@ class LargeReads:
     def __init__(self) -> None:
         self._waiting: deque[tuple[RangeResult | TxnResult, Callable[[Any], None]]] = deque()
         self._is_scheduled = False
-        self._turn_ends = 0.0
-
-    def has_time(self) -> bool:
-        """Whether a new range may take its first steps at once. One ReadIndex can release thousands together."""
-        now: float = perf_counter()
-        if not self._turn_ends:
-            self._turn_ends = now + SLICE_SECONDS
-            asyncio.get_running_loop().call_soon(self._end_turn)
-        return now < self._turn_ends
-
-    def _end_turn(self) -> None:
-        self._turn_ends = 0.0
 
     def complete(self, result: RangeResult | TxnResult, done: Callable[[Any], None]) -> None:
         """Calls `done` later, with the result or a RequestError."""

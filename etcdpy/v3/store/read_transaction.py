@@ -31,7 +31,8 @@ def begin(keys: Keyspace, txn: Sequence[Any], on_chosen: Callable[[TxnResult], N
         if chosen.rest is not None:
             yield from chosen.rest
 
-    result.rest = slices.pinned(keys, result.revision, steps())
+    reads = [*(txn[1] if isinstance(success, TxnResult) else ()), *(txn[2] if isinstance(failure, TxnResult) else ())]
+    result.rest = slices.pinned(keys, min([result.revision, *[read[3] for read in reads if read[3] > 0]]), steps())
     return result
 
 

@@ -59,14 +59,13 @@ class Store:
         self.counters.ranges += 1
         return ranges.read(self.keys, request)
 
-    def begin_range(self, request: Sequence[Any], has_time: bool = True) -> RangeResult:
-        """Like `range`, but leaves most of the work for a large range to the result's `rest`. Without `has_time`, it
-        leaves all work for any range of several keys."""
+    def begin_range(self, request: Sequence[Any]) -> RangeResult:
+        """Like `range`, but leaves most of the work for a large range to the result's `rest`."""
         self.counters.ranges += 1
         result = ranges.begin(self.keys, request)
         rest = result.rest
         if rest is not None:
-            is_complete = has_time and len(list(islice(rest, FIRST_STEPS))) < FIRST_STEPS
+            is_complete = len(list(islice(rest, FIRST_STEPS))) < FIRST_STEPS
             revision = request[3] if request[3] > 0 else result.revision
             result.rest = None if is_complete else slices.pinned(self.keys, revision, rest)
         return result

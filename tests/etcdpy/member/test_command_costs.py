@@ -29,6 +29,7 @@ from etcdpy.v3.commands import (
         (DeleteRange(b"k", b"l"), 10),
         (Admitted(None, OnBehalf(Caller("ann", 1), Txn((), [DeleteRange(b"k0")], [DeleteRange(b"k", b"\0")]))), 10),
         (Txn([Compare(b"k", b"l", 0, 0, 0)] * 3, [Put(b"a")], []), 5),
+        (Txn([Compare(b"k", b"l", 0, 0, 0)] * 30_000, [], []), 0),  # refused at once
         (LeaseRevoke(7), 5),
         (LeaseExpire([7, 8]), 5),
         (v2.WithPassword(v2.Access("ann", "/a", True, True), "", v2.Delete("/a", True, True)), 4),

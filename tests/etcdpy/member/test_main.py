@@ -40,14 +40,16 @@ SINGLE_MEMBER = [
 
 @pytest.fixture(autouse=True)
 def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
-    """Removes ETCD_ variables, changes to a temporary directory, and restores the logging configuration afterwards."""
+    """Removes ETCD_ variables, changes to a temporary directory, and restores the process afterwards."""
     for variable in [variable for variable in os.environ if variable.startswith("ETCD_")]:
         monkeypatch.delenv(variable)
     monkeypatch.chdir(tmp_path)
     root = logging.getLogger()
     handlers, level = root.handlers[:], root.level
     root.handlers = []
+    switch_seconds = sys.getswitchinterval()
     yield
+    sys.setswitchinterval(switch_seconds)
     for handler in root.handlers:
         handler.close()
     root.handlers, root.level = handlers, level
@@ -123,7 +125,6 @@ def test_a_member_may_open_as_many_files_as_possible_and_writes_no_core_dump(mon
 
 def test_other_threads_get_the_interpreter_within_a_slice_of_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise, no fsync is reported while a large response is sent. Its slices take about half a millisecond."""
-    sys.setswitchinterval(0.005)
     serve_instead(monkeypatch, 0)
     assert command.main(["--log-level", "error"]) == 0
     assert sys.getswitchinterval() < 0.00025

@@ -51,16 +51,3 @@ def test_short_reads_share_a_slice(monkeypatch):
         return len(results)
 
     assert asyncio.run(scenario()) == 100
-
-
-@pytest.mark.plain
-def test_ranges_that_begin_together_take_first_steps_only_for_one_slice(monkeypatch):
-    monkeypatch.setattr(large_reads, "perf_counter", itertools.count(1, 0.4 * large_reads.SLICE_SECONDS).__next__)
-
-    async def scenario():
-        reads = large_reads.LargeReads()
-        turn = [reads.has_time() for _ in range(5)]
-        await asyncio.sleep(0)
-        return turn, reads.has_time()
-
-    assert asyncio.run(scenario()) == ([True, True, True, False, False], True)

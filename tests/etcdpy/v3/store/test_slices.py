@@ -119,10 +119,14 @@ def test_only_the_branch_that_a_comparison_in_slices_chooses_can_fail_and_is_cou
         list(store.begin_read_txn(Txn([ALL_EXIST], future, [])).rest)
 
 
-def test_a_comparison_in_slices_keeps_compaction_from_freeing_its_revision() -> None:
+def test_a_comparison_in_slices_keeps_compaction_from_freeing_what_it_may_read() -> None:
     store = store_with_keys(3)
-    store.begin_read_txn(Txn([ALL_EXIST], [], []))
-    assert store.take_oldest_read() == store.revision
+    store.put(Put(b"a"))
+    for reads, oldest in (([], 3), ([Range(b"\0", b"\0", revision=2)], 2)):
+        steps = store.begin_read_txn(Txn([ALL_EXIST], reads, [Range(b"a", revision=99)])).rest
+        assert store.take_oldest_read() == oldest
+        next(steps)
+        assert store.take_oldest_read() == oldest
 
 
 @pytest.mark.parametrize("watches", [20, 250])
