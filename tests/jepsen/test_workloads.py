@@ -18,6 +18,7 @@ from tests.jepsen.workload import User
 from tests.jepsen.workloads import WORKLOADS, v3
 from tests.support.cluster import HOST
 from tests.support.http_fakes import running_api
+from tests.support.waiting import until
 
 EXPECTED = {
     "register": {"read", "local-read", "write", "create", "delete", "cas", "cas-index"},
@@ -60,6 +61,30 @@ def test_values_of_registers_differ(tmp_path: Path) -> None:
     writes = [op for op in read_history(tmp_path / "history.jsonl").operations if op.f in ("write", "create", "cas")]
     values = [write.asked[1] if write.f == "cas" else write.asked for write in writes]
     assert len(set(values)) == len(values)
+
+
+@pytest.mark.parametrize("transport", ["gateway", "grpc"])
+def test_a_watch_ends_whenever_it_is_cancelled(transport: str, tmp_path: Path) -> None:
+    """Before Python 3.12, `asyncio.wait_for` swallows a cancellation that comes together with its result."""
+
+    async def scenario() -> None:
+        async with running_api() as api:
+            for iterations in range(30):
+                client = Client(recorder, "m1", HOST, api.port)
+                if transport == "grpc":
+                    client.v3 = client.grpc
+                    await v3.read(client, "a")
+                following = asyncio.create_task(v3.follow(client, "a", "", 0, 3600))
+                for _ in range(iterations):
+                    await asyncio.sleep(0)
+                following.cancel()
+                await until(following.done)
+                await client.grpc.close()
+                client.close()
+
+    recorder = Recorder(tmp_path / "history.jsonl")
+    asyncio.run(scenario())
+    recorder.close()
 
 
 async def _work(name: str, path: Path) -> None:

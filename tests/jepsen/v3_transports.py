@@ -96,7 +96,8 @@ class Grpc:
     async def _open(self) -> Any:
         self._channel = self._channel or grpc.aio.insecure_channel(self._target, _OPTIONS)
         try:
-            await asyncio.wait_for(self._channel.channel_ready(), CONNECT_SECONDS)
+            async with asyncio.timeout(CONNECT_SECONDS):
+                await self._channel.channel_ready()
         except TimeoutError:
             await self.close()
             raise Refused(NO_CONNECTION) from None
