@@ -44,8 +44,10 @@ def test_a_queue_gives_each_value_once_and_in_order(etcd: Client) -> None:
 
 
 def test_a_queue_wakes_waiting_readers(etcd: Client) -> None:
-    threading.Timer(0.2, lambda: etcd.queue("/jobs").put("late")).start()
+    writer = threading.Timer(0.2, lambda: etcd.queue("/jobs").put("late"))
+    writer.start()
     assert etcd.queue("/jobs").get(wait=10) == "late"
+    writer.join()  # the reader may get the value before the writer gets its response
 
 
 def test_a_queue_after_lost_answers(etcd: Client, unreliable: Client, relay: Relay) -> None:

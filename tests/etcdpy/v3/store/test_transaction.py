@@ -113,5 +113,7 @@ def test_one_comparison_with_one_put_has_the_result_of_any_other_transaction(see
         failure = of([[], [Range(key)]])
         expected = outcome(general.begin_txn, Txn([compare, compare], [put], failure))
         assert outcome(short.begin_txn, Txn([compare], [put], failure)) == expected
+        assert short.bytes == general.bytes
+        assert set(short.keys.leases.existing(7).keys) == set(general.keys.leases.existing(7).keys)
     assert plain(short.range(ALL)) == plain(general.range(ALL))
     assert short.counters.puts == general.counters.puts > 0
