@@ -213,7 +213,8 @@ def test_a_revision_beyond_64_bits_is_refused(file, bump):
 
 
 @pytest.mark.parametrize(
-    ("content", "cause"), [(b"", "empty"), (gzip.compress(b"db"), "compressed"), (bytes(9000), "nor a meta page")]
+    ("content", "cause"),
+    [(b"", "empty"), (gzip.compress(b"db", mtime=0), "compressed"), (bytes(9000), "nor a meta page")],
 )
 def test_a_file_of_neither_format_is_described(file, content, cause):
     file.write_bytes(content)
