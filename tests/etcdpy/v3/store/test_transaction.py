@@ -39,6 +39,12 @@ def test_a_small_transaction_cannot_visit_all_keys_again_and_again(store: Store,
         store.txn(txn)
 
 
+def test_comparisons_in_slices_have_the_same_limit(store: Store) -> None:
+    store.begin_read_txn(Txn([EXISTS] * 101, [], []))
+    with pytest.raises(RequestError, match="too many operations"):
+        store.begin_read_txn(Txn([EXISTS] * 102, [], []))
+
+
 def test_a_transaction_may_visit_all_keys_some_times(store: Store) -> None:
     assert store.txn(Txn([EXISTS] * 50, [ALL] * 51, [])).succeeded
 
