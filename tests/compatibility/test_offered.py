@@ -7,7 +7,11 @@ from pathlib import Path
 import pytest
 
 HERE = Path(__file__).parent
-RELEASED = set((HERE / "0.2.0.txt").read_text().splitlines())
+
+
+@pytest.fixture(params=sorted(HERE.glob("*.txt")), ids=lambda file: file.stem)
+def released(request):
+    return set(request.param.read_text().splitlines())
 
 
 @pytest.fixture(scope="module")
@@ -16,13 +20,13 @@ def offered():
     return set(printed.splitlines())
 
 
-def test_no_name_flag_command_route_metric_or_make_target_is_lost(offered):
-    assert sorted(line for line in RELEASED - offered if not line.startswith("required ")) == []
+def test_no_name_flag_command_route_metric_or_make_target_is_lost(offered, released):
+    assert sorted(line for line in released - offered if not line.startswith("required ")) == []
 
 
-def test_no_released_function_requires_another_argument(offered):
-    required = [line for line in offered - RELEASED if line.startswith("required ")]
-    assert sorted(line for line in required if f"name {line.split()[1]}" in RELEASED) == []
+def test_no_released_function_requires_another_argument(offered, released):
+    required = [line for line in offered - released if line.startswith("required ")]
+    assert sorted(line for line in required if f"name {line.split()[1]}" in released) == []
 
 
 @pytest.mark.parametrize("line", ["name raft.errors.StepRefused", "name raft.RawNode.commit_told", "make chaos"])

@@ -1,8 +1,8 @@
 """Creates a data directory and a backup with data and users of both APIs, for tests of later versions.
 
-    python -m tests.faults.make_v3_data tests/fixtures/data-0.2.0 CHECKOUT
+    python -m tests.faults.make_v3_data tests/fixtures/data-VERSION CHECKOUT
 
-runs the release in CHECKOUT. It writes `data-0.2.0.tar.xz`, and the responses of the member to `data-0.2.0.json`.
+runs the release in CHECKOUT. It writes `data-VERSION.tar.xz`, and the member's responses to `data-VERSION.json`.
 """
 
 from __future__ import annotations
@@ -85,8 +85,8 @@ def write_history(v3: V3, name: str, lease: int) -> None:
 
 def write_refused_transaction(v3: V3) -> None:
     """It stays refused when a later version, which has another limit, applies the log."""
-    reads = [{"request_range": {**MANY, "limit": 1}}] * 127
-    assert v3.ask("kv/txn", success=[{"request_put": {"key": "app/refused"}}, *reads]).status == 400
+    comparisons = [{**MANY, "target": "VERSION", "result": "GREATER"}] * 127
+    assert v3.ask("kv/txn", compare=comparisons, success=[{"request_put": {"key": "app/refused"}}]).status == 400
 
 
 def state(member: Member) -> Any:

@@ -23,7 +23,7 @@ from tests.support.cluster import Cluster, Member, eventually
 from tests.support.v3 import Refused, call
 
 ROOT = Path(__file__).parents[2]
-COMMITS = {"0.1.0": "0aa309b", "0.2.0": "44ec591"}
+COMMITS = {"0.1.0": "0aa309b", "0.2.0": "44ec591", "0.3.0": "70dba1b"}
 
 
 @pytest.fixture(params=COMMITS)
@@ -145,12 +145,12 @@ def test_a_member_of_the_previous_release_joins_by_a_snapshot_of_this_one(cluste
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("release", ["0.2.0"])
-def test_a_rolling_upgrade_under_writes_loses_nothing(cluster: Cluster, previous: Path) -> None:
+@pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
+def test_a_rolling_upgrade_under_writes_loses_nothing(cluster: Cluster, previous: Path, release: str) -> None:
     for member in cluster.members:
         use(member, previous)
     cluster.start()
-    eventually(partial(has_cluster_version, cluster.leader, "0.2.0"), "version of the old cluster")
+    eventually(partial(has_cluster_version, cluster.leader, release), "version of the old cluster")
     v2, v3, ended = set(), set(), threading.Event()
 
     def keep_writing(member: Member) -> None:

@@ -35,7 +35,7 @@ class FakeNode:
         member = Member(0x2E1259D415F2A040, "default", ("http://127.0.0.1:2380",), ("http://127.0.0.1:2379",))
         self.membership = Membership(0x48276A8F75B6A87, [member])
         self.status = NodeStatus(member.id, member.id, 2, Role.LEADER, 4, 4)
-        self.cluster_version = "0.3.0"
+        self.cluster_version = "0.4.0"
         self.time_ns = START_NS
         self.leader_changes = self.proposals_pending = self.proposals_failed = self.heartbeats_late = 0
         self.lead_elected_at = 0.0

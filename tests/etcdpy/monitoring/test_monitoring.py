@@ -31,9 +31,9 @@ def test_metrics() -> None:
             "etcd_server_proposals_committed_total 5.0",
             'etcd_server_id{server_id="2e1259d415f2a040"} 1.0',
             'etcd_server_version{server_version="3.5.36"} 1.0',
-            'etcdpy_member_version{member="2e1259d415f2a040",version="0.3.0"} 1.0',
+            'etcdpy_member_version{member="2e1259d415f2a040",version="0.4.0"} 1.0',
             'etcdpy_member_version{member="7",version="0.1.0"} 1.0',
-            'etcdpy_cluster_version{version="0.3.0"} 1.0',
+            'etcdpy_cluster_version{version="0.4.0"} 1.0',
         ):
             assert line in lines
         for name in ("process_resident_memory_bytes ", "python_gc_collections_total{"):
