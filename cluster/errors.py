@@ -16,6 +16,10 @@ class ClusterError(Exception):
         super().__init__(self.text)
 
 
+class Cancelled(ClusterError):
+    """The caller gave up before the request was proposed. It had no effect."""
+
+
 class Stopped(ClusterError):
     """This member is stopping. The request may or may not take effect."""
 

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
 from cluster.applier import Applier, decode_conf_change, is_readable
 from cluster.clock import ClusterClock, pack_reading, unpack_reading
 from cluster.codec import PREFIX_SIZE, Kind, Payload, pack_payload, pack_value, prefix_of, with_prefix
+from cluster.command_queue import Asked, Done
 from cluster.errors import (
     ClusterError,
     LearnerNotReady,
@@ -28,7 +29,7 @@ from cluster.errors import (
 from cluster.members.cluster_version import ClusterVersion, Version
 from cluster.members.membership import Member, Membership, MembershipError, pack_member
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES, check_reconfiguration
-from cluster.proposals import MAX_COMMAND_BYTES, Done, Proposals
+from cluster.proposals import MAX_COMMAND_BYTES, Proposals
 from cluster.reads import ReadDone, Reads
 from cluster.ready import ApplierPort, StoragePort, TransportPort, process_ready
 from cluster.runtime import Timer
@@ -163,9 +164,10 @@ class ClusterNode:
         """The cluster time. On a follower, it may be a little late."""
         return self._clock.now_ns()
 
-    def propose(self, command: Any, done: Done) -> None:
+    def propose(self, command: Any, done: Done, client: Hashable = None) -> Asked | None:
         """Replicates one command. `done` gets the result of the state machine, or a `ClusterError` if the command was
-        refused or its result is unknown."""
+        refused or its result is unknown. `client` identifies a connection: clients take turns, and each one's order is
+        kept. Returns an object with `cancel()`, or None if the command was refused at once."""
         if self.stopping:
             done(Stopped())
         elif not self._storage.has_room:
@@ -173,8 +175,9 @@ class ClusterNode:
         elif refusal := self._version.refusal(command):
             done(refusal)
         else:
-            self._proposals.ask(command, done, self._monotonic())
             self._wake()
+            return self._proposals.ask(command, done, self._monotonic(), client)
+        return None
 
     def publish(self, member: Member, done: Done) -> None:
         """Tells the cluster this member's name and client URLs."""

@@ -15,15 +15,13 @@ the leader.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Final
 
 from cluster.codec import pack_commands, pack_value
-from cluster.errors import ClusterError, RequestTooLarge, TooManyRequests
+from cluster.command_queue import Asked, CommandQueue, Done
+from cluster.errors import ClusterError, RequestTooLarge
 from raft.messages import ConfChange
-
-Done = Callable[[Any], None]
-"""Receives the result of the state machine, or the error that ended the request."""
 
 MAX_BATCH_BYTES: Final = 1 << 20
 """Commands are combined into one proposal up to this size. A single command may be larger."""
@@ -33,22 +31,8 @@ MAX_COMMAND_BYTES: Final = 48 << 20
 limit of the API is not enough, because parsing can make text longer: in JSON, a byte that is not UTF-8 becomes
 three."""
 
-MAX_WAITING_COMMANDS: Final = 100_000
-"""With this many waiting commands, new ones are refused, to limit the memory."""
-
 _NEVER_LOST: Final = 1 << 64
 """A value above all terms, so the proposal never counts as lost."""
-
-
-class Asked:
-    """A packed command that is not in a proposal yet. `begun` is the time of the request (monotonic clock, seconds)."""
-
-    __slots__ = ("begun", "done", "packed")
-
-    def __init__(self, packed: bytes, done: Done, begun: float) -> None:
-        self.packed = packed
-        self.done = done
-        self.begun = begun
 
 
 class Proposal:
@@ -73,7 +57,7 @@ class Proposals:
         may use the same ids."""
         self.failed = 0
         self._last_id = first_id
-        self._asked: list[Asked] = []
+        self._asked = CommandQueue()
         self._due: list[Proposal] = []
         self._waiting: dict[int, Proposal] = {}
         self._applied_term = 0
@@ -81,7 +65,7 @@ class Proposals:
     def __len__(self) -> int:
         """The number of writes that wait for their result."""
         proposals = [*self._due, *self._waiting.values()]
-        return len(self._asked) + sum([len(proposal.waiters) for proposal in proposals])
+        return self._asked.count + sum([len(proposal.waiters) for proposal in proposals])
 
     def next_id(self) -> int:
         self._last_id = (self._last_id + 1) % (1 << 64)
@@ -89,16 +73,13 @@ class Proposals:
 
     # Requests
 
-    def ask(self, command: Any, done: Done, now: float) -> None:
-        """Adds a command. All waiting commands are combined into proposals."""
-        if len(self._asked) >= MAX_WAITING_COMMANDS:
-            done(TooManyRequests())
-            return
+    def ask(self, command: Any, done: Done, now: float, client: Hashable = None) -> Asked | None:
+        """Adds a command. Waiting commands are combined into proposals. Returns None if it was refused at once."""
         packed = pack_value(command)
         if len(packed) > MAX_COMMAND_BYTES:
             done(RequestTooLarge())
-            return
-        self._asked.append(Asked(packed, done, now))
+            return None
+        return self._asked.add(packed, done, now, client)
 
     def ask_alone(self, proposal_id: int, payload: bytes | ConfChange, done: Done, now: float) -> None:
         """Adds a payload that can't be combined with others. Its id comes from `next_id`."""
@@ -108,27 +89,16 @@ class Proposals:
 
     def take_due(self) -> Sequence[Proposal]:
         """Returns all due proposals in order. The caller must pass each one to `wait` or to `postpone`."""
-        if not self._asked and not self._due:
+        if not self._asked.count and not self._due:
             return ()
         due, self._due = self._due, []
-        for batch in self._take_batches():
+        while self._asked.count:
+            batch = self._asked.take(MAX_BATCH_BYTES, self._asked.count, at_least_one=True)
             proposal_id = self.next_id()
             payload = pack_commands(proposal_id, [asked.packed for asked in batch])
-            due.append(Proposal(proposal_id, payload, [asked.done for asked in batch], batch[0].begun))
+            begun = min([asked.begun for asked in batch])
+            due.append(Proposal(proposal_id, payload, [asked.done for asked in batch], begun))
         return due
-
-    def _take_batches(self) -> list[list[Asked]]:
-        """Removes all waiting commands. Returns them in order, in as few batches as possible."""
-        asked, self._asked = self._asked, []
-        batches: list[list[Asked]] = []
-        size = MAX_BATCH_BYTES
-        for one in asked:
-            if size + len(one.packed) > MAX_BATCH_BYTES:
-                batches.append([])
-                size = 0
-            batches[-1].append(one)
-            size += len(one.packed)
-        return batches
 
     def postpone(self, proposal: Proposal) -> None:
         """Makes the proposal due again, because raft didn't accept it."""
@@ -184,16 +154,14 @@ class Proposals:
             self._fail(waiters, error)
 
     def _take_old(self, begun_before: float) -> list[tuple[float, Sequence[Done]]]:
-        asked = [one for one in self._asked if one.begun < begun_before]
+        asked = self._asked.take_old(begun_before)
         due = [proposal for proposal in self._due if proposal.begun < begun_before]
         waiting = [proposal for proposal in self._waiting.values() if proposal.begun < begun_before]
-        if asked:
-            self._asked = [one for one in self._asked if one.begun >= begun_before]
         if due:
             self._due = [proposal for proposal in self._due if proposal.begun >= begun_before]
         for proposal in waiting:
             del self._waiting[proposal.id]
-        old: list[tuple[float, Sequence[Done]]] = [(one.begun, (one.done,)) for one in asked]
+        old: list[tuple[float, Sequence[Done]]] = [(begun, (done,)) for begun, done in asked]
         return old + [(proposal.begun, proposal.waiters) for proposal in due + waiting]
 
     def _fail(self, waiters: Sequence[Done], error: ClusterError) -> None:

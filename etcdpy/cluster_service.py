@@ -7,7 +7,7 @@ and possibly before the function returns. `awaited` converts such a function to 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from cluster.errors import NotEnoughStartedMembers, RequestTimeout
@@ -32,6 +32,11 @@ class NodeStatus(Protocol):
     def raft_index(self) -> int: ...
     @property
     def applied_index(self) -> int: ...
+
+
+class Cancellable(Protocol):
+    def cancel(self) -> None:
+        """Frees a request that raft has not been given yet, and ends it with `Cancelled`. Otherwise, does nothing."""
 
 
 class Node(Protocol):
@@ -77,8 +82,9 @@ class Node(Protocol):
     def now_ns(self) -> int:
         """The cluster's time."""
 
-    def propose(self, command: Any, done: Callable[[Any], None]) -> None:
-        """`done` gets the result of the state machine, or a `ClusterError`."""
+    def propose(self, command: Any, done: Callable[[Any], None], client: Hashable = None) -> Cancellable | None:
+        """`done` gets the result of the state machine, or a `ClusterError`. `client` identifies a connection: clients
+        take turns, and each one's order is kept. Returns None if the command was refused at once."""
 
     def read_index(self, done: Callable[[Any], None]) -> None:
         """`done` gets None as soon as this member has applied everything that was committed before this call, or a
@@ -157,7 +163,7 @@ class ClusterService:
         await awaited(self.node.read_index)
 
 
-async def awaited(start: Callable[[Callable[[Any], None]], None]) -> Any:
+async def awaited(start: Callable[[Callable[[Any], None]], object]) -> Any:
     """Calls `start` with a callback, and returns or raises its result. Cancelling this coroutine does not stop the
     request."""
     results: list[Any] = []

@@ -10,9 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster import proposals as module
 from cluster.codec import Kind, pack_value, unpack_payload, with_prefix
-from cluster.errors import RequestTimeout, RequestTooLarge, Stopped, TooManyRequests
+from cluster.errors import RequestTimeout, RequestTooLarge, Stopped
 from cluster.proposals import MAX_BATCH_BYTES, MAX_COMMAND_BYTES, Proposal, Proposals
 
 
@@ -152,17 +151,6 @@ def test_stopping_fails_all_writes() -> None:
     proposals.fail_all(Stopped())
     assert [type(answer) for answer in answers] == [Stopped] * 4
     assert (len(proposals), proposals.failed) == (0, 4)
-
-
-@pytest.mark.plain
-def test_commands_are_refused_when_too_many_wait(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "MAX_WAITING_COMMANDS", 2)
-    proposals, answers = asked("a", "b", "c")
-    assert [type(answer) for answer in answers] == [TooManyRequests]
-    assert len(proposals) == 2
-    propose(proposals)
-    proposals.ask("d", answers.append, 0.0)
-    assert len(answers) == 1
 
 
 def test_only_a_command_over_the_size_limit_is_refused() -> None:

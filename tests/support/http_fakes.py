@@ -69,7 +69,7 @@ class FakeNode:
     def follower_lags(self) -> dict[int, int]:
         return {7: 3}
 
-    def propose(self, command: Any, done: Callable[[Any], None]) -> None:
+    def propose(self, command: Any, done: Callable[[Any], None], client: Any = None) -> None:
         if self.failure is not None:
             self._finish(done, self.failure)
             return

@@ -23,7 +23,7 @@ class Node:
     def now_ns(self) -> int:
         return self.time_ns
 
-    def propose(self, command: Any, done: Callable[[Any], None]) -> None:
+    def propose(self, command: Any, done: Callable[[Any], None], client: Any = None) -> None:
         self.proposed.append((command, done))
 
 
