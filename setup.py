@@ -30,9 +30,9 @@ HOT = {
     "etcdpy/grpc": "call connection framing head http2 inbox outbox pings",
     "etcdpy/http": "boundaries client_name fast_lane guard request request_line responses stream two_threads wire",
     "etcdpy/login": "credentials rate_limit verifier",
-    "etcdpy/member": "command_shapes command_versions state_machine",
+    "etcdpy/member": "commands state_machine",
     "etcdpy/monitoring": "sources",
-    "etcdpy/v2": "commands errors service state_machine",
+    "etcdpy/v2": "errors service state_machine",
     "etcdpy/v2/api": "counters keys parse render watch",
     "etcdpy/v2/auth": "access_control check model",
     "etcdpy/v2/store": "event event_history key_node snapshot stats store ttl_heap watcher watcher_hub",
@@ -44,7 +44,8 @@ HOT = {
     "etcdpy/v3/store": "compaction comparisons counters history keyspace leases milestones ranges record runs slices"
     " snapshot sorted_records state_hash store transaction watch_index watcher watches",
 }
-"""The modules that handle requests, messages between members, and starts: a directory, and names in it."""
+"""The modules that handle requests, messages between members, and starts: a directory, and names in it.
+The commands of v2 and v3 stay plain Python, because mypyc drops the annotations from which their checks follow."""
 
 MYPY_OPTIONS = ["--config-file=", "--ignore-missing-imports", "--cache-dir=build/mypy"]
 """Not strict like `make check`, because pip builds in an environment without the dependencies."""

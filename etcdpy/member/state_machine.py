@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Any, Final
 
-from cluster.state_machine import Position
-from etcdpy.member import command_costs
+from cluster.state_machine import Position, UnknownCommand
+from etcdpy.member.commands import Stores, expected_seconds, named
 from etcdpy.snapshot_rows import SnapshotFormatError
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store import snapshot
@@ -28,6 +28,7 @@ from etcdpy.v3.store import snapshot as versioned_snapshot
 
 SEVERAL: Final = b"etcdpy state 1\n"
 _FIRST_VERSIONED_OP: Final = int(FIRST_OP)
+_ADMITTED: Final = int(Op.ADMITTED)
 _LENGTH: Final = struct.Struct(">I")
 
 
@@ -38,30 +39,36 @@ class StateMachine:
         self.v2 = EtcdStateMachine(store)
         self.v3 = VersionedStateMachine()
 
-    def apply(self, commands: Sequence[Any], position: Position) -> list[Any]:
+    def apply(self, rows: Sequence[Any], position: Position) -> list[Any]:
         """Applies them in order, because the users of v2 can decide about a command of v3."""
+        commands, now_ns = named(rows), position.now_ns
         results: list[Any] = []
         for place, command in enumerate(commands):
-            if _is_versioned(command):
+            if command.op >= _FIRST_VERSIONED_OP:
                 if len(results) < place:
                     results += self.v2.apply(commands[len(results) : place], position)
-                results.append(self._apply_versioned(command, position.now_ns))
+                if self.v2.auth.enabled and self._shuts_out(command):
+                    results.append(RequestError(ONLY_V2_ROOT))
+                else:
+                    results.append(self.v3.apply_one(command, now_ns))
         if not results:
             return self.v2.apply(commands, position)
         if len(results) < len(commands):
             results += self.v2.apply(commands[len(results) :], position)
         return results
 
-    def _apply_versioned(self, command: Sequence[Any], now_ns: int) -> Any:
-        if self.v2.auth.enabled and not self.v3.auth.enabled and command[-1] == Op.ADMITTED:
-            login = command[0]
-            if login is None or not self.v2.is_administrator(login):
-                return RequestError(ONLY_V2_ROOT)
-        return self.v3.apply_one(command, now_ns)
+    def _shuts_out(self, command: Any) -> bool:
+        if self.v3.auth.enabled or command.op != _ADMITTED:
+            return False
+        return command.v2_login is None or not self.v2.is_administrator(command.v2_login)
 
-    def expected_seconds(self, commands: Sequence[Any]) -> float:
+    def expected_seconds(self, rows: Sequence[Any]) -> float:
         """The approximate time to apply them to the present state."""
-        return command_costs.expected_seconds(commands, self.v2.store.root, self.v3.store.keys)
+        try:
+            commands = named(rows)
+        except UnknownCommand:  # this member stops if they are committed
+            return 0.0
+        return expected_seconds(commands, Stores(self.v2.store, self.v3.store.keys))
 
     def used_bytes(self) -> int:
         """The approximate memory of both stores."""
@@ -141,11 +148,6 @@ def _joined(*parts: Iterator[bytes]) -> Iterator[bytes]:
         for piece in part:
             yield _LENGTH.pack(len(piece)) + piece
         yield _LENGTH.pack(0)
-
-
-def _is_versioned(command: Any) -> bool:
-    op = command[-1] if command and isinstance(command, (list, tuple)) else None
-    return isinstance(op, int) and op >= _FIRST_VERSIONED_OP
 
 
 class _Reader:

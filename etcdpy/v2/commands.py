@@ -1,6 +1,7 @@
 """The commands that the log replicates, and the read operations. Each request becomes one of them.
 
 A command is replicated as a msgpack array. Its last element is its `Op`, which selects the function that executes it.
+The leader checks a peer's command against the annotations (`etcdpy/member/commands.py`).
 Text is `str`, where bytes that are not UTF-8 are surrogate escapes (PEP 383). Paths are normalised: `/`, or `/a/b`
 without a trailing slash, `.`, `..` or an empty component. `ttl_ns` is a duration in nanoseconds, or `None`. It becomes
 an absolute time when the command is applied, with the leader's time from the entry, so that the members' clocks don't
@@ -11,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import Any, Final, NamedTuple
+from typing import Annotated, Final, NamedTuple, TypeAlias
 
 # The longest TTL that a request may have. An expiration is a signed 64-bit number of nanoseconds, so it ends in the
 # year 2262. With this limit, no expiration is later than that until 2040. After an overflow, all members still get the
@@ -37,6 +38,13 @@ class Op(IntEnum):
     WITH_PASSWORD = 14
 
 
+def _is_normalised(path: str) -> bool:
+    return path == "/" or (path[:1] == "/" and path[-1] != "/" and "//" not in path)
+
+
+NormalPath: TypeAlias = Annotated[str, _is_normalised]
+
+
 class Sync(NamedTuple):
     """Deletes all nodes whose TTL has expired (etcd: SYNC). Only the leader proposes it."""
 
@@ -44,7 +52,7 @@ class Sync(NamedTuple):
 
 
 class Set(NamedTuple):
-    path: str
+    path: NormalPath
     value: str
     dir: bool
     ttl_ns: int | None
@@ -55,7 +63,7 @@ class Set(NamedTuple):
 class Create(NamedTuple):
     """With `unique`, creates an in-order key below `path`. Its name is the new store index with 20 digits."""
 
-    path: str
+    path: NormalPath
     value: str
     dir: bool
     unique: bool
@@ -64,7 +72,7 @@ class Create(NamedTuple):
 
 
 class Update(NamedTuple):
-    path: str
+    path: NormalPath
     value: str
     ttl_ns: int | None
     refresh: bool
@@ -72,7 +80,7 @@ class Update(NamedTuple):
 
 
 class CompareAndSwap(NamedTuple):
-    path: str
+    path: NormalPath
     prev_value: str
     prev_index: int
     value: str
@@ -82,20 +90,21 @@ class CompareAndSwap(NamedTuple):
 
 
 class Delete(NamedTuple):
-    path: str
+    path: NormalPath
     dir: bool
     recursive: bool
     op: int = Op.DELETE
 
 
 class CompareAndDelete(NamedTuple):
-    path: str
+    path: NormalPath
     prev_value: str
     prev_index: int
     op: int = Op.COMPARE_AND_DELETE
 
 
-KeyCommand = Sync | Set | Create | Update | CompareAndSwap | Delete | CompareAndDelete
+KeyChange = Set | Create | Update | CompareAndSwap | Delete | CompareAndDelete
+KeyCommand = Sync | KeyChange
 
 
 # Commands for users and roles. `etcdpy.v2.auth.model` explains the fields.
@@ -127,13 +136,15 @@ class UserDelete(NamedTuple):
     op: int = Op.USER_DELETE
 
 
-class RolePut(NamedTuple):
-    """A permission is a pair with the patterns for reading and those for writing."""
+Patterns: TypeAlias = Annotated[Sequence[Sequence[str] | None], lambda patterns: len(patterns) == 2]
+"""A pair with the patterns for reading and those for writing."""
 
+
+class RolePut(NamedTuple):
     name: str
-    permissions: Sequence[Any]
-    grant: Sequence[Any] | None
-    revoke: Sequence[Any] | None
+    permissions: Patterns | None
+    grant: Patterns | None
+    revoke: Patterns | None
     op: int = Op.ROLE_PUT
 
 
@@ -159,7 +170,7 @@ class OnBehalf(NamedTuple):
     have been revoked since. While authentication is enabled, commands without this count as commands of a guest."""
 
     access: Access
-    command: KeyCommand | AuthCommand
+    command: KeyChange | AuthCommand
     op: int = Op.ON_BEHALF
 
 
@@ -169,7 +180,7 @@ class WithPassword(NamedTuple):
 
     access: Access
     password_tag: str
-    command: KeyCommand | AuthCommand
+    command: KeyChange | AuthCommand
     op: int = Op.WITH_PASSWORD
 
 

@@ -4,8 +4,7 @@ It selects the function for a command, and checks again whether the user may exe
 uses only the leader's time.
 
 Invariants: the result depends only on the commands and their positions. An error is also a result: an `EtcdError` or
-`AuthError`. The fields of a command are not checked here: the leader does that (`etcdpy/member/command_shapes.py`). An
-unknown command in the log is from a newer program.
+`AuthError`. Commands come as named tuples, and their fields are not checked here (`etcdpy/member/commands.py`).
 """
 
 from __future__ import annotations
@@ -13,11 +12,27 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, TypeAlias
 
-from cluster.state_machine import Position, UnknownCommand
-from etcdpy.v2.auth import model
+from cluster.state_machine import Position
 from etcdpy.v2.auth.check import may_access, may_administrate
-from etcdpy.v2.auth.model import AuthError, AuthState, PutUser, Role, as_names
-from etcdpy.v2.commands import Access, Op, password_tag
+from etcdpy.v2.auth.model import AuthError, AuthState, PutUser, Role, as_names, as_role
+from etcdpy.v2.commands import (
+    Access,
+    AuthCommand,
+    AuthDisable,
+    AuthEnable,
+    CompareAndDelete,
+    CompareAndSwap,
+    Create,
+    Delete,
+    Op,
+    RoleDelete,
+    RolePut,
+    Set,
+    Update,
+    UserDelete,
+    UserPut,
+    password_tag,
+)
 from etcdpy.v2.errors import UNAUTHORIZED, EtcdError
 from etcdpy.v2.store import snapshot
 from etcdpy.v2.store.event import Event
@@ -26,23 +41,17 @@ from etcdpy.v2.store.store import Store
 # The result of a command. None for a Sync, and for commands without a value to return.
 Result: TypeAlias = Event | PutUser | Role | EtcdError | AuthError | None
 
-_Operation: TypeAlias = tuple[int, str, Callable[[Store, Sequence[Any], int], Event]]
+_Operation: TypeAlias = tuple[str, Callable[[Store, Any, int], Event]]
 
-_UNKNOWN: Final = (0, None)
+_SYNC: Final = int(Op.SYNC)
+_ON_BEHALF: Final = int(Op.ON_BEHALF)
+_WITH_PASSWORD: Final = int(Op.WITH_PASSWORD)
 
 
 class EtcdStateMachine:
     def __init__(self, store: Store) -> None:
         self.store = store
         self.auth = AuthState(store.record_internal_event)
-        self._auth_operations: dict[int, tuple[int, Callable[..., Result] | None]] = {
-            Op.AUTH_ENABLE: (2, self.auth.enable),
-            Op.AUTH_DISABLE: (1, self.auth.disable),
-            Op.USER_PUT: (7, self._put_user),
-            Op.USER_DELETE: (2, self.auth.delete_user),
-            Op.ROLE_PUT: (5, self._put_role),
-            Op.ROLE_DELETE: (2, self.auth.delete_role),
-        }
 
     def apply(self, commands: Sequence[Any], position: Position) -> list[Result]:
         now_ns = position.now_ns
@@ -80,40 +89,30 @@ class EtcdStateMachine:
         return password_tag(self.auth.password_hash(user) or "") == tag
 
     def _apply_one(self, command: Any, now_ns: int) -> Result:
-        op = command[-1] if isinstance(command, (list, tuple)) and command else None
-        operation = _OPERATIONS.get(op) if isinstance(op, int) else None
-        if operation is not None:
+        op = command.op
+        if op in _OPERATIONS:
             if self.auth.enabled:
-                self._check_access(Access("", command[0], False, True))
-            return self._operate(operation, command, now_ns)
-        if op == Op.SYNC:
+                self._check_access(Access("", command.path, False, True))
+            return self._operate(command, now_ns)
+        if op == _SYNC:
             self.store.expire(now_ns)
             return None
-        if op == Op.ON_BEHALF and len(command) == 3:
-            return self._apply_on_behalf(Access(*command[0]), command[1], now_ns)
-        if op == Op.WITH_PASSWORD and len(command) == 4:
-            access = Access(*command[0])
-            if self.auth.enabled and not self._has_password(access.user, command[1]):
+        if op == _WITH_PASSWORD:
+            if self.auth.enabled and not self._has_password(command.access.user, command.password_tag):
                 raise EtcdError(UNAUTHORIZED, "Insufficient credentials")
-            return self._apply_on_behalf(access, command[2], now_ns)
-        return self._administrate(command, op, "")
-
-    def _apply_on_behalf(self, access: Access, command: Sequence[Any], now_ns: int) -> Result:
-        op = command[-1]
-        operation = _OPERATIONS.get(op) if isinstance(op, int) else None
-        if operation is None:
-            return self._administrate(command, op, access.user)
-        self._check_access(access)
-        return self._operate(operation, command, now_ns)
+        elif op != _ON_BEHALF:
+            return self._administrate(command, "")
+        if command.command.op not in _OPERATIONS:
+            return self._administrate(command.command, command.access.user)
+        self._check_access(command.access)
+        return self._operate(command.command, now_ns)
 
     def _check_access(self, access: Access) -> None:
         if not may_access(self.auth, access):
             raise EtcdError(UNAUTHORIZED, "Insufficient credentials")
 
-    def _operate(self, operation: _Operation, command: Sequence[Any], now_ns: int) -> Event:
-        length, kind, perform = operation
-        if len(command) != length:
-            raise _unknown(command[-1])
+    def _operate(self, command: Any, now_ns: int) -> Event:
+        kind, perform = _OPERATIONS[command.op]
         try:
             event = perform(self.store, command, now_ns)
         except EtcdError:
@@ -122,65 +121,61 @@ class EtcdStateMachine:
         self.store.stats.succeeded(kind)
         return event
 
-    def _administrate(self, command: Any, op: Any, user: str) -> Result:
-        length, operation = self._auth_operations.get(op, _UNKNOWN) if isinstance(op, int) else _UNKNOWN
-        if operation is None or len(command) != length:
-            raise _unknown(op)
-        if not may_administrate(self.auth, user):
+    def _administrate(self, command: AuthCommand, user: str) -> Result:
+        auth = self.auth
+        if not may_administrate(auth, user):
             raise EtcdError(UNAUTHORIZED, "Insufficient credentials")
-        return operation(*command[:-1])
-
-    def _put_user(
-        self,
-        name: str,
-        password_hash: str,
-        roles: Sequence[str] | None,
-        grant: Sequence[str] | None,
-        revoke: Sequence[str] | None,
-        roles_must_exist: bool,
-    ) -> PutUser:
-        names = as_names(roles), as_names(grant), as_names(revoke)
-        return self.auth.put_user(name, password_hash, *names, roles_must_exist)
-
-    def _put_role(self, *row: Any) -> Role:
-        return self.auth.put_role(model.as_role(row))
+        if isinstance(command, UserPut):
+            names = as_names(command.roles), as_names(command.grant), as_names(command.revoke)
+            return auth.put_user(command.name, command.password_hash, *names, command.roles_must_exist)
+        if isinstance(command, RolePut):
+            return auth.put_role(as_role((command.name, command.permissions, command.grant, command.revoke)))
+        if isinstance(command, AuthEnable):
+            auth.enable(command.guest_is_open)
+        elif isinstance(command, AuthDisable):
+            auth.disable()
+        elif isinstance(command, UserDelete):
+            auth.delete_user(command.name)
+        elif isinstance(command, RoleDelete):
+            auth.delete_role(command.name)
+        return None
 
 
-def _unknown(op: Any) -> UnknownCommand:
-    return UnknownCommand(f"unknown command {op}")
+def _set(store: Store, command: Set, now_ns: int) -> Event:
+    path, value, dir, ttl_ns, refresh, _ = command
+    return store.set(path, value, dir, ttl_ns, refresh, now_ns)
 
 
-def _set(store: Store, command: Sequence[Any], now_ns: int) -> Event:
-    return store.set(command[0], command[1], command[2], command[3], command[4], now_ns)
+def _create(store: Store, command: Create, now_ns: int) -> Event:
+    path, value, dir, unique, ttl_ns, _ = command
+    return store.create(path, value, dir, unique, ttl_ns, now_ns)
 
 
-def _create(store: Store, command: Sequence[Any], now_ns: int) -> Event:
-    return store.create(command[0], command[1], command[2], command[3], command[4], now_ns)
+def _update(store: Store, command: Update, now_ns: int) -> Event:
+    path, value, ttl_ns, refresh, _ = command
+    return store.update(path, value, ttl_ns, refresh, now_ns)
 
 
-def _update(store: Store, command: Sequence[Any], now_ns: int) -> Event:
-    return store.update(command[0], command[1], command[2], command[3], now_ns)
+def _compare_and_swap(store: Store, command: CompareAndSwap, now_ns: int) -> Event:
+    path, prev_value, prev_index, value, ttl_ns, refresh, _ = command
+    return store.compare_and_swap(path, prev_value, prev_index, value, ttl_ns, refresh, now_ns)
 
 
-def _compare_and_swap(store: Store, command: Sequence[Any], now_ns: int) -> Event:
-    return store.compare_and_swap(command[0], command[1], command[2], command[3], command[4], command[5], now_ns)
+def _delete(store: Store, command: Delete, now_ns: int) -> Event:
+    return store.delete(command.path, command.dir, command.recursive, now_ns)
 
 
-def _delete(store: Store, command: Sequence[Any], now_ns: int) -> Event:
-    return store.delete(command[0], command[1], command[2], now_ns)
+def _compare_and_delete(store: Store, command: CompareAndDelete, now_ns: int) -> Event:
+    return store.compare_and_delete(command.path, command.prev_value, command.prev_index, now_ns)
 
 
-def _compare_and_delete(store: Store, command: Sequence[Any], now_ns: int) -> Event:
-    return store.compare_and_delete(command[0], command[1], command[2], now_ns)
-
-
-# For each command: the number of its fields, its name in the statistics, and its function. The functions above list all
-# arguments, because a call with `*` takes as long as the operation itself.
+# For each change of a key: its name in the statistics, and its function. The functions above list all arguments,
+# because a call with `*` takes as long as the operation itself.
 _OPERATIONS: Final[dict[int, _Operation]] = {
-    Op.SET: (6, "sets", _set),
-    Op.CREATE: (6, "create", _create),
-    Op.UPDATE: (5, "update", _update),
-    Op.COMPARE_AND_SWAP: (7, "compareAndSwap", _compare_and_swap),
-    Op.DELETE: (4, "delete", _delete),
-    Op.COMPARE_AND_DELETE: (4, "compareAndDelete", _compare_and_delete),
+    int(Op.SET): ("sets", _set),
+    int(Op.CREATE): ("create", _create),
+    int(Op.UPDATE): ("update", _update),
+    int(Op.COMPARE_AND_SWAP): ("compareAndSwap", _compare_and_swap),
+    int(Op.DELETE): ("delete", _delete),
+    int(Op.COMPARE_AND_DELETE): ("compareAndDelete", _compare_and_delete),
 }

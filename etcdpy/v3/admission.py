@@ -47,7 +47,7 @@ def _propose_after_read_index(
         if failure is not None:
             done(failure)
         elif _knows_admitted(node.cluster_version):
-            node.propose(Admitted(None, command), done)
+            node.propose(from_row(Admitted, (None, command, _ADMITTED)), done)
         elif is_restricted():
             done(RequestError(ONLY_V2_ROOT))
         else:

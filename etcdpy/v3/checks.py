@@ -10,7 +10,17 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import Any, Final, TypeAlias
 
-from etcdpy.v3.commands import OPEN_END, DeleteRange, LeaseGrant, Put, Range, SortTarget, Txn
+from etcdpy.v3.commands import (
+    MAX_LEASE_TTL,
+    NO_OPERATION,
+    OPEN_END,
+    DeleteRange,
+    LeaseGrant,
+    Put,
+    Range,
+    SortTarget,
+    Txn,
+)
 from etcdpy.v3.errors import (
     DUPLICATE_KEY,
     EMPTY_KEY,
@@ -23,18 +33,17 @@ from etcdpy.v3.errors import (
     RequestError,
 )
 
-MAX_LEASE_TTL: Final = 9_000_000_000
 MAX_NESTED_OPERATIONS: Final = 2048
 """The limit for all nested transactions together. etcd has none: there, 128 operations can contain millions of nested
 ones, and each member would need seconds for them."""
 
 _LAST_SORT_TARGET: Final = int(SortTarget.VALUE)
 
-Request: TypeAlias = Range | Put | DeleteRange | Txn | LeaseGrant | None
+Request: TypeAlias = Range | Put | DeleteRange | Txn | LeaseGrant
 
 
 def check(request: Request, max_txn_operations: int = 128) -> None:
-    """Raises RequestError for a malformed request. None is an operation of a transaction without a request."""
+    """Raises RequestError for a malformed request."""
     if isinstance(request, Txn):
         _check_txn(request, max_txn_operations)
         if _is_one_change(request.success) and _is_one_change(request.failure):  # as in all writes of Kubernetes
@@ -48,7 +57,7 @@ def check(request: Request, max_txn_operations: int = 128) -> None:
 
 
 def _check_one(request: Request) -> None:
-    if request is None:
+    if request is NO_OPERATION:
         raise RequestError(KEY_NOT_FOUND)
     if isinstance(request, LeaseGrant):
         if request.ttl > MAX_LEASE_TTL:

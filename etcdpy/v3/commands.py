@@ -1,7 +1,8 @@
 """The commands of etcd's v3 API that the log replicates, and the reads.
 
 A command is replicated as a msgpack array. Its last element is its `Op`, which selects the function that executes it.
-The numbers begin at 20, because the commands of v2 are in the same log.
+The numbers begin at 20, because the commands of v2 are in the same log. The leader checks a peer's command against
+the annotations (`etcdpy/member/commands.py`).
 
 Keys and values are `bytes`. A range begins at `key` and ends before `end`. If `end` is empty, the range is the single
 key. If `end` is a zero byte, the range has no end. A lease is a signed 64-bit number, and 0 means none.
@@ -11,9 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias
 
 OPEN_END: Final = b"\0"
+MAX_LEASE_TTL: Final = 9_000_000_000
 
 from_row: Final[Any] = tuple.__new__
 """`from_row(Put, fields)` makes a command of all its fields. Its constructor is a Python function, and three times as
@@ -79,6 +81,19 @@ class CompareTarget(IntEnum):
     LEASE = 4
 
 
+def _is_sort_target(number: int) -> bool:
+    return SortTarget.KEY <= number <= SortTarget.VALUE
+
+
+def _is_lease_ttl(seconds: int) -> bool:
+    return 0 <= seconds <= MAX_LEASE_TTL
+
+
+def _has_fitting_operand(compare: Sequence[Any]) -> bool:
+    _, _, target, _, operand = compare
+    return isinstance(operand, bytes) is (target == CompareTarget.VALUE)
+
+
 class Range(NamedTuple):
     """A read. The log contains it only within a transaction."""
 
@@ -87,7 +102,7 @@ class Range(NamedTuple):
     limit: int = 0
     revision: int = 0
     sort_order: int = SortOrder.NONE
-    sort_target: int = SortTarget.KEY
+    sort_target: Annotated[int, _is_sort_target] = SortTarget.KEY
     keys_only: bool = False
     count_only: bool = False
     min_mod_revision: int = 0
@@ -123,16 +138,16 @@ class Compare(NamedTuple):
     end: bytes
     target: int
     result: int
-    operand: Any
+    operand: int | bytes
 
 
 class Txn(NamedTuple):
     """Executes the operations of `success` if all comparisons hold, and otherwise those of `failure`. They may contain
     more transactions."""
 
-    compares: Sequence[Compare]
-    success: Sequence[Any]
-    failure: Sequence[Any]
+    compares: Sequence[Annotated[Compare, _has_fitting_operand]]
+    success: Sequence[Operation]
+    failure: Sequence[Operation]
     op: int = Op.TXN
 
 
@@ -145,7 +160,7 @@ class LeaseGrant(NamedTuple):
     """The member that proposes it chooses the id, and raises a short TTL to the minimum."""
 
     id: int
-    ttl: int
+    ttl: Annotated[int, _is_lease_ttl]
     op: int = Op.LEASE_GRANT
 
 
@@ -176,23 +191,23 @@ class Caller(NamedTuple):
 
 
 class OnBehalf(NamedTuple):
-    """A command of a client that has logged in. `caller` has the fields of a `Caller`."""
+    """A command of a client that has logged in."""
 
-    caller: Sequence[Any]
-    command: Any
+    caller: Caller
+    command: ClientCommand
     op: int = Op.ON_BEHALF
 
 
 class Admitted(NamedTuple):
-    """Each command of a client, in a cluster of version 0.3 or later. `command` may be an `OnBehalf`.
+    """Each command of a client, in a cluster of version 0.3 or later.
 
     While v2 has authentication and v3 has none, it is refused unless `v2_login` has the name and the `password_tag` of
     an administrator of v2. A command without this wrapper follows the rules of version 0.2, so that an old log gives
     its old results.
     """
 
-    v2_login: Sequence[str] | None
-    command: Any
+    v2_login: Annotated[Sequence[str], lambda login: len(login) == 2] | None
+    command: ClientCommand | OnBehalf
     op: int = Op.ADMITTED
 
 
@@ -295,6 +310,9 @@ class RoleRevokePermission(NamedTuple):
 Operation: TypeAlias = Range | Put | DeleteRange | Txn
 """What a transaction may contain."""
 
+NO_OPERATION: Final = DeleteRange(b"", op=int(Op.DELETE_RANGE))
+"""Stands for an operation of a transaction that has no request, until `etcdpy.v3.checks` refuses it."""
+
 AuthChange: TypeAlias = (
     AuthEnable
     | AuthDisable
@@ -309,18 +327,8 @@ AuthChange: TypeAlias = (
     | RoleRevokePermission
 )
 
-Command: TypeAlias = (
-    Put
-    | DeleteRange
-    | Txn
-    | Compact
-    | LeaseGrant
-    | LeaseRevoke
-    | LeaseRenew
-    | LeaseExpire
-    | OnBehalf
-    | Admitted
-    | NewSecret
-    | Alarm
-    | AuthChange
+ClientCommand: TypeAlias = (
+    Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke | LeaseRenew | Alarm | AuthChange
 )
+
+Command: TypeAlias = ClientCommand | LeaseExpire | OnBehalf | Admitted | NewSecret

@@ -6,14 +6,13 @@ the user, and then what the store knows.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, Final, TypeAlias
+from collections.abc import Iterable, Iterator
+from typing import Any, Final, TypeAlias, get_args
 
 import msgpack
 
-from cluster.state_machine import UnknownCommand
 from etcdpy.v3.auth.model import AuthState
-from etcdpy.v3.commands import AlarmKind, Caller, Op, PermissionKind, from_row
+from etcdpy.v3.commands import Alarm, AlarmKind, AuthChange, Caller, DeleteRange, Op, PermissionKind, Put, Txn
 from etcdpy.v3.errors import CORRUPT, EMPTY_USER, NO_SPACE, RequestError
 from etcdpy.v3.store import snapshot
 from etcdpy.v3.store.keyspace import Keyspace
@@ -21,8 +20,6 @@ from etcdpy.v3.store.store import Store
 
 Result: TypeAlias = Any
 """The result of the operation, or a RequestError."""
-
-_Operation: TypeAlias = Callable[[Sequence[Any], int], Result]
 
 # Plain numbers, because each use of an enum's member needs a lookup.
 _ADMITTED: Final = int(Op.ADMITTED)
@@ -39,7 +36,8 @@ _KEY_OPERATIONS: Final = frozenset((Op.PUT, Op.DELETE_RANGE, Op.TXN))
 _WITH_SPACE: Final = frozenset((Op.PUT, Op.TXN, Op.LEASE_GRANT))
 """These commands may need more space."""
 _WITHOUT_CORRUPTION: Final = _KEY_OPERATIONS | {Op.COMPACT, Op.LEASE_GRANT, Op.LEASE_REVOKE}
-_OF_ADMINISTRATORS: Final = frozenset((Op.COMPACT, Op.ALARM, Op.AUTH_ENABLE))
+_OF_ADMINISTRATORS: Final = frozenset((Op.COMPACT, Op.ALARM))
+_AUTH_CHANGES: Final = frozenset(change._field_defaults["op"] for change in get_args(AuthChange))
 _OF_USERS: Final = frozenset((Op.LEASE_GRANT, Op.LEASE_REVOKE))
 
 
@@ -52,23 +50,6 @@ class VersionedStateMachine:
         self.auth = AuthState()
         self.alarms: set[tuple[int, int]] = set()
         self.is_stopped = False
-        self._operations: dict[int, _Operation] = {
-            Op.PUT: lambda command, _: self.store.put(command),
-            Op.DELETE_RANGE: lambda command, _: self.store.delete_range(command),
-            Op.TXN: lambda command, _: self.store.txn(command),
-            Op.COMPACT: lambda command, _: self.store.compact(command[0]),
-            Op.LEASE_GRANT: lambda command, now_ns: self.store.grant_lease(command[0], command[1], now_ns),
-            Op.LEASE_REVOKE: lambda command, _: self.store.revoke_lease(command[0]),
-            Op.LEASE_RENEW: lambda command, now_ns: self.store.renew_leases(command[0], now_ns),
-            Op.LEASE_EXPIRE: lambda command, now_ns: self.store.expire_leases(command[0], now_ns),
-            Op.ALARM: lambda command, _: self._change_alarms(*command[:-1]),
-            Op.NEW_SECRET: lambda command, _: self.auth.replace_secret(command[0], command[1]),
-        }
-        self._admitted_operations: dict[int, _Operation] = {
-            **self._operations,
-            Op.TXN: lambda command, _: self.store.begin_txn(command),
-            Op.AUTH_ENABLE: lambda command, _: self.auth.enable(command[0]),
-        }
 
     @property
     def is_empty(self) -> bool:
@@ -81,53 +62,74 @@ class VersionedStateMachine:
     def alarm_names(self) -> list[str]:
         return [alarm_name(kind) for _, kind in sorted(self.alarms)]
 
-    def apply_one(self, command: Sequence[Any], now_ns: int) -> Result:
-        """`now_ns` is the cluster's time. Raises UnknownCommand for a command of a newer program."""
+    def apply_one(self, command: Any, now_ns: int) -> Result:
+        """`now_ns` is the cluster's time."""
         if self.is_stopped:
             self.is_stopped = False
             self.store.keys.leases.shift(now_ns)
-        caller, is_admitted = None, command[-1] == _ADMITTED
+        op: int = command.op
+        caller, is_admitted = None, op == _ADMITTED
         if is_admitted:  # `etcdpy/member/state_machine.py` has checked its login
-            command = command[1]
-        if command[-1] == _ON_BEHALF:
-            caller, command = from_row(Caller, command[0]), command[1]
+            command = command.command
+            op = command.op
+        if op == _ON_BEHALF:
+            caller, command = command.caller, command.command
+            op = command.op
         try:
-            return self._apply(command, now_ns, caller, is_admitted)
+            if self.alarms:
+                self._check_alarms(command)
+            if self.auth.enabled:
+                self._check_caller(op, caller, is_admitted)
+                check(self, command, caller)
+            if op == _PUT:
+                return self.store.put(command)
+            if op == _TXN:
+                return self.store.begin_txn(command) if is_admitted else self.store.txn(command)
+            return self._execute(command, now_ns, is_admitted)
         except RequestError as refusal:
             return refusal.with_traceback(None)  # a traceback would keep the objects of this call in memory
 
-    def _apply(self, command: Sequence[Any], now_ns: int, caller: Caller | None, is_admitted: bool) -> Result:
-        op = command[-1]
-        if self.alarms:
-            self._check_alarms(command)
-        operation = (self._admitted_operations if is_admitted else self._operations).get(op)
-        if operation is not None:
-            if self.auth.enabled:
-                if is_admitted:
-                    self._check_caller(op, caller)
-                check(self, command, caller)
-            return operation(command, now_ns)
-        if op not in Op.__members__.values():
-            raise UnknownCommand(f"unknown command {op!r}")
-        self.auth.check_administrator(caller)
-        return self.auth.change(command)
+    def _execute(self, command: Any, now_ns: int, is_admitted: bool) -> Result:
+        store, op = self.store, command.op
+        if op == _DELETE_RANGE:
+            return store.delete_range(command)
+        if op == Op.LEASE_RENEW:
+            return store.renew_leases(command.ids, now_ns)
+        if op == Op.LEASE_GRANT:
+            return store.grant_lease(command.id, command.ttl, now_ns)
+        if op == Op.ALARM:
+            return self._change_alarms(command)
+        if op == _LEASE_REVOKE:
+            store.revoke_lease(command.id)
+        elif op == Op.LEASE_EXPIRE:
+            store.expire_leases(command.ids, now_ns)
+        elif op == Op.COMPACT:
+            store.compact(command.revision)
+        elif op == Op.NEW_SECRET:
+            self.auth.replace_secret(command.replaces, command.secret)
+        elif op == Op.AUTH_ENABLE and is_admitted:
+            self.auth.enable(command.secret)
+        else:
+            self.auth.change(command)
+        return None
 
-    def _check_caller(self, op: int, caller: Caller | None) -> None:
-        """Version 0.2 checked this only before it proposed a command."""
-        if op in _OF_ADMINISTRATORS:
+    def _check_caller(self, op: int, caller: Caller | None, is_admitted: bool) -> None:
+        """Version 0.2 checked most of this only before it proposed a command."""
+        if op in _AUTH_CHANGES or (is_admitted and op in _OF_ADMINISTRATORS):
             self.auth.check_administrator(caller)
-        elif caller is None and op in _OF_USERS:
+        elif caller is None and is_admitted and op in _OF_USERS:
             raise RequestError(EMPTY_USER)
 
-    def _check_alarms(self, command: Sequence[Any]) -> None:
+    def _check_alarms(self, command: Any) -> None:
         kinds = {kind for _, kind in self.alarms}
-        if AlarmKind.CORRUPT in kinds and command[-1] in _WITHOUT_CORRUPTION:
+        if AlarmKind.CORRUPT in kinds and command.op in _WITHOUT_CORRUPTION:
             raise RequestError(CORRUPT)
-        if AlarmKind.NOSPACE in kinds and command[-1] in _WITH_SPACE and (command[-1] != Op.TXN or has_put(command)):
+        if AlarmKind.NOSPACE in kinds and command.op in _WITH_SPACE and (command.op != Op.TXN or has_put(command)):
             raise RequestError(NO_SPACE)
 
-    def _change_alarms(self, raises: bool, member: int, kind: int) -> list[tuple[int, int]]:
+    def _change_alarms(self, alarm: Alarm) -> list[tuple[int, int]]:
         """Returns the alarms that were raised, or have ended. Member 0 ends the alarm for all members."""
+        raises, member, kind, _ = alarm
         if raises:
             changed = {(member, kind)} if kind else set()
             self.alarms |= changed
@@ -183,38 +185,45 @@ def alarm_name(kind: int) -> str:
     return AlarmKind(kind).name if kind in list(AlarmKind) else str(kind)
 
 
-def has_put(txn: Sequence[Any]) -> bool:
+def has_put(txn: Txn) -> bool:
     """Whether one of the branches may put a key."""
-    operations = (*txn[1], *txn[2])
-    return any(one[-1] == Op.PUT or (one[-1] == Op.TXN and has_put(one)) for one in operations)
+    operations = (*txn.success, *txn.failure)
+    return any(isinstance(one, Put) or (isinstance(one, Txn) and has_put(one)) for one in operations)
 
 
-def check(machine: VersionedStateMachine, command: Sequence[Any], caller: Caller | None) -> None:
+def check(machine: VersionedStateMachine, command: Any, caller: Caller | None) -> None:
     """Raises RequestError unless the caller may execute this command. The commands that are not listed here come from
     the members themselves, or were checked before they were proposed."""
-    auth = machine.auth
-    op: int = command[-1]
+    op: int = command.op
     if op == _PUT:
-        auth.check(caller, command[0], b"", _WRITE)
-        check_lease(machine, command[2], caller, _WRITE)
-        if command[3]:
-            auth.check(caller, command[0], b"", _READ)
+        _check_put(machine, command, caller)
     elif op == _DELETE_RANGE:
-        auth.check(caller, command[0], command[1], _WRITE)
-        if command[2]:
-            auth.check(caller, command[0], command[1], _READ)
+        _check_deletion(machine.auth, command, caller)
     elif op == _RANGE:
-        auth.check(caller, command[0], command[1], _READ)
+        machine.auth.check(caller, command.key, command.end, _READ)
     elif op == _TXN:
         _check_txn(machine, command, caller)
     elif op == _LEASE_REVOKE:
-        check_lease(machine, command[0], caller, _WRITE)
+        check_lease(machine, command.id, caller, _WRITE)
 
 
-def _check_txn(machine: VersionedStateMachine, txn: Sequence[Any], caller: Caller | None) -> None:
-    for compare in txn[0]:
-        machine.auth.check(caller, compare[0], compare[1], _READ)
-    for operation in (*txn[1], *txn[2]):
+def _check_put(machine: VersionedStateMachine, put: Put, caller: Caller | None) -> None:
+    machine.auth.check(caller, put.key, b"", _WRITE)
+    check_lease(machine, put.lease, caller, _WRITE)
+    if put.prev_kv:
+        machine.auth.check(caller, put.key, b"", _READ)
+
+
+def _check_deletion(auth: AuthState, deletion: DeleteRange, caller: Caller | None) -> None:
+    auth.check(caller, deletion.key, deletion.end, _WRITE)
+    if deletion.prev_kv:
+        auth.check(caller, deletion.key, deletion.end, _READ)
+
+
+def _check_txn(machine: VersionedStateMachine, txn: Txn, caller: Caller | None) -> None:
+    for compare in txn.compares:
+        machine.auth.check(caller, compare.key, compare.end, _READ)
+    for operation in (*txn.success, *txn.failure):
         check(machine, operation, caller)
 
 

@@ -25,7 +25,7 @@ from cluster.storage.failures import DataCorrupt
 from cluster.storage.syncer import WorkerThread
 from cluster.storage.wal.segment import room_beyond
 from etcdpy import __version__
-from etcdpy.v2.state_machine import EtcdStateMachine
+from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2.store.store import Store
 from raft.messages import ConfState, Entry, EntryType, HardState
 from tests.faults.make_data_dir import segments, state
@@ -69,7 +69,7 @@ def test_a_data_directory_of_version_1_exists() -> None:
 def read_state(data: Path) -> bytes:
     """What a start makes of the files. Raises DataCorrupt."""
     opened = open_storage(RealDisk(), str(data / "wal"), str(data / "snap"), WorkerThread())
-    state_machine = EtcdStateMachine(Store())
+    state_machine = StateMachine(Store())
     applier = Applier(
         state_machine,
         Membership(opened.metadata.cluster_id),

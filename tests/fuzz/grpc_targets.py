@@ -111,10 +111,10 @@ def is_decoded_directly(op, data):
 
 
 def _with_plain_ops(command):
-    if command is not None and command.op == Op.TXN:
+    if command.op == Op.TXN:
         success, failure = ([*map(_with_plain_ops, branch)] for branch in (command.success, command.failure))
         command = command._replace(success=success, failure=failure)
-    return command and command._replace(op=int(command.op))
+    return command._replace(op=int(command.op))
 
 
 def _http2_seeds():

@@ -31,6 +31,7 @@ from etcdpy.http.request import BadRequest
 from etcdpy.http.request_line import rewrite
 from etcdpy.login.credentials import parse_basic
 from etcdpy.login.passwords import BadPassword, check_length
+from etcdpy.member.commands import named
 from etcdpy.v2.api.auth_json import read_role, read_user
 from etcdpy.v2.api.members import parse_peer_urls
 from etcdpy.v2.api.parse import KEYS_PREFIX, parse_keys
@@ -86,7 +87,7 @@ def _means_something(path: str, query: str, body: bytes) -> bool:
 def _apply(command: Any) -> None:
     """A command that a client can send must not raise an exception on the members, because that would stop them all."""
     (unpacked,) = unpack_value(pack_value([command]))
-    EtcdStateMachine(Store()).apply([unpacked], Position(1, 1, 1_700_000_000_000_000_000))
+    EtcdStateMachine(Store()).apply(named([unpacked]), Position(1, 1, 1_700_000_000_000_000_000))
 
 
 def json(data: bytes) -> bool:

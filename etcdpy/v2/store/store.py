@@ -81,6 +81,16 @@ class Store:
             view = node.view(key, now_ns)
         return Event("get", view, store_index=self.index)
 
+    def count_below(self, path: str) -> int:
+        """The number of nodes that a recursive deletion removes besides the directory itself."""
+        node = self._lookup(path)
+        count, waiting = 0, [node] if isinstance(node, Directory) else []
+        while waiting:
+            children = waiting.pop().children.values()
+            count += len(children)
+            waiting += [child for child in children if isinstance(child, Directory)]
+        return count
+
     def statistics(self) -> dict[str, int]:
         """The counters of `/v2/stats/store`, in the same order."""
         return {**self.stats.counters, "watchers": self.hub.count}

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
 from etcdpy.v3.auth.permissions import Permissions, Ranges
-from etcdpy.v3.commands import OPEN_END, Caller, Op, PermissionKind
+from etcdpy.v3.commands import OPEN_END, AuthChange, Caller, Op, PermissionKind
 from etcdpy.v3.errors import (
     DENIED,
     EMPTY_ROLE,
@@ -75,9 +75,10 @@ class AuthState:
             Op.ROLE_REVOKE_PERMISSION: self._revoke_permission,
         }
 
-    def change(self, command: Sequence[Any]) -> None:
-        """Executes an `AuthChange`. Raises RequestError, and then nothing has changed."""
-        self._changes[command[-1]](*command[:-1])
+    def change(self, command: AuthChange) -> None:
+        """Raises RequestError, and then nothing has changed."""
+        *fields, _ = command
+        self._changes[command.op](*fields)
         self._permissions.clear()
 
     # The secret

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from etcdpy.v3.commands import Compare, CompareTarget, DeleteRange, Op, Put, Range, Txn, from_row
+from etcdpy.v3.commands import NO_OPERATION, Compare, CompareTarget, DeleteRange, Op, Put, Range, Txn, from_row
 from etcdpy.v3.errors import TOO_MANY_OPERATIONS, RequestError
 from etcdpy.v3.grpc.codec import MAX_VALUES
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, Reader
@@ -102,7 +102,8 @@ class KvReader(Reader):
         """The four fields of a RequestOp are in the order of their `Op`."""
         operations: list[Any] = []
         while self.has(tag):
-            outer, operation = self._enter_value(), None
+            outer = self._enter_value()
+            operation: Any = NO_OPERATION
             for index in range(4):
                 if self.has(index + 1 << 3 | LENGTH):
                     inner = self.enter()

@@ -73,7 +73,7 @@ class Keys:
         """An estimate. It is too large for anything that is expensive to find out."""
         if isinstance(command, Txn):
             return sum([self._result_bytes(one) for one in (*command.success, *command.failure)])
-        if command is None or (command.count_only if command.op == Op.RANGE else not command.prev_kv):
+        if command.count_only if command.op == Op.RANGE else not command.prev_kv:
             return 0
         end = b"" if command.op == Op.PUT else command.end
         if end and command.op == Op.RANGE and command.revision:
@@ -113,7 +113,10 @@ class Keys:
             caller = self._access.caller(call)
             if machine.auth.enabled:
                 check_permission(machine, read, caller)
-            return machine.store.begin_range(read) if isinstance(read, Range) else machine.store.begin_read_txn(read)
+            if isinstance(read, Range):
+                return machine.store.begin_range(read)
+            assert isinstance(read, Txn)
+            return machine.store.begin_read_txn(read)
         except RequestError as refusal:
             return refusal
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
-from etcdpy.v3.commands import Compare, CompareTarget, DeleteRange, Operation, Put, Range, Txn
+from etcdpy.v3.commands import NO_OPERATION, Compare, CompareTarget, DeleteRange, Operation, Put, Range, Txn
 from etcdpy.v3.errors import TOO_MANY_OPERATIONS, RequestError
 from etcdpy.v3.rpc import methods
 from etcdpy.v3.rpc.methods import Method
@@ -95,8 +95,7 @@ def _compare_of(request: Fields) -> Compare:
     )
 
 
-def _operation_of(request: Fields, depth: int) -> Any:
-    """None for an operation without a request."""
+def _operation_of(request: Fields, depth: int) -> Operation:
     match request:
         case {"request_range": read}:
             return range_of(read)
@@ -106,4 +105,4 @@ def _operation_of(request: Fields, depth: int) -> Any:
             return delete_range_of(deletion)
         case {"request_txn": txn}:
             return txn_of(txn, depth + 1)
-    return None
+    return NO_OPERATION

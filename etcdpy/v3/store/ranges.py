@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from heapq import merge
 from itertools import chain, islice
 from operator import attrgetter
 from typing import Any, Final
 
-from etcdpy.v3.commands import SortOrder, SortTarget
+from etcdpy.v3.commands import Range, SortOrder, SortTarget
 from etcdpy.v3.errors import COMPACTED, FUTURE_REVISION, RequestError
 from etcdpy.v3.store import slices
 from etcdpy.v3.store.keyspace import Keyspace
@@ -50,64 +50,68 @@ class RangeResult:
         self.rest = None
 
 
-def read(keys: Keyspace, request: Sequence[Any]) -> RangeResult:
-    """`request` has the fields of a `Range`. Raises RequestError if its revision is compacted, or in the future."""
+def read(keys: Keyspace, request: Range) -> RangeResult:
+    """Raises RequestError if the revision is compacted, or in the future."""
     result = begin(keys, request)
     result.finish()
     return result
 
 
-def begin(keys: Keyspace, request: Sequence[Any]) -> RangeResult:
+def begin(keys: Keyspace, request: Range) -> RangeResult:
     """Like `read`, but leaves the work for a range of several keys to the result's `rest`."""
     current = keys.visible_revision
-    revision: int = request[3]
+    revision = request.revision
     if revision <= 0:
         revision = current
     elif revision > current:
         raise RequestError(FUTURE_REVISION)
     elif revision < keys.compacted:
         raise RequestError(COMPACTED)
-    result = RangeResult(current, [], 0, False, request[6])
-    if request[1]:
-        result.rest = (_count if request[7] else _fill)(result, keys, request, revision)
+    result = RangeResult(current, [], 0, False, request.keys_only)
+    if request.end:
+        result.rest = (_count if request.count_only else _fill)(result, keys, request, revision)
         return result
-    record = _version(keys, request[0], 0 if revision == current else revision)
+    record = _version(keys, request.key, 0 if revision == current else revision)
     if record is not None:
         result.count = 1
-        if not request[7] and _is_within(record, request[8], request[9], request[10], request[11]):
+        if not request.count_only and _is_within(record, request):
             result.records.append(record)
     return result
 
 
-def stops_early(request: Sequence[Any]) -> bool:
+def stops_early(request: Range) -> bool:
     """Whether a read needs only the first keys of its range: one more than its limit. Like etcd, a read with a sort
     target but no order sorts only these."""
-    return request[2] > 0 and not any(request[8:12]) and (request[4] == SortOrder.NONE or not _is_sorted(request))
+    return (
+        request.limit > 0
+        and not _has_bounds(request)
+        and (request.sort_order == SortOrder.NONE or not _is_sorted(request))
+    )
 
 
-def _is_sorted(request: Sequence[Any]) -> bool:
+def _is_sorted(request: Range) -> bool:
     """Whether the records get another order than that of their keys."""
-    order, target = request[4], request[5]
+    order, target = request.sort_order, request.sort_target
     return bool(order == SortOrder.DESCEND or (target != SortTarget.KEY and 0 <= order <= SortOrder.ASCEND))
 
 
-def _count(result: RangeResult, keys: Keyspace, request: Sequence[Any], revision: int) -> Iterator[None]:
+def _count(result: RangeResult, keys: Keyspace, request: Range, revision: int) -> Iterator[None]:
     result.count = 0
-    for number in slices.counts(keys, request[0], request[1], revision):
+    for number in slices.counts(keys, request.key, request.end, revision):
         result.count += number
         yield None
 
 
-def _fill(result: RangeResult, keys: Keyspace, request: Sequence[Any], revision: int) -> Iterator[None]:
+def _fill(result: RangeResult, keys: Keyspace, request: Range, revision: int) -> Iterator[None]:
     """Sorts each slice, and then merges them."""
-    key, end, limit, _, order, target, _, _, *bounds, _ = request
+    key, end, limit, order, target = request.key, request.end, request.limit, request.sort_order, request.sort_target
     wanted: int = min(limit, LARGEST_LIMIT) + 1 if limit > 0 else LARGEST_LIMIT
     is_sorted, is_early, descends = _is_sorted(request), stops_early(request), order == SortOrder.DESCEND
     parts: list[list[Record]] = []
     taken = 0
     for found in slices.records(keys, key, end, revision, wanted if is_early else LARGEST_LIMIT):
         result.count += len(found)
-        part = _within(found, bounds)
+        part = [record for record in found if _is_within(record, request)] if _has_bounds(request) else found
         if is_early or not is_sorted:
             part = part[: wanted - taken]
             taken += len(part)
@@ -157,14 +161,20 @@ def at_revision(keys: Keyspace, key: bytes, end: bytes, revision: int) -> Iterat
     return chain.from_iterable(slices.records(keys, key, end, revision))
 
 
-def _within(records: list[Record], bounds: list[int]) -> list[Record]:
-    return [record for record in records if _is_within(record, *bounds)] if any(bounds) else records
+def _has_bounds(request: Range) -> bool:
+    return bool(
+        request.min_mod_revision
+        or request.max_mod_revision
+        or request.min_create_revision
+        or request.max_create_revision
+    )
 
 
-def _is_within(record: Record, min_mod: int, max_mod: int, min_create: int, max_create: int) -> bool:
+def _is_within(record: Record, request: Range) -> bool:
     """0 means no bound."""
-    if (min_mod and record.mod_revision < min_mod) or (max_mod and record.mod_revision > max_mod):
-        return False
     return not (
-        (min_create and record.create_revision < min_create) or (max_create and record.create_revision > max_create)
+        (request.min_mod_revision and record.mod_revision < request.min_mod_revision)
+        or (request.max_mod_revision and record.mod_revision > request.max_mod_revision)
+        or (request.min_create_revision and record.create_revision < request.min_create_revision)
+        or (request.max_create_revision and record.create_revision > request.max_create_revision)
     )

@@ -6,23 +6,22 @@ Both branches begin at once, so they see the same revision as the comparisons. O
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any
 
-from etcdpy.v3.commands import Txn
+from etcdpy.v3.commands import Compare, Operation, Range, Txn
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.store import comparisons, slices, transaction
 from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.transaction import TxnResult
 
 
-def begin(keys: Keyspace, txn: Sequence[Any], on_chosen: Callable[[TxnResult], None]) -> TxnResult:
+def begin(keys: Keyspace, txn: Txn, on_chosen: Callable[[TxnResult], None]) -> TxnResult:
     """All operations of `txn` are ranges. The result's `rest` raises the RequestError of the chosen branch."""
-    transaction.visits_after_comparisons(keys, txn)
+    transaction.compared_keys(keys, txn)
     result = TxnResult(keys.revision, True, [])
-    success, failure = _begun(keys, txn[1]), _begun(keys, txn[2])
+    success, failure = _begun(keys, txn.success), _begun(keys, txn.failure)
 
     def steps() -> Iterator[None]:
-        yield from _compare(keys, txn[0], result)
+        yield from _compare(keys, txn.compares, result)
         chosen = success if result.succeeded else failure
         if isinstance(chosen, RequestError):
             raise chosen
@@ -31,19 +30,21 @@ def begin(keys: Keyspace, txn: Sequence[Any], on_chosen: Callable[[TxnResult], N
         if chosen.rest is not None:
             yield from chosen.rest
 
-    reads = [*(txn[1] if isinstance(success, TxnResult) else ()), *(txn[2] if isinstance(failure, TxnResult) else ())]
-    result.rest = slices.pinned(keys, min([result.revision, *[read[3] for read in reads if read[3] > 0]]), steps())
+    branches = ((txn.success, success), (txn.failure, failure))
+    reads = [read for branch, begun in branches if isinstance(begun, TxnResult) for read in branch]
+    revisions = [read.revision for read in reads if isinstance(read, Range) and read.revision > 0]
+    result.rest = slices.pinned(keys, min([result.revision, *revisions]), steps())
     return result
 
 
-def _begun(keys: Keyspace, reads: Sequence[Any]) -> TxnResult | RequestError:
+def _begun(keys: Keyspace, reads: Sequence[Operation]) -> TxnResult | RequestError:
     try:
         return transaction.begin(keys, Txn((), reads, ()))
     except RequestError as refusal:
         return refusal
 
 
-def _compare(keys: Keyspace, compares: Sequence[Any], result: TxnResult) -> Iterator[None]:
+def _compare(keys: Keyspace, compares: Sequence[Compare], result: TxnResult) -> Iterator[None]:
     for compare in compares:
         for is_true in comparisons.in_slices(keys, compare, result.revision):
             if not is_true:

@@ -8,7 +8,7 @@ Invariants
 - An operation that changes something gets one revision for all its changes. An operation that fails changes nothing.
 - Watchers are notified after each revision, and before the next operation.
 
-Operations get the fields of the tuples in `etcdpy.v3.commands`, and raise `RequestError`. `etcdpy.v3.checks` must have
+Operations get the named tuples in `etcdpy.v3.commands`, and raise `RequestError`. `etcdpy.v3.checks` must have
 accepted them.
 """
 
@@ -16,8 +16,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import islice
-from typing import Any, Final
+from typing import Final
 
+from etcdpy.v3.commands import DeleteRange, Put, Range, Txn
 from etcdpy.v3.store import compaction, ranges, read_transaction, slices, transaction
 from etcdpy.v3.store.counters import Counters
 from etcdpy.v3.store.keyspace import NO_READ, Keyspace
@@ -54,25 +55,24 @@ class Store:
 
     # Reads
 
-    def range(self, request: Sequence[Any]) -> RangeResult:
-        """Executes a `Range`."""
+    def range(self, request: Range) -> RangeResult:
         self.counters.ranges += 1
         return ranges.read(self.keys, request)
 
-    def begin_range(self, request: Sequence[Any]) -> RangeResult:
+    def begin_range(self, request: Range) -> RangeResult:
         """Like `range`, but leaves most of the work for a large range to the result's `rest`."""
         self.counters.ranges += 1
         result = ranges.begin(self.keys, request)
         rest = result.rest
         if rest is not None:
             is_complete = len(list(islice(rest, FIRST_STEPS))) < FIRST_STEPS
-            revision = request[3] if request[3] > 0 else result.revision
+            revision = request.revision if request.revision > 0 else result.revision
             result.rest = None if is_complete else slices.pinned(self.keys, revision, rest)
         return result
 
-    def begin_read_txn(self, command: Sequence[Any]) -> TxnResult:
+    def begin_read_txn(self, command: Txn) -> TxnResult:
         """Like `begin_txn` for a transaction of ranges, but comparisons of several keys are left to `rest`, too."""
-        if not any(compare[1] for compare in command[0]):
+        if not any(compare.end for compare in command.compares):
             return self.begin_txn(command)
         return self._end_txn(command, read_transaction.begin(self.keys, command, self.counters.count_operations))
 
@@ -82,33 +82,33 @@ class Store:
 
     # Writes
 
-    def put(self, command: Sequence[Any]) -> PutResult:
-        if command[2]:
-            self.keys.leases.existing(command[2])
+    def put(self, command: Put) -> PutResult:
+        if command.lease:
+            self.keys.leases.existing(command.lease)
         result = transaction.put(self.keys, command)
         self.counters.puts += 1
-        self.counters.put_bytes += len(command[0]) + len(command[1])
+        self.counters.put_bytes += len(command.key) + len(command.value)
         self._commit()
         return result
 
-    def delete_range(self, command: Sequence[Any]) -> DeleteResult:
+    def delete_range(self, command: DeleteRange) -> DeleteResult:
         result = transaction.delete_range(self.keys, command)
         self.counters.deletes += 1
         self._commit()
         return result
 
-    def txn(self, command: Sequence[Any]) -> TxnResult:
+    def txn(self, command: Txn) -> TxnResult:
         """Also executes transactions that only read. These don't need the log."""
         return self._end_txn(command, transaction.execute(self.keys, command))
 
-    def begin_txn(self, command: Sequence[Any]) -> TxnResult:
+    def begin_txn(self, command: Txn) -> TxnResult:
         """Like `txn`, but leaves the work for its ranges to the result's `rest`. So it accepts more of them."""
         return self._end_txn(command, transaction.begin(self.keys, command))
 
-    def _end_txn(self, command: Sequence[Any], result: TxnResult) -> TxnResult:
+    def _end_txn(self, command: Txn, result: TxnResult) -> TxnResult:
         counters = self.counters
         counters.txns += 1
-        counters.ranges += len(command[0])
+        counters.ranges += len(command.compares)
         counters.count_operations(result)
         for record in self.keys.changes:
             if record.version:

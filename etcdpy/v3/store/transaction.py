@@ -6,17 +6,15 @@ has changed.
 
 A range of several keys is read later, in slices, at the revision that it saw. So only the member that responds reads
 it. The exception is a range between two writes, because no revision has that state.
-
-The rows of a transaction are the fields of the tuples in `etcdpy.v3.commands`, as they come from the log.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import chain
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
-from etcdpy.v3.commands import OPEN_END, Op
+from etcdpy.v3.commands import OPEN_END, Compare, DeleteRange, Put, Range, Txn
 from etcdpy.v3.errors import COMPACTED, FUTURE_REVISION, KEY_NOT_FOUND, TOO_MANY_OPERATIONS, RequestError
 from etcdpy.v3.store import comparisons, ranges, slices
 from etcdpy.v3.store.keyspace import Keyspace
@@ -59,6 +57,7 @@ class TxnResult:
 
 
 OperationResult: TypeAlias = RangeResult | PutResult | DeleteResult | TxnResult
+_Simple: TypeAlias = Range | Put | DeleteRange
 
 
 class _Branch:
@@ -69,8 +68,8 @@ class _Branch:
 
     def __init__(self, succeeded: bool) -> None:
         self.succeeded = succeeded
-        self.operations: list[Any] = []
-        self.flat: list[Any] = []
+        self.operations: list[_Simple | _Branch] = []
+        self.flat: list[_Simple] = []
 
 
 MAX_VISITS: Final = 200_000
@@ -80,16 +79,10 @@ could keep all members busy for seconds, and again after a restart."""
 MAX_RECORDS: Final = 2_000_000
 """The ranges of a transaction may return this many keys more than the store has."""
 
-# Plain numbers, because each use of an enum's member needs a lookup, several times for each operation.
-_RANGE: Final = int(Op.RANGE)
-_PUT: Final = int(Op.PUT)
-_DELETE_RANGE: Final = int(Op.DELETE_RANGE)
-_TXN: Final = int(Op.TXN)
 
-
-def execute(keys: Keyspace, txn: Sequence[Any]) -> TxnResult:
+def execute(keys: Keyspace, txn: Txn) -> TxnResult:
     """Like `begin`, with a complete result, and with the limit of version 0.2: each range counts with all its keys."""
-    if _visits(keys, txn) > MAX_VISITS + len(keys.living):
+    if _visits(keys, txn) > _max_visits(keys):
         raise RequestError(TOO_MANY_OPERATIONS)
     result = begin(keys, txn)
     for _ in result.rest or ():
@@ -98,16 +91,24 @@ def execute(keys: Keyspace, txn: Sequence[Any]) -> TxnResult:
     return result
 
 
-def begin(keys: Keyspace, txn: Sequence[Any]) -> TxnResult:
+def begin(keys: Keyspace, txn: Txn) -> TxnResult:
     """The caller ends the revision."""
-    if _is_guarded_put(txn) and comparisons.holds(keys, txn[0][0]):
-        _check_puts(keys, txn[1])
-        return TxnResult(keys.next_revision, True, [put(keys, txn[1][0])])
-    visits_left = visits_after_comparisons(keys, txn)
+    guarded = _guarded_put(txn)
+    if guarded is not None and comparisons.holds(keys, txn.compares[0]):
+        _check_put(keys, guarded, ())
+        return TxnResult(keys.next_revision, True, [put(keys, guarded)])
+    visits_left = _max_visits(keys) - compared_keys(keys, txn)
     branch = _choose(keys, txn)
     operations = branch.flat
-    _check_puts(keys, operations)
-    reads = [operation for operation in operations if operation[-1] == _RANGE]
+    reads: list[Range] = []
+    deletions: list[DeleteRange] = []
+    for operation in operations:
+        if isinstance(operation, Put):
+            _check_put(keys, operation, deletions)
+        elif isinstance(operation, Range):
+            reads.append(operation)
+        else:
+            deletions.append(operation)
     if reads:
         _check_ranges(keys, reads)
         _check_sizes(keys, operations, visits_left)
@@ -115,122 +116,124 @@ def begin(keys: Keyspace, txn: Sequence[Any]) -> TxnResult:
     result = run.branch(branch)
     result.revision = keys.visible_revision
     if run.postponed:
-        oldest = min([read[3] if read[3] > 0 else keys.revision for read in reads])
+        oldest = min([read.revision if read.revision > 0 else keys.revision for read in reads])
         result.rest = slices.pinned(keys, oldest, chain(*run.postponed))
     return result
 
 
-def _is_guarded_put(txn: Sequence[Any]) -> bool:
-    """Whether it compares one key, and then puts one. Nearly all writes of Kubernetes do, and no limit affects them."""
-    compares, success, failure, _ = txn
-    if len(compares) != 1 or compares[0][1] or len(success) != 1 or success[0][-1] != _PUT:
-        return False
-    return not failure or (len(failure) == 1 and failure[0][-1] == _RANGE)
+def _guarded_put(txn: Txn) -> Put | None:
+    """The put of a transaction that compares one key, and then puts one. Nearly all writes of Kubernetes do, and no
+    limit affects them."""
+    compares, success, failure = txn.compares, txn.success, txn.failure
+    if len(compares) != 1 or compares[0].end or len(success) != 1:
+        return None
+    if failure and (len(failure) != 1 or not isinstance(failure[0], Range)):
+        return None
+    write = success[0]
+    return write if isinstance(write, Put) else None
 
 
-def visits_after_comparisons(keys: Keyspace, txn: Sequence[Any]) -> int:
-    """How many more keys the transaction may visit. Raises RequestError."""
-    visits_left = MAX_VISITS + len(keys.living) - _compared(keys, txn)
-    if visits_left < 0:
-        raise RequestError(TOO_MANY_OPERATIONS)
-    return visits_left
+def _max_visits(keys: Keyspace) -> int:
+    return MAX_VISITS + len(keys.living)
 
 
-def _compared(keys: Keyspace, txn: Sequence[Any]) -> int:
-    """The number of keys in the ranges of all comparisons."""
+def compared_keys(keys: Keyspace, txn: Txn) -> int:
+    """The number of keys in the ranges of all comparisons. Raises RequestError if these are too many."""
     found = 0
-    for compare in txn[0]:
-        if compare[1]:
-            found += keys.living.count(compare[0], compare[1])
-    for operation in (*txn[1], *txn[2]):
-        if operation[-1] == _TXN:
-            found += _compared(keys, operation)
+    for compare in txn.compares:
+        if compare.end:
+            found += keys.living.count(compare.key, compare.end)
+    for operation in (*txn.success, *txn.failure):
+        if isinstance(operation, Txn):
+            found += compared_keys(keys, operation)
+    if found and found > _max_visits(keys):
+        raise RequestError(TOO_MANY_OPERATIONS)
     return found
 
 
-def _check_sizes(keys: Keyspace, operations: Sequence[Any], visits_left: int) -> None:
-    writes = [place for place, operation in enumerate(operations) if operation[-1] != _RANGE]
+def _check_sizes(keys: Keyspace, operations: list[_Simple], visits_left: int) -> None:
+    writes = [place for place, operation in enumerate(operations) if not isinstance(operation, Range)]
     records_left = MAX_RECORDS + len(keys.living)
     for place, read in enumerate(operations):
-        if read[-1] == _RANGE and read[1] and not read[7]:
-            found = keys.living.count(read[0], read[1])
-            returned = min(found, read[2]) if read[2] > 0 else found
+        if isinstance(read, Range) and read.end and not read.count_only:
+            found = keys.living.count(read.key, read.end)
+            returned = min(found, read.limit) if read.limit > 0 else found
             records_left -= returned
-            if writes and writes[0] < place < writes[-1] and read[3] <= 0:
+            if writes and writes[0] < place < writes[-1] and read.revision <= 0:
                 visits_left -= returned if ranges.stops_early(read) else found
     if visits_left < 0 or records_left < 0:
         raise RequestError(TOO_MANY_OPERATIONS)
 
 
-def _visits(keys: Keyspace, txn: Sequence[Any]) -> int:
+def _visits(keys: Keyspace, txn: Txn) -> int:
     """The number of keys in all ranges."""
-    compares, success, failure, _ = txn
-    found = sum(ranges.count(keys, compare[0], compare[1]) for compare in compares if compare[1])
-    for operation in (*success, *failure):
-        if operation[-1] == _TXN:
+    found = sum(ranges.count(keys, compare.key, compare.end) for compare in txn.compares if compare.end)
+    for operation in (*txn.success, *txn.failure):
+        if isinstance(operation, Txn):
             found += _visits(keys, operation)
-        elif operation[-1] != _PUT and operation[1]:
-            found += ranges.count(keys, operation[0], operation[1])
+        elif not isinstance(operation, Put) and operation.end:
+            found += ranges.count(keys, operation.key, operation.end)
     return found
 
 
-def put(keys: Keyspace, command: Sequence[Any]) -> PutResult:
-    key, value, lease, prev_kv, ignore_value, ignore_lease, _ = command
+def put(keys: Keyspace, command: Put) -> PutResult:
+    key, value, lease = command.key, command.value, command.lease
     existing = keys.living.get(key)
-    if ignore_value or ignore_lease:
+    if command.ignore_value or command.ignore_lease:
         if existing is None:
             raise RequestError(KEY_NOT_FOUND)
-        value = existing.value if ignore_value else value
-        lease = existing.lease if ignore_lease else lease
+        value = existing.value if command.ignore_value else value
+        lease = existing.lease if command.ignore_lease else lease
     keys.put(key, value, lease, existing)
-    return PutResult(keys.next_revision, existing if prev_kv else None)
+    return PutResult(keys.next_revision, existing if command.prev_kv else None)
 
 
-def delete_range(keys: Keyspace, command: Sequence[Any]) -> DeleteResult:
-    key, end, prev_kv, _ = command
-    records = ranges.between(keys, key, end)
+def delete_range(keys: Keyspace, command: DeleteRange) -> DeleteResult:
+    records = ranges.between(keys, command.key, command.end)
     keys.delete_all(records)
-    return DeleteResult(keys.visible_revision, len(records), records if prev_kv else ())
+    return DeleteResult(keys.visible_revision, len(records), records if command.prev_kv else ())
 
 
-def _choose(keys: Keyspace, txn: Sequence[Any]) -> _Branch:
-    branch = _Branch(all(comparisons.holds(keys, compare) for compare in txn[0]))
-    for row in txn[1] if branch.succeeded else txn[2]:
-        if row[-1] == _TXN:
-            nested = _choose(keys, row)
+def _choose(keys: Keyspace, txn: Txn) -> _Branch:
+    branch = _Branch(_all_hold(keys, txn.compares))
+    for operation in txn.success if branch.succeeded else txn.failure:
+        if isinstance(operation, Txn):
+            nested = _choose(keys, operation)
             branch.operations.append(nested)
             branch.flat += nested.flat
         else:
-            branch.operations.append(row)
-            branch.flat.append(row)
+            branch.operations.append(operation)
+            branch.flat.append(operation)
     return branch
 
 
-def _check_puts(keys: Keyspace, operations: Sequence[Any]) -> None:
-    deletions: list[Sequence[Any]] = []
-    for operation in operations:
-        if operation[-1] == _DELETE_RANGE:
-            deletions.append(operation)
-        elif operation[-1] == _PUT:
-            key, _, lease, _, ignore_value, ignore_lease, _ = operation
-            if (ignore_value or ignore_lease) and (
-                keys.living.get(key) is None or any(_contains(deletion, key) for deletion in deletions)
-            ):
-                raise RequestError(KEY_NOT_FOUND)
-            if lease:
-                keys.leases.existing(lease)
+def _all_hold(keys: Keyspace, compares: Sequence[Compare]) -> bool:
+    for compare in compares:  # noqa: SIM110 - a loop is faster than a generator
+        if not comparisons.holds(keys, compare):
+            return False
+    return True
 
 
-def _contains(deletion: Sequence[Any], key: bytes) -> bool:
-    begin: bytes = deletion[0]
-    end: bytes = deletion[1]
+def _check_put(keys: Keyspace, put: Put, deletions_before: Sequence[DeleteRange]) -> None:
+    if (put.ignore_value or put.ignore_lease) and not _is_left(keys, put.key, deletions_before):
+        raise RequestError(KEY_NOT_FOUND)
+    if put.lease:
+        keys.leases.existing(put.lease)
+
+
+def _is_left(keys: Keyspace, key: bytes, deletions: Sequence[DeleteRange]) -> bool:
+    return keys.living.get(key) is not None and not any(_contains(deletion, key) for deletion in deletions)
+
+
+def _contains(deletion: DeleteRange, key: bytes) -> bool:
+    begin, end = deletion.key, deletion.end
     return begin == key if not end else begin <= key and (end == OPEN_END or key < end)
 
 
-def _check_ranges(keys: Keyspace, operations: Sequence[Any]) -> None:
+def _check_ranges(keys: Keyspace, reads: list[Range]) -> None:
     """As in etcd, a negative revision can be compacted, too."""
-    for operation in operations:
-        if revision := operation[3]:
+    for read in reads:
+        if revision := read.revision:
             if revision > keys.revision:
                 raise RequestError(FUTURE_REVISION)
             if revision < keys.compacted:
@@ -250,17 +253,17 @@ class _Run:
     def branch(self, branch: _Branch) -> TxnResult:
         return TxnResult(0, branch.succeeded, [self._one(operation) for operation in branch.operations])
 
-    def _one(self, operation: Any) -> OperationResult:
+    def _one(self, operation: _Simple | _Branch) -> OperationResult:
         if isinstance(operation, _Branch):
             return self.branch(operation)
-        if operation[-1] == _RANGE:
+        if isinstance(operation, Range):
             return self._range(operation)
         self._writes_left -= 1
-        return put(self._keys, operation) if operation[-1] == _PUT else delete_range(self._keys, operation)
+        return put(self._keys, operation) if isinstance(operation, Put) else delete_range(self._keys, operation)
 
-    def _range(self, request: Sequence[Any]) -> RangeResult:
+    def _range(self, request: Range) -> RangeResult:
         result = ranges.begin(self._keys, request)
-        if self._keys.changes and self._writes_left and request[3] <= 0:
+        if self._keys.changes and self._writes_left and request.revision <= 0:
             result.finish()
         elif result.rest is not None:
             self.postponed.append(result.rest)

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.state_machine import Position
-from etcdpy.member.command_costs import SECONDS_PER_KEY
+from etcdpy.member.commands import SECONDS_PER_KEY
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2 import commands as v2
 from etcdpy.v2.store.store import Store

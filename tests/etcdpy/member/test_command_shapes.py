@@ -9,8 +9,7 @@ import msgpack
 import pytest
 
 from cluster.state_machine import Position
-from etcdpy.member.command_shapes import MAX_DEPTH, is_well_formed
-from etcdpy.member.command_versions import SINCE, since
+from etcdpy.member.commands import KINDS, MAX_DEPTH, is_well_formed, named, since
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Admitted, Compare, LeaseGrant, OnBehalf, Op, Put, Range, Txn
@@ -34,7 +33,14 @@ def test_every_kind_of_command_has_a_shape() -> None:
     commands = Commands(Random(1), lambda: 5)
     drawn = [commands.any() for _ in range(5000)]
     assert [command for command in drawn if not is_well_formed(command)] == []
-    assert {command[-1] for command in drawn} == SINCE.keys() - {Op.RANGE}
+    assert {command[-1] for command in drawn} == KINDS.keys() - {Op.RANGE}
+
+
+def test_a_named_command_has_the_same_row_as_before() -> None:
+    commands = Commands(Random(2), lambda: 5)
+    rows = [commands.any() for _ in range(1000)]
+    assert as_in_the_log(named(rows)) == rows
+    assert all(type(command) is KINDS[command.op].type for command in named(rows))
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -68,7 +74,7 @@ def nested(depth: int) -> Any:
         Txn([], [], [Range(b"a", sort_target=5)]),
         Txn([], [LeaseGrant(1, 5)], []),
         OnBehalf(("ann", 1), Admitted(None, Put(b"a"))),
-        nested(MAX_DEPTH + 2),
+        nested(MAX_DEPTH + 1),
     ],
 )
 def test_a_malformed_command_is_refused(command: Any) -> None:
@@ -76,6 +82,6 @@ def test_a_malformed_command_is_refused(command: Any) -> None:
 
 
 def test_the_deepest_well_formed_transaction_can_be_applied() -> None:
-    command = as_in_the_log(Admitted(None, nested(MAX_DEPTH + 1)))
+    command = as_in_the_log(Admitted(None, nested(MAX_DEPTH - 1)))
     assert is_well_formed(command)
     assert StateMachine(Store()).apply([command], Position(1, 1, NOW))[0].revision == 2

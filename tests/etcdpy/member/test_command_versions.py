@@ -4,10 +4,12 @@ import pytest
 
 from cluster.members.cluster_version import Version
 from etcdpy import __version__
-from etcdpy.member.command_versions import SINCE, since
+from etcdpy.member.commands import KINDS, since
 from etcdpy.v2.commands import Access, Delete, OnBehalf, Op
 from etcdpy.v3 import commands as v3
 from etcdpy.v3.commands import Op as Op3
+
+SINCE = {op: kind.since for op, kind in KINDS.items()}
 
 
 def test_each_command_has_a_version_that_is_released_or_the_next_one() -> None:
@@ -22,7 +24,7 @@ def test_the_first_release_knows_these_commands_only() -> None:
 def test_a_command_on_behalf_of_a_user_is_as_new_as_the_command_within_it(monkeypatch: pytest.MonkeyPatch) -> None:
     command = OnBehalf(Access("user", "/a", False, True), Delete("/a", False, False))
     assert since(command) == Version(0, 1)
-    monkeypatch.setitem(SINCE, Op.DELETE, Version(0, 9))
+    monkeypatch.setitem(KINDS, Op.DELETE, KINDS[Op.DELETE]._replace(since=Version(0, 9)))
     assert since(command) == Version(0, 9)
 
 
@@ -41,7 +43,7 @@ def test_version_0_2_knows_these_commands_only() -> None:
 def test_a_command_of_v3_is_as_new_as_the_commands_within_it(
     command: v3.Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(SINCE, Op3.PUT, Version(0, 9))
+    monkeypatch.setitem(KINDS, Op3.PUT, KINDS[Op3.PUT]._replace(since=Version(0, 9)))
     assert since(command) == Version(0, 9)
 
 

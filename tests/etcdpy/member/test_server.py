@@ -19,7 +19,7 @@ from etcdpy import __version__
 from etcdpy.compiled import is_compiled
 from etcdpy.config.config import Config
 from etcdpy.golang.url import Url
-from etcdpy.member.command_versions import since
+from etcdpy.member.commands import since
 from etcdpy.member.server import Server, serve
 from etcdpy.monitoring.disk_usage import DiskUsage
 from etcdpy.monitoring.probing import PeerProbes

@@ -120,7 +120,7 @@ class TestReadsOfTheSameDirectory:
 
 def test_an_unknown_command_is_not_counted() -> None:
     store = Store()
-    machine = FakeNode(store).machine
+    machine = FakeNode(store).state
     before = store.statistics()
     for command in (["/k", 1], ["/k", "v", 99], [], "text", [["/k"]], [True, "v", False, None, 1]):
         with pytest.raises(UnknownCommand):

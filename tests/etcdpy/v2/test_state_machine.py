@@ -14,6 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster.state_machine import Position, UnknownCommand
+from etcdpy.member.commands import named
 from etcdpy.v2.commands import CompareAndDelete, CompareAndSwap, Create, Delete, Op, Set, Sync, Update
 from etcdpy.v2.errors import EtcdError
 from etcdpy.v2.state_machine import EtcdStateMachine
@@ -32,7 +33,7 @@ def from_log(*commands: Any) -> list[Any]:
     """The commands as a member gets them from the log: packed and unpacked."""
     packed = msgpack.packb(commands, unicode_errors="surrogateescape")
     unpacked: list[Any] = msgpack.unpackb(packed, unicode_errors="surrogateescape")
-    return unpacked
+    return named(unpacked)
 
 
 def at(now_ns: int) -> Position:
@@ -148,6 +149,7 @@ def _plain(result: object) -> object:
 _WORKLOAD = """
 import hashlib, random, sys
 from cluster.state_machine import Position
+from etcdpy.member.commands import named
 from etcdpy.v2.commands import *
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store.store import Store
@@ -179,4 +181,4 @@ def test_the_state_does_not_depend_on_the_hash_seed() -> None:
 
 def test_an_auth_command_with_a_field_of_a_newer_program_is_unknown() -> None:
     with pytest.raises(UnknownCommand):
-        EtcdStateMachine(Store()).apply([["name", "new field", Op.USER_DELETE]], Position(1, 1, 1))
+        from_log(["name", "new field", Op.USER_DELETE])

@@ -6,8 +6,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpy.v3.checks import MAX_LEASE_TTL, MAX_NESTED_OPERATIONS, Request, check
-from etcdpy.v3.commands import Compare, DeleteRange, LeaseGrant, Put, Range, SortTarget, Txn
+from etcdpy.v3.checks import MAX_NESTED_OPERATIONS, Request, check
+from etcdpy.v3.commands import (
+    MAX_LEASE_TTL,
+    NO_OPERATION,
+    Compare,
+    DeleteRange,
+    LeaseGrant,
+    Put,
+    Range,
+    SortTarget,
+    Txn,
+)
 from etcdpy.v3.errors import RequestError
 
 A, READ = Put(b"a"), Range(b"a")
@@ -39,7 +49,7 @@ def reason(request: Request, max_operations: int = 128) -> str:
         (Range(b""), "key is not provided"),
         (DeleteRange(b""), "key is not provided"),
         (Txn([EXISTS, EXISTS._replace(key=b"")], [], []), "key is not provided"),
-        (None, "key not found"),
+        (NO_OPERATION, "key not found"),
         (Put(b"a", b"1", ignore_value=True), "value is provided"),
         (Put(b"a", lease=7, ignore_lease=True), "lease is provided"),
         (Put(b"a", b"1", ignore_lease=True), ""),

@@ -15,6 +15,7 @@ from etcdpy.compiled import is_compiled
 from etcdpy.v3.commands import (
     Admitted,
     AuthEnable,
+    Caller,
     DeleteRange,
     OnBehalf,
     PermissionKind,
@@ -175,7 +176,7 @@ def with_lease_of_ann(keys: int) -> VersionedStateMachine:
 
 
 def put_as_ann(machine: VersionedStateMachine) -> Any:
-    return machine.apply_one(OnBehalf(("ann", 99), Put(b"k", b"", 1)), 0)
+    return machine.apply_one(OnBehalf(Caller("ann", 99), Put(b"k", b"", 1)), 0)
 
 
 @counts_lines

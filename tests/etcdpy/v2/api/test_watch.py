@@ -273,7 +273,7 @@ def test_a_revoked_watch_gets_no_further_events_of_the_same_batch(query: str) ->
             nothing_for_guests = RolePut("guest", (None, None), None, (("/*",), ("/*",)))
             closes = OnBehalf(Access("root", "", False, True), nothing_for_guests)
             secret = OnBehalf(Access("root", "/a", False, True), Set("/a", "secret", False, None, False))
-            results = machine.apply([list(closes), list(secret)], Position(9, 2, START_NS))
+            results = machine.apply([closes, secret], Position(9, 2, START_NS))
             assert [type(result) for result in results] == [Role, Event]
             assert await client.rest() == END
 
@@ -308,9 +308,7 @@ def test_requests_behind_a_long_poll_wait_until_its_whole_entry_is_applied() -> 
             writer.write(POLL + READ + POLL)
             client = Watching(reader, writer)
             await client.head()
-            api.node.machine.apply(
-                [[*Set("/a", value, False, None, False)] for value in "12"], Position(9, 2, START_NS)
-            )
+            api.node.machine.apply([Set("/a", value, False, None, False) for value in "12"], Position(9, 2, START_NS))
             assert (await client.event())["node"]["value"] == "1"
             assert await client.head() == END
             await client.head()

@@ -10,6 +10,7 @@ import msgpack
 import pytest
 
 from cluster.state_machine import Position
+from etcdpy.member.commands import named
 from etcdpy.v2.auth.model import AuthError, AuthState, Permissions, PutUser, Role, User
 from etcdpy.v2.commands import (
     Access,
@@ -47,7 +48,7 @@ def wired(command: Any) -> Any:
 
 
 def apply(target: EtcdStateMachine, *commands: Any) -> list[Any]:
-    return list(target.apply([wired(command) for command in commands], Position(1, 1, NOW_NS)))
+    return list(target.apply(named([wired(command) for command in commands]), Position(1, 1, NOW_NS)))
 
 
 def user(name: str, roles: list[str] | None = None, password_hash: str = "h") -> UserPut:
@@ -154,7 +155,7 @@ def test_the_user_root_always_has_the_root_role() -> None:
 def test_expiry_needs_no_permission() -> None:
     target = secured()
     apply(target, by("alice", Set("/a", "v", False, 1, False)))
-    target.apply([[0]], Position(2, 1, NOW_NS + 10))
+    target.apply(named([[0]]), Position(2, 1, NOW_NS + 10))
     assert target.store.root.children == {}
 
 
