@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime
+import itertools
 import shutil
 import signal
 import sys
@@ -19,12 +20,13 @@ from .errors import BenchError
 from .files import DATA, ETCD_V3, NO_ETCD_V3, allow_open_files, result_path
 from .generators import limits
 from .machine import describe, one_sync
-from .plain import plain_etcdpy
+from .plain import checkout_as, plain_etcdpy
 from .quiet import MUCH_BYTES, size_of, wait_until_quiet
 from .report import markdown, quantity
 from .result import ETCD, ETCD_FOR_V3, ETCDPY, Result
 from .scale import FULL, QUICK, Scale
 from .servers import Product
+from .versions import BASELINE, comparison
 from .workloads import AGAINST_ETCD_V3, HEADLINES, ONCE, PARTS, QUICK_PARTS, Figure, Figures
 from .wrk import check_installed
 
@@ -36,20 +38,29 @@ from .wrk import check_installed
 )
 @click.option("--etcd", default="etcd", show_default=True, help="The etcd program.")
 @click.option("--etcdpy", default=str(Path(sys.executable).with_name("etcdpy")), help="The etcdpy program.")
-def main(quick: bool, parts: tuple[str, ...], etcd: str, etcdpy: str) -> None:
+@click.option(
+    "--baseline",
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    help="Compare with this checkout of etcdpy instead of etcd, and only print the result.",
+)
+@click.option("--rounds", type=click.IntRange(1), help="The number of rounds.  [default: 3, or 1 with --quick]")
+def main(
+    quick: bool, parts: tuple[str, ...], etcd: str, etcdpy: str, baseline: Path | None, rounds: int | None
+) -> None:
     """Compare the performance of etcdpy and etcd, and write the results to bench/results/."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # runs every `finally`, so no server is left running
     DATA.mkdir(exist_ok=True)
+    scale = QUICK if quick else FULL
+    scale = scale._replace(rounds=rounds or scale.rounds)
+    chosen = parts or (QUICK_PARTS if quick else tuple(PARTS))
     try:
-        products = _products(etcd, etcdpy)
         allow_open_files()
+        if baseline:
+            click.echo(comparison(_measure_versions(baseline, etcdpy, scale, chosen)))
+            return
+        products = _products(etcd, etcdpy)
         with plain_etcdpy() as plain:
-            result = _measure(
-                products,
-                None if quick else plain,
-                QUICK if quick else FULL,
-                parts or (QUICK_PARTS if quick else tuple(PARTS)),
-            )
+            result = _measure(products, None if quick else plain, scale, chosen)
     except BenchError as error:
         raise click.ClickException(str(error)) from error
     click.echo(markdown(result))
@@ -66,7 +77,6 @@ def _products(etcd: str, etcdpy: str) -> tuple[Product, Product]:
 
 
 def _measure(products: tuple[Product, Product], plain: Product | None, scale: Scale, parts: tuple[str, ...]) -> Result:
-    date = datetime.datetime.now().astimezone().isoformat(sep=" ", timespec="minutes")
     versions = {product.name: product.version() for product in products}
     for_v3 = (Product(ETCD, str(ETCD_V3)), products[1]) if ETCD_V3.exists() else products
     if AGAINST_ETCD_V3.intersection(parts):
@@ -74,7 +84,7 @@ def _measure(products: tuple[Product, Product], plain: Product | None, scale: Sc
         if for_v3 is products:
             _say(f"{NO_ETCD_V3}. The v3 API is compared with etcd {versions[ETCD]}.")
     also = (plain,) if plain else ()
-    result = Result(date, scale, describe(DATA), versions, {}, {product.name: [] for product in products + also}, [])
+    result = Result(_now(), scale, describe(DATA), versions, {}, {product.name: [] for product in products + also}, [])
     _collect(limits(scale), result.limits, "generators")
     for number in range(1, scale.rounds + 1):
         for rounds in result.rounds.values():
@@ -84,6 +94,28 @@ def _measure(products: tuple[Product, Product], plain: Product | None, scale: Sc
             for product in compared + also if part in HEADLINES else compared:
                 _measure_part(result, product, part, f"round {number}/{scale.rounds} {product.name} {part}")
     return result
+
+
+def _measure_versions(baseline: Path, etcdpy: str, scale: Scale, parts: tuple[str, ...]) -> Result:
+    """Each part runs in each round, and the versions take turns to go first."""
+    check_installed()
+    if not (baseline / "etcdpy" / "__main__.py").exists():
+        raise BenchError(f"--baseline is {baseline}, expected a checkout of etcdpy")
+    with checkout_as(BASELINE, baseline) as old:
+        products = [old, Product(ETCDPY, etcdpy)]
+        versions = {product.name: product.version() for product in products}
+        result = Result(_now(), scale, describe(DATA), versions, {}, {name: [] for name in versions}, [])
+        for number in range(1, scale.rounds + 1):
+            for rounds in result.rounds.values():
+                rounds.append({})
+            for part, product in itertools.product(parts, products):
+                _measure_part(result, product, part, f"round {number}/{scale.rounds} {product.name} {part}")
+            products.reverse()
+    return result
+
+
+def _now() -> str:
+    return datetime.datetime.now().astimezone().isoformat(sep=" ", timespec="minutes")
 
 
 def _measure_part(result: Result, product: Product, part: str, title: str) -> None:

@@ -20,8 +20,18 @@ def plain_etcdpy() -> Iterator[Product]:
     with tempfile.TemporaryDirectory(prefix="etcdpy-plain-") as directory:
         for package in ("raft", "cluster", "etcdpy"):
             shutil.copytree(_CHECKOUT / package, Path(directory, package))
-        # Python looks for modules in the directory of a script first.
+        with checkout_as(PLAIN, Path(directory)) as product:
+            yield product
+
+
+@contextlib.contextmanager
+def checkout_as(name: str, checkout: Path) -> Iterator[Product]:
+    """The server of another checkout, with this Python. It uses that checkout's compiled modules, if it has any."""
+    with tempfile.TemporaryDirectory(prefix="etcdpy-program-") as directory:
         program = Path(directory, "start")
-        program.write_text(f"#!{sys.executable}\nfrom etcdpy.__main__ import main\nraise SystemExit(main())\n")
+        program.write_text(
+            f"#!{sys.executable}\nimport sys\nsys.path.insert(0, {str(checkout.resolve())!r})\n"
+            "from etcdpy.__main__ import main\nraise SystemExit(main())\n"
+        )
         program.chmod(0o700)
-        yield Product(PLAIN, str(program))
+        yield Product(name, str(program))

@@ -7,7 +7,7 @@ import statistics
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from . import grpc, stalls
+from . import grpc, noisy, stalls
 from .scale import PACE, WATCHERS, Scale
 from .workloads import Figures
 
@@ -37,6 +37,7 @@ class Goal(NamedTuple):
 
 
 DURING_SNAPSHOTS = Goal(0.5, more_is_better=False, otherwise=100)
+BESIDE_NOISE = Goal(100, more_is_better=False, against_etcd=False)
 
 
 class Row(NamedTuple):
@@ -121,6 +122,7 @@ def table(scale: Scale) -> tuple[Row, ...]:
         Row("resident memory under an idle Kubernetes control plane", "kube.resident.MiB", "MiB", at_most(1)),
         Row("CPU time under it, as a share of one core", "kube.cpu.%", "%", at_most(1)),
         *_stall_rows(),
+        *_noise_rows(),
         *_move_rows(scale),
     )
 
@@ -147,6 +149,13 @@ def _stall_rows() -> Iterator[Row]:
             f"another client's maximum latency: {work}", f"stall.{name}.ms", "ms", at_most(100, against_etcd=False)
         )
     yield Row("elections during these requests", "stall.elections.count", "", at_most(0, against_etcd=False))
+
+
+def _noise_rows() -> Iterator[Row]:
+    for name, (work, _) in noisy.NOISES.items():
+        yield Row(f"a quiet client's maximum latency: {work}", f"noisy.{name}.longest.ms", "ms", BESIDE_NOISE)
+    for figure, what in (("elections", "elections"), ("losses", "lost leases and locks"), ("failures", "failures")):
+        yield Row(f"{what} beside these noisy clients", f"noisy.{figure}.count", "", at_most(0, against_etcd=False))
 
 
 def _move_rows(scale: Scale) -> Iterator[Row]:

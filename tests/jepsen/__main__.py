@@ -18,7 +18,8 @@ from rich.console import Console
 from tests.jepsen import elections
 from tests.jepsen.bug import BUGS
 from tests.jepsen.faults import FAULTS
-from tests.jepsen.plans import Choice, left_out, many_watchers, plans, quick
+from tests.jepsen.faults.noisy_client import NoisyClient
+from tests.jepsen.plans import NOISY_RUNS, NOISY_WORKLOADS, Choice, left_out, many_watchers, noisy, plans, quick
 from tests.jepsen.run import Plan, execute
 from tests.jepsen.verdict import Verdict, worst
 from tests.jepsen.workloads import WORKLOADS
@@ -30,17 +31,21 @@ INTERRUPTED: Final = 130
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    options = _parser().parse_args(arguments)
+    options = _options(arguments)
     seed = random.randrange(1_000_000) if options.seed is None else options.seed
     impossible = left_out()
     chosen: list[Plan] = []
+    choice = Choice(seed, options.workload, options.fault, options.runs, options.seconds, options.watchers)
     if options.quick:
         chosen = [quick(seed)]
+    elif NoisyClient.name in options.fault:
+        chosen = noisy(choice)
     elif not options.fault or set(options.fault) - impossible.keys():
-        chosen = plans(Choice(seed, options.workload, options.fault, options.runs, options.seconds, options.watchers))
+        chosen = plans(choice)
     is_full = not (options.quick or options.workload or options.fault or options.runs or options.bug)
     if is_full:
         chosen.append(many_watchers(seed + len(chosen)))
+        chosen += noisy(choice._replace(seed=seed + len(chosen), runs=NOISY_RUNS))
     if options.bug:
         chosen = [plan._replace(bug=options.bug, command=f"{plan.command} BUG={options.bug}") for plan in chosen]
     verdicts = [verdict for plan in chosen for verdict in _run(plan).values()]
@@ -70,17 +75,23 @@ def _run(plan: Plan) -> dict[str, Verdict]:
     return verdicts
 
 
-def _parser() -> argparse.ArgumentParser:
+def _options(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="tests.jepsen", description=__doc__)
     parser.add_argument("--quick", action="store_true", help="one run with several workloads and faults")
     parser.add_argument("--seed", type=int, help="of the first run, to repeat it")
     parser.add_argument("--workload", type=_names_of(WORKLOADS), default=[], help="one or several, as in a,b")
-    parser.add_argument("--fault", type=_names_of(FAULTS), default=[], help="one or several, as in a,b")
+    parser.add_argument(
+        "--fault", type=_names_of([*FAULTS, NoisyClient.name]), default=[], help="one or several, as in a,b"
+    )
     parser.add_argument("--bug", choices=BUGS, metavar="BUG", help="all members have this bug")
     parser.add_argument("--runs", type=int)
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--watchers", type=int, default=WATCHERS, help="in the workload watch")
-    return parser
+    options = parser.parse_args(arguments)
+    others = {*options.fault, *options.workload} - {NoisyClient.name, *NOISY_WORKLOADS}
+    if NoisyClient.name in options.fault and (len(options.fault) > 1 or others):
+        parser.error(f"{NoisyClient.name} runs without other faults, and only with {', '.join(NOISY_WORKLOADS)}")
+    return options
 
 
 def _names_of(known: Collection[str]) -> Callable[[str], list[str]]:

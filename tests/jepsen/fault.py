@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from typing import Any, ClassVar, Literal, TypeAlias
 
 from tests.jepsen.cluster import Cluster
+from tests.jepsen.verdict import Verdict
 from tests.support.cluster import Member
 
 Layer: TypeAlias = Literal["process", "network", "clock", "log"]
@@ -59,6 +60,10 @@ class Fault(ABC):
     def missing_effect(self) -> str | None:
         """What shows that the fault had no effect. Then the run proves nothing, and is void."""
         return None if self.had_effect else f"not seen: {self.effect}"
+
+    def verdicts(self) -> dict[str, Verdict]:
+        """Of the checks that the fault makes itself, by name."""
+        return {}
 
 
 def value_of(members: Iterable[Member], *, has_pids: bool = False, **fields: Any) -> dict[str, Any]:

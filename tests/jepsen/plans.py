@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from tests.jepsen.faults import FAULTS
+from tests.jepsen.faults.noisy_client import NoisyClient
 from tests.jepsen.run import Plan
 from tests.jepsen.workloads import WORKLOADS, watch
 from tests.jepsen.workloads.watch import WATCHERS
@@ -21,6 +22,9 @@ MANY_WATCHERS: Final = 1000
 MANY_WATCHERS_FAULTS: Final = ("kill", "pause", "partition")
 MANY_WATCHERS_SECONDS: Final = 330.0
 """Long enough for more than 50 faults."""
+NOISY_WORKLOADS: Final = ("set", "queue", "counter", "lock")
+"""They run beside the noise. They need no other fault, and don't depend on the v3 API or on v2's history of events."""
+NOISY_RUNS: Final = 3
 
 
 class Choice(NamedTuple):
@@ -50,6 +54,16 @@ def quick(seed: int) -> Plan:
 def many_watchers(seed: int) -> Plan:
     [plan] = plans(Choice(seed, ["watch"], MANY_WATCHERS_FAULTS, 1, MANY_WATCHERS_SECONDS, MANY_WATCHERS))
     return plan
+
+
+def noisy(choice: Choice) -> list[Plan]:
+    """The runs of the fault `noisy-client`, which has no other fault beside it."""
+    users = {name: WORKLOADS[name] for name in choice.workloads or NOISY_WORKLOADS}
+    rest = f"WORKLOAD={','.join(users)} FAULT={NoisyClient.name} SECONDS={choice.seconds:g}"
+    return [
+        Plan(seed, choice.seconds, 3, users, [NoisyClient()], f"make jepsen SEED={seed} {rest}")
+        for seed in range(choice.seed, choice.seed + (choice.runs or 1))
+    ]
 
 
 def plans(choice: Choice) -> list[Plan]:

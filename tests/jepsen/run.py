@@ -102,6 +102,7 @@ def _start(cluster: Cluster) -> str:
 def _judge(plan: Plan, history: History, members: Path) -> dict[str, Verdict]:
     return {
         **{f"{name}: {check}": v for name in plan.workloads for check, v in judge(history, name).items()},
+        **{check: verdict for fault in plan.faults for check, verdict in fault.verdicts().items()},
         **judge_members(members),
         **judge_proof(history, plan.workloads, plan.faults, plan.least),
     }

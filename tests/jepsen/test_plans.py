@@ -12,7 +12,7 @@ from tests.jepsen import __main__ as program
 from tests.jepsen import elections
 from tests.jepsen.faults import FAULTS
 from tests.jepsen.history import UNANSWERED, Operation
-from tests.jepsen.plans import Choice, left_out, plans
+from tests.jepsen.plans import Choice, left_out, noisy, plans
 from tests.jepsen.proof import enough_operations
 from tests.jepsen.run import Plan
 from tests.jepsen.verdict import PASSED, Conclusion, Verdict
@@ -39,7 +39,7 @@ def test_the_command_of_a_run_repeats_it(monkeypatch: pytest.MonkeyPatch) -> Non
         return {}
 
     monkeypatch.setattr(program, "_run", run)
-    for plan in plans(Choice(7, [], [], 10, 20)):
+    for plan in [*plans(Choice(7, [], [], 10, 20)), *noisy(Choice(7, [], [], 2, 20))]:
         make, target, *variables = shlex.split(plan.command)
         assert (make, target) == ("make", "jepsen")
         options = [variable.partition("=") for variable in variables]
@@ -60,7 +60,16 @@ def test_the_full_series_has_many_watchers_and_fails_if_elections_are_slow(
     monkeypatch.setattr(program, "execute", lambda *_: {"one": PASSED})
     monkeypatch.setattr(elections, "measure", lambda partitions: [("kills", elections.judge_waits(waits))])
     assert program.main([]) == status
-    assert "WATCHERS=1000" in capsys.readouterr().out
+    output = capsys.readouterr().out
+    assert "WATCHERS=1000" in output
+    assert "FAULT=noisy-client" in output
+
+
+@pytest.mark.parametrize("arguments", ["--fault noisy-client,kill", "--fault noisy-client --workload member"])
+def test_noise_has_nothing_beside_it_that_causes_elections(arguments: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        program.main(arguments.split())
+    assert "without other faults" in capsys.readouterr().err
 
 
 def test_a_partial_partition_needs_a_stable_leader_and_successful_writes() -> None:

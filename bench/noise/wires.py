@@ -1,0 +1,324 @@
+"""One connection of the noisy client in each transport. It counts responses, and decodes none."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import socket
+import struct
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+import httptools
+
+from ..address import HOST
+from .calls import Transport
+from .encoding import Encoded
+
+_PAUSE_SECONDS: Final = 0.05
+_SLOW_PIECES: Final = 30
+_SLOW_READ_BYTES: Final = 4096
+_READ_BYTES: Final = 1 << 20
+_CANCEL_AFTER_SECONDS: Final = (0.002, 0.02, 0.1, 0.3)
+_SILENCE_SECONDS: Final = 0.2
+
+
+@dataclass
+class Tally:
+    """A call is served or refused when its response begins."""
+
+    calls: int = 0
+    served: int = 0
+    refused: int = 0
+    sent_bytes: int = 0
+    received_bytes: int = 0
+    written_bytes: int = 0
+    """Of the calls that ask the members to store something."""
+    disconnects: int = 0
+
+
+@dataclass
+class Job:
+    """What all connections of one kind share. `calls_left` bounds their calls."""
+
+    port: int
+    request: Encoded
+    manner: str
+    at_once: int
+    calls_left: int
+    writes: bool
+    is_endless: bool
+    tally: Tally
+
+    def take(self) -> int:
+        """The number of calls in the next round of a connection."""
+        calls = min(self.at_once, self.calls_left)
+        self.calls_left -= calls
+        self.tally.calls += calls
+        self.tally.written_bytes += calls * self.request.plain_bytes * self.writes
+        return calls
+
+    def count(self, is_served: bool) -> None:
+        self.tally.served += is_served
+        self.tally.refused += not is_served
+
+
+class Link:
+    """A socket that sends and reads in the job's manner."""
+
+    def __init__(self, job: Job, number: int, raw: socket.socket) -> None:
+        self.job = job
+        self.number = number
+        self._socket = raw
+        self._loop = asyncio.get_running_loop()
+        self._rounds = itertools.count(number)
+
+    async def send(self, data: bytes | memoryview) -> None:
+        await self._loop.sock_sendall(self._socket, data)
+        self.job.tally.sent_bytes += len(data)
+
+    async def pieces(self, data: bytes) -> AsyncIterator[memoryview]:
+        is_slow = self.job.manner == "slow-send"
+        size = len(data) // _SLOW_PIECES + 1 if is_slow else len(data)
+        for at in range(0, len(data), size):
+            yield memoryview(data)[at : at + size]
+            if is_slow:
+                await asyncio.sleep(_PAUSE_SECONDS)
+
+    async def receive(self) -> bytes:
+        """Raises EOFError."""
+        is_slow = self.job.manner == "slow-read"
+        await asyncio.sleep(_PAUSE_SECONDS if is_slow else 0)
+        data = await self._loop.sock_recv(self._socket, _SLOW_READ_BYTES if is_slow else _READ_BYTES)
+        if not data:
+            raise EOFError
+        self.job.tally.received_bytes += len(data)
+        return data
+
+    def patience(self) -> float | None:
+        """How long it waits for the responses of a round, in seconds."""
+        if self.job.manner != "cancel":
+            return None
+        return _CANCEL_AFTER_SECONDS[next(self._rounds) % len(_CANCEL_AFTER_SECONDS)]
+
+
+async def keep_calling(job: Job, transport: Transport, number: int) -> None:
+    """One connection, and a new one whenever it ends, until the job has no calls left."""
+    for attempt in itertools.count(number):
+        if not job.calls_left:
+            return
+        with socket.socket() as raw:
+            raw.setblocking(False)
+            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # leaves no port in TIME_WAIT
+            if job.manner == "slow-read":
+                raw.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _SLOW_READ_BYTES)
+            try:
+                await asyncio.get_running_loop().sock_connect(raw, (HOST, job.port))
+                await _WIRES[transport](Link(job, attempt, raw))
+            except* (OSError, EOFError):
+                job.tally.disconnects += 1
+                await asyncio.sleep(_PAUSE_SECONDS)
+
+
+async def _exchange(link: Link, data: bytes, read: Callable[[], Coroutine[None, None, None]]) -> bool:
+    """Sends and reads at the same time. Returns False if it has given up."""
+    async with asyncio.TaskGroup() as tasks:
+        reading = tasks.create_task(read())
+        async for piece in link.pieces(data):
+            await link.send(piece)
+        done, _ = await asyncio.wait([reading], timeout=link.patience())
+        reading.cancel()
+    return bool(done)
+
+
+class _Http:
+    """The requests of a round are pipelined."""
+
+    def __init__(self, link: Link) -> None:
+        self._link = link
+        self._parser = httptools.HttpResponseParser(self)
+        self._open = 0
+
+    async def run(self) -> None:
+        job = self._link.job
+        request = job.request.head + job.request.body
+        while calls := job.take():
+            self._open = calls
+            if not await _exchange(self._link, request * calls, self._read):
+                return
+
+    async def _read(self) -> None:
+        while self._open:
+            self._parser.feed_data(await self._link.receive())
+
+    def on_headers_complete(self) -> None:
+        self._link.job.count(self._parser.get_status_code() < 300)
+
+    def on_message_complete(self) -> None:
+        self._open -= 1
+
+
+async def _websocket(link: Link) -> None:
+    """One call. It ends when the member closes the connection, or is silent after a response."""
+    job = link.job
+
+    async def read() -> None:
+        first = await link.receive()
+        job.count(b'"error"' not in first[:100] and first[0] != 0x88)
+        with contextlib.suppress(TimeoutError, EOFError):
+            while True:
+                async with asyncio.timeout(None if job.is_endless else _SILENCE_SECONDS):
+                    if (await link.receive()).endswith(b"\x88\x02\x03\xe8"):
+                        return
+
+    await link.send(job.request.head)
+    is_upgraded = (await link.receive()).startswith(b"HTTP/1.1 101")
+    if job.take():
+        await _exchange(link, job.request.body, read) if is_upgraded else job.count(False)
+
+
+_DATA, _HEADERS, _RESET, _SETTINGS, _PING, _GOAWAY, _WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
+_END_STREAM = _ACK = 1
+_END_HEADERS: Final = 4
+_INITIAL_WINDOW_SIZE: Final = 4
+_CANCEL: Final = struct.pack(">I", 8)
+_DEFAULT_WINDOW: Final = 65_535
+_WIDE_WINDOW: Final = 1 << 30
+_FRAME_BYTES: Final = 16_384
+
+
+@dataclass
+class _Stream:
+    credit: int = 0
+    """The member's updates of the window, minus the bytes that were sent."""
+    has_data: bool = False
+
+
+class _Grpc:
+    """HTTP/2 with flow control. The calls of a round send one after the other, or slowly side by side. Every other slow
+    reader also never widens the windows of its streams."""
+
+    def __init__(self, link: Link) -> None:
+        self._link = link
+        self._job = link.job
+        self._ids = itertools.count(1, 2)
+        self._streams: dict[int, _Stream] = {}
+        self._window = self._stream_window = _DEFAULT_WINDOW
+        self._unreturned = 0
+        self._output = bytearray(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+        self._has_output = asyncio.Event()
+        self._has_input = asyncio.Event()
+
+    async def run(self) -> None:
+        is_narrow = self._job.manner == "slow-read" and self._link.number % 2
+        window = _DEFAULT_WINDOW if is_narrow else _WIDE_WINDOW
+        self._frame(_SETTINGS, 0, 0, struct.pack(">HI", _INITIAL_WINDOW_SIZE, window))
+        self._frame(_WINDOW_UPDATE, 0, 0, struct.pack(">I", _WIDE_WINDOW))
+        async with asyncio.TaskGroup() as tasks:
+            background = [tasks.create_task(self._read()), tasks.create_task(self._write())]
+            while calls := self._job.take():
+                await self._round(calls)
+            for task in background:
+                task.cancel()
+
+    async def _round(self, calls: int) -> None:
+        request = self._job.request
+        self._streams = {next(self._ids): _Stream() for _ in range(calls)}
+        for stream in self._streams:
+            self._frame(_HEADERS, _END_HEADERS, stream, request.head)
+        left = len(request.body)
+        async for piece in self._link.pieces(request.body):
+            left -= len(piece)
+            for stream in list(self._streams):
+                await self._send(stream, piece, ends=not (left or self._job.is_endless))
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._link.patience()):
+                while self._streams:
+                    await self._input()
+        for stream in self._streams:
+            self._frame(_RESET, 0, stream, _CANCEL)
+
+    async def _send(self, number: int, data: memoryview, *, ends: bool) -> None:
+        while data and (stream := self._streams.get(number)):
+            size = min(len(data), _FRAME_BYTES, self._window, self._stream_window + stream.credit)
+            if size <= 0:
+                await self._input()
+                continue
+            self._window -= size
+            stream.credit -= size
+            self._frame(_DATA, _END_STREAM * (ends and size == len(data)), number, data[:size])
+            data = data[size:]
+
+    async def _input(self) -> None:
+        self._has_input.clear()
+        await self._has_input.wait()
+
+    def _frame(self, kind: int, flags: int, stream: int, payload: bytes | memoryview) -> None:
+        self._output += struct.pack(">IBI", len(payload) << 8 | kind, flags, stream)
+        self._output += payload
+        self._has_output.set()
+
+    async def _write(self) -> None:
+        while await self._has_output.wait():
+            self._has_output.clear()
+            output, self._output = self._output, bytearray()
+            await self._link.send(memoryview(output))
+
+    async def _read(self) -> None:
+        data = b""
+        while True:
+            data += await self._link.receive()
+            at, view = 0, memoryview(data)
+            while at + 9 <= len(data):
+                size_and_kind, flags, stream = struct.unpack_from(">IBI", data, at)
+                end = at + 9 + (size_and_kind >> 8)
+                if end > len(data):
+                    break
+                (self._on_stream if stream else self._on_connection)(
+                    size_and_kind & 0xFF, flags, stream, view[at + 9 : end]
+                )
+                self._unreturned += end - at - 9 if size_and_kind & 0xFF == _DATA else 0
+                at = end
+            data = data[at:]
+            if self._unreturned > _WIDE_WINDOW // 2:
+                self._frame(_WINDOW_UPDATE, 0, 0, struct.pack(">I", self._unreturned))
+                self._unreturned = 0
+            self._has_input.set()
+
+    def _on_connection(self, kind: int, flags: int, _: int, payload: memoryview) -> None:
+        if kind == _WINDOW_UPDATE:
+            self._window += int.from_bytes(payload)
+        elif kind == _SETTINGS and not flags & _ACK:
+            self._stream_window = dict(struct.iter_unpack(">HI", payload)).get(
+                _INITIAL_WINDOW_SIZE, self._stream_window
+            )
+            self._frame(_SETTINGS, _ACK, 0, b"")
+        elif kind == _PING and not flags & _ACK:
+            self._frame(_PING, _ACK, 0, payload)
+        elif kind == _GOAWAY:
+            raise EOFError
+
+    def _on_stream(self, kind: int, flags: int, number: int, payload: memoryview) -> None:
+        stream = self._streams.get(number)
+        if stream is None:
+            return
+        if kind == _WINDOW_UPDATE:
+            stream.credit += int.from_bytes(payload)
+        elif kind == _DATA and not stream.has_data:
+            stream.has_data = True
+            self._job.count(True)
+        if kind == _RESET or (kind in (_DATA, _HEADERS) and flags & _END_STREAM):
+            del self._streams[number]
+            if not stream.has_data:
+                self._job.count(False)
+
+
+_WIRES: Final[Mapping[Transport, Callable[[Link], Awaitable[None]]]] = {
+    "grpc": lambda link: _Grpc(link).run(),
+    "gateway": lambda link: _Http(link).run(),
+    "http": lambda link: _Http(link).run(),
+    "websocket": _websocket,
+}
