@@ -79,10 +79,11 @@ help:
 run: private SHELL := bash
 run: .venv/ready pki/issued
 	@exec > >(trap "" HUP INT PIPE QUIT TERM; exec tee /dev/null); \
-	trap 'trap "" HUP INT QUIT TERM; kill $$honchos $$compiler 2>/dev/null' HUP INT QUIT TERM; \
+	trap 'trap "" HUP INT QUIT TERM; kill $$honchos $$compiler $$announcer 2>/dev/null' HUP INT QUIT TERM; \
 	$(COMPILE) --in-background & compiler=$$!; disown; \
 	for member in $$(sed -n 's/:.*//p' Procfile); do setsid $(BIN)/honcho start $$member & honchos="$$honchos $$!"; done; \
-	wait $$honchos || wait $$honchos; kill $$compiler 2>/dev/null || true
+	$(BIN)/python -m examples.announce & announcer=$$!; disown; \
+	wait $$honchos || wait $$honchos; kill $$compiler $$announcer 2>/dev/null || true
 
 registry: .venv/ready pki/issued
 	@exec $(BIN)/python -m examples.registry

@@ -101,6 +101,7 @@ class Replica:
         self._runtime = runtime
         self._clock_file = files.clock_file
         self._checks: list[Callable[[], object]] = []
+        self._observers: list[Callable[[], object]] = []
         self._synced_membership = -1
         self._must_publish = False
         self._is_founder = files.directory_file is not None and files.directory_file.saved.origin != Origin.OTHER
@@ -236,6 +237,10 @@ class Replica:
         """Calls `check` at each tick from now on. If it raises an exception, the member stops."""
         self._checks.append(check)
 
+    def after_each_ready(self, observe: Callable[[], object]) -> None:
+        """Calls `observe` from now on, whenever the leader or the replicated state may have changed."""
+        self._observers.append(observe)
+
     async def _tick_forever(self) -> None:
         while True:
             await asyncio.sleep(self._config.tick_seconds)
@@ -265,6 +270,8 @@ class Replica:
         return self._is_founder and is_applied
 
     def _after_ready(self) -> None:
+        for observe in self._observers:
+            observe()
         if self.membership.version != self._synced_membership:
             self._sync_peers()
             self._save_peers()

@@ -11,13 +11,10 @@ apply the log, so it stops.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from cluster.errors import NotCapable
-
-log = logging.getLogger(__name__)
 
 
 class Version(NamedTuple):
@@ -88,7 +85,6 @@ class ClusterVersion:
                 f"the cluster has version {version}, but this program has version {self.program}: install a newer one"
             )
         if version > self.current:
-            log.info("the cluster has a new version", extra={"fields": {"version": str(version)}})
             self.current = version
 
     def explain(self, unknown: Exception) -> ProgramTooOld:

@@ -28,6 +28,9 @@ STABLE_SECONDS = 2.0  # a connection that lasted less counts as a failed attempt
 
 log = logging.getLogger(__name__)
 
+CONNECTED = "peer connected: established TCP streaming connection with remote peer"
+"""Start scripts wait for these words of etcd."""
+
 
 class Peer:
     """Another member. The task `run` keeps the connection for `outbound` open.
@@ -153,7 +156,7 @@ class Peer:
         clock = asyncio.get_running_loop().time
         self.active_since = clock()
         self._logged.clear()
-        log.info("peer connected", extra={"fields": self._fields(url=url)})
+        log.info(CONNECTED, extra={"fields": self._fields(url=url)})
         self.outbound.connected(connection.writer.transport)
         try:
             reason = await self._until_lost(connection)

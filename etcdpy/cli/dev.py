@@ -63,7 +63,7 @@ def dev(directory: Path, members: int | None, port: int | None, no_tls: bool) ->
     try:
         with suppress(KeyboardInterrupt):
             _start(cluster, directory)
-            _announce(cluster, directory / "ca.pem" if layout.tls else None)
+            announce(cluster, directory / "ca.pem" if layout.tls else None)
             _supervise(cluster)
     finally:
         _stop(cluster)
@@ -103,7 +103,7 @@ def _start(members: list[Member], directory: Path) -> None:
         raise click.ClickException(f"{error}. See the logs in {directory}") from None
 
 
-def _announce(members: list[Member], ca: Path | None) -> None:
+def announce(members: list[Member], ca: Path | None) -> None:
     """stdout has only lines that a shell can run. `etcdctl` has another name for the CA file in each API."""
     lines = [f"ETCDCTL_ENDPOINTS={','.join(member.endpoint for member in members)}"]
     if ca is not None:

@@ -23,7 +23,15 @@ from etcdpy.config.fields import (
     Config,
     Section,
 )
-from etcdpy.config.flag_values import Value, advertised_urls, boolean, optional, progress_interval, text
+from etcdpy.config.flag_values import (
+    Value,
+    advertised_urls,
+    boolean,
+    comma_separated,
+    optional,
+    progress_interval,
+    text,
+)
 from etcdpy.config.flags import Flag, Given, Setting, read_flags
 from etcdpy.config.foreign_flags import FOREIGN, first_start_warnings
 from etcdpy.config.printed_config import DEFAULT, config_file_text
@@ -77,6 +85,8 @@ _OTHER_NAMES = (
         "Deprecated",
         "Any value but 'not-yet' makes false the default of --enable-v2.",
     ),
+    Flag("logger", text, "", "Deprecated", "'zap' makes json the default of --log-format."),
+    Flag("log-output", comma_separated, "", "Deprecated", "The same as --log-outputs."),
     Flag("debug", boolean, "false", "Deprecated", "The same as --log-level=debug."),
     Flag("ca-file", optional, "", "Deprecated", "The same as --trusted-ca-file and --client-cert-auth."),
     Flag("peer-ca-file", optional, "", "Deprecated", "The same as --peer-trusted-ca-file and --peer-client-cert-auth."),
@@ -168,6 +178,8 @@ def _printed(config: Config, given: Given) -> str:
     members = [f"{name}={url}" for name, urls in config.initial_cluster.items() for url in urls]
     dependent = {
         "data-dir": config.data_dir,
+        "log-format": config.log_format,
+        "log-outputs": ",".join(config.log_outputs),
         "initial-cluster": "" if config.discovery_srv else ",".join(members),
         "initial-advertise-peer-urls": ",".join(map(str, config.initial_advertise_peer_urls)),
     }
@@ -193,6 +205,8 @@ def _complete(given: Mapping[str, Any]) -> Config:
         "snapshot_count": config.snapshot_count or DEFAULT_SNAPSHOT_COUNT,
         "listen_client_urls": tuple(dict.fromkeys((*config.listen_client_urls, *config.listen_client_http_urls))),
         "enable_v2": given.get("enable-v2", given.get("v2-deprecation", "") in ("", "not-yet")),
+        "log_format": given.get("log-format", "json" if given.get("logger") == "zap" else config.log_format),
+        "log_outputs": given.get("log-outputs", given.get("log-output", config.log_outputs)),
         **_own_peer_urls(config, given),
     }
     if given.get("debug"):

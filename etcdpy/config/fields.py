@@ -255,7 +255,10 @@ class Config:
     log_format: str = _logging(
         "text",
         with_synonyms(choice("text", "json"), {"console": "text", "": "text"}),
-        "Format of the log lines on stderr: text or json.",
+        "Format of the log lines: text or json.",
+    )
+    log_outputs: tuple[str, ...] = _logging(
+        "default", comma_separated, "Where the log goes: stderr (default), stdout or files, separated by commas."
     )
 
     force_new_cluster: bool = _unsafe("false", boolean, "Start a new cluster of one member from this member's data.")

@@ -17,7 +17,7 @@ from etcdpy.golang.quote import quote
 _DISCOVERY = "discovery by URL is not supported"
 _USE_SRV = f"{_DISCOVERY}, use --initial-cluster or --discovery-srv"
 _PROXY = "proxy mode is not supported"
-_STDERR = "the log goes to stderr"
+_ROTATION = "use logrotate with copytruncate"
 _BBOLT = "it tunes etcd's database file, and here the keys are in memory"
 _TRACING = "distributed tracing is not supported"
 _CORRUPTION = "members verify checksums of their files, but don't compare their stores"
@@ -31,7 +31,7 @@ _TEXTS = {
     " discovery-keepalive-time discovery-keepalive-timeout discovery-key discovery-password discovery-proxy"
     " discovery-request-timeout discovery-user",
     _PROXY: "proxy-*",
-    _STDERR: "log-output log-outputs log-rotation-config-json",
+    _ROTATION: "log-rotation-config-json",
     _TRACING: "distributed-tracing-sampling-rate distributed-tracing-*",
     "all metrics are exported": "metrics",
     "as in etcd 3.5, one member may be added with isLearner": "max-learners",
@@ -40,7 +40,6 @@ _TEXTS = {
     "generated certificates last ten years": "self-signed-cert-validity",
     "it is experimental in etcd": "feature-gates",
     "OpenSSL chooses the curve": "listen-curve-preferences",
-    "see --log-format": "logger",
     "see --log-level": "log-package-levels",
     "see --max-wals": "snapshot-catchup-entries",
     "the JSON gateway opens no connection of its own": "client-cert-file client-key-file",
@@ -53,7 +52,7 @@ _BOOLEANS = {
     _CORRUPTION: "compact-hash-check-enabled initial-corrupt-check",
     _DISCOVERY: "discovery-insecure-skip-tls-verify discovery-insecure-transport",
     _LEASES: "enable-lease-checkpoint enable-lease-checkpoint-persist",
-    _STDERR: "enable-log-rotation",
+    _ROTATION: "enable-log-rotation",
     _TRACING: "enable-distributed-tracing",
     "elections always begin with a pre-vote": "pre-vote",
     "it is always on": "socket-reuse-address",
@@ -110,6 +109,7 @@ _IGNORED = [
 FOREIGN = (
     *(Flag(name, text) for name in FIRST_START),
     *sorted(_IGNORED, key=lambda flag: flag.name.endswith("*")),
+    *_ignored({"its name has no prefix": "log-output log-outputs logger"}, text, "experimental-"),
     Flag("experimental-*", text, ignored="it is experimental in etcd"),
     Flag("socket-options", text, ignored="see --socket-reuse-port"),
     *(Flag(name, text, removed=f"use --{new}") for name, new in _RENAMED.items()),

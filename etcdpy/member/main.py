@@ -76,7 +76,7 @@ def _restart_with_utf_8() -> None:
 
 def _run(config: Config, connect: Connect | None) -> int:
     """Runs a member. Raises DataDirInUse."""
-    logs.configure(config.log_level, config.log_format)
+    logs.configure(config.log_level, config.log_format, config.log_outputs)
     for warning in config.warnings:
         log.warning(warning)
     raise_limit()

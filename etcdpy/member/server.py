@@ -35,6 +35,7 @@ from etcdpy.cluster_service import ClusterService
 from etcdpy.compiled import is_compiled
 from etcdpy.config.config import Config
 from etcdpy.member.command_versions import since
+from etcdpy.member.events import Events
 from etcdpy.member.ports import Peers, Ports, open_ports
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.member.ticks import add_regular_work
@@ -51,6 +52,8 @@ log = logging.getLogger(__name__)
 
 REQUEST_GRACE_SECONDS = 5.0
 """A request waits for two election timeouts and this time, as in etcd."""
+PUBLISH_POLLS = 100
+POLL_SECONDS = 0.01
 
 
 async def serve(config: Config, connect: Connect = asyncio.open_connection) -> int:
@@ -61,13 +64,11 @@ async def serve(config: Config, connect: Connect = asyncio.open_connection) -> i
     try:
         server = await open_server(config, directory, connect)
         for number in (signal.SIGTERM, signal.SIGINT):
-            asyncio.get_running_loop().add_signal_handler(number, server.replica.ended.set)
-        ready = asyncio.create_task(notify_when_ready(ClusterService(server.node, time.time).check_linearizable))
+            asyncio.get_running_loop().add_signal_handler(number, server.end, number)
         try:
             await server.start()
             return await server.run_until_stopped()
         finally:
-            ready.cancel()
             notify("STOPPING=1")
             await server.stop()
     except (CannotJoin, NoPeerAnswers) as reason:
@@ -144,6 +145,8 @@ class Server:
         self.replica = Replica(files, self._state_machine, self._transport, runtime, _replica_config(config))
         add_regular_work(self.replica, self._state_machine, config, runtime)
         self.node = self.replica.node
+        self._data_dir = directory.path
+        self._events = Events(self.node, self._state_machine)
         self._ports: Ports | tuple[()] = ()
         self._acceptor = Acceptor(config.socket_reuse_port)
         self._watching: list[asyncio.Task[None]] = []
@@ -152,6 +155,7 @@ class Server:
         """Takes part in the cluster, and opens the ports. Raises OSError if an address is not available."""
         self.replica.at_each_tick(GarbageCollection(time.monotonic, self._state_machine.used_bytes).check)
         self.replica.at_each_tick(self._sources.event_loop.check)
+        self.replica.after_each_ready(self._events.check)
         self.replica.start()
         for warning in warnings(self._config):
             log.warning(warning)
@@ -165,7 +169,22 @@ class Server:
         identity = self._transport.identity
         fields = {"member": f"{identity.member_id:x}", "cluster": f"{identity.cluster_id:x}"}
         more = {"name": self._config.name, "compiled": is_compiled(raft.rawnode)}
+        more |= {"version": __version__, "data_dir": str(self._data_dir)}
         log.info("member started", extra={"fields": {**fields, **more}})
+        self._watching.append(asyncio.create_task(notify_when_ready(partial(self._become_ready, cluster))))
+
+    async def _become_ready(self, cluster: ClusterService) -> None:
+        """Raises ClusterError without a quorum. A script that goes on at once expects this member's client URLs in the
+        member list. That needs a write, so a member with a full disk doesn't wait for it for ever."""
+        await cluster.check_linearizable()
+        self._events.begin()
+        urls = tuple(map(str, self._config.advertise_client_urls))
+        for _ in range(PUBLISH_POLLS):
+            own = self.node.membership.get(self.replica.id)
+            if own is not None and own.client_urls == urls:
+                break
+            await asyncio.sleep(POLL_SECONDS)
+        self._events.ready()
 
     async def _listen(self, cluster: ClusterService) -> None:
         config = self._config
@@ -181,6 +200,11 @@ class Server:
             await self._acceptor.listen(url, metrics.protocol, self._tls.metrics, limit_for_clients())
             log.info("listening for metrics", extra={"fields": {"url": str(url)}})
         await self._acceptor.start()
+
+    def end(self, number: signal.Signals) -> None:
+        """Handles SIGTERM and SIGINT."""
+        log.info("member is stopping", extra={"fields": {"signal": number.name}})
+        self.replica.ended.set()
 
     async def run_until_stopped(self) -> int:
         """Returns the exit code after SIGTERM, SIGINT or removal. Raises the error that ended the replica's work."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import math
 import time
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 REPEAT_SECONDS: Final = 10.0
@@ -36,13 +37,14 @@ class SlowWarning:
         self._limit = LogLimit(REPEAT_SECONDS)
         self._skipped = 0
 
-    def add(self, seconds: float, **what: Any) -> None:
-        """Call this only if it took longer than `expected_seconds`. `what` is shown in the log."""
+    def add(self, seconds: float, describe: Callable[[], Mapping[str, Any]] = dict, **what: Any) -> None:
+        """Call this only if it took longer than `expected_seconds`. `what` is shown in the log, and so is the result
+        of `describe`, which is called only for a case that is logged."""
         self.count += 1
         if not self._limit.passes():
             self._skipped += 1
             return
-        fields = {**what, "took": f"{seconds:.3f}s", "expected": f"{self.expected_seconds:g}s"}
+        fields = {**what, **describe(), "took": f"{seconds:.3f}s", "expected": f"{self.expected_seconds:g}s"}
         if self._skipped:
             fields["more_since_last_line"] = self._skipped
         self._skipped = 0

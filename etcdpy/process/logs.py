@@ -1,6 +1,6 @@
-"""Formats log records as lines of text or JSON, and writes them to stderr in a separate thread.
+"""Formats log records as lines of text or JSON, and writes them to each output in a separate thread.
 
-If the reader of stderr stops reading, the process must not block. So a logger only puts its line into a bounded queue.
+If an output's reader stops, the process must not block. So a logger only puts its line into a bounded queue.
 If the queue is full, lines are dropped, and a later line has their number.
 
 Convention: the message is constant, and all variable parts are in `extra={"fields": {...}}`. Fields may contain text
@@ -18,10 +18,13 @@ import queue
 import re
 import select
 import threading
-from collections.abc import Mapping
+import warnings
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 STDERR = 2
+STREAMS = {"default": STDERR, "stderr": STDERR, "stdout": 1, "systemd/journal": STDERR}
+"""The outputs that are no files. systemd connects a service's stderr to the journal."""
 CAPACITY_LINES = 10_000
 FLUSH_SECONDS = 1.0
 """At its end, the process waits at most this long until the last lines are written."""
@@ -44,17 +47,42 @@ _UNSAFE = re.compile("[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\
 _PLAIN = re.compile(r"[^\s\"=]+")
 
 
-def configure(level: str, log_format: str) -> None:
-    """Sends all log records of this process to stderr. `level` is one of LEVELS, `log_format` is `text` or `json`."""
-    handler = ThreadHandler(STDERR)
-    handler.setFormatter(JsonFormatter() if log_format == "json" else TextFormatter())
+def configure(level: str, log_format: str, outputs: Sequence[str] = ()) -> None:
+    """Sends all log records and warnings of this process to the outputs, by default to stderr. `level` is one of
+    LEVELS, `log_format` is `text` or `json`. Raises OSError if a file can't be opened."""
+    descriptors = {_open(output) for output in set(outputs)} or {STDERR}
     root = logging.getLogger()
     for old in root.handlers[:]:
         root.removeHandler(old)
         old.close()
-    root.addHandler(handler)
+    for descriptor in descriptors:
+        handler = ThreadHandler(descriptor)
+        handler.setFormatter(JsonFormatter() if log_format == "json" else TextFormatter())
+        root.addHandler(handler)
+    warnings.showwarning = _log_warning
     root.setLevel(LEVELS[level])
     logging.getLogger("asyncio").addFilter(lambda record: not _is_abandoned_handshake(record))
+
+
+def _open(output: str) -> int:
+    if output in STREAMS:
+        return STREAMS[output]
+    try:
+        return os.open(output.removeprefix("file://"), os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644)
+    except OSError as error:
+        raise OSError(f"--log-outputs: cannot open {output}: {error.strerror}") from None
+
+
+def _log_warning(
+    message: Warning | str,
+    category: type[Warning],
+    filename: str,
+    lineno: int,
+    file: object = None,
+    line: object = None,
+) -> None:
+    fields = {"warning": str(message), "category": category.__name__, "source": f"{filename}:{lineno}"}
+    logging.getLogger("py.warnings").warning("warning from a library", extra={"fields": fields})
 
 
 def _is_abandoned_handshake(record: logging.LogRecord) -> bool:
@@ -81,13 +109,16 @@ class TextFormatter(logging.Formatter):
 
 
 class JsonFormatter(logging.Formatter):
-    """One JSON object for each line: `level`, `ts`, `logger`, `msg`, the fields, and `stacktrace` for exceptions."""
+    """One JSON object for each line: `level`, `ts`, `logger`, `caller`, `msg`, the fields, and `stacktrace` for
+    exceptions. As in etcd, there are no spaces, because tools search the text for `"name":"value"`."""
 
     def format(self, record: logging.LogRecord) -> str:
-        head = {"level": _level(record), "ts": _time(record), "logger": record.name, "msg": record.getMessage()}
+        head = {"level": _level(record), "ts": _time(record), "logger": record.name}
+        head |= {"caller": f"{record.filename}:{record.lineno}", "msg": record.getMessage()}
         stacktrace = _traceback(record)
         tail = {"stacktrace": stacktrace} if stacktrace else {}
-        return json.dumps({**head, **{k: v for k, v in _fields(record).items() if k not in head}, **tail}, default=str)
+        fields = {name: value for name, value in _fields(record).items() if name not in head}
+        return json.dumps({**head, **fields, **tail}, default=str, separators=(",", ":"))
 
 
 class ThreadHandler(logging.Handler):

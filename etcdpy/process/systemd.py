@@ -22,9 +22,7 @@ log = logging.getLogger(__name__)
 
 async def notify_when_ready(take_part: Callable[[], Awaitable[None]]) -> None:
     """`take_part` returns when this member has caught up with the cluster. While there is no majority, it raises
-    `ClusterError`, and is called again."""
-    if VARIABLE not in os.environ:
-        return
+    `ClusterError`, and is called again. So this returns when the member is ready, also without systemd."""
     notify("STATUS=waiting for a majority of the members")
     while True:
         try:

@@ -35,7 +35,8 @@ class NewUser:
         (directory / "Procfile").write_text(self.moved(procfile))
         for name in ("Makefile", "requirements.txt", "pyproject.toml"):
             shutil.copy2(ROOT / name, directory)
-        (directory / ".venv").symlink_to(ROOT / ".venv")
+        for name in (".venv", "examples"):
+            (directory / name).symlink_to(ROOT / name)
         self.output = directory / "output"
         self.watched = directory / "watched"
 
@@ -154,6 +155,8 @@ class Tour:
         if command == "make run":
             self.terminals.append(user.begin(command))
             eventually(lambda: user.output.read_text().count("member started") == 3, "start of the members", 60)
+            eventually(lambda: "The cluster is healthy" in user.output.read_text(), "the end of the start", 60)
+            assert re.search(r"^ETCDCTL_ENDPOINTS=https://.*^# Web UI: https://", user.output.read_text(), re.M | re.S)
         elif " install " in command or command == "make test":
             pass  # all is installed, and the tests are running
         elif "honcho start" in command:

@@ -221,7 +221,8 @@ class Keys:
     def _response(self, method: str, request: KeysRequest, result: Any, begun: float) -> Response:
         counters, seconds = self._counters, time.monotonic() - begun
         if seconds > SLOW_SECONDS:
-            counters.slow.add(seconds, method=method, key=request.key)
+            size = len(request.key) + len(getattr(request.operation, "value", None) or "")
+            counters.slow.add(seconds, method=method, key=request.key, request_size=size)
         if type(result) is Event:
             counters.durations[method].observe(seconds)
             node = self._service.node

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import logging
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 from etcdpy.histogram import REQUEST_BUCKETS, Histogram
 from etcdpy.process.limited_warnings import SlowWarning
+from etcdpy.v3.errors import RequestError
 from etcdpy.v3.rpc.methods import METHODS, Method
+from etcdpy.v3.store.ranges import RangeResult
 
 log = logging.getLogger(__name__)
 
@@ -36,6 +39,7 @@ CODES: Final = [
 
 SLOW_SECONDS: Final = 0.3
 """etcd warns about a request after this time, too."""
+SHOWN_KEY_BYTES: Final = 200
 
 
 class MethodCounters:
@@ -62,3 +66,27 @@ class Counters:
         self.reads = Histogram(REQUEST_BUCKETS)
         self.writes = Histogram(REQUEST_BUCKETS)
         self.slow = SlowWarning(log, "v3 request took too long", SLOW_SECONDS)
+
+    def add_slow(self, seconds: float, method: Method, request: Any, response: Any) -> None:
+        """`request` and `response` are fields, or a command for keys and the store's result."""
+        self.slow.add(seconds, partial(_describe, request, response), method=method.path)
+
+
+def _describe(request: Any, response: Any) -> dict[str, Any]:
+    """Sizes are the bytes of keys and values. Only the key is shown, because the rest may be secret."""
+    fields: dict[str, Any] = {"request_size": _size(request)}
+    if key := getattr(request, "key", b""):
+        fields["key"] = key[:SHOWN_KEY_BYTES].decode("utf-8", "backslashreplace")
+    if isinstance(response, RangeResult):
+        fields["response_count"] = len(response.records)
+    elif isinstance(response, RequestError):
+        fields["error"] = response.kind.message
+    return fields
+
+
+def _size(value: Any) -> int:
+    if isinstance(value, (bytes, str)):
+        return len(value)
+    if isinstance(value, dict):
+        return sum([_size(one) for name, one in value.items() if name != "password"])
+    return sum([_size(one) for one in value]) if isinstance(value, (list, tuple)) else 0

@@ -78,7 +78,7 @@ class Dispatch:
     def kv(self, method: Method, command: Operation, serializable: bool, call: Call, done: Done) -> None:
         """Executes a request for keys. Calls `done` once, now or later, with the store's result or a RequestError."""
         reads = is_read(command)
-        finish = _KeyCall(self.counters, self.counters.methods[method], reads, done).finish
+        finish = _KeyCall(self.counters, method, command, reads, done).finish
         if not self._service.is_capable or (self._audit is not None and not reads):
             self._start(self._kv_in_task(method, command, serializable, call, finish), False)
             return
@@ -108,7 +108,10 @@ class Dispatch:
                 counters.finished(CANCELED, perf_counter() - begun)
                 return
             result = RequestError(STOPPED) if task.cancelled() else task.result()
-            counters.finished(result.kind.code if isinstance(result, RequestError) else OK, perf_counter() - begun)
+            seconds = perf_counter() - begun
+            counters.finished(result.kind.code if isinstance(result, RequestError) else OK, seconds)
+            if seconds > SLOW_SECONDS and not method.waits:
+                self.counters.add_slow(seconds, method, request, result)
             done(result)
 
         task = self._start(self._unary_in_task(method, request, call), method.waits)
@@ -244,12 +247,15 @@ class Dispatch:
 class _KeyCall:
     """Counts one request for keys."""
 
-    __slots__ = ("_all", "_begun", "_done", "_own", "_reads")
+    __slots__ = ("_all", "_begun", "_command", "_done", "_method", "_own", "_reads")
 
-    def __init__(self, counters: Counters, own: MethodCounters, reads: bool, done: Done) -> None:
+    def __init__(self, counters: Counters, method: Method, command: Operation, reads: bool, done: Done) -> None:
+        own: MethodCounters = counters.methods[method]
         own.started += 1
         self._all = counters
         self._own = own
+        self._method = method
+        self._command: Any = command
         self._reads = reads
         self._done = done
         self._begun: float = perf_counter()
@@ -262,5 +268,5 @@ class _KeyCall:
             self._own.finished(OK, seconds)
             (self._all.reads if self._reads else self._all.writes).observe(seconds)
         if seconds > SLOW_SECONDS:
-            self._all.slow.add(seconds)
+            self._all.add_slow(seconds, self._method, self._command, result)
         self._done(result)

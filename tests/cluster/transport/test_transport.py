@@ -127,7 +127,8 @@ def test_a_connection_is_opened_again_after_the_listener_returns(loop: str, capl
             one.transport.send([heartbeat(1, 2, 7)])
             await until(lambda: two.received == [heartbeat(1, 2, 7)])
         lines = [r.message for r in caplog.records if r.name.endswith(".peer") and vars(r)["fields"]["peer"] == "2"]
-        assert lines == ["peer connected", "peer lost", "peer unreachable", "peer connected"]
+        connected = "peer connected: established TCP streaming connection with remote peer"
+        assert lines == [connected, "peer lost", "peer unreachable", connected]
 
     run_on(loop, test)
 

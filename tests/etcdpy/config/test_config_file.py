@@ -44,14 +44,14 @@ def without_warnings(config: Config) -> Config:
 
 def test_the_sample_of_etcd_gives_the_defaults() -> None:
     config = from_file(SAMPLE.read_text())
-    """Except for three values."""
+    """Except for five values."""
     retention = (1, 3600.0)
     expected = dataclasses.replace(
         parse([], {}), snapshot_count=10_000, strict_reconfig_check=False, auto_compaction_retention=retention
     )
-    assert without_warnings(config) == expected
+    assert without_warnings(config) == dataclasses.replace(expected, log_format="json", log_outputs=("stderr",))
     warned = [re.sub(r"etcd.yml, line \d+: (\S+) is ignored: .+", r"\1", warning) for warning in config.warnings]
-    assert {"enable-pprof", "proxy-failure-wait", "logger"} <= set(warned)
+    assert {"enable-pprof", "proxy-failure-wait"} <= set(warned)
 
 
 @pytest.mark.parametrize("empty", ["", "null", "~", "''", '""', "[]", "# nothing"])

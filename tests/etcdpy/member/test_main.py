@@ -273,8 +273,8 @@ def test_a_configuration_file_made_for_etcd_starts_a_member(tmp_path: Path) -> N
     sample = (Path(__file__).parents[2] / "fixtures" / "etcd-3.4.conf.yml").read_text()
     (tmp_path / "etcd.yml").write_text(re.sub(r"(listen-\w+-urls: http://localhost):\d+", r"\1:0", sample))
     lines = stop_once_started(start("--config-file=etcd.yml", "--name=x"), signal.SIGTERM)
-    assert any(line.endswith("  --name is ignored: there is a configuration file\n") for line in lines)
-    assert "name=default" in next(line for line in lines if "member started" in line)
+    assert any('"msg":"--name is ignored: there is a configuration file"' in line for line in lines)
+    assert '"name":"default"' in next(line for line in lines if "member started" in line)
     assert (tmp_path / "default.etcd" / "member").is_dir()
 
 

@@ -105,6 +105,7 @@ def test_levels_have_the_names_of_etcd(level: int, name: str) -> None:
 def test_a_json_line() -> None:
     line = JsonFormatter().format(make_record("peer\nlost", logging.WARNING, peer="8e9e", attempts=3, level="forged"))
     assert json.loads(line) == {
+        "caller": ":0",
         "level": "warn",
         "ts": "2025-11-24T10:00:00.120Z",
         "logger": "cluster.node",
@@ -355,3 +356,10 @@ def test_a_line_about_a_mistake_in_a_log_call_names_its_place(tmp_path: Path) ->
         handler.handle(logging.makeLogRecord({"msg": "%d", "args": ("x",), "pathname": "node.py", "lineno": 7}))
         line = json.loads(eventually((tmp_path / "log").read_text, "a line"))
     assert (line["level"], line["logger"], line["line"]) == ("error", "etcdpy.process.logs", "node.py:7")
+
+
+def test_a_warning_of_python_is_one_line_of_the_log() -> None:
+    code = "import warnings; configure('info', 'json'); warnings.warn('a\\nb')"
+    done = run_python(PRELUDE + code, stderr=subprocess.PIPE)
+    line = json.loads(done.stderr)
+    assert (line["level"], line["warning"], line["category"]) == ("warn", "a\nb", "UserWarning")

@@ -9,7 +9,6 @@ import socket
 from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -80,9 +79,3 @@ def test_a_member_that_is_not_ready_asks_again_after_a_short_pause(monkeypatch: 
         in_simulated_time(notify_when_ready(take_part))
         assert [receiver.recv(100).decode() for _ in range(2)] == [WAITING, READY]
     assert [0.01 < later - earlier < 1 for earlier, later in pairwise(times)] == [True, True]
-
-
-def test_without_systemd_a_member_does_not_ask_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
-    in_simulated_time(notify_when_ready(take_part := AsyncMock()))
-    take_part.assert_not_called()
