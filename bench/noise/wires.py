@@ -23,6 +23,8 @@ _SLOW_READ_BYTES: Final = 4096
 _READ_BYTES: Final = 1 << 20
 _CANCEL_AFTER_SECONDS: Final = (0.002, 0.02, 0.1, 0.3)
 _SILENCE_SECONDS: Final = 0.2
+_CLOSE: Final = b"\x88\x02\x03\xe8"
+"""The last frame on a websocket."""
 
 
 @dataclass
@@ -98,7 +100,7 @@ class Link:
         return data
 
     def patience(self) -> float | None:
-        """How long it waits for the responses of a round, in seconds."""
+        """The seconds after which it gives up a round, also in the middle of a request."""
         if self.job.manner != "cancel":
             return None
         return _CANCEL_AFTER_SECONDS[next(self._rounds) % len(_CANCEL_AFTER_SECONDS)]
@@ -125,13 +127,14 @@ async def keep_calling(job: Job, transport: Transport, number: int) -> None:
 
 async def _exchange(link: Link, data: bytes, read: Callable[[], Coroutine[None, None, None]]) -> bool:
     """Sends and reads at the same time. Returns False if it has given up."""
-    async with asyncio.TaskGroup() as tasks:
-        reading = tasks.create_task(read())
-        async for piece in link.pieces(data):
-            await link.send(piece)
-        done, _ = await asyncio.wait([reading], timeout=link.patience())
-        reading.cancel()
-    return bool(done)
+    try:
+        async with asyncio.timeout(link.patience()), asyncio.TaskGroup() as tasks:
+            tasks.create_task(read())
+            async for piece in link.pieces(data):
+                await link.send(piece)
+    except TimeoutError:
+        return False
+    return True
 
 
 class _Http:
@@ -166,18 +169,20 @@ async def _websocket(link: Link) -> None:
     job = link.job
 
     async def read() -> None:
-        first = await link.receive()
-        job.count(b'"error"' not in first[:100] and first[0] != 0x88)
+        data = await link.receive()
+        job.count(b'"error"' not in data[:100] and data[0] != _CLOSE[0])
         with contextlib.suppress(TimeoutError, EOFError):
-            while True:
+            while not data.endswith(_CLOSE):
                 async with asyncio.timeout(None if job.is_endless else _SILENCE_SECONDS):
-                    if (await link.receive()).endswith(b"\x88\x02\x03\xe8"):
-                        return
+                    data = await link.receive()
 
     await link.send(job.request.head)
     is_upgraded = (await link.receive()).startswith(b"HTTP/1.1 101")
     if job.take():
-        await _exchange(link, job.request.body, read) if is_upgraded else job.count(False)
+        if is_upgraded:
+            await _exchange(link, job.request.body, read)
+        else:
+            job.count(False)
 
 
 _DATA, _HEADERS, _RESET, _SETTINGS, _PING, _GOAWAY, _WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
@@ -230,12 +235,12 @@ class _Grpc:
         for stream in self._streams:
             self._frame(_HEADERS, _END_HEADERS, stream, request.head)
         left = len(request.body)
-        async for piece in self._link.pieces(request.body):
-            left -= len(piece)
-            for stream in list(self._streams):
-                await self._send(stream, piece, ends=not (left or self._job.is_endless))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._link.patience()):
+                async for piece in self._link.pieces(request.body):
+                    left -= len(piece)
+                    for stream in list(self._streams):
+                        await self._send(stream, piece, ends=not (left or self._job.is_endless))
                 while self._streams:
                     await self._input()
         for stream in self._streams:
