@@ -8,6 +8,7 @@ several checks, each of which also has its own path, such as `/readyz/linearizab
 from __future__ import annotations
 
 import asyncio
+import json
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
@@ -65,12 +66,17 @@ class Health(Collector):
         does not count."""
         query = parse_qs(request.query)
         if alarms := [name for name in self._alarms() if name not in query.get("exclude", ())]:
-            self._healthy[False] += 1
-            return http_error(503, f'{{"health":"false","reason":"ALARM {alarms[0]}"}}')
-        is_local = query.get("serializable", [""])[0] == "true"
-        is_healthy = is_local or await self.is_healthy()
-        self._healthy[is_healthy] += 1
-        return text_response('{"health":"true"}') if is_healthy else http_error(503, '{"health":"false"}')
+            reason = f"ALARM {alarms[0]}"
+        elif query.get("serializable", [""])[0] == "true":
+            reason = ""
+        elif not self._cluster.node.status.lead:
+            reason = "RAFT NO LEADER"
+        else:
+            failure = await self._read_from_majority()
+            reason = failure and f"RANGE ERROR:{failure}"
+        self._healthy[not reason] += 1
+        body = json.dumps({"health": "false" if reason else "true", "reason": reason}, separators=(",", ":"))
+        return http_error(503, body) if reason else text_response(body)
 
     async def _answer(self, page: str, checks: Mapping[str, Check], request: Request) -> Response:
         query = parse_qs(request.query, keep_blank_values=True)

@@ -16,7 +16,7 @@ from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_late
 from prometheus_client.registry import Collector
 
 from etcdpy.cluster_service import ClusterService
-from etcdpy.etcd_version import ETCD_VERSION
+from etcdpy.etcd_version import CLUSTER_VERSION, ETCD_VERSION
 from etcdpy.histogram import Histogram, SharedHistogram
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response
@@ -62,6 +62,8 @@ class MemberMetrics(Collector):
         node = self._cluster.node
         yield labelled("etcd_server_id", "Server ID in hexadecimal.", "server_id", f"{node.status.member_id:x}")
         yield labelled("etcd_server_version", "Which version is running.", "server_version", ETCD_VERSION)
+        minor = CLUSTER_VERSION.rpartition(".")[0]
+        yield labelled("etcd_cluster_version", "Which version the cluster has.", "cluster_version", minor)
         family = GaugeMetricFamily(
             "etcdpy_member_version", "Which version of etcdpy each connected member runs.", labels=["member", "version"]
         )

@@ -89,7 +89,6 @@ ELSEWHERE = [
     "POST /v2/machines x=y",
     "GET /v2/machines/",
     "GET /version",
-    "GET /health",
     "HEAD /health",
     "GET /v2/stats/self",
     "GET /v2/stats/leader",

@@ -68,7 +68,7 @@ def test_other_machines_reach_a_member_over_https(host: Daemon, tmp_path: Path) 
 
 def test_a_member_with_the_command_line_of_etcd(host: Daemon) -> None:
     urls = ["--listen-client-urls=http://0.0.0.0:2379", f"--advertise-client-urls=http://{host.address}:2380"]
-    start(host, "plain", "--publish=2380:2379", "etcdpy", "etcdpy", "--name=infra1", *urls)
+    start(host, "plain", "--publish=2380:2379", "etcdpy", "etcd", "--name=infra1", *urls)
     eventually(lambda: is_healthy(host, "plain"), "healthy member", seconds=40)
     with Client(f"http://{host.address}:2380") as etcd:
         assert etcd.members()[0].name == "infra1"

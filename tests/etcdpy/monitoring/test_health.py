@@ -66,7 +66,7 @@ def test_a_member_without_a_majority_lives_but_is_not_ready() -> None:
         assert (await api.ask("GET", "/livez")).status == 200
         assert (await api.ask("GET", "/health")).status == 503
         assert (await api.ask("GET", "/health?serializable=false")).status == 503
-        assert (await api.ask("GET", "/health?serializable=true")).body == b'{"health":"true"}'
+        assert (await api.ask("GET", "/health?serializable=true")).body == b'{"health":"true","reason":""}'
 
         api.node.status = api.node.status._replace(lead=0)
         answer = await api.ask("GET", "/readyz/linearizable_read")
@@ -121,13 +121,15 @@ def test_the_port_for_metrics_is_open_and_has_no_keys() -> None:
 def test_health() -> None:
     async def scenario(api: Api) -> None:
         answer = await api.ask("GET", "/health")
-        assert (answer.status, answer.body, own_headers(answer)) == (200, b'{"health":"true"}', [TEXT])
+        assert (answer.status, answer.body, own_headers(answer)) == (200, b'{"health":"true","reason":""}', [TEXT])
         api.node.failure = RequestTimeout()
         answer = await api.ask("GET", "/health")
-        assert (answer.status, answer.body, own_headers(answer)) == (503, b'{"health":"false"}\n', [TEXT, NOSNIFF])
+        assert (answer.status, own_headers(answer)) == (503, [TEXT, NOSNIFF])
+        assert answer.body == b'{"health":"false","reason":"RANGE ERROR:etcdserver: request timed out"}\n'
         api.node.failure = None
         api.node.status = api.node.status._replace(lead=0)
-        assert (await api.ask("GET", "/health")).status == 503
+        answer = await api.ask("GET", "/health")
+        assert (answer.status, answer.body) == (503, b'{"health":"false","reason":"RAFT NO LEADER"}\n')
 
     run(scenario)
 
