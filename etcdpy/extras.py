@@ -9,7 +9,7 @@ from importlib import metadata
 from typing import Final
 
 OWN_PACKAGES: Final = ("etcdpy", "cluster", "raft")
-DISTRIBUTIONS: Final = {"dns": "dnspython", "google": "protobuf", "yaml": "pyyaml"}
+DISTRIBUTIONS: Final = {"dns": "dnspython", "google": "protobuf", "jwt": "pyjwt", "yaml": "pyyaml"}
 """Those with another name than their module."""
 
 

@@ -36,6 +36,7 @@ from etcdpy.config.flags import Flag, Given, Setting, read_flags
 from etcdpy.config.foreign_flags import FOREIGN, first_start_warnings
 from etcdpy.config.printed_config import DEFAULT, config_file_text
 from etcdpy.config.srv_records import Lookup, find_members, record_names
+from etcdpy.config.token_options import jwt_options
 
 __all__ = [
     "DEFAULT_SNAPSHOT_COUNT",
@@ -140,6 +141,8 @@ def parse(argv: Sequence[str], environ: Mapping[str, str], machine: Machine = NO
         raise VersionRequested
     given = _given(command_line, argv, environ, machine)
     config = _complete(given.values)
+    if tokens := given.settings.get("auth-token"):
+        config = dataclasses.replace(config, jwt=jwt_options(tokens.text))
     checks.validate(config, given.values)
     is_printed = command_line.values.get(_PRINT_CONFIG.name)
     has_data = machine.has_data(config)

@@ -36,12 +36,12 @@ from etcdpy.config.flag_values import (
     stream_limit,
     switch,
     text,
-    token_max_age,
     token_ttl,
     unicode_text,
     with_synonyms,
 )
 from etcdpy.config.flags import Flag
+from etcdpy.config.token_options import JwtOptions, token_max_age
 from etcdpy.golang.url import Url
 
 MAX_REQUEST_BYTES = 32 << 20
@@ -246,7 +246,7 @@ class Config:
     auth_token_max_age: float | None = _auth(
         "simple",
         token_max_age,
-        "With 'jwt,ttl=10m', a v3 token expires this long after its login (with 'jwt': 5m).",
+        "Kind of v3 tokens: 'simple', or 'jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m'.",
         "auth-token",
     )
     bcrypt_cost: int = _auth("10", bounded(4, 31, 10, 10), "Work factor of new password hashes (4 to 31).")
@@ -266,6 +266,8 @@ class Config:
         "false", boolean, "Don't wait for the disk; acknowledged writes are lost when the machine fails."
     )
 
+    jwt: JwtOptions | None = None
+    """From `--auth-token`."""
     warnings: tuple[str, ...] = ()
 
     @property

@@ -23,7 +23,7 @@ _OLD_OCTAL = re.compile(r"0[0-7_]+")
 _LISTEN_URL = re.compile(r"\s*(https?://)(?:[^/]*@)?([^/?#]*:)0*([0-9]*)(?:[?#].*)?\s*", re.IGNORECASE)
 _MAX_UINT = (1 << 64) - 1
 _MAX_UINT32 = (1 << 32) - 1
-_ETCD_TOKEN_SECONDS = 300
+ETCD_TOKEN_SECONDS = 300
 DEFAULT_QUOTA_BYTES = 2 << 30
 
 Value = TypeVar("Value")
@@ -129,20 +129,7 @@ def stream_limit(value: str) -> int:
 
 def token_ttl(value: str) -> int | None:
     """In seconds. As in etcd, 0 means five minutes."""
-    return (integer(0)(value) or _ETCD_TOKEN_SECONDS) if value else None
-
-
-def token_max_age(value: str) -> Any:
-    """For `jwt,pub-key=FILE,ttl=10m`, the lifetime of a token in seconds. As in etcd, the default is five minutes.
-    0 means that there are no tokens, and so no logins."""
-    kind, *options = value.split(",")
-    if not kind:
-        return Adjusted(0.0, "no password is accepted for the v3 API, as in etcd: its users need certificates")
-    if choice("simple", "jwt")(kind) == "simple":
-        return None
-    ttl = dict(option.partition("=")[::2] for option in options).get("ttl")
-    seconds = max(0.0, parse_duration(ttl or "0") or float(_ETCD_TOKEN_SECONDS))
-    return Adjusted(seconds, f"tokens last {seconds:g} s, but are no JWTs: the cluster signs them with its own key")
+    return (integer(0)(value) or ETCD_TOKEN_SECONDS) if value else None
 
 
 def quota(value: str) -> int:

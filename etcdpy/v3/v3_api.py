@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from etcdpy.cluster_service import ClusterService
+from etcdpy.cluster_service import ClusterService, Node
 from etcdpy.config.config import Config
 from etcdpy.http.app import Route
 from etcdpy.http.fast_lane import Answer
 from etcdpy.login.passwords import Passwords
 from etcdpy.process.audit_log import AuditLog
 from etcdpy.quota import Quota
+from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.auth.tokens import Tokens
 from etcdpy.v3.gateway.gateway import Gateway
 from etcdpy.v3.gateway.requests import Limits
@@ -54,10 +55,11 @@ class V3Api:
         snapshot: SnapshotSource | None = None,
     ) -> None:
         service = Service(cluster, machine, quota)
-        tokens = Tokens(machine.auth, cluster.node.now_ns, config.auth_token_ttl, config.auth_token_max_age)
+        tokens = _tokens(config, cluster.node, machine.auth)
         access = Access(service, tokens, V2Users(v2_has_users, v2_administrator, v2_logins))
         self._passwords = Passwords(config.bcrypt_cost)
-        self.logins = logins = Logins(machine.auth, self._passwords, accepts_passwords=config.auth_token_max_age != 0)
+        issues_tokens = config.auth_token_max_age != 0 and (config.jwt is None or bool(config.jwt.private_key))
+        self.logins = logins = Logins(machine.auth, self._passwords, accepts_passwords=issues_tokens)
         keys = Keys(service, access, config.max_txn_ops)
         leases = Leases(service, access, config.election_timeout_ms)
         locks = Locks(service, keys, leases)
@@ -92,6 +94,16 @@ class V3Api:
     def close(self) -> None:
         self.dispatch.stop()
         self._passwords.close()
+
+
+def _tokens(config: Config, node: Node, auth: AuthState) -> Tokens:
+    """Raises OSError if a key for JWTs is unusable."""
+    signer, max_age = None, config.auth_token_max_age
+    if config.jwt is not None:
+        from etcdpy.v3.auth.jwts import Jwts  # late, because most members never need its library
+
+        signer = Jwts(config.jwt, max_age or 0)
+    return Tokens(auth, node.now_ns, config.auth_token_ttl, max_age, signer, lambda: node.cluster_version)
 
 
 def _leases(leases: Leases) -> dict[Method, Handler]:

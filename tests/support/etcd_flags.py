@@ -21,8 +21,7 @@ EXAMPLES = dict(line.partition(" ")[::2] for line in _LINES if not line.startswi
 """Each flag with a value that etcd accepts. A boolean has none."""
 
 _DIFFERENCES = {
-    "auth-token": "`jwt` sets the lifetime of tokens (`ttl`). They are no JWTs, and the keys are not used."
-    " An empty value turns passwords off only on the command line",
+    "auth-token": "an empty value turns passwords off only on the command line",
     "auth-token-ttl": "without the flag, tokens don't expire",
     "cipher-suites": "suites without forward secrecy or AEAD are left out, with a warning",
     "cors": "`*` lets other websites only read",

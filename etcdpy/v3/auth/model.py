@@ -61,6 +61,8 @@ class AuthState:
         self.users: dict[str, User] = {}
         self.roles: dict[str, tuple[Permission, ...]] = {}
         self._permissions: dict[str, Permissions] = {}
+        self._password_revisions: dict[str, int] = {}
+        self._first_known_revision = 1
         self._changes: dict[int, Callable[..., None]] = {
             Op.AUTH_ENABLE: self._enable,
             Op.AUTH_DISABLE: self._disable,
@@ -146,6 +148,13 @@ class AuthState:
         user = self.users.get(name)
         return user is not None and ROOT in user.roles
 
+    def oldest_login(self, name: str) -> int:
+        """A token from before this revision may be for another password, or for an earlier user with this name. It is
+        not replicated state: a member that has loaded a snapshot takes the snapshot's revision for all users."""
+        if name not in self.users:
+            return self.revision
+        return max(self._password_revisions.get(name, 0), self._first_known_revision)
+
     def _ranges(self, name: str, kind: int) -> Ranges:
         permissions = self._permissions.get(name)
         if permissions is None:
@@ -168,6 +177,7 @@ class AuthState:
     def restore(self, value: Any) -> None:
         self.enabled, self.revision, self.secret, users, roles = value[:5]
         self.secret_number = value[5] if len(value) > 5 else 0
+        self._password_revisions, self._first_known_revision = {}, self.revision
         self.users = {name: User(password_hash, tuple(granted)) for name, password_hash, granted in users}
         self.roles = {name: tuple(Permission(*row) for row in rows) for name, rows in roles}
         self._permissions.clear()
@@ -187,6 +197,7 @@ class AuthState:
         if self.enabled:
             self.enabled, self.secret_number = False, 0
             self.revision += 1
+            self._first_known_revision = self.revision
 
     def _add_user(self, name: str, password_hash: str) -> None:
         if not name:
@@ -194,16 +205,19 @@ class AuthState:
         if name in self.users:
             raise RequestError(USER_EXISTS)
         self._set_user(name, User(password_hash))
+        self._password_revisions[name] = self.revision
 
     def _delete_user(self, name: str) -> None:
         if self.enabled and name == ROOT:
             raise RequestError(INVALID_AUTH_MANAGEMENT)
         self._user(name)
         del self.users[name]
+        self._password_revisions.pop(name, None)
         self.revision += 1
 
     def _change_password(self, name: str, password_hash: str) -> None:
         self._set_user(name, self._user(name)._replace(password_hash=password_hash))
+        self._password_revisions[name] = self.revision
 
     def _grant_role(self, name: str, role: str) -> None:
         user = self._user(name)

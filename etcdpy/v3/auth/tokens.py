@@ -5,19 +5,24 @@ login needs no entry in the log, and the token is valid on every member. The sig
 password: a token ends when the password changes, when the user is deleted, and when the secret changes.
 
 Tokens of version 0.2 have no time. A cluster makes these until it has replaced the secret of that version.
+
+With a `Signer`, tokens are JWTs instead. Members before version 0.4 can't verify these, so the cluster keeps its own
+tokens until all members are upgraded.
 """
 
 from __future__ import annotations
 
 import hmac
 import secrets
+import time
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple, Protocol
 
+from cluster.members.cluster_version import Version
 from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.commands import Caller
-from etcdpy.v3.errors import INVALID_TOKEN, NO_LEADER, RequestError
+from etcdpy.v3.errors import DENIED, INVALID_TOKEN, NO_LEADER, OLD_AUTH_REVISION, RequestError
 
 SIGNATURE_CHARACTERS: Final = 43
 SECRET_BYTES: Final = 32
@@ -25,7 +30,24 @@ SECRET_BYTES: Final = 32
 REMEMBERED_NS: Final = 10_000_000_000
 """Without a TTL, a member remembers a verified token this long after its last use, or up to twice as long."""
 
+JWT_VERSION: Final = Version(0, 4)
+
 _PREFIX: Final = "Bearer "
+
+
+class Claims(NamedTuple):
+    """Of a verified JWT. `expires` is in seconds since the Unix epoch."""
+
+    user: str
+    revision: int
+    expires: float
+
+
+class Signer(Protocol):
+    def sign(self, name: str, revision: int) -> str: ...
+
+    def verify(self, token: str) -> Claims:
+        """Raises RequestError."""
 
 
 class _Session:
@@ -53,6 +75,8 @@ class Tokens:
         now_ns: Callable[[], int],
         ttl_seconds: int | float | None = None,
         max_age_seconds: int | float | None = None,
+        signer: Signer | None = None,
+        cluster_version: Callable[[], str] | None = None,
     ) -> None:
         self._state = state
         self._now_ns = now_ns
@@ -61,9 +85,14 @@ class Tokens:
         self._sessions: dict[str, _Session] = {}
         self._older: dict[str, _Session] = {}  # those that were last used before the present period
         self._period_ends_ns = 0
+        self._signer = signer
+        self._cluster_version = cluster_version
+        self._claims: dict[str, Claims] = {}  # of the JWTs that were used in the present period
 
     def issue(self, name: str) -> str:
         """Raises RequestError until a restored cluster has its secret."""
+        if self._signer is not None and not self._is_upgrading():
+            return self._signer.sign(name, self._state.revision)
         return make_token(self._state, name, self._now_ns() if self._state.secret_number else 0)
 
     def caller_of(self, token: str | None) -> Caller | None:
@@ -74,8 +103,14 @@ class Tokens:
             return None
         token, now_ns = token.removeprefix(_PREFIX), self._now_ns()
         if now_ns >= self._period_ends_ns:
-            self._older, self._sessions = self._sessions, {}
+            self._older, self._sessions, self._claims = self._sessions, {}, {}
             self._period_ends_ns = now_ns + (self._ttl_ns or REMEMBERED_NS)
+        if self._signer is not None:
+            try:
+                return self._caller_of_jwt(self._signer, token)
+            except RequestError as refusal:
+                if refusal.kind != INVALID_TOKEN or not self._is_upgrading():
+                    raise
         session = self._sessions.get(token) or self._older.get(token)
         if session is None or session.caller.auth_revision != state.revision or session.secret is not state.secret:
             name, issued_ns = _verified(state, token)
@@ -86,6 +121,23 @@ class Tokens:
         session.used_ns = now_ns
         self._sessions[token] = session
         return session.caller
+
+    def _is_upgrading(self) -> bool:
+        return self._cluster_version is not None and Version.parse(self._cluster_version()) < JWT_VERSION
+
+    def _caller_of_jwt(self, signer: Signer, token: str) -> Caller:
+        """The caller has the token's revision, so as in etcd, any later change of users or roles ends its access to
+        keys. Unlike in etcd, a new password or the user's deletion also ends its access to all other methods."""
+        claims = self._claims.get(token)
+        if claims is None:
+            claims = self._claims[token] = signer.verify(token)
+        if time.time() >= claims.expires:
+            raise RequestError(INVALID_TOKEN)
+        if claims.revision < self._state.oldest_login(claims.user):
+            raise RequestError(OLD_AUTH_REVISION)
+        if claims.user not in self._state.users:
+            raise RequestError(DENIED)
+        return Caller(claims.user, claims.revision)
 
     def _has_ended(self, session: _Session, now_ns: int) -> bool:
         if self._ttl_ns is not None and now_ns - session.used_ns > self._ttl_ns:
