@@ -24,10 +24,12 @@ from etcdpy.http.responses import (
     http_error,
     method_not_allowed,
     redirect_response,
+    too_many_logins,
 )
 from etcdpy.http.stream import Stream
 from etcdpy.http.websocket import WebSocketHandler, wants_websocket
 from etcdpy.http.wire import HttpDate, cors_headers, encode, encode_stream_head, ends_with_connection
+from etcdpy.login.passwords import Busy
 
 log = logging.getLogger(__name__)
 
@@ -136,7 +138,10 @@ class App:
             return NOT_FOUND
         if route.methods and method not in route.methods:
             return method_not_allowed(route.methods)
-        return await route.handler(self._request(request, target, exchange))
+        try:
+            return await route.handler(self._request(request, target, exchange))
+        except Busy:
+            return too_many_logins()
 
     def _request(self, request: web.BaseRequest, target: Target, exchange: Exchange) -> Request:
         return Request(

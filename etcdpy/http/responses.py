@@ -90,3 +90,8 @@ def redirect_response(method: str, path: str, query: str, status: int) -> Respon
         return Response(status, headers)
     page = f'<a href="{url.translate(_HTML)}">{HTTPStatus(status).phrase}</a>.\n\n'
     return Response(status, headers, page.encode("utf-8", "surrogateescape"))
+
+
+def too_many_logins() -> Response:
+    """The password was not checked, so it may be right."""
+    return message_response(503, "too many logins are waiting: try again", "Retry-After: 1\r\n")

@@ -30,7 +30,7 @@ class BadPassword(ValueError):
 
 
 class Busy(Exception):
-    """Too many passwords are waiting for bcrypt."""
+    """Too many passwords are waiting, so this one was neither checked nor hashed. The client should try again."""
 
 
 class Passwords:

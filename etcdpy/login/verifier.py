@@ -30,9 +30,6 @@ MAX_REMEMBERED: Final = 10_000
 LOG_PAUSE_SECONDS: Final = 10.0
 """The time between two log lines about refused logins, so that an attacker can't fill the log."""
 
-OnUser = Callable[[str | None], object]
-"""Receives the user's name, "" for a client that does not log in, or None for wrong credentials."""
-
 
 class Unknown(Enum):
     """These credentials are not in the table: bcrypt must check them."""
@@ -41,6 +38,10 @@ class Unknown(Enum):
 
 
 UNKNOWN: Final = Unknown.UNKNOWN
+
+OnUser = Callable[[str | Unknown | None], object]
+"""Receives the user's name, "" for a client that does not log in, None for wrong credentials, or `UNKNOWN` if too many
+logins are waiting."""
 
 
 class _Result(NamedTuple):
@@ -99,18 +100,22 @@ class Verifier:
             task.add_done_callback(self._tasks.discard)
 
     def user_of(self, credentials: Credentials) -> asyncio.Future[str | None]:
-        """Like `identify`, for coroutines."""
+        """Like `identify`, for coroutines. The future raises `Busy` if too many logins are waiting."""
         future: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
 
-        def on_user(user: str | None) -> None:
-            if not future.cancelled():
+        def on_user(user: str | Unknown | None) -> None:
+            if future.cancelled():
+                return
+            if isinstance(user, Unknown):
+                future.set_exception(Busy())
+            else:
                 future.set_result(user)
 
         self.identify(credentials, on_user)
         return future
 
     async def _check(self, digest: bytes, login: Login, address: str) -> None:
-        user: str | None = None
+        user: str | Unknown | None = UNKNOWN
         try:
             if await self._waiting_line.admit(login.user, address):
                 user = await self._compare(digest, login, address)

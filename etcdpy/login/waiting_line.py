@@ -1,7 +1,8 @@
 """Logins that wait because their address has reached its rate limit for wrong passwords.
 
 Such an address has a waiting line with at most one login for each user, in the order of their arrival. Other logins are
-refused at once. So a user can still log in from the address while an attacker there tries the passwords of other users.
+told to try again. So a user can still log in from the address while an attacker there tries the passwords of other
+users. A right password gives its attempt back, so many honest users behind one address wait only for bcrypt.
 """
 
 from __future__ import annotations
@@ -12,9 +13,11 @@ from typing import NamedTuple
 
 from etcdpy.login.rate_limit import RateLimit
 
-MAX_WAITING = 512
-MAX_WAITING_SECONDS = 10.0
-MIN_PAUSE_SECONDS = 0.01
+MAX_WAITING = 1024
+MAX_WAITING_PER_ADDRESS = 256
+MAX_WAITING_SECONDS = 30.0
+"""Enough for a full line, even if all of its passwords are wrong."""
+MIN_PAUSE_SECONDS = 0.05
 
 
 class _Waiting(NamedTuple):
@@ -42,7 +45,7 @@ class WaitingLine:
             task = asyncio.get_running_loop().create_task(self._serve(address, line))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
-        if user in line or sum(map(len, self._lines.values())) >= MAX_WAITING:
+        if user in line or len(line) >= MAX_WAITING_PER_ADDRESS or sum(map(len, self._lines.values())) >= MAX_WAITING:
             return False
         allowed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
         line[user] = _Waiting(allowed, self._rate_limit.clock() + MAX_WAITING_SECONDS)

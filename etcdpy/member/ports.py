@@ -20,6 +20,7 @@ from etcdpy.http.guard import Guard, own_host_names
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response, message_response
 from etcdpy.http.waiting_bytes import WaitingBytes
+from etcdpy.login.policy import Policy, Users
 from etcdpy.member.snapshot_download import SnapshotDownload
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.monitoring import probing
@@ -30,7 +31,7 @@ from etcdpy.monitoring.peer_metrics import PeerMetrics
 from etcdpy.monitoring.sources import Sources
 from etcdpy.process.audit_log import AuditLog
 from etcdpy.quota import Quota
-from etcdpy.v2.api.gate import Gate, OtherUsers
+from etcdpy.v2.api.gate import Gate
 from etcdpy.v2.api.v2_api import V2Api
 from etcdpy.v3.grpc.service import grpc_server
 from etcdpy.v3.v3_api import V3Api
@@ -79,25 +80,19 @@ def open_ports(
     store, health = machine.v2.store, Health(cluster, machine.v3.alarm_names)
     quota = Quota(machine.used_bytes, config.quota_backend_bytes)
     audit = AuditLog(config.audit_log) if config.audit_log else None
-    v3_users = OtherUsers(lambda: machine.v3.auth.enabled, lambda credentials: v3.administrator(credentials))
-    v2 = V2Api(config, cluster, machine.v2, peers.stats, quota, audit, v3_users)
-    users = v2.access_control
-    download = SnapshotDownload(cluster, machine, v2.gate)
-    v3: V3Api = V3Api(
-        config,
-        cluster,
-        machine.v3,
-        quota,
-        lambda: users.state.enabled,
-        users.administrator,
-        audit,
-        v2_logins=machine.v2,
-        snapshot=download.for_v3,
+    policy = Policy(
+        cluster.node,
+        Users(machine.v2.auth, lambda credentials: v2.access_control.administrator(credentials)),
+        Users(machine.v3.auth, lambda credentials: v3.administrator(credentials)),
     )
+    v2: V2Api = V2Api(config, cluster, machine.v2, peers.stats, quota, audit, policy)
+    users = v2.access_control
+    download = SnapshotDownload(cluster, machine, policy, v2.gate)
+    v3: V3Api = V3Api(config, cluster, machine.v3, quota, policy, audit, v2_logins=machine.v2, snapshot=download.for_v3)
     v3_figures = V3Figures(v3.counters.reads, v3.counters.writes, lambda: machine.v3.store.watches.count)
     figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota, v3_figures)
     overview = Overview(cluster, figures, peers.ask)
-    page = WebUi(cluster, overview, store, users, machine.v3, v3.logins.is_right, serves_v2=config.enable_v2)
+    page = WebUi(cluster, policy, overview, store, users, machine.v3, v3.logins.is_right, serves_v2=config.enable_v2)
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
     metrics = exposition(v2.metrics, v3.metrics, health, MemberMetrics(cluster, sources), connections)
     routes = {
@@ -109,14 +104,20 @@ def open_ports(
     }
     waiting = WaitingBytes()
     return Ports(
-        _client_port(config, v2, v3, routes, audit, waiting),
+        _client_port(config, policy, v2, v3, routes, audit, waiting),
         _peer_port(cluster, page.peer_routes, peers.raft, waiting),
         _metrics_port(config, {**health.routes, "/metrics": Route((), metrics)}, waiting),
     )
 
 
 def _client_port(
-    config: Config, v2: V2Api, v3: V3Api, routes: dict[str, Route], audit: AuditLog | None, waiting: WaitingBytes
+    config: Config,
+    policy: Policy,
+    v2: V2Api,
+    v3: V3Api,
+    routes: dict[str, Route],
+    audit: AuditLog | None,
+    waiting: WaitingBytes,
 ) -> Listener:
     guard = Guard(config.host_whitelist, config.cors, own_host_names(map(str, config.advertise_client_urls)))
     app = App(routes, guard, config.client_cert_auth)
@@ -141,11 +142,14 @@ def _client_port(
     without_data = {path: route for path, route in routes.items() if route.any_host or path == "/version"}
     probes = Server(App({**without_data, "/": Route((), _only_grpc)}, guard).serve, waiting)
 
+    catching_up = asyncio.create_task(policy.catch_up_after_start())
+
     async def drain() -> None:
         v3.dispatch.stop()
         await grpc.stop()
 
     async def close() -> None:
+        catching_up.cancel()
         lane.close()
         await server.shutdown(CLOSE_SECONDS)
         await probes.shutdown(CLOSE_SECONDS)

@@ -34,7 +34,7 @@ from etcdpy import __version__
 from etcdpy.cluster_service import ClusterService
 from etcdpy.compiled import is_compiled
 from etcdpy.config.config import Config
-from etcdpy.member.command_versions import since
+from etcdpy.member.commands import since
 from etcdpy.member.events import Events
 from etcdpy.member.ports import Peers, Ports, open_ports
 from etcdpy.member.state_machine import StateMachine

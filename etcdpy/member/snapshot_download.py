@@ -6,6 +6,7 @@ The method is POST because browsers always send `Origin` with it, and the reques
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from typing import Final
 
 from cluster.codec import pack_value
@@ -18,11 +19,15 @@ from etcdpy.http.responses import Headers, Response, http_error
 from etcdpy.http.stream import Client
 from etcdpy.http.wire import Framing, chunk, last_chunk
 from etcdpy.login.credentials import Credentials
+from etcdpy.login.passwords import Busy
+from etcdpy.login.policy import ALL_DATA, RECOVERY, Api, Policy
 from etcdpy.member.snapshot_stream import Deliver, Encode, SnapshotSender
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2.api.gate import Gate
-from etcdpy.v3.errors import PERMISSION_DENIED, ErrorKind, RequestError
+from etcdpy.v3.errors import PERMISSION_DENIED, TOO_MANY_LOGINS, ErrorKind, RequestError
 from raft.messages import ConfState, Snapshot
+
+STALE: Final = "X-Etcdpy-Stale: true\r\n"
 
 NEEDS_BOTH_ROOTS: Final = ErrorKind(
     PERMISSION_DENIED,
@@ -32,31 +37,33 @@ NEEDS_BOTH_ROOTS: Final = ErrorKind(
 
 
 class SnapshotDownload:
-    def __init__(self, cluster: ClusterService, machine: StateMachine, gate: Gate) -> None:
+    def __init__(self, cluster: ClusterService, machine: StateMachine, policy: Policy, gate: Gate) -> None:
+        self._policy = policy
         self._gate = gate
         self._cluster = cluster
         self._machine = machine
         self._sender = SnapshotSender()
 
     async def handle(self, request: Request) -> Response | SnapshotStream:
-        """The snapshot has all changes that were acknowledged before the request."""
+        """The snapshot has all changes that were acknowledged before the request. Without a majority, it has this
+        member's state, and the response has the header `STALE`."""
         encode = {"": self._encode, "format=etcdpy": self._encode, "format=etcd": self._encode_for_etcd}.get(
             request.query
         )
         if encode is None:
             return http_error(400, f"invalid query {request.query!r}: expected format=etcdpy or format=etcd")
-        credentials = request.credentials
-
-        async def refusal() -> Response | None:
-            try:
-                return await self._gate.refusal_of_all_data(credentials)
-            except ClusterError as failure:
-                return http_error(503, str(failure))
+        try:
+            is_current = await self._policy.catch_up(RECOVERY)
+        except ClusterError as failure:
+            return http_error(503, str(failure))
 
         async def is_allowed() -> bool:
-            return await refusal() is None
+            with suppress(Busy):
+                return await self._gate.refusal_of_all_data(request.credentials) is None
+            return False
 
-        return await refusal() or SnapshotStream(self._sender, encode, is_allowed, request.address)
+        refusal = await self._gate.refusal_of_all_data(request.credentials)
+        return refusal or SnapshotStream(self._sender, encode, is_allowed, request.address, is_current=is_current)
 
     async def for_v3(
         self, deliver: Deliver, is_root_of_v3: Callable[[], Awaitable[bool]], credentials: Credentials
@@ -64,10 +71,13 @@ class SnapshotDownload:
         """A `SnapshotSource`. The file has the keys and users of v2, too, and a token of v3 gives no right to them."""
 
         async def is_allowed() -> bool:
-            is_root_of_v2 = self._machine.v2.auth.enabled and await self._gate.known_administrator(credentials)
+            try:
+                root_of_v2 = await self._policy.root_of(Api.V2, credentials)
+            except Busy:
+                raise RequestError(TOO_MANY_LOGINS) from None
             if not await is_root_of_v3():
                 return False
-            if not is_root_of_v2 and self._machine.v2.auth.enabled:
+            if not root_of_v2 and Api.V2 in self._policy.guards(ALL_DATA):
                 raise RequestError(NEEDS_BOTH_ROOTS)
             return True
 
@@ -86,11 +96,16 @@ class SnapshotDownload:
 
 
 class SnapshotStream:
-    headers: Headers = "Content-Type: application/octet-stream\r\n"
-
     def __init__(
-        self, sender: SnapshotSender, encode: Encode, is_allowed: Callable[[], Awaitable[bool]], address: str
+        self,
+        sender: SnapshotSender,
+        encode: Encode,
+        is_allowed: Callable[[], Awaitable[bool]],
+        address: str,
+        *,
+        is_current: bool,
     ) -> None:
+        self.headers: Headers = "Content-Type: application/octet-stream\r\n" + ("" if is_current else STALE)
         self._sender = sender
         self._encode = encode
         self._is_allowed = is_allowed

@@ -76,6 +76,7 @@ PERMISSION_NOT_GRANTED: Final = _kind(FAILED_PRECONDITION, "permission is not gr
 PERMISSION_NOT_GIVEN: Final = _kind(INVALID_ARGUMENT, "permission not given")
 INVALID_AUTH_MANAGEMENT: Final = _kind(INVALID_ARGUMENT, "invalid auth management")
 AUTH_FAILED: Final = _kind(INVALID_ARGUMENT, "authentication failed, invalid user ID or password")
+TOO_MANY_LOGINS: Final = _kind(UNAVAILABLE, "too many logins are waiting: try again")
 AUTH_NOT_ENABLED: Final = _kind(FAILED_PRECONDITION, "authentication is not enabled")
 INVALID_TOKEN: Final = _kind(UNAUTHENTICATED, "invalid auth token")
 OLD_AUTH_REVISION: Final = _kind(INVALID_ARGUMENT, "revision of auth store is old")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 
 from etcdpy.cluster_service import ClusterService, Node
@@ -10,6 +9,7 @@ from etcdpy.config.config import Config
 from etcdpy.http.app import Route
 from etcdpy.http.fast_lane import Answer
 from etcdpy.login.passwords import Passwords
+from etcdpy.login.policy import Policy
 from etcdpy.process.audit_log import AuditLog
 from etcdpy.quota import Quota
 from etcdpy.v3.auth.model import AuthState
@@ -17,7 +17,7 @@ from etcdpy.v3.auth.tokens import Tokens
 from etcdpy.v3.gateway.gateway import Gateway
 from etcdpy.v3.gateway.requests import Limits
 from etcdpy.v3.rpc import methods
-from etcdpy.v3.rpc.access import Access, V2Administrator, V2Logins, V2Users
+from etcdpy.v3.rpc.access import Access, V2Logins
 from etcdpy.v3.rpc.audit import Audit
 from etcdpy.v3.rpc.auth import Auth
 from etcdpy.v3.rpc.cluster import Members
@@ -47,8 +47,7 @@ class V3Api:
         cluster: ClusterService,
         machine: VersionedStateMachine,
         quota: Quota,
-        v2_has_users: Callable[[], bool],
-        v2_administrator: V2Administrator,
+        policy: Policy,
         audit_log: AuditLog | None,
         *,
         v2_logins: V2Logins,
@@ -56,7 +55,7 @@ class V3Api:
     ) -> None:
         service = Service(cluster, machine, quota)
         tokens = _tokens(config, cluster.node, machine.auth)
-        access = Access(service, tokens, V2Users(v2_has_users, v2_administrator, v2_logins))
+        access = Access(service, tokens, policy, v2_logins)
         self._passwords = Passwords(config.bcrypt_cost)
         issues_tokens = config.auth_token_max_age != 0 and (config.jwt is None or bool(config.jwt.private_key))
         self.logins = logins = Logins(machine.auth, self._passwords, accepts_passwords=issues_tokens)

@@ -9,22 +9,20 @@ so that the other one doesn't count a wrong password with every request.
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 from typing import Final, NamedTuple, TypeAlias
 
 from cluster.errors import ClusterError
-from etcdpy.cluster_service import ClusterService
 from etcdpy.golang.form import FormError, parse_query
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import JSON_TYPE, Response, message_response
 from etcdpy.login.credentials import Credentials, parse_basic
+from etcdpy.login.policy import DISPLAY, OPTIONAL, Policy
 from etcdpy.v2.auth.access_control import AccessControl
 from etcdpy.v3.auth.model import AuthState
 
-CATCH_UP_SECONDS: Final = 1.0
+NOT_CAUGHT_UP: Final = "this member has not caught up with the cluster yet"
 ATTEMPTS: Final = 3
 
 IsRight: TypeAlias = Callable[[str, bytes, str], Awaitable[bool]]
@@ -51,24 +49,23 @@ View: TypeAlias = Callable[[Viewer, Mapping[str, str]], Awaitable[object]]
 
 
 class Access:
-    def __init__(self, cluster: ClusterService, v2: AccessControl, v3: AuthState, is_right_in_v3: IsRight) -> None:
-        self._cluster = cluster
+    def __init__(self, policy: Policy, v2: AccessControl, v3: AuthState, is_right_in_v3: IsRight) -> None:
+        self._policy = policy
         self._v2 = v2
         self._v3 = v3
         self._is_right_in_v3 = is_right_in_v3
-        self._has_caught_up = False
         self._v2_changes = 0
         v2.state.on_change.append(self._count_v2_change)
 
     def for_data(self, view: View) -> Handler:
         """Without a majority, the member shows its own state."""
 
-        async def checked(viewer: Viewer, query: Mapping[str, str]) -> object:
-            self._require_caught_up()
-            return await view(viewer, query)
-
         async def handle(request: Request) -> Response:
-            return await self._respond(checked, request, await self._catch_up())
+            try:
+                is_current = await self._policy.catch_up(DISPLAY)
+            except ClusterError:
+                return message_response(503, NOT_CAUGHT_UP)
+            return await self._respond(view, request, is_current)
 
         return handle
 
@@ -76,16 +73,17 @@ class Access:
         """Operators need this view most when there is no majority. Only `--auth-guest=none` restricts it."""
 
         async def users_only(viewer: Viewer, query: Mapping[str, str]) -> object:
-            if not (self._v2.state.enabled or self._v3.enabled):
-                self._require_caught_up()
-            elif not (viewer.v2 or viewer.v3):
-                raise Refusal
+            if self._v2.state.enabled or self._v3.enabled:
+                if not (viewer.v2 or viewer.v3):
+                    raise Refusal
+            elif not self._policy.has_caught_up:  # it may have missed that authentication was enabled
+                raise Refusal(503, NOT_CAUGHT_UP)
             return await view(viewer, query)
 
         async def handle(request: Request) -> Response:
             if self._v2.guest_is_open:
                 return await self._respond(view, request, True)
-            return await self._respond(users_only, request, await self._catch_up())
+            return await self._respond(users_only, request, await self._policy.catch_up(OPTIONAL))
 
         return handle
 
@@ -116,21 +114,6 @@ class Access:
         if None in (v2, v3) and not (v2 or v3):
             raise Refusal
         return Viewer(v2 or "", v3 or "", is_current)
-
-    async def _catch_up(self) -> bool:
-        """The first time, it waits as long as any request. Otherwise, a member with a slow link would show nothing."""
-        seconds = CATCH_UP_SECONDS if self._has_caught_up else None
-        if self._cluster.node.status.lead:
-            with suppress(ClusterError, TimeoutError):
-                await asyncio.wait_for(self._cluster.check_linearizable(), seconds)
-                self._has_caught_up = True
-                return True
-        return False
-
-    def _require_caught_up(self) -> None:
-        """After a start, the member may be at a point of the log where authentication was still off."""
-        if not self._has_caught_up:
-            raise Refusal(503, "this member has not caught up with the cluster yet")
 
     @property
     def _version(self) -> object:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 from etcdpy.cluster_service import ClusterService
 from etcdpy.http.app import Route
+from etcdpy.login.policy import Policy
 from etcdpy.v2.auth.access_control import AccessControl
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.state_machine import VersionedStateMachine
@@ -25,6 +26,7 @@ class WebUi:
     def __init__(
         self,
         cluster: ClusterService,
+        policy: Policy,
         overview: Overview,
         v2_store: Store,
         v2_users: AccessControl,
@@ -37,7 +39,7 @@ class WebUi:
         self._serves_v2 = serves_v2
         self._v2 = V2Views(v2_store, v2_users)
         self._v3 = V3Views(v3, v2_users.state, cluster.node.now_ns)
-        access = Access(cluster, v2_users, v3.auth, is_right_in_v3)
+        access = Access(policy, v2_users, v3.auth, is_right_in_v3)
         views: dict[str, View] = {
             "v3/keys": self._v3.keys,
             "v3/changes": self._v3.changes,

@@ -99,7 +99,7 @@ def test_s16_a_correct_login_succeeds_despite_many_wrong_ones() -> None:
             eventually(lambda: len(refused) > len(storm), "guessing under way")
             for number, user in enumerate(users):
                 source = "127.0.0.2" if number < 4 else "127.0.0.1"
-                assert login(member, user, "pw", source) != 401, source
+                assert login(member, user, "pw", source) not in (401, 503), source
         finally:
             over.set()
             for thread in storm:
@@ -110,7 +110,7 @@ def test_s16_a_correct_login_succeeds_despite_many_wrong_ones() -> None:
 
 def guess_on(member: Member, name: str, over: threading.Event, refused: list[str]) -> None:
     while not over.is_set():
-        assert login(member, name, secrets.token_hex(), "127.0.0.1") == 401
+        assert login(member, name, secrets.token_hex(), "127.0.0.1") in (401, 503)
         refused.append(name)
 
 
@@ -122,7 +122,7 @@ def login(member: Member, user: str, password: str, source: str) -> int:
 
 def guess(member: Member, name: str, part: int, refused: list[str]) -> None:
     for number in range(5):
-        assert member.ask("GET", "/v2/keys/app/k", user=f"{name}:guess{part}-{number}")[0] == 401
+        assert member.ask("GET", "/v2/keys/app/k", user=f"{name}:guess{part}-{number}")[0] in (401, 503)
         refused.append(name)
 
 

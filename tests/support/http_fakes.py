@@ -7,7 +7,9 @@ import contextlib
 import json
 from collections.abc import AsyncIterator, Callable
 from typing import Any, NoReturn
+from unittest.mock import AsyncMock
 
+from cluster.errors import RequestTimeout
 from cluster.members.membership import Member, Membership, MembershipError
 from cluster.node import NodeStatus
 from cluster.state_machine import Position
@@ -15,6 +17,7 @@ from cluster.transport.dial import DialError
 from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
 from etcdpy.config.config import Config
+from etcdpy.login.policy import Policy, Users
 from etcdpy.member.ports import Peers, open_ports
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.monitoring.sources import Sources
@@ -95,6 +98,18 @@ class FakeNode:
             done(refusal)
             return
         done(None)
+
+
+def never_confirms(node: FakeNode) -> None:
+    """For `at_start`: the member can't catch up."""
+    node.failure = RequestTimeout()
+
+
+def policy_of(node: FakeNode) -> Policy:
+    """For a member that has caught up, and whose administrators log in by other means."""
+    policy = Policy(node, Users(node.state.v2.auth, AsyncMock()), Users(node.state.v3.auth, AsyncMock()))
+    policy.has_caught_up = True
+    return policy
 
 
 class Api:
@@ -221,10 +236,11 @@ async def _no_answer(url: str, path: str) -> NoReturn:
 
 
 @contextlib.asynccontextmanager
-async def running_api(**options: Any) -> AsyncIterator[Api]:
-    """`options` are fields of `Config`."""
+async def running_api(at_start: Callable[[FakeNode], None] = lambda node: None, **options: Any) -> AsyncIterator[Api]:
+    """`options` are fields of `Config`. `at_start` may change the node before the APIs first see it."""
     config = Config(**{"bcrypt_cost": 4, **options})
     node = FakeNode(Store(quirks=config.v2_quirks))
+    at_start(node)
     cluster = ClusterService(node, wall_seconds=lambda: START_NS / 1e9)
     loop = asyncio.get_running_loop()
     peers = Peers(TransportStats(), lambda handler: handler, _no_answer)

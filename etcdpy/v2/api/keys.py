@@ -15,10 +15,10 @@ from etcdpy.cluster_service import awaited
 from etcdpy.golang.form import MAX_FORM_BYTES
 from etcdpy.http.fast_lane import Answer
 from etcdpy.http.request import BodyTooLarge, Request
-from etcdpy.http.responses import Response
+from etcdpy.http.responses import Response, too_many_logins
 from etcdpy.http.stream import Stream
 from etcdpy.login.credentials import NO_CREDENTIALS, Credentials
-from etcdpy.login.verifier import UNKNOWN
+from etcdpy.login.verifier import UNKNOWN, Unknown
 from etcdpy.process.audit_log import REFUSED, AuditLog
 from etcdpy.v2.api.counters import SLOW_SECONDS, RequestCounters
 from etcdpy.v2.api.parse import KEYS_PREFIX, KeysRequest, has_form_body, parse_keys
@@ -133,9 +133,12 @@ class Keys:
             self._perform_as(user, method, request, reply, credentials)
 
     def _perform_as(
-        self, user: str | None, method: str, request: KeysRequest, reply: Reply, credentials: Credentials
+        self, user: str | Unknown | None, method: str, request: KeysRequest, reply: Reply, credentials: Credentials
     ) -> None:
-        """`user` is None for wrong credentials."""
+        """`user` is None for wrong credentials, and `UNKNOWN` if they were not checked."""
+        if isinstance(user, Unknown):
+            reply(too_many_logins())
+            return
         access = Access(user or "", request.key, request.recursive, method not in _READS)
         if user is None or not self._access_control.allows(access):
             if self._audit and access.write:

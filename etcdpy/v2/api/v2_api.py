@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable
+from contextlib import suppress
 
 from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
@@ -13,12 +14,13 @@ from etcdpy.http.app import Route
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response
 from etcdpy.http.stream import Stream
-from etcdpy.login.passwords import Passwords
+from etcdpy.login.passwords import Busy, Passwords
+from etcdpy.login.policy import Policy
 from etcdpy.process.audit_log import REFUSED, AuditLog
 from etcdpy.quota import Quota
 from etcdpy.v2.api.auth import Auth
 from etcdpy.v2.api.counters import RequestCounters
-from etcdpy.v2.api.gate import Gate, OtherUsers
+from etcdpy.v2.api.gate import Gate
 from etcdpy.v2.api.keys import Keys
 from etcdpy.v2.api.members import METHODS as MEMBERS_METHODS
 from etcdpy.v2.api.members import Members
@@ -44,7 +46,7 @@ class V2Api:
         peers: TransportStats,
         quota: Quota,
         audit: AuditLog | None,
-        other_users: OtherUsers,
+        policy: Policy,
     ) -> None:
         """`peers` counts the messages between this member and the others."""
         loop, limit, quirks = asyncio.get_running_loop(), config.max_request_bytes, config.v2_quirks
@@ -54,7 +56,7 @@ class V2Api:
         self.requests = RequestCounters()
         self._passwords = Passwords(config.bcrypt_cost)
         self.access_control = make_access_control(machine.auth, self._passwords, loop.time, config.auth_guest != "none")
-        self.gate = Gate(cluster, self.access_control, other_users)
+        self.gate = Gate(policy, self.access_control)
         self.keys = Keys(service, self.access_control, self.requests, limit, quirks, audit)
         self.metrics = V2Metrics(machine.store, self.requests, cluster.node.now_ns, quota)
         members = Members(cluster, self.gate, limit)
@@ -85,7 +87,9 @@ class V2Api:
         async def handle(request: Request) -> Response | Stream:
             answer = await handler(request)
             if request.method not in ("GET", "HEAD") and isinstance(answer, Response):
-                user = await self.access_control.user_of(request.credentials)
+                user = None
+                with suppress(Busy):
+                    user = await self.access_control.user_of(request.credentials)
                 action = request.method if answer.status < 400 else REFUSED
                 audit.add(user or "", request.address, action, request.path, self._store.index)
             return answer

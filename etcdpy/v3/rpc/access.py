@@ -3,28 +3,34 @@
 Users, roles and data are in one log. So a service that asks here in the same step in which it reads decides on state
 that is exactly as new as the data. A write carries its caller into the log, and is checked again when it is applied.
 
-If the v2 API has users and this one has none, only v2's root may use this one. So an upgrade gives nobody new access.
+If the v2 API has users and this one has none, only v2's root may use this one (`etcdpy/login/policy.py`).
+
+A stream, and a call that waits, outlive the age of their token (`lasting`). They don't outlive their user, its password
+or its permissions: the service asks here again before each response.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final, NamedTuple, Protocol, TypeAlias
+from collections.abc import Callable, Sequence
+from typing import Any, Final, Protocol
 
+from cluster.errors import ClusterError
+from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import awaited
 from etcdpy.login.credentials import Credentials
-from etcdpy.v3.admission import propose_admitted
+from etcdpy.login.passwords import Busy
+from etcdpy.login.policy import V3_API, Api, Freshness, Policy
+from etcdpy.v3.admission import ADMITTED_SINCE
 from etcdpy.v3.auth.tokens import Tokens
-from etcdpy.v3.commands import Caller, Command, OnBehalf, Op, from_row
-from etcdpy.v3.errors import EMPTY_USER, ONLY_V2_ROOT, UNKNOWN, ErrorKind, RequestError
-from etcdpy.v3.rpc.call import Call
+from etcdpy.v3.commands import Admitted, Caller, Command, OnBehalf, Op, from_row
+from etcdpy.v3.errors import EMPTY_USER, ONLY_V2_ROOT, TOO_MANY_LOGINS, UNKNOWN, ErrorKind, RequestError
+from etcdpy.v3.rpc.call import Call, LastingLogin
 from etcdpy.v3.rpc.methods import Who
-from etcdpy.v3.service import Service, result_of
+from etcdpy.v3.service import Service, as_request_error, result_of
 
+_ADMITTED: Final = int(Op.ADMITTED)
 _ON_BEHALF: Final = int(Op.ON_BEHALF)
-
-V2Administrator: TypeAlias = Callable[[Credentials], Awaitable[str | None]]
-"""Returns the name of a v2 user with the role root, or None."""
+_V2_ALONE: Final = (Api.V2,)
 
 
 class V2Logins(Protocol):
@@ -34,36 +40,54 @@ class V2Logins(Protocol):
     def is_administrator(self, login: Sequence[str]) -> bool: ...
 
 
-class V2Users(NamedTuple):
-    is_enabled: Callable[[], bool]
-    administrator: V2Administrator
-    logins: V2Logins
-
-
 class Access:
-    def __init__(self, service: Service, tokens: Tokens, v2: V2Users) -> None:
+    def __init__(self, service: Service, tokens: Tokens, policy: Policy, v2_logins: V2Logins) -> None:
         self._node = service.cluster.node
         self._auth = service.machine.auth
-        self._v2_has_users = v2.is_enabled
-        self._v2_logins = v2.logins
-        self.v2_administrator = v2.administrator
+        self._v2_logins = v2_logins
+        self._has_admitted = False
+        self.policy = policy
         self.tokens = tokens
+
+    async def catch_up(self, freshness: Freshness) -> bool:
+        """Like `Policy.catch_up`, but raises RequestError."""
+        try:
+            return await self.policy.catch_up(freshness)
+        except ClusterError as failure:
+            raise as_request_error(failure) from None
 
     def is_restricted(self) -> bool:
         """Whether only v2's root is admitted."""
-        return not self._auth.enabled and self._v2_has_users()
+        return self.policy.guards(V3_API) == _V2_ALONE
 
     def shuts_out(self, call: Call) -> bool:
         """Whether only v2's root is admitted, and this is somebody else."""
         return self.is_restricted() and (call.v2_login is None or not self._v2_logins.is_administrator(call.v2_login))
 
+    async def v2_administrator(self, credentials: Credentials) -> str | None:
+        """The name of a v2 user with the role root. Raises RequestError."""
+        try:
+            return await self.policy.root_of(Api.V2, credentials)
+        except Busy:
+            raise RequestError(TOO_MANY_LOGINS) from None
+
     async def verified(self, call: Call) -> Call:
-        """The call, with `v2_login` if that matters and it is v2's root."""
+        """The call, with `v2_login` if that matters and it is v2's root. Raises RequestError."""
         if not self.shuts_out(call):
             return call
         user = await self.v2_administrator(credentials_of(call))
-        login = self._v2_logins.login_of(user) if user else None
-        return Call(call.token, call.common_name, call.address, call.requires_leader, call.is_gateway, login)
+        call = call.copy()
+        call.v2_login = self._v2_logins.login_of(user) if user else None
+        return call
+
+    def lasting(self, call: Call) -> Call:
+        """The same call, but its login stays valid when its token expires."""
+        if call.token is None:
+            return call
+        call = call.copy()
+        call.login = LastingLogin()
+        self.name_of(call)
+        return call
 
     def caller(self, call: Call) -> Caller | None:
         """None while authentication is off, and for a client that has not logged in. Raises RequestError."""
@@ -73,13 +97,70 @@ class Access:
             return None
         if call.token is None and call.common_name and not call.is_gateway:
             return Caller(call.common_name, self._auth.revision)
+        if call.login is not None:
+            return self._lasting_caller(call.token, call.login)
         return self.tokens.caller_of(call.token)
 
+    def _lasting_caller(self, token: str | None, login: LastingLogin) -> Caller | None:
+        """Uses the token as long as it is accepted, because each use extends its TTL."""
+        auth = self._auth
+        user = auth.users.get(login.user)
+        is_valid = user is not None and user.password_hash == login.password_hash and auth.secret == login.secret
+        if not (is_valid and login.is_token_refused):
+            try:
+                caller = self.tokens.caller_of(token)
+            except RequestError:
+                if not is_valid:
+                    raise
+                login.is_token_refused = True
+            else:
+                if not is_valid:
+                    self._remember(caller, login)
+                    return caller
+        return Caller(login.user, auth.revision)
+
+    def _remember(self, caller: Caller | None, login: LastingLogin) -> None:
+        auth = self._auth
+        if caller is not None and caller.auth_revision >= auth.revision and caller.user in auth.users:
+            login.user, login.password_hash = caller.user, auth.users[caller.user].password_hash
+            login.secret = auth.secret
+
     def propose(self, command: Command, call: Call, done: Callable[[Any], None]) -> None:
-        """Replicates a client's command. `done` gets its result or a RequestError. May raise that, too."""
+        """Replicates a client's command. `done` gets its result or a RequestError. May raise that, too.
+
+        This member may not know yet that v2 has authentication. So `Admitted` lets the replicated state decide. Members
+        of version 0.2 don't know it: while the cluster has some, this member first catches up, and decides itself.
+        """
         caller = self.caller(call)
         full: Command = command if caller is None else from_row(OnBehalf, (caller, command, _ON_BEHALF))
-        propose_admitted(self._node, full, call.v2_login, self.is_restricted, lambda result: done(result_of(result)))
+
+        def finish(result: Any) -> None:
+            done(result_of(result))
+
+        if self._knows_admitted():
+            self._node.propose(from_row(Admitted, (call.v2_login, full, _ADMITTED)), finish)
+        elif call.v2_login is not None:
+            self._node.propose(full, finish)
+        else:
+            self._propose_after_read_index(full, finish)
+
+    def _propose_after_read_index(self, command: Command, done: Callable[[Any], None]) -> None:
+        def decide(failure: Exception | None) -> None:
+            if failure is not None:
+                done(failure)
+            elif self._knows_admitted():
+                self._node.propose(from_row(Admitted, (None, command, _ADMITTED)), done)
+            elif self.is_restricted():
+                done(RequestError(ONLY_V2_ROOT))
+            else:
+                self._node.propose(command, done)
+
+        self._node.read_index(decide)
+
+    def _knows_admitted(self) -> bool:
+        if not self._has_admitted:
+            self._has_admitted = Version.parse(self._node.cluster_version) >= ADMITTED_SINCE
+        return self._has_admitted
 
     async def write(self, command: Command, call: Call) -> Any:
         return await awaited(lambda done: self.propose(command, call, done))

@@ -9,6 +9,7 @@ from typing import Final
 
 from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import MAX_PASSWORD_BYTES, BadPassword, Busy, Passwords
+from etcdpy.login.policy import RECOVERY
 from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.auth.tokens import new_secret
 from etcdpy.v3.commands import (
@@ -28,9 +29,11 @@ from etcdpy.v3.commands import (
 from etcdpy.v3.errors import (
     AUTH_FAILED,
     AUTH_NOT_ENABLED,
+    NO_LEADER,
     ONLY_V2_ROOT,
     PERMISSION_NOT_GIVEN,
     ROLE_NOT_FOUND,
+    TOO_MANY_LOGINS,
     TOO_MANY_REQUESTS,
     UNKNOWN,
     USER_NOT_FOUND,
@@ -61,6 +64,8 @@ class Auth:
     # Logins
 
     async def authenticate(self, request: Fields, call: Call) -> Fields:
+        """Without a majority, this member's own users decide. A token of an old password is valid on no member that
+        knows the new one."""
         name, password = request.get("name", ""), request.get("password", "")
         if self._access.is_restricted() and not call.is_gateway:
             return {"header": self._service.header(), "token": await self._token_of_v2_root(name, password, call)}
@@ -70,16 +75,24 @@ class Auth:
             if self._state.secret:  # a restored cluster has none until its leader's first tick
                 break
             await asyncio.sleep(POLL_SECONDS)
-        if not await self._logins.is_right(name, password.encode(), call.address):
-            raise RequestError(AUTH_FAILED)
+        try:
+            is_right = await self._logins.is_right(name, password.encode(), call.address)
+        except Busy:
+            raise RequestError(TOO_MANY_LOGINS) from None
+        if not is_right:
+            raise await self._refusal(AUTH_FAILED)
         return {"header": self._service.header(), "token": self._access.tokens.issue(name)}
 
     async def _token_of_v2_root(self, name: str, password: str, call: Call) -> str:
         """gRPC clients can't send HTTP Basic, but they send their token back. So the token is that header."""
         header = b"Basic " + base64.b64encode(f"{name}:{password}".encode())
         if not await self._access.v2_administrator(Credentials(header, address=call.address)):
-            raise RequestError(ErrorKind(AUTH_FAILED.code, ONLY_V2_ROOT.message))
+            raise await self._refusal(ErrorKind(AUTH_FAILED.code, ONLY_V2_ROOT.message))
         return header.decode()
+
+    async def _refusal(self, wrong_password: ErrorKind) -> RequestError:
+        """A member without a majority may not know the newest password, so the client should ask another one."""
+        return RequestError(wrong_password if await self._access.catch_up(RECOVERY) else NO_LEADER)
 
     async def enable(self, request: Fields, call: Call) -> Fields:
         return await self._change(AuthEnable(new_secret()), call)

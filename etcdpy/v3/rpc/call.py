@@ -13,14 +13,26 @@ SharedEvents: TypeAlias = Events
 """The field `events` of a watch response. Equal watches get the same object, so a transport encodes it once."""
 
 
+class LastingLogin:
+    """The user for whom the token of a stream was last accepted, with the password hash and the secret of that time."""
+
+    __slots__ = ("is_token_refused", "password_hash", "secret", "user")
+
+    def __init__(self) -> None:
+        self.user = ""
+        self.password_hash = ""
+        self.secret = b""
+        self.is_token_refused = False
+
+
 class Call:
     """The metadata of a request. It never changes, so a transport may use it for many requests.
 
     `common_name` is that of a verified client certificate. As in etcd, it names no v3 user in the gateway.
-    `requires_leader` is the metadata `hasleader`. `v2_login` is set only by `Access.verified`.
+    `requires_leader` is the metadata `hasleader`. Only `Access` sets `v2_login` and `login`, in a `copy`.
     """
 
-    __slots__ = ("address", "common_name", "is_gateway", "requires_leader", "token", "v2_login")
+    __slots__ = ("address", "common_name", "is_gateway", "login", "requires_leader", "token", "v2_login")
 
     def __init__(
         self,
@@ -29,14 +41,19 @@ class Call:
         address: str = "",
         requires_leader: bool = False,
         is_gateway: bool = False,
-        v2_login: tuple[str, str] | None = None,
     ) -> None:
         self.token = token or None
         self.common_name = common_name
         self.address = address
         self.requires_leader = requires_leader
         self.is_gateway = is_gateway
-        self.v2_login = v2_login
+        self.v2_login: tuple[str, str] | None = None
+        self.login: LastingLogin | None = None
+
+    def copy(self) -> Call:
+        call = Call(self.token, self.common_name, self.address, self.requires_leader, self.is_gateway)
+        call.v2_login, call.login = self.v2_login, self.login
+        return call
 
 
 class Sink(Protocol):

@@ -1,24 +1,20 @@
-"""The only way from a transport to a service. Admission, the audit log and the counters are here, once for all
-transports (etcd 3.5, v3rpc/interceptor.go).
-
-A call is admitted in this order: the cluster's version, the rule for learners, `hasleader`, a ReadIndex, and the user.
-The ReadIndex makes sure that a member that is behind doesn't decide by users and roles that have changed since.
-"""
+"""The only way from a transport to a service. Admission (`admission.py`), the audit log and the counters are here, once
+for all transports (etcd 3.5, v3rpc/interceptor.go)."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 from functools import partial
 from time import perf_counter
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
 from etcdpy.v3.commands import Operation
-from etcdpy.v3.errors import LEARNER_REFUSES, NO_LEADER, ONLY_V2_ROOT, UNAVAILABLE, ErrorKind, RequestError
+from etcdpy.v3.errors import ONLY_V2_ROOT, RequestError
 from etcdpy.v3.rpc import methods
 from etcdpy.v3.rpc.access import Access
+from etcdpy.v3.rpc.admission import STOPPED, Admission
 from etcdpy.v3.rpc.audit import Audit
 from etcdpy.v3.rpc.call import Call, Session, Sink
 from etcdpy.v3.rpc.counters import CANCELED, OK, SLOW_SECONDS, Counters, MethodCounters
@@ -33,11 +29,6 @@ log = logging.getLogger(__name__)
 
 Handler: TypeAlias = Callable[[Fields, Call], Awaitable[Fields]]
 """Executes an admitted request. Raises RequestError."""
-
-STOPPED: Final = ErrorKind(UNAVAILABLE, "etcdserver: server stopped")
-
-CATCH_UP_SECONDS: Final = 1.0
-"""A local method waits at most this long for a ReadIndex that would only make its result newer."""
 
 
 class Dispatch:
@@ -55,14 +46,13 @@ class Dispatch:
         self._service = service
         self._node = service.cluster.node
         self._access = access
+        self._admission = Admission(service, access)
         self._keys = keys
         self._handlers = handlers
         self._openers = openers
         self._audit = audit
-        self._streams = Streams(self._has_leader, election_seconds)
+        self._streams = Streams(self._admission.has_leader, election_seconds)
         self._tasks: dict[asyncio.Task[Any], bool] = {}  # and whether it waits
-        self._has_caught_up = False
-        self._is_stopped = False
         self.counters = Counters()
 
     def header(self, revision: int = 0) -> Fields:
@@ -82,7 +72,7 @@ class Dispatch:
         if not self._service.is_capable or (self._audit is not None and not reads):
             self._start(self._kv_in_task(method, command, serializable, call, finish), False)
             return
-        refusal = self._refusal(call, serializable and method is methods.RANGE)
+        refusal = self._admission.refusal(call, serializable and method is methods.RANGE)
         if refusal is None:
             self._keys.execute(command, serializable, call, finish)
         else:
@@ -104,7 +94,7 @@ class Dispatch:
         counters.started += 1
 
         def finish(task: asyncio.Task[Any]) -> None:
-            if task.cancelled() and not self._is_stopped:
+            if task.cancelled() and not self._admission.is_stopped:
                 counters.finished(CANCELED, perf_counter() - begun)
                 return
             result = RequestError(STOPPED) if task.cancelled() else task.result()
@@ -120,7 +110,7 @@ class Dispatch:
 
     def open(self, method: Method, call: Call, sink: Sink) -> Session:
         """Begins a stream. The transport must close the session in the end."""
-        admit = partial(self._admit, method, call)
+        admit = partial(self._admission.admit, method, call)
         counters = self.counters.methods[method]
         return self._streams.open(admit, self._openers[method], call.requires_leader, sink, counters)
 
@@ -138,58 +128,11 @@ class Dispatch:
 
     def stop(self) -> None:
         """Ends all streams and all calls that wait, so that their clients go to another member."""
-        self._is_stopped = True
+        self._admission.is_stopped = True
         self._streams.finish_all(RequestError(STOPPED))
         for task, waits in list(self._tasks.items()):
             if waits:
                 task.cancel()
-
-    # Admission
-
-    def _has_leader(self) -> bool:
-        return self._node.status.lead != 0
-
-    def _refusal(self, call: Call, on_learners: bool) -> RequestError | None:
-        if not on_learners and self._service.is_learner:
-            return RequestError(LEARNER_REFUSES)
-        if call.requires_leader and not self._has_leader():
-            return RequestError(NO_LEADER)
-        return None
-
-    async def _admit(self, method: Method, call: Call) -> Call:
-        """Returns the call for the service, which must begin at once. Raises RequestError."""
-        verified = await self._prepare(method, call, False)
-        self._access.authorize(method.who, verified)
-        return verified
-
-    async def _prepare(self, method: Method, call: Call, is_linearizable: bool) -> Call:
-        """All steps of the admission but the last."""
-        if self._is_stopped and (method.waits or method.streams_responses):
-            raise RequestError(STOPPED)
-        if method.needs_version:
-            await self._service.check_version()
-        refusal = self._refusal(call, method.on_learners)
-        if refusal is not None:
-            raise refusal
-        if is_linearizable or not method.is_local:
-            await self._service.confirm()
-        elif method is methods.SNAPSHOT:
-            await self._catch_up(None)
-        elif call.token is not None and not self._access.name_of(call) and self._has_leader():
-            await self._catch_up(CATCH_UP_SECONDS)
-        if self._service.is_learner and not self._has_caught_up:
-            # A member that has just joined knows the other members before it knows the users.
-            if self._has_leader():
-                await self._catch_up(None)
-            if not self._has_caught_up:
-                raise RequestError(NO_LEADER)
-        return call if method.who is Who.ANYONE else await self._access.verified(call)
-
-    async def _catch_up(self, seconds: float | None) -> None:
-        """With None, it waits as long as any request. Without a majority, this member's own state decides."""
-        with suppress(RequestError, TimeoutError):
-            await asyncio.wait_for(self._service.confirm(), seconds)
-            self._has_caught_up = True
 
     # Calls with a task
 
@@ -203,13 +146,13 @@ class Dispatch:
         """For the audit log, which needs the user's name before the change, and for the moments after a start."""
         try:
             await self._service.check_version()
-            refusal = self._refusal(call, serializable and method is methods.RANGE)
+            refusal = self._admission.refusal(call, serializable and method is methods.RANGE)
             if refusal is not None:
                 raise refusal
+            user = self._access.name_of(await self._access.verified(call))
         except RequestError as error:
             done(error)
             return
-        user = self._access.name_of(await self._access.verified(call))
 
         def finish(result: Any) -> None:
             if not is_read(command):
@@ -222,7 +165,7 @@ class Dispatch:
         user = ""
         result: Fields | RequestError
         try:
-            verified = await self._prepare(method, call, bool(request.get("linearizable")))
+            verified = await self._admission.prepare(method, call, bool(request.get("linearizable")))
             user = self._access.name_of(verified)  # first, because the change may end the token
             self._access.authorize(method.who, verified)
             result = await self._handlers[method](request, verified)

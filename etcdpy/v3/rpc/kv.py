@@ -50,7 +50,7 @@ class Keys:
 
     def execute(self, command: Operation, serializable: bool, call: Call, done: Done) -> None:
         """Calls `done` once, now or later. Without `serializable`, a read sees everything that was acknowledged before
-        the request."""
+        the request. With it, a read sees all that was acknowledged before this member's start."""
         self._attempt(_Request(self, command, serializable, call, done))
 
     async def result(self, command: Operation, call: Call) -> Any:
@@ -88,7 +88,7 @@ class Keys:
         try:
             if is_read(command):
                 check(command, self._max_txn_operations)
-                if request.serializable:
+                if request.serializable and self._access.policy.has_caught_up:
                     request.confirmed(None)
                 else:
                     service.read_index(request.confirmed)

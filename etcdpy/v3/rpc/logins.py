@@ -21,6 +21,7 @@ class Logins:
         self._verifier = Verifier(self._hash_of, passwords, RateLimit(asyncio.get_running_loop().time))
 
     async def is_right(self, name: str, password: bytes, address: str) -> bool:
+        """Raises `Busy` if the password was not checked."""
         header = b"Basic " + base64.b64encode(login_name(name).encode() + b":" + password)
         user = await self._verifier.user_of(Credentials(header, address=address))
         return user == login_name(name) and name in self._state.users

@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import Final
 
+from etcdpy.login.policy import LINEARIZABLE, LOCAL, RECOVERY, SERIALIZABLE, Freshness
 from etcdpy.v3.schema import messages as m
 from etcdpy.v3.schema.kinds import Message
 
@@ -34,7 +35,7 @@ class Method:
         who: Who,
         *,
         changes: bool = False,
-        is_local: bool = False,
+        freshness: Freshness = LINEARIZABLE,
         on_learners: bool = False,
         needs_version: bool = True,
         waits: bool = False,
@@ -48,8 +49,8 @@ class Method:
         self.who = who
         self.changes = changes
         """It may change something, so it belongs in the audit log."""
-        self.is_local = is_local
-        """It releases only this member's state, so it begins without a ReadIndex, and works without a quorum."""
+        self.freshness = freshness
+        """How current the member must be. A request may ask for more, or for less."""
         self.on_learners = on_learners
         self.needs_version = needs_version
         """It is refused while the cluster has members without this API."""
@@ -87,7 +88,7 @@ WATCH: Final = Method(
     m.WATCH_REQUEST,
     m.WATCH_RESPONSE,
     Who.PERMITTED,
-    is_local=True,
+    freshness=SERIALIZABLE,
     streams_requests=True,
     streams_responses=True,
 )
@@ -116,7 +117,7 @@ LEASE_KEEP_ALIVE: Final = Method(
     m.LEASE_KEEP_ALIVE_REQUEST,
     m.LEASE_KEEP_ALIVE_RESPONSE,
     Who.PERMITTED,
-    is_local=True,
+    freshness=LOCAL,
     streams_requests=True,
     streams_responses=True,
 )
@@ -167,7 +168,7 @@ MEMBER_LIST: Final = Method(
     m.MEMBER_LIST_REQUEST,
     m.MEMBER_LIST_RESPONSE,
     Who.USERS,
-    is_local=True,
+    freshness=LOCAL,
     needs_version=False,
 )
 MEMBER_PROMOTE: Final = Method(
@@ -190,7 +191,7 @@ STATUS: Final = Method(
     m.STATUS_REQUEST,
     m.STATUS_RESPONSE,
     Who.USERS,
-    is_local=True,
+    freshness=LOCAL,
     on_learners=True,
     needs_version=False,
 )
@@ -200,7 +201,7 @@ DEFRAGMENT: Final = Method(
     m.DEFRAGMENT_REQUEST,
     m.DEFRAGMENT_RESPONSE,
     Who.MAINTAINERS,
-    is_local=True,
+    freshness=LOCAL,
 )
 HASH: Final = Method(
     "/etcdserverpb.Maintenance/Hash",
@@ -208,7 +209,7 @@ HASH: Final = Method(
     m.HASH_REQUEST,
     m.HASH_RESPONSE,
     Who.MAINTAINERS,
-    is_local=True,
+    freshness=SERIALIZABLE,
 )
 HASH_KV: Final = Method(
     "/etcdserverpb.Maintenance/HashKV",
@@ -216,7 +217,7 @@ HASH_KV: Final = Method(
     m.HASH_KV_REQUEST,
     m.HASH_KV_RESPONSE,
     Who.MAINTAINERS,
-    is_local=True,
+    freshness=SERIALIZABLE,
 )
 SNAPSHOT: Final = Method(
     "/etcdserverpb.Maintenance/Snapshot",
@@ -224,7 +225,7 @@ SNAPSHOT: Final = Method(
     m.SNAPSHOT_REQUEST,
     m.SNAPSHOT_RESPONSE,
     Who.MAINTAINERS,
-    is_local=True,
+    freshness=RECOVERY,
     on_learners=True,
     streams_responses=True,
 )
@@ -262,7 +263,12 @@ AUTH_STATUS: Final = Method(
     "/etcdserverpb.Auth/AuthStatus", "auth/status", m.AUTH_STATUS_REQUEST, m.AUTH_STATUS_RESPONSE, Who.ROOT
 )
 AUTHENTICATE: Final = Method(
-    "/etcdserverpb.Auth/Authenticate", "auth/authenticate", m.AUTHENTICATE_REQUEST, m.AUTHENTICATE_RESPONSE, Who.ANYONE
+    "/etcdserverpb.Auth/Authenticate",
+    "auth/authenticate",
+    m.AUTHENTICATE_REQUEST,
+    m.AUTHENTICATE_RESPONSE,
+    Who.ANYONE,
+    freshness=RECOVERY,
 )
 USER_ADD: Final = Method(
     "/etcdserverpb.Auth/UserAdd",

@@ -35,8 +35,13 @@ class Snapshots:
         if self._source is None:
             raise RequestError(ErrorKind(UNIMPLEMENTED, "etcdserver: this member makes no snapshots for clients"))
         blobs = _Blobs(sink)
+
+        async def deliver(piece: bytes) -> None:
+            await is_allowed()
+            await blobs.add(piece)
+
         try:
-            is_complete = await self._source(blobs.add, is_allowed, credentials_of(call))
+            is_complete = await self._source(deliver, is_allowed, credentials_of(call))
         except ConnectionError as reason:
             raise RequestError(ErrorKind(UNAVAILABLE, f"etcdserver: snapshot failed: {reason}")) from None
         if not is_complete:

@@ -133,7 +133,7 @@ def test_the_rate_limit_counts_for_one_user_at_one_address() -> None:
 def test_parallel_guesses_do_not_avoid_the_rate_limit() -> None:
     async def scenario(bench: Bench) -> None:
         guesses = [bench.ask("alice", f"wrong{number}") for number in range(60)]
-        assert set(await asyncio.gather(*guesses, bench.ask("alice", "right"))) == {None}
+        assert set(await asyncio.gather(*guesses, bench.ask("alice", "right"))) == {None, UNKNOWN}
         assert len(bench.passwords.checks) == PER_USER_AND_ADDRESS.burst + 1, "one login waits, the others are refused"
         assert await bench.ask("alice", "right") == "alice", "a refusal is not remembered"
 
@@ -169,7 +169,7 @@ def test_a_user_can_log_in_from_an_address_where_others_guess_passwords() -> Non
 def test_a_login_that_has_waited_too_long_is_refused() -> None:
     async def scenario(bench: Bench) -> None:
         asked = [bench.ask(f"u{number}", "x") for number in range(400)]
-        assert set(await asyncio.gather(*asked)) == {None}
+        assert set(await asyncio.gather(*asked)) == {None, UNKNOWN}
         allowed = PER_ADDRESS.burst + (MAX_WAITING_SECONDS + 1) * PER_ADDRESS.per_second
         assert len(bench.passwords.checks) <= allowed
         assert bench.verifier._waiting_line._lines == {}
@@ -275,7 +275,7 @@ def test_an_address_with_too_many_waiting_logins_locks_out_no_other(monkeypatch:
 
     async def scenario(bench: Bench) -> None:
         crowd = [bench.ask("alice", f"wrong{number}") for number in range(3)]
-        assert await asyncio.gather(*crowd, bench.ask("alice", "right", "2.2.2.2")) == [None, None, None, "alice"]
+        assert await asyncio.gather(*crowd, bench.ask("alice", "right", "2.2.2.2")) == [None, None, UNKNOWN, "alice"]
 
     run(scenario)
 
@@ -313,7 +313,7 @@ def test_a_login_that_finds_no_free_place_is_in_the_log_and_may_be_repeated(
 ) -> None:
     async def scenario(bench: Bench) -> None:
         monkeypatch.setattr(bench.passwords, "is_right", AsyncMock(side_effect=Busy))
-        assert await bench.ask("alice", "right") is None
+        assert await bench.ask("alice", "right") is UNKNOWN
         monkeypatch.undo()
         assert await bench.ask("alice", "right") == "alice"
 

@@ -43,7 +43,7 @@ def test_a_login_that_gets_no_attempt_is_refused_after_its_time() -> None:
         now = asyncio.get_running_loop().time
         exhausted = Mock(RateLimit, clock=now, take=lambda user, address: False, seconds_until=lambda user, address: 1)
         assert not await asyncio.wait_for(WaitingLine(exhausted).admit("alice", "1.1.1.1"), 2 * MAX_WAITING_SECONDS)
-        assert 10 <= now() <= 11
+        assert 30 <= now() <= 31
 
     in_simulated_time(scenario())
 

@@ -34,7 +34,7 @@ def usual_priority(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def stream_of(encode, sender=None, is_allowed=True):
-    return SnapshotStream(sender or SnapshotSender(), encode, AsyncMock(return_value=is_allowed), "")
+    return SnapshotStream(sender or SnapshotSender(), encode, AsyncMock(return_value=is_allowed), "", is_current=True)
 
 
 def test_a_client_that_lost_its_permission_while_it_waited_gets_nothing():
@@ -43,12 +43,13 @@ def test_a_client_that_lost_its_permission_while_it_waited_gets_nothing():
     client.write.assert_not_called()
 
 
-def test_a_member_without_a_majority_gives_no_snapshot() -> None:
+def test_a_member_without_a_majority_marks_its_snapshot_as_stale() -> None:
     """It may lack writes that were acknowledged."""
 
     async def scenario(api: Api) -> None:
-        api.node.failure = RequestTimeout()
-        assert (await api.ask("POST", "/snapshot")).status == 503
+        for api.node.failure, mark in ((None, None), (RequestTimeout(), "true")):
+            answer = await api.ask("POST", "/snapshot")
+            assert (answer.status, answer.header("X-Etcdpy-Stale")) == (200, mark)
 
     run(scenario)
 

@@ -112,7 +112,7 @@ LOCAL_READ = {"requestRange": {"key": "a", "serializable": True}}
                 ("kv/txn", {"success": [LOCAL_READ], "failure": [READ]}),
                 ("cluster/member/list", {"linearizable": True}),
                 *((path, {}) for path in ("lease/timetolive", "lease/leases", "lease/keepalive", "maintenance/alarm")),
-                *((f"auth/{path}", {}) for path in ("authenticate", "status", "user/get", "user/list")),
+                *((f"auth/{path}", {}) for path in ("status", "user/get", "user/list")),
                 *((f"auth/role/{path}", {}) for path in ("get", "list")),
             ],
         ),

@@ -9,7 +9,7 @@ import pytest
 from cluster.errors import RequestTimeout
 from etcdpy.v3 import commands
 from etcdpy.web import figures, pacing
-from tests.support.http_fakes import run
+from tests.support.http_fakes import never_confirms, run
 from tests.support.passwords import basic
 from tests.support.v3 import enable_users, result
 
@@ -95,16 +95,15 @@ def test_without_guests_the_members_need_a_v3_user_too():
 @pytest.mark.parametrize("route", ["search?text=", "services", "value?key=a", "members", "v3/keys", "v3/users"])
 def test_a_member_that_has_never_caught_up_shows_nothing(route):
     async def scenario(api):
-        api.node.failure = RequestTimeout()
         assert await ask(api, route) == 503
 
-    run(scenario, auth_guest="none")
+    run(scenario, at_start=never_confirms, auth_guest="none")
 
 
 def test_a_member_with_a_slow_link_shows_its_keys(monkeypatch):
     async def scenario(api):
         await fill(api)
-        monkeypatch.setattr("etcdpy.web.access.CATCH_UP_SECONDS", 0)
+        monkeypatch.setattr("etcdpy.login.policy.BRIEF_SECONDS", 0)
 
         def read_index(done):
             asyncio.get_running_loop().call_later(0.01, done, None)

@@ -5,10 +5,9 @@ import json
 import bcrypt
 import pytest
 
-from cluster.errors import RequestTimeout
 from cluster.members.membership import Member, Membership
 from etcdpy.v2.auth.model import Permissions, Role
-from tests.support.http_fakes import Watching, request_bytes, run
+from tests.support.http_fakes import Watching, never_confirms, request_bytes, run
 from tests.support.passwords import basic
 from tests.support.v3 import enable_users
 from tests.support.waiting import until
@@ -108,20 +107,20 @@ def test_a_member_that_is_behind_shows_no_old_value_to_a_guest_that_may_only_wri
 @pytest.mark.parametrize("target", ["/v2/members", "/v2/machines", "/v2/stats/self", "/metrics"])
 def test_without_guests_a_member_catches_up_before_it_first_shows_the_cluster(target):
     async def scenario(api):
+        api.node.failure = None
         fall_behind(api, lambda: enable(api))
         assert (await api.ask("GET", target)).status == 401
 
-    run(scenario, auth_guest="none")
+    run(scenario, at_start=never_confirms, auth_guest="none")
 
 
 @pytest.mark.parametrize(("name", "status"), [("default", 200), ("", 503)])
 def test_without_a_majority_only_a_member_with_state_shows_its_variables(name, status):
     async def scenario(api):
         api.node.membership = Membership(1, [Member(api.node.status.member_id, name, ())])
-        api.node.failure = RequestTimeout()
         assert (await api.ask("GET", "/debug/vars")).status == status
 
-    run(scenario)
+    run(scenario, at_start=never_confirms)
 
 
 def test_a_client_cannot_keep_its_permission_by_delaying_its_body():

@@ -9,10 +9,10 @@ import json
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from cluster.errors import RequestTimeout
 from cluster.members.membership import Membership
 from etcdpy.cluster_service import ClusterService, awaited
 from etcdpy.config.config import Config
+from etcdpy.login.policy import LINEARIZABLE
 from etcdpy.quota import Quota
 from etcdpy.v3.commands import Compare, Put, Range, Txn, UserChangePassword, UserRevokeRole
 from etcdpy.v3.errors import RequestError
@@ -20,6 +20,7 @@ from etcdpy.v3.rpc import methods, range_queue
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.methods import METHODS, Who
 from etcdpy.v3.v3_api import V3Api
+from tests.support.http_fakes import never_confirms, policy_of
 from tests.support.v3 import ALL, DUPLEX, ask, enable_users, enable_v2_users, log_in, refusal, result, run, streaming
 from tests.support.v3_transports import Grpc
 from tests.support.waiting import until
@@ -27,7 +28,9 @@ from tests.support.waiting import until
 GRPC = ((Grpc, True),)
 WATCH = {"create_request": {"key": "r"}}
 MESSAGE = {"key": "a", "ID": 7, "peerURLs": ["http://a:1"], "leader": {"key": "a"}, "compare": [{"key": "a"}]}
-CURRENT = [one for one in METHODS if one.who is not Who.ANYONE and not one.is_local] + [methods.LEASE_KEEP_ALIVE]
+CURRENT = [one for one in METHODS if one.who is not Who.ANYONE and one.freshness is LINEARIZABLE] + [
+    methods.LEASE_KEEP_ALIVE
+]
 
 
 def lags(node, catch_up):
@@ -93,16 +96,15 @@ def test_a_member_that_has_just_joined_releases_nothing_before_it_has_caught_up(
     async def scenario(api):
         [own] = api.node.membership.members
         api.node.membership = Membership(1, [own._replace(is_learner=True)])
-        api.node.failure = RequestTimeout()
         for path in ("maintenance/status", "maintenance/snapshot"):
             assert (await ask(api, path, {})).status == 503
 
-    run(scenario)
+    run(scenario, at_start=never_confirms)
 
 
 def answers_late(node, monkeypatch, catch_up=lambda: None):
     """Makes each ReadIndex take longer than a local method waits for it."""
-    monkeypatch.setattr("etcdpy.v3.rpc.dispatch.CATCH_UP_SECONDS", 0)
+    monkeypatch.setattr("etcdpy.login.policy.BRIEF_SECONDS", 0)
 
     def read_index(done):
         asyncio.get_running_loop().call_later(0.01, lambda: (catch_up(), done(None)))
@@ -151,7 +153,7 @@ def test_the_root_of_v2_logs_in_through_grpc_and_enables_authentication_in_v3():
 
 def api_of(node):
     cluster, quota = ClusterService(node, lambda: 1.0), Quota(int, 1 << 20)
-    return V3Api(Config(), cluster, node.state.v3, quota, lambda: False, None, None, v2_logins=node.state.v2)
+    return V3Api(Config(), cluster, node.state.v3, quota, policy_of(node), None, v2_logins=node.state.v2)
 
 
 @pytest.mark.plain

@@ -18,7 +18,7 @@ from etcdpy.quota import Quota
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put
 from etcdpy.v3.v3_api import V3Api
-from tests.support.http_fakes import Api, FakeNode
+from tests.support.http_fakes import Api, FakeNode, policy_of
 from tests.support.simulated_time import in_simulated_time
 from tests.support.v3 import ALL, DUPLEX, ask, enable_users, refusal, result, run, streaming
 from tests.support.waiting import until
@@ -174,8 +174,7 @@ def test_renewals_wait_for_a_client_that_does_not_read_their_answers() -> None:
             cluster,
             node.state.v3,
             Quota(lambda: 0, 1),
-            lambda: False,
-            AsyncMock(),
+            policy_of(node),
             None,
             v2_logins=node.state.v2,
         )

@@ -14,11 +14,11 @@ from etcdpy.v2.store.store import Store
 from etcdpy.v3.auth.tokens import Tokens
 from etcdpy.v3.commands import DeleteRange, Put, Txn
 from etcdpy.v3.rpc import watch
-from etcdpy.v3.rpc.access import Access, V2Users
+from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.service import Service
 from etcdpy.v3.store.watches import REVISIONS_AT_ONCE
-from tests.support.http_fakes import Api, FakeNode, running_api
+from tests.support.http_fakes import Api, FakeNode, policy_of, running_api
 from tests.support.passwords import basic
 from tests.support.simulated_time import in_simulated_time
 from tests.support.v3 import ALL, DUPLEX, enable_users, enable_v2_users, result, run, streaming
@@ -327,7 +327,7 @@ class Client:
         self.received = []
         self.reads = asyncio.Event()
         self.reads.set()
-        access = Access(service, Tokens(self.auth, node.now_ns), V2Users(lambda: False, None, node.state.v2))
+        access = Access(service, Tokens(self.auth, node.now_ns), policy_of(node), node.state.v2)
         self.service = watch.WatchService(service, access, 1 << 20, progress_seconds)
         self.session = self.service.open(Call(), self)
         for _ in range(watches):

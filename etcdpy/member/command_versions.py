@@ -1,3 +1,0 @@
-"""The name under which `server.py` imports `since`."""
-
-from etcdpy.member.commands import since as since
