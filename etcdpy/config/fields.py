@@ -152,10 +152,12 @@ class Config:
         "Maximum size of a client request, in bytes.",
     )
     cors: frozenset[str] = _api(
-        "*", allow_list, "Origins whose web pages may use the API, separated by commas (*: all)."
+        "*", allow_list, "Origins whose web pages may use the API, separated by commas (*: all may read)."
     )
     host_whitelist: frozenset[str] = _api(
-        "*", host_list, "Host names that HTTP requests may have in their Host header, separated by commas (*: all)."
+        "*",
+        host_list,
+        "Allowed names in the Host header, separated by commas (*: all, but on loopback only local ones).",
     )
     v2_quirks: bool = _api(
         "fixed", switch("fixed", "etcd"), "'fixed' corrects bugs of etcd's v2 API, 'etcd' reproduces them."
@@ -180,7 +182,7 @@ class Config:
     fast_lane: bool = _api("on", switch("off", "on"), "Serve simple key requests by a faster code path: 'on' or 'off'.")
 
     max_concurrent_streams: int = _grpc(
-        "4294967295", stream_limit, "Maximum number of open streams on one client connection."
+        "4294967295", stream_limit, "Maximum number of open streams on one client connection (the default means 20000)."
     )
     grpc_keepalive_min_time: float = _grpc("5s", duration, "Minimum time between a client's pings.")
     grpc_keepalive_interval: float = _grpc("2h", duration, "Idle time after which a client is pinged (0: never).")

@@ -111,6 +111,7 @@ def test_from_three_empty_machines_to_a_recovered_cluster(machines: Machines, tm
     machines.host.docker("commit", "infra1", "installed")
     machines.follow("infra1", 1, "pki init")
     machines.host.docker("cp", "infra1:/etc/etcdpy/pki", str(tmp_path))
+    assert not (tmp_path / "pki" / "ca-key.pem").exists()
     machines.lose("infra1")
     for name in NAMES:
         machines.install(name)

@@ -18,11 +18,14 @@ from typing import Any
 
 import pytest
 
+from etcdpy.client import EtcdError
 from etcdpy.testing import Cluster
 from etcdpy.testing.ports import reserved_ports
 from tests.support import documentation
 from tests.support.cluster import catch_up
 from tests.support.docker import Daemon, Network, why_impossible
+from tests.support.grpc_client import GrpcClient, GrpcError
+from tests.support.programs import program
 
 ROOT = Path(__file__).parents[2]
 _PRINTED = re.compile(r"^\s*print\(.*\)\s+# (?P<text>.+)$", re.MULTILINE)
@@ -59,6 +62,8 @@ def run_script(script: str, **variables: str) -> str:
     """Runs a shell script whose commands must all succeed. Returns its output."""
     environment = {name: text for name, text in os.environ.items() if not name.startswith("ETCD")}
     environment |= {"PATH": f"{Path(sys.prefix, 'bin')}:{os.environ['PATH']}", **variables}
+    if re.search(r"(^|[ (])etcdctl ", script, re.MULTILINE):  # etcd's own program, as for a reader
+        environment["PATH"] = f"{Path(program('etcdctl', '3.5.36')).parent}:{environment['PATH']}"
     ended = subprocess.run(["bash", "-exc", script], capture_output=True, text=True, env=environment, timeout=50)
     assert ended.returncode == 0, ended.stderr
     return ended.stdout
@@ -102,6 +107,14 @@ def test_the_v3_api(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     for variable in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
         monkeypatch.delenv(variable, raising=False)  # they would replace `ca_cert`
     run_python(examples("docs/v3.md", "python").replace("2379", cluster.endpoints[0].rpartition(":")[2]))
+
+
+@pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")
+def test_the_v2_api(cluster: Cluster) -> None:
+    output = run_script(on_free_ports(examples("docs/v2.md", "sh"), cluster))
+    actions = "set get set set compareAndSwap create compareAndDelete set create get delete set set"
+    assert re.findall(r'"action":"(\w+)"', output) == actions.split()
+    assert '"value":"green"' in output.splitlines()[-1]
 
 
 def test_registered_programs(cluster: Cluster) -> None:
@@ -155,12 +168,30 @@ def test_the_catalog_and_maintenance(cluster: Cluster) -> None:
 
 def test_security(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "bin").mkdir()
-    (tmp_path / "bin" / "etcdctl").symlink_to(Path(sys.prefix, "bin", "etcdpyctl"))
-    with Cluster(flags=["--bcrypt-cost=4"]) as cluster:
-        path = f"{tmp_path / 'bin'}:{Path(sys.prefix, 'bin')}:{os.environ['PATH']}"
-        output = run_script(examples("docs/security.md", "sh"), PATH=path, ETCDCTL_ENDPOINTS=cluster.endpoints[0])
-        assert "Authentication Enabled" in output
+    with Cluster(flags=["--bcrypt-cost=4"]) as cluster, cluster.client() as v2, GrpcClient(cluster.endpoints[0]) as v3:
+        run_script(examples("docs/security.md", "sh"), ETCDCTL_ENDPOINTS=cluster.endpoints[0])
+        with pytest.raises(EtcdError, match="Insufficient credentials"):
+            v2.set("/a", "1")
+        with pytest.raises(GrpcError, match="user name is empty"):
+            v3.call("Put", {"key": b"a"})
+
+
+def test_with_etcdctl(cluster: Cluster) -> None:
+    script = examples("docs/operations.md", "sh", chapter="With etcdctl")
+    output = run_script(script, ETCDCTL_ENDPOINTS=",".join(cluster.endpoints), ETCDCTL_CACERT="pki/ca.pem")
+    assert "RAFT INDEX" in output
+    assert "Snapshot saved" in output
+
+
+def test_the_cure_for_a_full_store() -> None:
+    put = {"key": b"a", "value": bytes(100_000)}
+    with Cluster(flags=["--quota-backend-bytes=1000000"]) as cluster, GrpcClient(cluster.endpoints[0]) as client:
+        with pytest.raises(GrpcError, match="database space exceeded"):
+            [client.call("Put", put) for _ in range(20)]
+        client.call("DeleteRange", {"key": b"a"})
+        script = examples("docs/operations.md", "sh", chapter="A full store")
+        run_script(script, ETCDCTL_ENDPOINTS=cluster.endpoints[0])
+        assert client.call("Put", put)
 
 
 def test_configuration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -173,11 +204,13 @@ def test_configuration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_operations(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Two chapters after the guide, which tests/docker/test_operations.py executes. The page contains example ids."""
     monkeypatch.chdir(tmp_path)
-    with Cluster(members=3) as cluster, cluster.client() as etcd:
-        variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints)}
-        blocks = documentation.examples("docs/operations.md", "sh", chapter="Moving to other machines")
-        for block in (*blocks, *documentation.examples("docs/operations.md", "sh", chapter="Changing URLs")):
-            id_ = etcd.members()[0].id  # the added member, while there is one: members are sorted by their URLs
-            run_script(block.replace("8211f1d0f64f3269", id_), **variables)
+    add, remove = documentation.examples("docs/operations.md", "sh", chapter="Moving to other machines")
+    (update,) = documentation.examples("docs/operations.md", "sh", chapter="Changing URLs")
+    with Cluster(members=3) as cluster, cluster.client() as etcd, reserved_ports(2) as ports:
+        urls = [f"https://127.0.0.1:{port}" for port in ports]
+        for block, url in ((add, urls[0]), (update, urls[1]), (remove, "")):
+            id_ = next((member.id for member in etcd.members() if not member.name), "")  # the added member
+            script = re.sub(r"https://10\S+", url, block).replace("8211f1d0f64f3269", id_)
+            run_script(script, ETCDCTL_ENDPOINTS=",".join(cluster.endpoints))
             catch_up(cluster)
-        assert "http://10.0.0.3:2480" in str(etcd.members())
+            assert [one for one in urls if one in str(etcd.members())] == ([url] if url else [])
