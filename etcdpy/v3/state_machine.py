@@ -7,7 +7,7 @@ the user, and then what the store knows.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Any, Final, TypeAlias, get_args
+from typing import Any, Final, NamedTuple, TypeAlias, get_args
 
 import msgpack
 
@@ -19,7 +19,7 @@ from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.store import Store
 
 Result: TypeAlias = Any
-"""The result of the operation, or a RequestError."""
+"""The store's result for keys and renewals, `Applied` for other commands, or a RequestError."""
 
 # Plain numbers, because each use of an enum's member needs a lookup.
 _ADMITTED: Final = int(Op.ADMITTED)
@@ -39,6 +39,14 @@ _WITHOUT_CORRUPTION: Final = _KEY_OPERATIONS | {Op.COMPACT, Op.LEASE_GRANT, Op.L
 _OF_ADMINISTRATORS: Final = frozenset((Op.COMPACT, Op.ALARM))
 _AUTH_CHANGES: Final = frozenset(change._field_defaults["op"] for change in get_args(AuthChange))
 _OF_USERS: Final = frozenset((Op.LEASE_GRANT, Op.LEASE_REVOKE))
+
+
+class Applied(NamedTuple):
+    """`revision` is the store's, directly after the command. When the response is made, other commands of the same log
+    entry may have raised it. `value` is the new lease, or the alarms that have changed."""
+
+    revision: int
+    value: Any
 
 
 class VersionedStateMachine:
@@ -95,11 +103,12 @@ class VersionedStateMachine:
             return store.delete_range(command)
         if op == Op.LEASE_RENEW:
             return store.renew_leases(command.ids, now_ns)
+        value: Any = None
         if op == Op.LEASE_GRANT:
-            return store.grant_lease(command.id, command.ttl, now_ns)
-        if op == Op.ALARM:
-            return self._change_alarms(command)
-        if op == _LEASE_REVOKE:
+            value = store.grant_lease(command.id, command.ttl, now_ns)
+        elif op == Op.ALARM:
+            value = self._change_alarms(command)
+        elif op == _LEASE_REVOKE:
             store.revoke_lease(command.id)
         elif op == Op.LEASE_EXPIRE:
             store.expire_leases(command.ids, now_ns)
@@ -111,7 +120,7 @@ class VersionedStateMachine:
             self.auth.enable(command.secret)
         else:
             self.auth.change(command)
-        return None
+        return Applied(store.revision, value)
 
     def _check_caller(self, op: int, caller: Caller | None, is_admitted: bool) -> None:
         """Version 0.2 checked most of this only before it proposed a command."""

@@ -178,8 +178,8 @@ class Auth:
         return await self._change(RoleRevokePermission(request.get("role", ""), key, end), call)
 
     async def _change(self, command: AuthChange, call: Call) -> Fields:
-        await self._access.write(command, call)
-        return {"header": self._service.header()}
+        applied = await self._access.write(command, call)
+        return {"header": self._service.header(applied.revision)}
 
     async def _hash(self, password: str) -> str:
         try:

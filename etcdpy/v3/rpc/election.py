@@ -26,7 +26,7 @@ class Elections:
 
     async def campaign(self, request: Fields, call: Call) -> Fields:
         name = request.get("name", b"")
-        own, revision = await self._locks.acquire(name, request.get("lease", 0), request.get("value", b""), call)
+        own, revision, _ = await self._locks.acquire(name, request.get("lease", 0), request.get("value", b""), call)
         leader = {"name": name, "key": own.key, "rev": own.create_revision, "lease": own.lease}
         return {"header": self._service.header(revision), "leader": leader}
 

@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 
 from etcdpy.cluster_service import awaited
 from etcdpy.v3.checks import check
-from etcdpy.v3.commands import Compact, DeleteRange, Op, Operation, Put, Range, Txn
+from etcdpy.v3.commands import Compact, Op, Operation, Put, Range, Txn
 from etcdpy.v3.errors import EMPTY_USER, INVALID_TOKEN, OLD_AUTH_REVISION, ONLY_V2_ROOT, RequestError
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
@@ -60,10 +60,10 @@ class Keys:
     async def compact(self, request: Fields, call: Call) -> Fields:
         """With `physical`, waits until the old versions don't need any memory."""
         revision = request.get("revision", 0)
-        await self._access.write(Compact(revision), call)
+        applied = await self._access.write(Compact(revision), call)
         if request.get("physical"):
             await self._service.trimmed(revision)
-        return {"header": self._service.header()}
+        return {"header": self._service.header(applied.revision)}
 
     def has_small_result(self, command: Operation) -> bool:
         """Whether the result would need no slices if the command was executed now."""
@@ -92,7 +92,7 @@ class Keys:
                     request.confirmed(None)
                 else:
                     service.read_index(request.confirmed)
-            elif not isinstance(command, DeleteRange) and not service.quota.has_space(_new_bytes(command)):
+            elif (new_bytes := _new_bytes(command)) and not service.quota.has_space(new_bytes):
                 self._refuse_without_space(request)
             else:
                 assert not isinstance(command, Range)
@@ -191,4 +191,14 @@ def is_read(command: Operation) -> bool:
 
 
 def _new_bytes(command: Operation) -> int:
-    return PUT_BYTES + len(command.key) + len(command.value) if isinstance(command, Put) else PUT_BYTES
+    """What it may add to the store (etcd 3.5, etcdserver/quota.go). A full store admits a command that adds nothing."""
+    if isinstance(command, Put):
+        return PUT_BYTES + len(command.key) + len(command.value)
+    if not isinstance(command, Txn):
+        return 0
+    on_success = on_failure = 0
+    for operation in command.success:
+        on_success += _new_bytes(operation)
+    for operation in command.failure:
+        on_failure += _new_bytes(operation)
+    return max(on_success, on_failure)

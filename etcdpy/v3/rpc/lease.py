@@ -25,6 +25,9 @@ from etcdpy.v3.state_machine import check_lease
 _ELECTION_TIMEOUTS: Final = 1.5
 """The shortest TTL. With a shorter one, leases would end at each change of the leader."""
 
+LEASE_BYTES: Final = 64
+"""etcd adds this when it compares the size of the store with the quota."""
+
 SORTED_AT_ONCE: Final = 5000
 
 MAX_WAITING_RENEWALS: Final = 1000
@@ -42,16 +45,16 @@ class Leases:
         id, ttl = request.get("ID", 0), request.get("TTL", 0)
         while not id:
             id = secrets.randbits(63)
-        if not self._service.quota.has_space():
+        if not self._service.quota.has_space(LEASE_BYTES):
             await awaited(self._service.refuse_without_space)
         grant = LeaseGrant(id, max(ttl, self._shortest_ttl))
         check(grant)
-        lease = await self._access.write(grant, call)
-        return {"header": self._service.header(), "ID": lease.id, "TTL": lease.ttl}
+        revision, lease = await self._access.write(grant, call)
+        return {"header": self._service.header(revision), "ID": lease.id, "TTL": lease.ttl}
 
     async def revoke(self, request: Fields, call: Call) -> Fields:
-        await self._access.write(LeaseRevoke(request.get("ID", 0)), call)
-        return {"header": self._service.header()}
+        applied = await self._access.write(LeaseRevoke(request.get("ID", 0)), call)
+        return {"header": self._service.header(applied.revision)}
 
     def keep_alive(self, call: Call, sink: Sink) -> Session:
         return _KeepAliveSession(lambda ids: self._renew(ids, call, sink), sink)

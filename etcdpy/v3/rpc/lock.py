@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from etcdpy.v3.commands import (
     Compare,
@@ -39,6 +39,14 @@ DEFAULT_TTL: Final = 60
 SESSION_EXPIRED: Final = ErrorKind(UNKNOWN, "mutex: session is expired")
 
 
+class Turn(NamedTuple):
+    """The client's key, the revision of its write, and a revision at which the key was the oldest one."""
+
+    own: Record
+    written_at: int
+    acquired_at: int
+
+
 class Locks:
     def __init__(self, service: Service, keys: Keys, leases: Leases) -> None:
         self._service = service
@@ -46,8 +54,8 @@ class Locks:
         self._leases = leases
 
     async def lock(self, request: Fields, call: Call) -> Fields:
-        own, revision = await self.acquire(request.get("name", b""), request.get("lease", 0), None, call)
-        return {"header": self._service.header(revision), "key": own.key}
+        turn = await self.acquire(request.get("name", b""), request.get("lease", 0), None, call)
+        return {"header": self._service.header(turn.acquired_at), "key": turn.own.key}
 
     async def unlock(self, request: Fields, call: Call) -> Fields:
         result = await self.execute(DeleteRange(request.get("key", b"")), call)
@@ -57,9 +65,9 @@ class Locks:
         with _as_unknown():
             return await self._keys.result(command, call)
 
-    async def acquire(self, name: bytes, lease: int, value: bytes | None, call: Call) -> tuple[Record, int]:
-        """Returns the client's key when it is the oldest one, and the revision at which it was. With a `value`, a key
-        that exists already gets it, too. If this fails or is cancelled, the key is deleted."""
+    async def acquire(self, name: bytes, lease: int, value: bytes | None, call: Call) -> Turn:
+        """Returns when the client's key is the oldest one. With a `value`, a key that exists already gets it, too. If
+        this fails or is cancelled, the key is deleted."""
         with _as_unknown():
             lease = lease or (await self._leases.grant({"TTL": DEFAULT_TTL}, call))["ID"]
         key = b"%b/%x" % (name, lease)
@@ -69,9 +77,13 @@ class Locks:
         try:
             result = await asyncio.shield(enqueued)
             own = _own_record(result)
+            if result.succeeded and result.responses[2].count == 1:
+                return Turn(own, result.revision, result.revision)
             if value is not None and own.value != value:
-                await self.execute(Txn([created_at(key, own.create_revision)], [Put(key, value, lease)], []), call)
-            return own, await self._wait_for_turn(name, own, call)
+                result = await self.execute(
+                    Txn([created_at(key, own.create_revision)], [Put(key, value, lease)], []), call
+                )
+            return Turn(own, result.revision, await self._wait_for_turn(name, own, call))
         except (RequestError, asyncio.CancelledError):
             with suppress(RequestError):
                 own = _own_record(await enqueued)

@@ -50,12 +50,15 @@ class Maintenance:
         if action not in (GET, ACTIVATE, DEACTIVATE):
             raise RequestError(ErrorKind(INVALID_ARGUMENT, f"etcdserver: unknown alarm action {action}"))
         if action == GET:
-            alarms = sorted(one for one in machine.alarms if not kind or one[1] == kind)
+            revision, alarms = (
+                machine.store.revision,
+                sorted(one for one in machine.alarms if not kind or one[1] == kind),
+            )
         else:
             self._access.authorize(Who.ROOT, call)
-            alarms = await self._access.write(Alarm(action == ACTIVATE, member, kind), call)
+            revision, alarms = await self._access.write(Alarm(action == ACTIVATE, member, kind), call)
         listed = [{"memberID": one[0], "alarm": one[1]} for one in alarms]
-        return {"header": self._service.header(), "alarms": listed}
+        return {"header": self._service.header(revision), "alarms": listed}
 
     async def status(self, request: Fields, call: Call) -> Fields:
         """Also answered by a member without a leader."""

@@ -13,6 +13,7 @@ from etcdpy.v2.store.event import Event
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Compact, Put, Range, Txn
 from etcdpy.v3.errors import RequestError
+from etcdpy.v3.state_machine import Applied
 from etcdpy.v3.store.leases import Lease
 from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.record import Record
@@ -25,6 +26,7 @@ FIELDS = {
     PutResult: "revision previous",
     DeleteResult: "revision deleted previous",
     TxnResult: "revision succeeded responses",
+    Applied: "revision value",
     Lease: "id ttl deadline_ns",
 }
 

@@ -90,7 +90,7 @@ def test_the_commands_that_an_alarm_stops(
 )
 def test_an_alarm_belongs_to_a_member_and_a_kind(change: Alarm, changed: Any, left: Any) -> None:
     machine = machine_with(Alarm(True, 1, 1), Alarm(True, 1, 2), Alarm(True, 2, 1))
-    assert (machine.apply_one(change, NOW), machine.alarms) == (changed, left)
+    assert (machine.apply_one(change, NOW).value, machine.alarms) == (changed, left)
 
 
 @pytest.mark.parametrize(
@@ -160,7 +160,7 @@ def test_alarms_are_saved_and_ended_in_the_same_order_on_all_members() -> None:
         for member in order:
             machine.apply_one(Alarm(True, member, AlarmKind.NOSPACE), NOW)
         saved.append(list(machine.dump()))
-        assert machine.apply_one(Alarm(False, 0, AlarmKind.NOSPACE), NOW) == [
+        assert machine.apply_one(Alarm(False, 0, AlarmKind.NOSPACE), NOW).value == [
             (one, AlarmKind.NOSPACE) for one in members
         ]
     assert saved[0] == saved[1]

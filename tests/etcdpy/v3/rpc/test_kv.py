@@ -211,7 +211,11 @@ def test_the_levels_of_a_transaction_are_limited_even_if_many_operations_are_all
 def test_a_transaction_that_is_refused_for_space_is_not_proposed() -> None:
     async def scenario(api: Api) -> None:
         api.node.propose(Put(b"a", bytes(1000)), lambda result: None)
-        assert (await refusal(api, "kv/txn", {"success": [{"requestDeleteRange": {"key": "a"}}]}))[0] == 429
+        assert (
+            await refusal(
+                api, "kv/txn", {"success": [{"requestDeleteRange": {"key": "a"}}, {"requestPut": {"key": "b"}}]}
+            )
+        )[0] == 429
         assert (await result(api, "kv/range", {"key": "a"}))["count"] == "1"
 
     run(scenario, quota_backend_bytes=1000)
