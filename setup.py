@@ -20,7 +20,7 @@ from setuptools import setup
 HOT = {
     "raft": "candidate confchange config errors follower leader log messages progress quorum raft rawnode read_only"
     " step storage tracker unstable",
-    "cluster": "applier clock codec command_queue node proposals reads ready slow_commands",
+    "cluster": "applier calls clock codec command_queue node proposals reads ready slow_commands window",
     "cluster/members": "cluster_version membership",
     "cluster/storage": "disk durable flusher measured_disk syncer",
     "cluster/storage/wal": "record segment wal",

@@ -3,6 +3,9 @@
 It also keeps the applied index. All members apply the same entries with this code, so it must use only the entry and
 the state: no clocks, no random numbers, and no information about the leader. The results go to `proposals`. A request
 waits for them only on the member that proposed the entry.
+
+A clock decides only when the applier pauses, so that raft and clients get their turn: between two entries, or between
+two commands of a state machine that `is_divisible`.
 """
 
 from __future__ import annotations
@@ -19,6 +22,12 @@ from raft import confchange
 from raft.errors import ConfChangeRefused
 from raft.messages import ConfChange, ConfChangeType, ConfState, Entry, EntryType, Snapshot
 
+TURN_NS: Final = 10_000_000
+"""The applier pauses after this time, and at most one command."""
+
+QUICK_AT_ONCE: Final = 64
+
+_NEVER: Final = 1 << 61
 _KINDS: Final = frozenset(int(kind) for kind in Kind)
 
 
@@ -77,8 +86,8 @@ def _checked(member: Member) -> Member:
 
 
 class Applier:
-    """The applied index always matches the state. `applied_commands` and `applied_bytes` count from the start of this
-    process."""
+    """The applied index matches the state, unless `is_within_entry`. `applied_commands` and `applied_bytes` count from
+    the start of this process."""
 
     def __init__(
         self,
@@ -88,7 +97,10 @@ class Applier:
         configure: Callable[[ConfChange | None], ConfState],
         read_snapshot: Callable[[Snapshot], SavedState],
         version: ClusterVersion,
+        monotonic_ns: Callable[[], int] = lambda: 0,
+        pauses_after: int = 0,
     ) -> None:
+        """It never pauses up to the index `pauses_after`."""
         self.applied_index = 0
         self.applied_term = 0
         self.applied_commands = 0
@@ -100,36 +112,103 @@ class Applier:
         self._configure = configure
         self._read_snapshot = read_snapshot
         self._version = version
+        self._monotonic_ns = monotonic_ns
+        self._pauses_after = pauses_after
+        self._is_divisible: bool = getattr(state_machine, "is_divisible", False)
+        self._is_quick: Callable[[Any], bool] | None = getattr(state_machine, "is_quick", None)
+        self._term_began: Callable[[Version], None] | None = getattr(state_machine, "term_began", None)
+        self._left_ns = TURN_NS
+        self._begun: tuple[int, int, Any] | None = None  # the decoded entry in which it has paused
+        self._results: list[Any] = []
+
+    @property
+    def is_within_entry(self) -> bool:
+        """Whether the state has some commands of the entry after `applied_index`."""
+        return self._begun is not None
+
+    @property
+    def must_pause(self) -> bool:
+        """Whether the time since `begin_turn` is used up."""
+        return self._left_ns <= 0
+
+    def begin_turn(self) -> None:
+        self._left_ns = TURN_NS
 
     def apply(self, committed_entries: Sequence[Entry]) -> None:
-        """Applies the next entries after `applied_index`. Raises only ProgramTooOld, at an entry of a newer program."""
+        """Applies the next entries after `applied_index`, until it `must_pause`. Then the next call must begin with the
+        entry after `applied_index` again. Raises only ProgramTooOld, at an entry of a newer program."""
+        if not committed_entries:
+            return
+        ends_ns = self._monotonic_ns() + self._left_ns
         for entry in committed_entries:
+            if entry.index <= self._pauses_after:
+                ends_ns = _NEVER
             if entry.type == EntryType.CONF_CHANGE:
                 self._apply_conf_change(entry)
-            elif entry.data:
-                self._apply_proposal(entry)
+            elif not entry.data:
+                self._begin_term()
+            elif not self._apply_proposal(entry, ends_ns):
+                self._left_ns = 0
+                return
             self.applied_bytes += len(entry.data)
             self.applied_index, self.applied_term = entry.index, entry.term
+            self._left_ns = min(ends_ns - self._monotonic_ns(), TURN_NS)
+            if self._left_ns <= 0:
+                return
 
-    def _apply_proposal(self, entry: Entry) -> None:
+    def _begin_term(self) -> None:
+        if self._term_began is not None:
+            self._term_began(self._version.current)
+
+    def _apply_proposal(self, entry: Entry, ends_ns: int) -> bool:
+        """Returns False if it pauses within the entry."""
         self.stamp_ns = max(self.stamp_ns, prefix_of(entry.data))
-        kind, proposal_id, body = _decode_proposal(entry.data)
+        decoded = _decode_proposal(entry.data) if self._begun is None else self._begun
+        kind, proposal_id, body = decoded
         position = Position(entry.index, entry.term, self.stamp_ns)
         results: Sequence[Any] = [None]
         if kind == Kind.COMMANDS:
             try:
-                results = self._state_machine.apply(body, position)
+                results = self._apply_commands(body, position, ends_ns)
             except UnknownCommand as unknown:
                 raise self._version.explain(unknown) from None
+            if len(results) < len(body) and self._is_divisible:
+                self._begun = decoded
+                return False
+            self._begun, self._results = None, []
             self.applied_commands += len(body)
         elif kind == Kind.ATTRIBUTES:
             self._membership.publish(body.id, body.name, body.client_urls)
             self._state_machine.membership_changed(position)
         elif kind == Kind.VERSION:
             self._version.change(body)
+            self._begin_term()
         else:
             raise self._version.explain(UnknownCommand(f"unknown entry {kind}"))
         self._proposals.answer(proposal_id, results)
+        return True
+
+    def _apply_commands(self, commands: list[Any], position: Position, ends_ns: int) -> Sequence[Any]:
+        """Returns the results so far."""
+        if len(commands) < 2 or not self._is_divisible or (ends_ns == _NEVER and self._begun is None):
+            return self._state_machine.apply(commands, position)
+        results = self._results
+        while len(results) < len(commands):
+            first = len(results)
+            part = commands[first : self._end_of_part(commands, first)]
+            results.extend(self._state_machine.apply(part, position))
+            if len(results) != first + len(part):
+                raise ValueError("the state machine must return one result for each command")
+            if self._monotonic_ns() >= ends_ns:
+                break
+        return results
+
+    def _end_of_part(self, commands: list[Any], first: int) -> int:
+        """Quick commands are applied together, which is faster. Any other one ends a part."""
+        place, last = first, min(first + QUICK_AT_ONCE, len(commands)) - 1
+        while place < last and self._is_quick is not None and self._is_quick(commands[place]):
+            place += 1
+        return place + 1
 
     def _apply_conf_change(self, entry: Entry) -> None:
         change, proposal_id, member = decode_conf_change(entry.data)
@@ -164,4 +243,5 @@ class Applier:
         self._membership.load(membership)
         self._state_machine.load(saved.pieces())
         self.applied_index, self.applied_term = snapshot.index, snapshot.term
+        self._begun, self._results = None, []
         self._proposals.never_repeat_waiting()

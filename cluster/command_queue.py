@@ -1,9 +1,11 @@
 """The commands that raft has not been given yet. Clients take turns by bytes, and each client's order is kept.
 
-The turns are self-clocked fair queueing (Golestani, 1994). Each client has a lane. The first command of a lane has a
-*tag*: the tag of the command that was taken last, plus its own weight. The lowest tag goes next. For example, A waits
-with commands of 30, 30 and 30 KB, and its first one is taken at tag 30. The next one has tag 60. If B sends 1 KB now,
-it gets tag 31, and goes first. So a small command passes the bulk load of any number of clients, and starves none.
+The turns are weighted fair queueing. Each client has a lane. A virtual clock counts the bytes that each lane would have
+got if all were served at the same time. The first command of a lane has a *tag*: the clock when it became the first,
+plus its own size. The lowest tag goes next. For example, A, B and C each wait with 30 KB, so their tags are 30. A is
+taken, and the clock is at 10. If D sends 1 KB now, it gets tag 11, and goes before B and C.
+
+Besides its bytes, a command has its *work*: the expected time to apply it. For the turns, work counts like bytes.
 
 Most of the time, all waiting commands can be taken at once. So they are sorted into lanes only when they can't.
 """
@@ -26,6 +28,13 @@ OVERHEAD_BYTES: Final = 2048
 MAX_WEIGHT: Final = 192 << 20
 """The last resort behind the flow control of the APIs. Above it, the clients that hold most are refused."""
 
+BYTES_PER_SECOND: Final = 10_000_000
+"""For the turns, a second of work counts as this many bytes."""
+
+MAX_PASSED: Final = 16
+"""After this many batches without it, the lane that has waited longest goes first. Otherwise, a large command could
+time out among thousands of clients with small ones."""
+
 _SWEPT_FROM: Final = 1000
 
 
@@ -37,10 +46,13 @@ class Asked:
     """A packed command. `begun` is the time of the request (monotonic clock, seconds). `queue` is None once the command
     has left it."""
 
-    __slots__ = ("begun", "client", "done", "lane", "packed", "queue")
+    __slots__ = ("begun", "client", "done", "lane", "packed", "queue", "work")
 
-    def __init__(self, packed: bytes, done: Done, begun: float, client: Hashable, queue: CommandQueue) -> None:
+    def __init__(
+        self, packed: bytes, work: float, done: Done, begun: float, client: Hashable, queue: CommandQueue
+    ) -> None:
         self.packed = packed
+        self.work = work
         self.done = done
         self.begun = begun
         self.client = client
@@ -51,6 +63,10 @@ class Asked:
         """Frees the command and ends it with `Cancelled`. Does nothing if raft has it already, or if it has ended."""
         if self.queue is not None:
             self.queue.withdraw(self)(Cancelled())
+
+
+def _turn_bytes(asked: Asked) -> int:
+    return len(asked.packed) + OVERHEAD_BYTES + int(asked.work * BYTES_PER_SECOND)
 
 
 class _Lane:
@@ -70,17 +86,21 @@ class CommandQueue:
     def __init__(self, max_weight: int = MAX_WEIGHT) -> None:
         self.count = 0
         self.size = 0
+        self._arrived_work = 0.0
         self._max_weight = max_weight
         self._arrived: list[Asked] = []
-        self._lanes: dict[Hashable, _Lane] = {}
+        self._lanes: dict[Hashable, _Lane] = {}  # the one that has waited longest comes first
         self._turns: list[tuple[int, int, _Lane]] = []  # a heap of tag, number of arrival, and lane
-        self._tag = 0
+        self._clock = 0
+        self._ahead: list[int] = []  # a heap of the tags of finished lanes, which count until the clock is there
+        self._passed = 0
         self._arrivals = 0
         self._withdrawn = 0
 
-    def add(self, packed: bytes, done: Done, now: float, client: Hashable) -> Asked | None:
+    def add(self, packed: bytes, done: Done, now: float, client: Hashable, work: float = 0.0) -> Asked | None:
         """Returns None if the command was refused at once."""
-        asked = Asked(packed, done, now, client, self)
+        asked = Asked(packed, work, done, now, client, self)
+        self._arrived_work += work
         self._arrived.append(asked)
         self.count += 1
         self.size += len(packed)
@@ -91,41 +111,60 @@ class CommandQueue:
     def _weight(self) -> int:
         return self.size + self.count * OVERHEAD_BYTES
 
-    def take(self, max_bytes: int, max_count: int, *, at_least_one: bool) -> list[Asked]:
-        """Removes the commands whose turn it is, as far as they fit."""
-        if not self._turns and not self._withdrawn and self.size <= max_bytes and self.count <= max_count:
-            taken, self._arrived = self._arrived, []
+    def take(self, max_bytes: int, max_work: float, max_first_bytes: float, max_first_work: float) -> list[Asked]:
+        """Removes the commands whose turn it is, as far as they fit. The first one has its own, higher limits."""
+        if not self._turns and not self._withdrawn and self.size <= max_bytes and self._arrived_work <= max_work:
+            taken, self._arrived, self._arrived_work = self._arrived, [], 0.0
             for asked in taken:
                 asked.queue = None
             self.count = self.size = 0
             return taken
         self._sort_arrived()
+        if not self._turns:
+            return []
+        longest = next(iter(self._lanes.values()))
+        waited = longest.commands[0]
+        if self._passed >= MAX_PASSED and len(waited.packed) <= max_first_bytes and waited.work <= max_first_work:
+            self._turns = [(-1 if lane is longest else tag, arrival, lane) for tag, arrival, lane in self._turns]
+            heapify(self._turns)
         taken = []
-        while self._turns and len(taken) < max_count:
-            tag, arrival, lane = self._turns[0]
-            asked = lane.commands[0]
-            if asked.queue is not None:
-                max_bytes -= len(asked.packed)
-                if max_bytes < 0 and (taken or not at_least_one):
-                    break
+        while self._turns:
+            asked = self._turns[0][2].commands[0]
+            size = len(asked.packed)
+            if asked.queue is None:
+                self._withdrawn -= 1
+            elif (size <= max_bytes and asked.work <= max_work) or (
+                not taken and size <= max_first_bytes and asked.work <= max_first_work
+            ):
+                max_bytes, max_work = max_bytes - size, max_work - asked.work
                 self._leave(asked)
                 taken.append(asked)
-                self._tag = tag
+                self._clock += _turn_bytes(asked) // (len(self._turns) + len(self._ahead)) + 1
             else:
-                self._withdrawn -= 1
-            lane.commands.popleft()
-            if lane.commands:
-                heapreplace(self._turns, (self._next_tag(lane), arrival, lane))
-            else:
-                heappop(self._turns)
-                del self._lanes[lane.client]
+                break
+            self._end_turn()
+        if taken:
+            self._passed = 0 if waited.queue is None else self._passed + 1
         return taken
 
+    def _end_turn(self) -> None:
+        tag, arrival, lane = self._turns[0]
+        lane.commands.popleft()
+        del self._lanes[lane.client]
+        if lane.commands:
+            self._lanes[lane.client] = lane
+            heapreplace(self._turns, (self._next_tag(lane), arrival, lane))
+        else:
+            heappop(self._turns)
+            heappush(self._ahead, tag)
+        while self._ahead and (self._ahead[0] <= self._clock or not self._turns):
+            heappop(self._ahead)
+
     def _next_tag(self, lane: _Lane) -> int:
-        return self._tag + len(lane.commands[0].packed) + OVERHEAD_BYTES
+        return self._clock + _turn_bytes(lane.commands[0])
 
     def _sort_arrived(self) -> None:
-        arrived, self._arrived = self._arrived, []
+        arrived, self._arrived, self._arrived_work = self._arrived, [], 0.0
         for asked in arrived:
             if asked.queue is None:
                 self._withdrawn -= 1
@@ -158,7 +197,7 @@ class CommandQueue:
 
     def _empty(self, asked: Asked) -> Done:
         self._leave(asked)
-        done, asked.done, asked.packed = asked.done, _ignore, b""
+        done, asked.done, asked.packed, asked.work = asked.done, _ignore, b"", 0.0
         self._withdrawn += 1
         return done
 

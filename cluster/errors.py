@@ -36,6 +36,12 @@ class RequestTimeoutLeaderFailure(RequestTimeout):
     text = "etcdserver: request timed out, possibly due to previous leader failure"
 
 
+class LeaderChanged(ClusterError):
+    """The request was for the leader of one term, and this member is not that. It had no effect."""
+
+    text = "etcdserver: leader changed"
+
+
 class TooManyRequests(ClusterError):
     """The request was refused before it was proposed. It had no effect."""
 

@@ -2,7 +2,8 @@
 
 Messages, ticks, proposals and reads wait in lists. The task passes all of them to raft, and processes one `Ready` for
 all of them together. So many waiting requests share the cost of consensus, disk and network, and a single request
-doesn't wait. Only this task uses the `RawNode`. The other methods add something to a list and wake the task.
+doesn't wait. Only this task uses the `RawNode`. The other methods add something to a list and wake the task. When the
+applier pauses, the task lets the event loop turn, and then passes messages and ticks to raft before it applies more.
 """
 
 from __future__ import annotations
@@ -14,11 +15,13 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from cluster.applier import Applier, decode_conf_change, is_readable
+from cluster.calls import Calls
 from cluster.clock import ClusterClock, pack_reading, unpack_reading
 from cluster.codec import PREFIX_SIZE, Kind, Payload, pack_payload, pack_value, prefix_of, with_prefix
 from cluster.command_queue import Asked, Done
 from cluster.errors import (
     ClusterError,
+    LeaderChanged,
     LearnerNotReady,
     NoSpace,
     RequestTimeout,
@@ -30,7 +33,7 @@ from cluster.members.cluster_version import ClusterVersion, Version
 from cluster.members.membership import Member, Membership, MembershipError, pack_member
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES, check_reconfiguration
 from cluster.proposals import MAX_COMMAND_BYTES, Proposals
-from cluster.reads import ReadDone, Reads
+from cluster.reads import ReadDone, Reading, Reads
 from cluster.ready import ApplierPort, StoragePort, TransportPort, process_ready
 from cluster.runtime import Timer
 from raft.errors import InvalidMessage, ProposalDropped
@@ -45,11 +48,17 @@ MAX_WAITING_MESSAGES: Final = 10_000
 ANNOUNCE_SECONDS: Final = 0.001
 """A new commit index waits this long for new entries, to be sent in the same message."""
 
+REST_POLL_SECONDS: Final = 0.005
+"""While the window rests after a slow command, the task looks at it this often."""
+
 TELL_TIME: Final = frozenset({MessageType.HEARTBEAT, MessageType.VOTE_RESP})
 """Messages that contain the cluster time."""
 
 TELL_NEW_TIME: Final = frozenset({MessageType.APP, *TELL_TIME})
 """The same for a new leader. A follower must not get its entries and keep the time of the previous leader."""
+
+_CALL: Final = int(MessageType.CALL)
+_HEARTBEAT: Final = int(MessageType.HEARTBEAT)
 
 
 class NodeConfig(NamedTuple):
@@ -98,12 +107,15 @@ class ClusterNode:
         peers. What `on_elected` proposes is replicated together with the new leader's first entry.
         `applying` may wrap `applier`.
 
-        `peer_commits` has the highest commit index in the messages of each peer. The peer had these entries on disk."""
+        `peer_commits` has the highest commit index in the messages of each peer. The peer had these entries on disk.
+        `postponements` counts the calls of `postpone_election`."""
         self.membership = membership
+        self.calls = Calls(config.member_id, transport, monotonic, proposals.last_id)
         self.peer_commits: dict[int, int] = {}
         self.leader_changes = 0
         self.lead_elected_at = 0.0
         self.heartbeats_late = 0
+        self.postponements = 0
         self.stopping = False
         self._config = config
         self._raw = raw
@@ -121,6 +133,9 @@ class ClusterNode:
         self._led_term = 0
         self._heard_at: dict[int, float] = {}
         self._reads = Reads()
+        self._as_leader: list[tuple[int, int, float, ReadDone]] = []  # term, commit index, time, and callback
+        self._heard_term = self._heard_lead = NONE
+        self._resumption: Timer | None = None
         self._messages: list[Message] = []
         self._actions: list[Callable[[], object]] = []
         self._ticked = False
@@ -168,16 +183,56 @@ class ClusterNode:
         """Replicates one command. `done` gets the result of the state machine, or a `ClusterError` if the command was
         refused or its result is unknown. `client` identifies a connection: clients take turns, and each one's order is
         kept. Returns an object with `cancel()`, or None if the command was refused at once."""
-        if self.stopping:
-            done(Stopped())
-        elif not self._storage.has_room:
-            done(NoSpace())
-        elif refusal := self._version.refusal(command):
+        refusal = self._refusal(command)
+        if refusal is not None:
+            done(refusal)
+            return None
+        self._wake()
+        return self._proposals.ask(command, done, self._monotonic(), client)
+
+    @property
+    def newest_lead(self) -> int:
+        """The leader, even if the task waits for the disk, and raft doesn't know that it has changed."""
+        return self._heard_lead if self._heard_term > self._raw.term else self._raw.lead
+
+    def as_leader(self, done: ReadDone) -> None:
+        """`done` gets None when this member, as the leader, has applied all entries that it knew to be committed at
+        this call, or a `ClusterError`. This needs no messages. It counts as a ReadIndex for a command that `done`
+        passes to `propose_as_leader`, because a deposed leader can't commit that."""
+        if self.stopping or not self.is_leader:
+            done(Stopped() if self.stopping else LeaderChanged())
+        elif self._applier.applied_term == self._raw.term and self._applier.applied_index >= self._raw.commit:
+            done(None)
+        else:
+            self._as_leader.append((self._raw.term, self._raw.commit, self._monotonic(), done))
+
+    def _answer_as_leader(self) -> None:
+        waiting, self._as_leader = self._as_leader, []
+        for item in waiting:
+            term, commit, begun, done = item
+            if self.stopping or term != self._raw.term or not self.is_leader:
+                done(Stopped() if self.stopping else LeaderChanged())
+            elif self._applier.applied_term == term and self._applier.applied_index >= commit:
+                done(None)
+            elif begun < self._monotonic() - self._config.request_timeout:
+                done(RequestTimeout())
+            else:
+                self._as_leader.append(item)
+
+    def propose_as_leader(self, command: Any, done: Done) -> None:
+        """Like `propose`, for a small, urgent command of the leader itself. It passes all waiting commands. It becomes
+        an entry of the present term or none: it is not repeated under another leader, but ends with `LeaderChanged`."""
+        refusal = self._refusal(command) if self.is_leader else LeaderChanged()
+        if refusal is not None:
             done(refusal)
         else:
+            self._proposals.ask_in_term(command, done, self._monotonic(), self._raw.term)
             self._wake()
-            return self._proposals.ask(command, done, self._monotonic(), client)
-        return None
+
+    def _refusal(self, command: Any) -> ClusterError | None:
+        if self.stopping:
+            return Stopped()
+        return self._version.refusal(command) if self._storage.has_room else NoSpace()
 
     def publish(self, member: Member, done: Done) -> None:
         """Tells the cluster this member's name and client URLs."""
@@ -244,17 +299,23 @@ class ClusterNode:
         followers = {id_: peer for id_, peer in raw.status().progress.items() if id_ != self._config.member_id}
         return {id_: max(raw.commit - peer.match, 0) for id_, peer in followers.items()}
 
-    def read_index(self, done: ReadDone) -> None:
+    def read_index(self, done: ReadDone) -> Reading | None:
         """`done` gets None when this member has applied everything that was committed before this call, or a
-        `ClusterError`."""
+        `ClusterError`. Returns an object with `cancel()`, or None if the read was refused at once."""
         if self.stopping:
             done(Stopped())
-        else:
-            self._reads.ask(done, self._monotonic())
-            self._wake()
+            return None
+        self._wake()
+        return self._reads.ask(done, self._monotonic())
 
     def receive(self, message: Message) -> None:
-        """Handles a message from a peer."""
+        """Handles a message from a peer. Calls don't wait for the task, which may be waiting for the disk."""
+        kind = message.type
+        if kind >= _CALL:
+            self.calls.receive(message)
+            return
+        if kind == _HEARTBEAT and message.term > self._heard_term:
+            self._heard_term, self._heard_lead = message.term, message.sender
         if len(self._messages) < MAX_WAITING_MESSAGES:
             self._messages.append(message)
             self._wake()
@@ -271,6 +332,8 @@ class ClusterNode:
         for reading in self._reads.take_expired(begun_before):
             reading.done(self._timeout(reading.begun))
         self._proposals.expire(begun_before, self._timeout)
+        self._answer_as_leader()
+        self.calls.expire(begun_before, RequestTimeout)
         self._wake()
 
     def _timeout(self, begun: float) -> ClusterError:
@@ -293,6 +356,7 @@ class ClusterNode:
 
     def postpone_election(self) -> None:
         """See `RawNode.postpone_election`."""
+        self.postponements += 1
         self._do_soon(self._raw.postpone_election)
 
     def silent_seconds(self, member_id: int) -> float:
@@ -330,9 +394,13 @@ class ClusterNode:
                     await self._sleep
                 self._is_called = False
                 await self.work()
+                if self._applier.must_pause:
+                    await asyncio.sleep(0)
         finally:
             self.stopping = True
             self._proposals.fail_all(Stopped())
+            self._answer_as_leader()
+            self.calls.expire(float("inf"), Stopped)
             for reading in self._reads.take_expired(float("inf")):
                 reading.done(Stopped())
 
@@ -343,11 +411,16 @@ class ClusterNode:
             self._sleep.set_result(None)
 
     async def work(self) -> None:
-        """Passes all waiting inputs to raft, and processes one `Ready` after the other until there is none. It awaits
-        only the storage, so a simulator can run it without an event loop. It must not run twice at the same time."""
+        """Passes all waiting inputs to raft, and processes one `Ready` after the other until there is none, or the
+        applier pauses. It awaits only the storage, so a simulator can run it without an event loop. It must not run
+        twice at the same time."""
+        self._applier.begin_turn()
         self._take_inputs()
         while self._raw.has_ready(announce=self._announces) and not self.stopping:
             await self._process_one_ready()
+            if self._applier.must_pause:
+                self._call_later(0, self._wake)
+                return
             self._take_inputs()
         self._announces = False
         if self._announcement is None and self._raw.has_ready():
@@ -360,18 +433,22 @@ class ClusterNode:
         self._wake()
 
     async def _process_one_ready(self) -> None:
-        ready = self._raw.ready(announce=self._announces)
+        window = self._proposals.window
+        # The others must learn of a slow command's commit before this member applies it, to do so at the same time.
+        ready = self._raw.ready(announce=self._announces or (window is not None and window.has_slow_command))
         if ready.entries and self._announcement is not None:
             self._announcement.cancel()
             self._announcement = None
         if ready.soft_state is not None:
             self._note_leader()
         await process_ready(self._with_time(ready), self._storage, self._transport, self._applying)
-        self._raw.advance(ready)
+        self._raw.advance(ready, self._applier.applied_index)
         self._clock.not_before(self._applier.stamp_ns)
         self._reads.confirm(ready.read_states)
         self._reads.answer(self._applier.applied_index)
         self._proposals.repeat_lost(self._applier.applied_term)
+        if self._as_leader:
+            self._answer_as_leader()
         self._on_applied()
 
     def _note_leader(self) -> None:
@@ -441,12 +518,22 @@ class ClusterNode:
 
     def _propose_due(self) -> None:
         for proposal in self._proposals.take_due():
+            if proposal.only_term and (proposal.only_term != self._raw.term or not self.is_leader):
+                self._proposals.refuse(proposal, LeaderChanged())
+                continue
             try:
                 self._propose_entry(proposal.payload)
             except ProposalDropped:
                 self._proposals.postpone(proposal)
             else:
                 self._proposals.wait(proposal, self._raw.term)
+        window = self._proposals.window
+        if window is not None and window.is_resting and self._resumption is None:
+            self._resumption = self._call_later(REST_POLL_SECONDS, self._resume)
+
+    def _resume(self) -> None:
+        self._resumption = None
+        self._wake()
 
     def _propose_entry(self, payload: bytes | ConfChange) -> None:
         """Raises ProposalDropped."""

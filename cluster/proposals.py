@@ -5,7 +5,8 @@
                           ▲         │
                           └─────────┘ lost with an earlier term
 
-There is one list for each stage. In every stage, a write can time out or fail.
+Commands wait in a `CommandQueue`, where clients take turns, until the `Window` has room for them. There is one list
+for each later stage. In every stage, a write can time out or fail.
 
 A proposal of term T can only become an entry of term T (`codec`: leaders drop proposals for another term), and
 terms in the log never decrease. So when an entry of a later term is applied, an older proposal without a result is lost
@@ -16,11 +17,13 @@ the leader.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
+from math import inf
 from typing import Any, Final
 
 from cluster.codec import pack_commands, pack_value
 from cluster.command_queue import Asked, CommandQueue, Done
 from cluster.errors import ClusterError, RequestTooLarge
+from cluster.window import Window
 from raft.messages import ConfChange
 
 MAX_BATCH_BYTES: Final = 1 << 20
@@ -31,15 +34,18 @@ MAX_COMMAND_BYTES: Final = 48 << 20
 limit of the API is not enough, because parsing can make text longer: in JSON, a byte that is not UTF-8 becomes
 three."""
 
+COMMAND_SECONDS: Final = 5e-6
+"""About the time to apply a command for which the state machine expects none."""
+
 _NEVER_LOST: Final = 1 << 64
 """A value above all terms, so the proposal never counts as lost."""
 
 
 class Proposal:
     """One entry for the log, with the callbacks for its results. `term` is the term of the last attempt. `begun` is the
-    time of its first request."""
+    time of its first request. `only_term` is the only term in which it may be proposed, or 0."""
 
-    __slots__ = ("begun", "id", "payload", "term", "waiters")
+    __slots__ = ("begun", "id", "only_term", "payload", "term", "waiters")
 
     def __init__(self, id: int, payload: bytes | ConfChange, waiters: Sequence[Done], begun: float) -> None:
         self.id = id
@@ -47,16 +53,24 @@ class Proposal:
         self.waiters = waiters
         self.begun = begun
         self.term = 0
+        self.only_term = 0
 
 
 class Proposals:
     """All unanswered writes of this member. `failed` counts those that ended with an error."""
 
-    def __init__(self, first_id: int = 0) -> None:
+    def __init__(
+        self,
+        first_id: int = 0,
+        window: Window | None = None,
+        expected_seconds: Callable[[Sequence[Any]], float] | None = None,
+    ) -> None:
         """Proposal ids begin after `first_id`. It must be random, because no other member and no other run of this one
-        may use the same ids."""
+        may use the same ids. Without a `window`, all commands are due at once."""
+        self.window = window
+        self._expected_seconds = expected_seconds
         self.failed = 0
-        self._last_id = first_id
+        self.last_id = first_id
         self._asked = CommandQueue()
         self._due: list[Proposal] = []
         self._waiting: dict[int, Proposal] = {}
@@ -68,8 +82,8 @@ class Proposals:
         return self._asked.count + sum([len(proposal.waiters) for proposal in proposals])
 
     def next_id(self) -> int:
-        self._last_id = (self._last_id + 1) % (1 << 64)
-        return self._last_id
+        self.last_id = (self.last_id + 1) % (1 << 64)
+        return self.last_id
 
     # Requests
 
@@ -79,7 +93,17 @@ class Proposals:
         if len(packed) > MAX_COMMAND_BYTES:
             done(RequestTooLarge())
             return None
-        return self._asked.add(packed, done, now, client)
+        work = (
+            COMMAND_SECONDS if self._expected_seconds is None else COMMAND_SECONDS + self._expected_seconds([command])
+        )
+        return self._asked.add(packed, done, now, client, work)
+
+    def ask_in_term(self, command: Any, done: Done, now: float, term: int) -> None:
+        """Adds a command that waits neither for its turn nor for the window, and belongs to this term alone."""
+        proposal_id = self.next_id()
+        proposal = Proposal(proposal_id, pack_commands(proposal_id, [pack_value(command)]), (done,), now)
+        proposal.only_term = term
+        self._due.append(proposal)
 
     def ask_alone(self, proposal_id: int, payload: bytes | ConfChange, done: Done, now: float) -> None:
         """Adds a payload that can't be combined with others. Its id comes from `next_id`."""
@@ -88,17 +112,31 @@ class Proposals:
     # Proposing
 
     def take_due(self) -> Sequence[Proposal]:
-        """Returns all due proposals in order. The caller must pass each one to `wait` or to `postpone`."""
+        """Returns all due proposals in order. The caller must pass each one to `wait`, `postpone` or `refuse`."""
+        if self.window is not None:
+            self.window.end_rest()
         if not self._asked.count and not self._due:
             return ()
         due, self._due = self._due, []
         while self._asked.count:
-            batch = self._asked.take(MAX_BATCH_BYTES, self._asked.count, at_least_one=True)
+            batch = self._take_batch()
+            if not batch:
+                break
             proposal_id = self.next_id()
             payload = pack_commands(proposal_id, [asked.packed for asked in batch])
+            if self.window is not None:
+                self.window.add(proposal_id, len(payload), sum([asked.work for asked in batch]))
             begun = min([asked.begun for asked in batch])
             due.append(Proposal(proposal_id, payload, [asked.done for asked in batch], begun))
         return due
+
+    def _take_batch(self) -> list[Asked]:
+        if self.window is None:
+            return self._asked.take(MAX_BATCH_BYTES, inf, inf, inf)
+        return self.window.take_from(self._asked, MAX_BATCH_BYTES)
+
+    def refuse(self, proposal: Proposal, error: ClusterError) -> None:
+        self._fail(proposal.waiters, error)
 
     def postpone(self, proposal: Proposal) -> None:
         """Makes the proposal due again, because raft didn't accept it."""
@@ -135,6 +173,8 @@ class Proposals:
         proposal = self._waiting.pop(proposal_id, None)
         if proposal is None:
             return
+        if self.window is not None:
+            self.window.applied(proposal_id)
         for done, result in zip(proposal.waiters, results, strict=True):
             done(result)
 

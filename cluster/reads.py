@@ -11,19 +11,34 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
+from cluster.errors import Cancelled
 from raft.messages import ReadState
 
 ReadDone = Callable[[Exception | None], None]
 
 
+def _ignore(failure: Exception | None) -> None:
+    pass
+
+
 class Reading:
     """`begun` is in seconds of the monotonic clock."""
 
-    __slots__ = ("begun", "done")
+    __slots__ = ("_done", "begun")
 
     def __init__(self, done: ReadDone, begun: float) -> None:
-        self.done = done
+        self._done = done
         self.begun = begun
+
+    def done(self, failure: Exception | None) -> None:
+        """Only the first call counts."""
+        done, self._done = self._done, _ignore
+        done(failure)
+
+    def cancel(self) -> None:
+        """Frees what the callback holds, and ends the read with `Cancelled`. The next tick removes the rest."""
+        self.begun = float("-inf")
+        self.done(Cancelled())
 
 
 class _Round(NamedTuple):
@@ -48,8 +63,10 @@ class Reads:
     def is_round_due(self) -> bool:
         return bool(self._waiting) or self._is_repetition_due
 
-    def ask(self, done: ReadDone, now: float) -> None:
-        self._waiting.append(Reading(done, now))
+    def ask(self, done: ReadDone, now: float) -> Reading:
+        reading = Reading(done, now)
+        self._waiting.append(reading)
+        return reading
 
     def begin_round(self, now: float) -> bytes:
         """Starts a round for all waiting reads. Returns the context for the ReadIndex request."""

@@ -36,6 +36,7 @@ from cluster.storage.durable import LAST_FIRST_INDEX, OpenedStorage
 from cluster.transport.introduction import DataCheck
 from cluster.transport.transport import TransportListener
 from cluster.upgrade import Upgrade
+from cluster.window import Window
 from raft.config import Config as RaftConfig
 from raft.messages import Message
 from raft.rawnode import RawNode
@@ -112,19 +113,26 @@ class Replica:
             random=runtime.random,
             applied=newest.index,
             election_ticks=config.election_ticks,
+            max_committed_bytes_per_ready=1 << 20,  # after a pause of the applier, raft hands them out again
             read_ticks=int(config.request_timeout_seconds / config.tick_seconds),
         )
         self._raw = RawNode(raft_config, self.storage)
-        proposals = Proposals(first_id=runtime.random.getrandbits(64))
+        window = Window(runtime.monotonic_ns, int(config.election_ticks * config.tick_seconds * 1e9))
+        proposals = Proposals(runtime.random.getrandbits(64), window, getattr(state_machine, "expected_seconds", None))
         self._applier = Applier(
-            state_machine, self.membership, proposals, self._raw.apply_conf_change, files.snapshots.open_reader, version
+            state_machine,
+            self.membership,
+            proposals,
+            self._raw.apply_conf_change,
+            files.snapshots.open_reader,
+            version,
+            runtime.monotonic_ns,
+            self._raw.commit,  # clients must not see an older state than before the start
         )
         self._applier.restore(newest)
         self._clock = ClusterClock(runtime.monotonic_ns, runtime.wall_ns, self._clock_file.load())
         self._clock.not_before(self._applier.stamp_ns)
-        self._slow_commands = SlowCommands(
-            self._applier, self.storage, runtime.monotonic_ns, getattr(state_machine, "expected_seconds", None)
-        )
+        self._slow_commands = SlowCommands(self._applier, self.storage, runtime.monotonic_ns, state_machine)
         self.node = ClusterNode(
             NodeConfig(
                 self.id,

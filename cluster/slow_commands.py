@@ -2,6 +2,7 @@
 
 A command is applied in one piece, and a member sends nothing meanwhile. The leader usually applies it first. So a
 follower whose leader falls silent asks the state machine how long the uncommitted commands may take, and waits longer.
+Only the slowest one counts, because the leader sends heartbeats between two of them.
 A member that has just applied a slow command waits, too, because the others may still be at it.
 
 A follower waits only while it is connected to the leader. So a leader that crashes is replaced as soon as ever.
@@ -15,6 +16,7 @@ from typing import Any, Final
 from cluster.applier import Applier
 from cluster.codec import Kind, unpack_payload
 from cluster.node import ClusterNode
+from cluster.state_machine import StateMachine
 from raft.messages import Entry, EntryType, Snapshot
 from raft.storage import Storage
 
@@ -33,12 +35,15 @@ class SlowCommands:
         applier: Applier,
         storage: Storage,
         monotonic_ns: Callable[[], int],
-        expected_seconds: Callable[[Sequence[Any]], float] | None,
+        state_machine: StateMachine,
     ) -> None:
         self._applier = applier
         self._storage = storage
         self._monotonic_ns = monotonic_ns
-        self._expected_seconds = expected_seconds
+        self._expected_seconds: Callable[[Sequence[Any]], float] | None = getattr(
+            state_machine, "expected_seconds", None
+        )
+        self._is_divisible: bool = getattr(state_machine, "is_divisible", False)
         self._until_ns = 0
         self._inspected_index = 0
 
@@ -70,5 +75,7 @@ class SlowCommands:
         self._inspected_index = last
         entries = self._storage.entries(first, last + 1, MAX_INSPECTED_BYTES)
         payloads = [unpack_payload(entry.data) for entry in entries if entry.type == EntryType.NORMAL and entry.data]
-        commands = [command for kind, _, body in payloads if kind == Kind.COMMANDS for command in body]
-        self._wait_for(int(self._expected_seconds(commands) * 1e9))
+        pieces = [body for kind, _, body in payloads if kind == Kind.COMMANDS]
+        if self._is_divisible:
+            pieces = [[command] for body in pieces for command in body]
+        self._wait_for(int(max([self._expected_seconds(piece) for piece in pieces], default=0.0) * 1e9))

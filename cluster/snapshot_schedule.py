@@ -69,7 +69,8 @@ class SnapshotSchedule:
     def check(self) -> None:
         applier = self._applier
         is_due = applier.applied_commands >= self._due_at_commands or applier.applied_bytes >= self._due_at_bytes
-        if is_due and self._writing is None and self._runtime.monotonic() >= self._not_before:
+        can_begin = self._writing is None and not applier.is_within_entry
+        if is_due and can_begin and self._runtime.monotonic() >= self._not_before:
             self._begin()
 
     def _begin(self) -> None:

@@ -25,8 +25,15 @@ class UnknownCommand(Exception):
 class StateMachine(Protocol):
     """The same commands at the same positions must give the same state and results on every member.
 
-    If a command can take about an election timeout, add a method `expected_seconds(commands) -> float`, with a rough
-    time for applying them to the present state (`slow_commands`).
+    Four more members are optional:
+
+    - `expected_seconds(commands) -> float` is a rough time for applying them to the present state. With it, slow
+      commands take turns with others (`window`), and cause no election (`slow_commands`).
+    - `is_divisible = True` says that a batch has the same effect if `apply` gets it in parts. Then the applier may
+      pause between two commands.
+    - `is_quick(command) -> bool` tells the applier that it need not look at the clock after this command.
+    - `term_began(version)` is called at the first entry of each leader, and when the cluster's version rises. It gets
+      that version, and may change the state.
     """
 
     def apply(self, commands: Sequence[Any], position: Position) -> Sequence[Any]:

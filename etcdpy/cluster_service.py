@@ -36,7 +36,8 @@ class NodeStatus(Protocol):
 
 class Cancellable(Protocol):
     def cancel(self) -> None:
-        """Frees a request that raft has not been given yet, and ends it with `Cancelled`. Otherwise, does nothing."""
+        """Frees a read, or a command that raft has not been given yet, and ends it with `Cancelled`. Otherwise, does
+        nothing."""
 
 
 class Node(Protocol):
@@ -86,7 +87,7 @@ class Node(Protocol):
         """`done` gets the result of the state machine, or a `ClusterError`. `client` identifies a connection: clients
         take turns, and each one's order is kept. Returns None if the command was refused at once."""
 
-    def read_index(self, done: Callable[[Any], None]) -> None:
+    def read_index(self, done: Callable[[Any], None]) -> Cancellable | None:
         """`done` gets None as soon as this member has applied everything that was committed before this call, or a
         `ClusterError`."""
 

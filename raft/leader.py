@@ -31,6 +31,8 @@ REPLICATE: Final = ProgressState.REPLICATE
 def tick(raft: Raft) -> None:
     raft.heartbeat_elapsed += 1
     raft.election_elapsed += 1
+    for progress in raft.tracker.peers:
+        progress.inflights.tick()
     if raft.lead_transferee != NONE:
         raft.transfer_elapsed += 1
         if raft.transfer_elapsed >= raft.config.election_ticks:
@@ -139,8 +141,8 @@ def _handle_acknowledgement(raft: Raft, progress: Progress, index: int) -> None:
 
 
 def handle_heartbeat_resp(raft: Raft, message: Message) -> None:
-    """The member is reachable, so it can be probed again. If the flow control window is full, the oldest message counts
-    as lost. The answer also confirms reads."""
+    """The member is reachable, so it can be probed again. If the flow control window is full, the probe has no entries:
+    its answer shows whether the messages in flight were lost. The answer to a heartbeat also confirms reads."""
     progress = raft.progress_of(message.sender)
     if progress is None:
         return
@@ -148,8 +150,6 @@ def handle_heartbeat_resp(raft: Raft, message: Message) -> None:
     if raft.role != LEADER:
         return
     progress.probe_sent = False
-    if progress.state == REPLICATE and progress.inflights.full:
-        progress.inflights.free_first()
     if progress.match < raft.log.last_index or progress.state == PROBE:
         progress.due = True
         raft.appends_due = True
@@ -296,8 +296,8 @@ def _send_heartbeats(raft: Raft, *, learners_too: bool) -> None:
             _send_commit(raft, message)
 
 
-_Shared = dict[int, tuple[tuple[Entry, ...], int]]
-"""Maps a first index to the entries from there and their size, so that followers at the same index share one tuple."""
+_Shared = dict[tuple[int, int], tuple[tuple[Entry, ...], int]]
+"""Maps a first index and a limit to the entries and their size, so that followers at the same index share one tuple."""
 
 
 def _send_appends(raft: Raft, announce: bool) -> None:
@@ -319,19 +319,23 @@ def _send_append(raft: Raft, progress: Progress, shared: _Shared) -> None:
     if prev_term is None or (progress.next < log.first_index):
         _send_snapshot(raft, progress)
         return
-    entries, size = shared.get(progress.next) or _entries_from(raft, progress.next, shared)
+    entries, size = _next_entries(raft, progress, shared)
     message = Message(APP, progress.id, raft.id, raft.term, prev_term, prev_index, entries, log.commit)
     _send_commit(raft, message)
     progress.sent_append(prev_index + len(entries), size, log.commit)
 
 
-def _entries_from(raft: Raft, index: int, shared: _Shared) -> tuple[tuple[Entry, ...], int]:
+def _next_entries(raft: Raft, progress: Progress, shared: _Shared) -> tuple[tuple[Entry, ...], int]:
     log = raft.log
-    entries: tuple[Entry, ...] = ()
-    if index <= log.last_index:
-        entries = log.entries(index, log.last_index + 1, raft.config.max_entries_bytes_per_message)
-    shared[index] = entries, sum([len(entry.data) for entry in entries])
-    return shared[index]
+    if progress.next > log.last_index or progress.is_paused:
+        return (), 0
+    inflights = progress.inflights
+    limit = min(raft.config.max_entries_bytes_per_message, inflights.window // 2, inflights.window - inflights.bytes)
+    key = progress.next, limit
+    if key not in shared:
+        entries = log.entries(progress.next, log.last_index + 1, limit)
+        shared[key] = entries, sum([len(entry.data) for entry in entries])
+    return shared[key]
 
 
 def _send_snapshot(raft: Raft, progress: Progress) -> None:

@@ -80,6 +80,8 @@ class MessageType(IntEnum):
     READ_INDEX_RESP = 12
     TIMEOUT_NOW = 13
     TRANSFER_LEADER = 14
+    CALL = 15  # this one and the next are for the caller, and raft has no handler for them
+    CALL_RESP = 16
 
 
 class Message(NamedTuple):

@@ -9,6 +9,10 @@ from __future__ import annotations
 
 from collections import deque
 from enum import IntEnum
+from typing import Final
+
+MIN_WINDOW_BYTES: Final = 128 << 10
+MAX_ROUND_TRIP_TICKS: Final = 5
 
 
 class ProgressState(IntEnum):
@@ -18,21 +22,32 @@ class ProgressState(IntEnum):
 
 
 class Inflights:
-    """The messages without an acknowledgement: the last index and the size of each, with the oldest first."""
+    """The messages without an acknowledgement: the last index and the size of each, with the oldest first.
 
-    __slots__ = ("bytes", "max_bytes", "max_messages", "sent")
+    Heartbeats and responses share a connection with the entries, so these must not pile up on a slow link. `window`
+    is what the member has acknowledged in about the last round trip plus a tick. So entries queue for about that
+    long on any link. On a fast one, the window doubles with each round trip, up to `max_bytes`.
+    """
+
+    __slots__ = ("_acknowledged", "_round_trip", "_timed", "bytes", "max_bytes", "max_messages", "sent", "window")
 
     def __init__(self, max_messages: int, max_bytes: int) -> None:
         self.max_messages = max_messages
         self.max_bytes = max_bytes
         self.bytes = 0
+        self.window = min(MIN_WINDOW_BYTES, max_bytes)
         self.sent: deque[tuple[int, int]] = deque()
+        self._acknowledged = [0]  # bytes in each of the last ticks
+        self._round_trip = 0  # in whole ticks
+        self._timed = -1  # the age of the oldest message, if it is small and had none before it
 
     @property
     def full(self) -> bool:
-        return len(self.sent) >= self.max_messages or self.bytes >= self.max_bytes
+        return len(self.sent) >= self.max_messages or self.bytes >= self.window
 
     def add(self, last_index: int, size: int) -> None:
+        if not self.sent and size <= MIN_WINDOW_BYTES:
+            self._timed = 0
         self.sent.append((last_index, size))
         self.bytes += size
 
@@ -40,16 +55,26 @@ class Inflights:
         """Removes all messages up to `index`, because they have arrived."""
         sent = self.sent
         while sent and sent[0][0] <= index:
-            self.bytes -= sent.popleft()[1]
+            size = sent.popleft()[1]
+            self.bytes -= size
+            self._acknowledged[-1] += size
+            if self._timed >= 0:
+                self._round_trip, self._timed = min(max(self._timed - 1, 0), MAX_ROUND_TRIP_TICKS), -1
+        self._adapt()
 
-    def free_first(self) -> None:
-        """Removes the oldest message. If all messages were lost, the limit would otherwise block the member forever."""
-        if self.sent:
-            self.bytes -= self.sent.popleft()[1]
+    def tick(self) -> None:
+        if self._timed >= 0:
+            self._timed += 1
+        self._acknowledged = [*self._acknowledged[-1 - self._round_trip :], 0]
+        self._adapt()
+
+    def _adapt(self) -> None:
+        self.window = min(max(sum(self._acknowledged), MIN_WINDOW_BYTES), self.max_bytes)
 
     def clear(self) -> None:
         self.sent.clear()
         self.bytes = 0
+        self._timed = -1
 
 
 class Progress:
@@ -94,7 +119,9 @@ class Progress:
 
     def wants_append(self, last_index: int, commit: int, announce: bool) -> bool:
         """Whether the leader should send a message now. Without `announce`, a new commit index is a reason only if it
-        covers an entry that the member has proposed."""
+        covers an entry that the member has proposed. With a full window, a message that is due has no entries."""
+        if self.due and self.state == ProgressState.REPLICATE:
+            return True
         worth_sending = commit if announce else min(commit, self.proposed)
         return (self.due or self.next <= last_index or self.sent_commit < worth_sending) and not self.is_paused
 

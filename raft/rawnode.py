@@ -307,8 +307,11 @@ class RawNode:
         self._soft_state = SoftState(raft.lead, raft.role)
         return self._soft_state
 
-    def advance(self, ready: Ready) -> None:
-        """Reports that all work in `ready` is done. Only now does this member count its own vote and entries."""
+    def advance(self, ready: Ready, applied: int | None = None) -> None:
+        """Reports that all work in `ready` is done. Only now does this member count its own vote and entries.
+
+        A caller that has applied only some of the committed entries passes the last index that it has applied. The
+        next Ready has the others again."""
         if ready is not self._outstanding:
             raise ReadyOutstanding("advance() must get the Ready that ready() returned last")
         self._outstanding = None
@@ -324,4 +327,7 @@ class RawNode:
             if raft.role == LEADER:
                 raft.acknowledge_own()
         if ready.committed_entries:
-            log.applied_to(ready.committed_entries[-1].index)
+            last_index = ready.committed_entries[-1].index
+            if applied is not None and applied < last_index:
+                log.applying = last_index = applied
+            log.applied_to(last_index)

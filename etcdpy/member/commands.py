@@ -134,9 +134,35 @@ KINDS: Final[dict[int, Kind]] = {
 
 
 def expected_seconds(commands: Sequence[Any], stores: Stores) -> float:
-    """Estimates how long named commands take to apply, so that a follower can tell a busy leader from a dead one
-    (`cluster/slow_commands.py`)."""
+    """Estimates how long named commands take to apply, so that slow ones take turns (`cluster/window.py`), and a
+    follower can tell a busy leader from a dead one (`cluster/slow_commands.py`)."""
     return SECONDS_PER_KEY * sum(_cost(command, stores) for command in commands)
+
+
+def is_quick(row: Any) -> bool:
+    """Whether a row takes microseconds in any state. This is much cheaper than an estimate."""
+    op = row[-1]
+    if op in _QUICK:
+        return True
+    if op in _WRAPPERS:
+        return is_quick(row[-2])
+    if op == _DELETE_RANGE:
+        return not from_row(v3.DeleteRange, row).end
+    if op != _TXN:
+        return False
+    compares, success, failure, _ = row
+    if len(compares) + len(success) + len(failure) > _FEW_OPERATIONS:
+        return False
+    for compare in compares:
+        if from_row(Compare, compare).end:
+            return False
+    return all(map(is_quick, success)) and all(map(is_quick, failure))
+
+
+_QUICK: Final = frozenset(op for op, kind in KINDS.items() if kind.cost is _small) - {v2.Op.SYNC, v3.Op.LEASE_RENEW}
+_WRAPPERS: Final = frozenset(op for op, kind in KINDS.items() if kind.cost is _wrapped)
+_DELETE_RANGE: Final = int(v3.Op.DELETE_RANGE)
+_FEW_OPERATIONS: Final = 8
 
 
 def _cost(command: Any, stores: Stores) -> int:

@@ -15,7 +15,7 @@ from itertools import chain
 from typing import Any, Final
 
 from cluster.state_machine import Position, UnknownCommand
-from etcdpy.member.commands import Stores, expected_seconds, named
+from etcdpy.member.commands import Stores, expected_seconds, is_quick, named
 from etcdpy.snapshot_rows import SnapshotFormatError
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store import snapshot
@@ -36,6 +36,7 @@ class StateMachine:
     """Implements `cluster.state_machine.StateMachine`."""
 
     def __init__(self, store: Store) -> None:
+        self.is_divisible = True
         self.v2 = EtcdStateMachine(store)
         self.v3 = VersionedStateMachine()
 
@@ -62,8 +63,16 @@ class StateMachine:
             return False
         return command.v2_login is None or not self.v2.is_administrator(command.v2_login)
 
+    def is_quick(self, row: Any) -> bool:
+        try:
+            return is_quick(row)
+        except (LookupError, TypeError, ValueError, AttributeError):  # `apply` reports it
+            return False
+
     def expected_seconds(self, rows: Sequence[Any]) -> float:
         """The approximate time to apply them to the present state."""
+        if len(rows) == 1 and self.is_quick(rows[0]):
+            return 0.0
         try:
             commands = named(rows)
         except UnknownCommand:  # this member stops if they are committed

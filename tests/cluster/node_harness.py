@@ -18,6 +18,7 @@ from cluster.members.membership import Member, Membership
 from cluster.node import ClusterNode, NodeConfig
 from cluster.proposals import Proposals
 from cluster.state_machine import Position
+from cluster.window import Window
 from raft.config import Config
 from raft.messages import ConfState, Entry, HardState, Message, Snapshot
 from raft.rawnode import RawNode
@@ -95,7 +96,8 @@ class Network:
 
 
 class Cluster:
-    def __init__(self, size: int, request_timeout: float = DEADLINE_SECONDS) -> None:
+    def __init__(self, size: int, request_timeout: float = DEADLINE_SECONDS, tick: float = TICK_SECONDS) -> None:
+        self._tick = tick
         self.ids = tuple(range(1, size + 1))
         self.network = Network()
         self.disks = {id_: Disk(self.ids) for id_ in self.ids}
@@ -126,14 +128,19 @@ class Cluster:
         self._tasks.insert(0, asyncio.create_task(self.nodes[id_].run()))
 
     def _node(self, id_: int) -> ClusterNode:
-        config = Config(id=id_, random=random.Random(id_), read_ticks=int(self._request_timeout / TICK_SECONDS))
+        config = Config(id=id_, random=random.Random(id_), read_ticks=int(self._request_timeout / self._tick))
         raw = RawNode(config, self.disks[id_].stored)
         membership = Membership(7, [Member(i, "", (f"http://m{i}:1",)) for i in self.ids])
-        proposals, version = Proposals(first_id=id_ << 32), ClusterVersion()
-        applier = Applier(self.ledgers[id_], membership, proposals, raw.apply_conf_change, self._no_snapshot, version)
-        loop = asyncio.get_running_loop()
+        loop, ledger, version = asyncio.get_running_loop(), self.ledgers[id_], ClusterVersion()
+
+        def now_ns() -> int:
+            return int(loop.time() * 1e9)
+
+        window = Window(now_ns, int(10 * self._tick * 1e9))
+        proposals = Proposals(id_ << 32, window, getattr(ledger, "expected_seconds", None))
+        applier = Applier(ledger, membership, proposals, raw.apply_conf_change, self._no_snapshot, version, now_ns)
         return ClusterNode(
-            NodeConfig(id_, 10 * TICK_SECONDS, self._request_timeout),
+            NodeConfig(id_, 10 * self._tick, self._request_timeout),
             raw=raw,
             storage=self.disks[id_],
             transport=self.network,
@@ -141,7 +148,7 @@ class Cluster:
             membership=membership,
             version=version,
             proposals=proposals,
-            clock=ClusterClock(lambda: int(loop.time() * 1e9), lambda: self.wall_ns),
+            clock=ClusterClock(now_ns, lambda: self.wall_ns),
             monotonic=loop.time,
             call_later=loop.call_later,
             on_applied=lambda: None,
@@ -152,7 +159,7 @@ class Cluster:
 
     async def _tick_forever(self) -> None:
         while True:
-            await asyncio.sleep(TICK_SECONDS)
+            await asyncio.sleep(self._tick)
             for node in self.nodes.values():
                 node.tick()
 

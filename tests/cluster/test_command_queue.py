@@ -5,10 +5,11 @@ import tracemalloc
 
 import pytest
 
-from cluster.command_queue import OVERHEAD_BYTES, CommandQueue
+from cluster.command_queue import MAX_PASSED, OVERHEAD_BYTES, CommandQueue
 from cluster.errors import Cancelled, TooManyRequests
 
 ALL = 1 << 40
+WORK = 2**-30
 
 
 def ignore(result):
@@ -16,24 +17,34 @@ def ignore(result):
 
 
 def clients_of(queue, count=ALL):
-    return [asked.client for asked in queue.take(ALL, count, at_least_one=True)]
+    return [asked.client for asked in queue.take(ALL, count * WORK, 0, 0)]
 
 
 def test_a_small_command_passes_the_bulk_load_of_many_clients():
     queue = CommandQueue()
     for number in range(1200):
-        queue.add(bytes(30_000), ignore, 0.0, number % 100)
-    clients_of(queue, 100)
-    queue.add(b"small", ignore, 0.0, "other")
+        queue.add(bytes(30_000), ignore, 0.0, number % 100, WORK)
+    clients_of(queue, 70)
+    queue.add(b"small", ignore, 0.0, "other", WORK)
     assert clients_of(queue, 1) == ["other"]
 
 
-def test_busy_clients_get_equal_bytes():
+def test_busy_clients_get_similar_bytes():
     queue = CommandQueue()
     for _ in range(200):
-        queue.add(bytes(100_000 - OVERHEAD_BYTES), ignore, 0.0, "large")
-        queue.add(bytes(10_000 - OVERHEAD_BYTES), ignore, 0.0, "small")
-    assert clients_of(queue, 110).count("large") == 10
+        queue.add(bytes(100_000 - OVERHEAD_BYTES), ignore, 0.0, "large", WORK)
+        queue.add(bytes(10_000 - OVERHEAD_BYTES), ignore, 0.0, "small", WORK)
+    assert 5 <= clients_of(queue, 110).count("large") <= 10
+
+
+def test_a_large_command_is_not_starved_by_many_clients_with_small_ones():
+    queue, taken = CommandQueue(), []
+    queue.add(bytes(1_000_000), ignore, 0.0, "large")
+    for _ in range(MAX_PASSED + 1):
+        for client in range(100):
+            queue.add(b"x", ignore, 0.0, client)
+        taken += queue.take(50, ALL, ALL, ALL)
+    assert "large" in [asked.client for asked in taken]
 
 
 def test_a_cancelled_command_ends_once_and_a_taken_one_is_not_cancelled():
@@ -41,7 +52,7 @@ def test_a_cancelled_command_ends_once_and_a_taken_one_is_not_cancelled():
     first, second = [queue.add(packed, results.append, 0.0, None) for packed in (b"first", b"second")]
     first.cancel()
     first.cancel()
-    assert [asked.packed for asked in queue.take(ALL, ALL, at_least_one=True)] == [b"second"]
+    assert [asked.packed for asked in queue.take(ALL, ALL, ALL, ALL)] == [b"second"]
     second.cancel()
     assert [type(result) for result in results] == [Cancelled]
 
@@ -78,12 +89,12 @@ def test_each_command_ends_once_and_each_client_keeps_its_order(seed):
             handle.cancel()
         if draw.random() < 0.1:
             room = draw.choice([50, 30_000, ALL])
-            batch = queue.take(room, draw.choice([3, ALL]), at_least_one=False)
-            assert sum(len(asked.packed) for asked in batch) <= room
+            batch = queue.take(room, ALL, ALL, ALL)
+            assert len(batch) == 1 or sum(len(asked.packed) for asked in batch) <= room
             taken += batch
         if draw.random() < 0.05:
             ended.extend(begun for begun, _ in queue.take_old(number - 30))
-    taken += queue.take(ALL, ALL, at_least_one=True)
+    taken += queue.take(ALL, ALL, ALL, ALL)
     assert sorted(ended + [asked.begun for asked in taken]) == list(range(500))
     assert (queue.count, queue.size) == (0, 0)
     for client in range(4):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from cluster.errors import Cancelled
 from cluster.reads import Reads
 from raft.messages import ReadState
 
@@ -129,3 +130,12 @@ def test_a_read_that_has_timed_out_gets_no_second_answer() -> None:
     reads.confirm([ReadState(1, context)])
     reads.answer(applied_index=1)
     assert answers == []
+
+
+def test_a_cancelled_read_ends_once_and_is_gone_after_the_next_tick() -> None:
+    reads, answers = Reads(), []
+    reading = reads.ask(answers.append, 5.0)
+    reading.cancel()
+    for expired in reads.take_expired(begun_before=0.0):
+        expired.done(TimeoutError())
+    assert ([type(answer) for answer in answers], len(reads)) == ([Cancelled], 0)

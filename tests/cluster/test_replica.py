@@ -752,3 +752,17 @@ def test_a_leader_waits_for_followers_that_apply_a_slow_command() -> None:
             await until(lambda: not replica.node.is_leader, "the check for a quorum in the end")
 
     in_simulated_time(scenario())
+
+
+def test_the_estimates_of_many_slow_commands_do_not_add_up() -> None:
+    """For example, when many clients delete the same keys, and the leader's disk hangs."""
+
+    async def scenario() -> None:
+        alone = with_slow_commands()
+        alone.machine().is_divisible = True
+        async with alone.running() as replica:
+            entry = Entry(2, 2, data=with_prefix(1, pack_commands(5, [pack_value(0.4)] * 40)))
+            await alone.hear(MessageType.APP, log_term=1, index=1, entries=(entry,))
+            await until(lambda: not replica.node.status.lead, "an election", seconds=3.6)
+
+    in_simulated_time(scenario())

@@ -24,6 +24,7 @@ class State:
 
     def __init__(self) -> None:
         self.applied_index, self.applied_term, self.applied_commands = 7, 2, 0
+        self.is_within_entry = False
         self.applied_bytes = 0
         self.created: list[Snapshot] = []
         self.discarded: list[int] = []
@@ -212,7 +213,7 @@ def test_only_one_child_process_runs_at_a_time() -> None:
 
 
 def test_the_child_process_writes_the_state_with_pauses() -> None:
-    state, parts = Mock(applied_commands=1), Mock()
+    state, parts = Mock(applied_commands=1, is_within_entry=False), Mock()
     parts.create_task.side_effect = lambda finishing: finishing.close()
     parts.monotonic.return_value = state.applied_bytes = 0
     SnapshotSchedule(

@@ -259,6 +259,16 @@ def test_an_answer_to_a_heartbeat_does_not_raise_the_limit_of_unacknowledged_mes
     assert len(net.nodes[2].log) == 1 + 2
 
 
+def test_heartbeats_add_no_entries_to_a_full_window() -> None:
+    net = Network(2, max_inflight_messages=2)
+    net.elect(1)
+    net.lose(MessageType.APP_RESP)
+    for item in (b"a", b"b", b"c"):
+        net.propose(1, item)
+    net.tick(3)
+    assert len(net.nodes[2].log) == 1 + 2
+
+
 def test_a_heartbeat_does_not_commit_an_entry_that_only_a_minority_has() -> None:
     net = Network(5)
     net.elect(1)

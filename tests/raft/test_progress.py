@@ -10,7 +10,7 @@ from raft.progress import Inflights, Progress, ProgressState
 
 @given(
     st.lists(
-        st.tuples(st.sampled_from(["send", "ack", "reject", "lost", "probe", "snapshot"]), st.integers(0, 15)),
+        st.tuples(st.sampled_from(["send", "ack", "reject", "tick", "probe", "snapshot"]), st.integers(0, 15)),
         max_size=40,
     )
 )
@@ -29,8 +29,8 @@ def test_match_never_decreases(todo: list[tuple[str, int]]) -> None:
                 progress.become_replicate()
         elif what == "reject" and progress.maybe_decrease(number, number // 2):
             progress.become_probe()
-        elif what == "lost":
-            progress.inflights.free_first()
+        elif what == "tick":
+            progress.inflights.tick()
         elif what == "probe":
             progress.become_probe()
         elif what == "snapshot":
@@ -46,9 +46,7 @@ def test_lost_messages_free_their_bytes() -> None:
     progress = Progress(2, 1, Inflights(3, 100))
     progress.become_replicate()
     progress.sent_append(1, 100, 0)
-    progress.inflights.free_first()
-    assert not progress.is_paused
-    progress.sent_append(2, 100, 0)
+    assert progress.is_paused
     progress.become_probe()
     progress.become_replicate()
     assert not progress.is_paused

@@ -182,7 +182,6 @@ def acknowledges_before_the_save(put: Put) -> None:
 @_mutant("the number of unacknowledged messages never decreases (etcd raft a370b6f)")
 def inflight_messages_leak(put: Put) -> None:
     put(progress.Inflights, "free_to", lambda self, index: None)
-    put(progress.Inflights, "free_first", lambda self: None)
 
 
 @_mutant("a failed snapshot transfer is never repeated (openraft 1795)", seeds=200)

@@ -29,6 +29,8 @@ from .releases import OLD, since
 if TYPE_CHECKING:
     from .member import SimMember
 
+PAUSE_CHANCE = 0.1
+
 
 class WatchedRawNode(RawNode):
     """Reports the state of raft before and after each call that can change it."""
@@ -84,15 +86,16 @@ class WatchedRawNode(RawNode):
                 self._watch.read_confirmed(self._member, state)
         return ready
 
-    def advance(self, ready: Ready) -> None:
+    def advance(self, ready: Ready, applied: int | None = None) -> None:
         role = self._raft.role
-        super().advance(ready)
+        super().advance(ready, applied)
         self._watch.moved(self._member, self._raft, role)
 
 
 class WatchedStateMachine(StateMachine):
     def __init__(self, member: SimMember, store: Store) -> None:
         super().__init__(store)
+        self.is_divisible = False  # the invariants look at whole entries
         self._member = member
         self._watch = member.world.watch
 
@@ -127,9 +130,13 @@ class WatchedApplier(Applier):
         member.applier, member.membership, member.proposals = self, membership, self._proposals
 
     def apply(self, committed_entries: Sequence[Entry]) -> None:
-        if committed_entries:
-            self._member.world.watch.applying(self._member, committed_entries)
-        super().apply(committed_entries)
+        """Applying takes no simulated time, so chance decides when the applier pauses."""
+        for entry in committed_entries:
+            self._member.world.watch.applying(self._member, [entry])
+            super().apply([entry])
+            if entry is not committed_entries[-1] and self._member.random.random() < PAUSE_CHANCE:
+                self._left_ns = 0
+                return
 
     def restore(self, snapshot: Snapshot | None) -> None:
         super().restore(snapshot)

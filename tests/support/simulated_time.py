@@ -26,6 +26,13 @@ class _Loop(asyncio.SelectorEventLoop):
         return self._clock.now
 
 
+def block(seconds: float) -> None:
+    """Takes this long, like work that gives the event loop no turn."""
+    loop = asyncio.get_running_loop()
+    assert isinstance(loop, _Loop)
+    loop._clock.now += seconds
+
+
 def in_simulated_time(scenario: Coroutine[Any, Any, None]) -> None:
     """Like `asyncio.run`. The clock begins at 0."""
     with asyncio.Runner(loop_factory=_Loop) as runner:

@@ -25,7 +25,7 @@ from etcdpy.v3.commands import (
     ("command", "keys"),
     [
         (Put(b"k0"), 0),
-        (DeleteRange(b"k0"), 1),
+        (DeleteRange(b"k0"), 0),  # too quick for an estimate
         (DeleteRange(b"k", b"l"), 10),
         (Admitted(None, OnBehalf(Caller("ann", 1), Txn((), [DeleteRange(b"k0")], [DeleteRange(b"k", b"\0")]))), 10),
         (Txn([Compare(b"k", b"l", 0, 0, 0)] * 3, [Put(b"a")], []), 5),
@@ -44,3 +44,4 @@ def test_the_time_follows_the_number_of_deleted_keys(command, keys):
     for number in range(3):
         machine.v2.store.set(f"/a/b/{number}", "", False, None, False, 0)
     assert machine.expected_seconds([command]) == pytest.approx(keys * SECONDS_PER_KEY)
+    assert not machine.is_quick(command) or keys <= 1
