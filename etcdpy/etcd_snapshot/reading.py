@@ -9,7 +9,7 @@ from etcdpy.etcd_snapshot.file import SnapshotFile, decoded
 from etcdpy.etcd_snapshot.versions import store_rows
 from etcdpy.snapshot_rows import packed
 from etcdpy.v2.state_machine import EtcdStateMachine
-from etcdpy.v3.auth.model import AuthState, Permission, User
+from etcdpy.v3.auth.model import UNUSABLE_HASH, AuthState, Permission, User
 from etcdpy.v3.state_machine import VersionedStateMachine
 from etcdpy.v3.store import snapshot
 from etcdpy.v3.store.keyspace import Keyspace
@@ -55,7 +55,7 @@ def _load_auth(file: SnapshotFile, auth: AuthState) -> None:
     auth.revision = max(1, _number(settings.get(buckets.AUTH_REVISION, bytes(NUMBER.size)), "authRevision"))
     for name, value in file.items(buckets.USERS):
         user = decoded(buckets.User, value, buckets.USERS, name)
-        password_hash = "" if user.options.no_password else _text(user.password)
+        password_hash = "" if user.options.no_password else _text(user.password) or UNUSABLE_HASH
         auth.users[_text(name)] = User(password_hash, tuple(sorted(map(_text, user.roles))))
     for name, value in file.items(buckets.ROLES):
         permissions = decoded(buckets.Role, value, buckets.ROLES, name).permissions

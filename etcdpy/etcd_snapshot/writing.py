@@ -13,7 +13,7 @@ from etcdpy.bbolt.writer import Item
 from etcdpy.etcd_snapshot import buckets
 from etcdpy.etcd_snapshot.buckets import NUMBER, REVISION, SEPARATOR, TOMBSTONE, KeyValue
 from etcdpy.v2.state_machine import EtcdStateMachine
-from etcdpy.v3.auth.model import AuthState
+from etcdpy.v3.auth.model import UNUSABLE_HASH, AuthState
 from etcdpy.v3.commands import OPEN_END
 from etcdpy.v3.state_machine import VersionedStateMachine
 from etcdpy.v3.store import ranges
@@ -103,7 +103,7 @@ def _users(auth: AuthState) -> Iterator[Item]:
         user = auth.users[name]
         message = buckets.User(
             name=_bytes(name),
-            password=_bytes(user.password_hash),
+            password=b"" if user.password_hash == UNUSABLE_HASH else _bytes(user.password_hash),
             roles=map(_bytes, user.roles),
             options={"no_password": not user.password_hash},
         )

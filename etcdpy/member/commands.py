@@ -129,6 +129,7 @@ KINDS: Final[dict[int, Kind]] = {
         Kind(v2.WithPassword, Version(0, 3), _wrapped),
         Kind(v3.Admitted, Version(0, 3), _wrapped),
         Kind(v3.NewSecret, Version(0, 3), _small),
+        Kind(v3.UserReplacePassword, Version(0, 4), _small),
     )
 }
 

@@ -47,6 +47,7 @@ class Op(IntEnum):
     ROLE_REVOKE_PERMISSION = 41
     ADMITTED = 42
     NEW_SECRET = 43
+    USER_REPLACE_PASSWORD = 44
 
 
 FIRST_OP: Final = Op.RANGE
@@ -259,9 +260,19 @@ class UserDelete(NamedTuple):
 
 
 class UserChangePassword(NamedTuple):
+    """Also gives a password to a user without one. Only a cluster with members before version 0.4 uses it."""
+
     name: str
     password_hash: str
     op: int = Op.USER_CHANGE_PASSWORD
+
+
+class UserReplacePassword(NamedTuple):
+    """As in etcd, a user who was added without a password gets none."""
+
+    name: str
+    password_hash: str
+    op: int = Op.USER_REPLACE_PASSWORD
 
 
 class UserGrantRole(NamedTuple):
@@ -319,6 +330,7 @@ AuthChange: TypeAlias = (
     | UserAdd
     | UserDelete
     | UserChangePassword
+    | UserReplacePassword
     | UserGrantRole
     | UserRevokeRole
     | RoleAdd

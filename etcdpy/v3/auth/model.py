@@ -31,13 +31,16 @@ from etcdpy.v3.errors import (
 ROOT: Final = "root"
 """The name of a user and of a role. The role may do everything."""
 
+UNUSABLE_HASH: Final = "!"
+"""Stands for an empty hash, which no password matches. Its user can get a new password."""
+
 _READ: Final = int(PermissionKind.READ)
 _READING: Final = frozenset((PermissionKind.READ, PermissionKind.READWRITE))
 _WRITING: Final = frozenset((PermissionKind.WRITE, PermissionKind.READWRITE))
 
 
 class User(NamedTuple):
-    """`roles` are sorted. Without a `password_hash`, the user can't log in with a password."""
+    """`roles` are sorted. Without a `password_hash`, the user has etcd's option `no_password`, and never gets one."""
 
     password_hash: str
     roles: tuple[str, ...] = ()
@@ -69,6 +72,7 @@ class AuthState:
             Op.USER_ADD: self._add_user,
             Op.USER_DELETE: self._delete_user,
             Op.USER_CHANGE_PASSWORD: self._change_password,
+            Op.USER_REPLACE_PASSWORD: self._replace_password,
             Op.USER_GRANT_ROLE: self._grant_role,
             Op.USER_REVOKE_ROLE: self._revoke_role,
             Op.ROLE_ADD: self._add_role,
@@ -218,6 +222,9 @@ class AuthState:
     def _change_password(self, name: str, password_hash: str) -> None:
         self._set_user(name, self._user(name)._replace(password_hash=password_hash))
         self._password_revisions[name] = self.revision
+
+    def _replace_password(self, name: str, password_hash: str) -> None:
+        self._change_password(name, self._user(name).password_hash and password_hash)
 
     def _grant_role(self, name: str, role: str) -> None:
         user = self._user(name)

@@ -7,10 +7,11 @@ import base64
 import binascii
 from typing import Final
 
+from cluster.members.cluster_version import Version
 from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import MAX_PASSWORD_BYTES, BadPassword, Busy, Passwords
 from etcdpy.login.policy import RECOVERY
-from etcdpy.v3.auth.model import AuthState
+from etcdpy.v3.auth.model import UNUSABLE_HASH, AuthState
 from etcdpy.v3.auth.tokens import new_secret
 from etcdpy.v3.commands import (
     AuthChange,
@@ -24,6 +25,7 @@ from etcdpy.v3.commands import (
     UserChangePassword,
     UserDelete,
     UserGrantRole,
+    UserReplacePassword,
     UserRevokeRole,
 )
 from etcdpy.v3.errors import (
@@ -45,6 +47,8 @@ from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.logins import Logins
 from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
+
+REPLACE_PASSWORD_SINCE: Final = Version(0, 4)
 
 SECRET_POLLS: Final = 100
 POLL_SECONDS: Final = 0.02
@@ -136,7 +140,12 @@ class Auth:
             password_hash = await self._hash(password) if password else binascii.a2b_base64(hashed).decode("ascii")
         except ValueError:
             raise RequestError(AUTH_FAILED) from None
-        return await self._change(UserChangePassword(request.get("name", ""), password_hash), call)
+        name, password_hash = request.get("name", ""), password_hash or UNUSABLE_HASH
+        if Version.parse(self._service.cluster.node.cluster_version) >= REPLACE_PASSWORD_SINCE:
+            return await self._change(UserReplacePassword(name, password_hash), call)
+        user = self._state.users.get(name)  # older members don't know the rule, so this one applies it
+        has_no_password = user is not None and not user.password_hash
+        return await self._change(UserChangePassword(name, "" if has_no_password else password_hash), call)
 
     async def grant_role(self, request: Fields, call: Call) -> Fields:
         return await self._change(UserGrantRole(request.get("user", ""), request.get("role", "")), call)

@@ -14,7 +14,8 @@ from tests.support.passwords import basic
 from tests.support.simulated_time import in_simulated_time
 from tests.support.v3 import ALL, enable_users, enable_v2_users, refusal, run
 
-BCRYPT_SECONDS = 0.075
+BCRYPT_SECONDS = 0.15
+"""At the default cost, on a busy machine."""
 TRY_AGAIN = "too many logins are waiting: try again"
 
 

@@ -97,7 +97,8 @@ class Commands:
         return of(
             v3.Alarm(self._flag(), 1, of(1, 2)),
             v3.AuthEnable(b"secret"),
-            v3.UserAdd(name, "hash"),
+            v3.UserAdd(name, of("hash", "hash", "")),
+            v3.UserReplacePassword(name, "third"),
             v3.UserGrantRole(name, name),
             v3.RoleAdd(name),
             v3.RoleGrantPermission(name, of(0, 1, 2), *self._range()),

@@ -11,7 +11,8 @@ import pytest
 from etcdpy.login.passwords import Busy, Passwords
 from etcdpy.login.rate_limit import RateLimit
 from etcdpy.login.verifier import Verifier
-from etcdpy.v3.commands import PermissionKind
+from etcdpy.v3.auth.model import AuthState
+from etcdpy.v3.commands import PermissionKind, UserAdd, UserChangePassword, UserReplacePassword
 from etcdpy.v3.rpc.logins import login_name
 from tests.support.http_fakes import Api
 from tests.support.v3 import ADMINISTRATOR, enable_users, log_in, refusal, result, run
@@ -194,3 +195,28 @@ def test_passwords_are_hashed_with_the_configured_work_factor() -> None:
         assert api.node.state.v3.auth.users["ann"].password_hash.startswith("$2b$04$")
 
     run(scenario, bcrypt_cost=4)
+
+
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
+def test_a_user_who_was_added_without_a_password_gets_none_but_one_whose_password_was_emptied_does(version):
+    async def scenario(api):
+        api.node.cluster_version = version
+        root, _ = await enable_users(api)
+        await result(api, "auth/user/add", {"name": "cert", "options": {"no_password": True}}, root)
+        await result(api, "auth/user/changepw", {"name": "ann"}, root)
+        for password in ("", "!", "other"):
+            assert (await refusal(api, "auth/authenticate", {"name": "ann", "password": password}))[0] == 400
+        for name in ("ann", "cert"):
+            await result(api, "auth/user/changepw", {"name": name, "password": "new"}, root)
+        await result(api, "auth/authenticate", {"name": "ann", "password": "new"})
+        assert (await refusal(api, "auth/authenticate", {"name": "cert", "password": "new"}))[0] == 400
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(("change", "password_hash"), [(UserChangePassword, "new"), (UserReplacePassword, "")])
+def test_the_password_change_of_an_old_log_has_its_old_result(change, password_hash):
+    state = AuthState()
+    for command in (UserAdd("cert", ""), change("cert", "new")):
+        state.change(command)
+    assert (state.users["cert"].password_hash, state.revision) == (password_hash, 3)
