@@ -12,6 +12,8 @@ In each handshake, both sides state these facts, and each side checks those abou
 delayed can't look like a loss. A member sends messages only on a connection that it has opened, and only after it has
 checked the response and stored the peer's id. So two members that exchange votes or entries know each other.
 
+Only a member of this cluster is believed (`transport/strangers.py`).
+
 The verdict is stored, too. Otherwise, the next start could meet a peer that knows less.
 """
 
@@ -141,18 +143,31 @@ class DataLossCheck:
             return "knows a later start of this member, so the data directory is an older copy"
         return ""
 
-    def hear_stranger(self, peer: int, theirs: Introduction) -> None:
+    def recognizes(self, peer: int, theirs: Introduction) -> bool:
+        return self._known(peer).directory_id == theirs.directory_id != 0
+
+    def is_doubted_by(self, stranger: Introduction) -> bool:
         """An emptied member founds its cluster again, with the first members. It doesn't know those that joined later.
         Any other member ignores strangers."""
         own = self._directory
         has_met_peers = any(known.directory_id for known in own.peers.values())
-        if own.origin == Origin.FOUNDED and not has_met_peers and theirs.your_directory_id not in (0, own.id):
-            self._lose(peer, self._lack(theirs))
+        return own.origin == Origin.FOUNDED and not has_met_peers and stranger.your_directory_id not in (0, own.id)
 
-    def compare(self, peer: int, theirs: Membership, *, is_refused: bool) -> None:
-        """A member that had joined later computes other ids from its flags, so only its URLs identify it."""
-        own = self._node.membership.get(self._node.status.member_id)
+    def hear_stranger(self, peer: int, theirs: Introduction, members: Membership) -> bool:
+        is_same_cluster = members.cluster_id == self._node.membership.cluster_id
+        is_member = is_same_cluster and bool(members.get(peer) and members.get(self._node.status.member_id))
+        if is_member and self.is_doubted_by(theirs):
+            self._lose(peer, self._lack(theirs))
+        return is_member
+
+    def compare(self, peer: int, theirs: Membership, *, is_refused: bool, has_other_token: bool = False) -> None:
+        """A member that had joined later computes other ids from its flags, so only its URLs identify it. With another
+        token, it is meant for a new cluster, unless the ids show that its token has founded theirs."""
+        membership = self._node.membership
+        own = membership.get(self._node.status.member_id)
         if own is None or not self.is_blank or (is_refused and self._directory.origin != Origin.FOUNDED):
+            return
+        if has_other_token and not any(membership.get(member.id) for member in theirs.members):
             return
         for member in theirs.members:
             is_own = sorted(member.peer_urls) == sorted(own.peer_urls) if is_refused else member.id == own.id

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
+from cluster.bootstrap import CannotJoin
 from cluster.members.membership import Membership
 from cluster.storage.failures import REBUILD
 from cluster.transport.dial import DialError, Dialler
-from cluster.transport.questions import ask_members
+from cluster.transport.handshake import IS_ETCD
+from cluster.transport.questions import ask_members, is_etcd
 
 TIMEOUT_SECONDS = 5.0
 RETRY_SECONDS = 0.1
@@ -22,7 +24,8 @@ class NoPeerAnswers(Exception):
 
 async def fetch_membership(peer_urls: Sequence[str], own_urls: Sequence[str], dialler: Dialler) -> Membership:
     """Asks until an answer contains a new member with `own_urls`, because the peers may be starting, too, or learn
-    about it a little late. After a timeout, it returns the last answer. Raises NoPeerAnswers."""
+    about it a little late. After a timeout, it returns the last answer. Raises NoPeerAnswers, and CannotJoin if
+    the peers run etcd."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + TIMEOUT_SECONDS
     answer: Membership | None = None
@@ -34,6 +37,8 @@ async def fetch_membership(peer_urls: Sequence[str], own_urls: Sequence[str], di
             except DialError as error:
                 reasons[url] = str(error)
                 continue
+            if await is_etcd(url, dialler):
+                raise CannotJoin(f"{url}: {IS_ETCD}")
             for member in answer.members:
                 if sorted(member.peer_urls) == sorted(own_urls):
                     if not member.has_started:

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 
 from aiohttp import web
 
-from cluster.transport.handshake import SNAPSHOT_PATH, STREAM_PATH, UPGRADE, Refusal
+from cluster.transport.handshake import ETCDS_STREAMS, IS_ETCD, MISMATCH, SNAPSHOT_PATH, STREAM_PATH, UPGRADE, Refusal
 from cluster.transport.transport import Transport
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
@@ -27,6 +27,8 @@ def peer_handler(transport: Transport, extra: Handler) -> Handler:
             return await _stream(transport, request)
         if request.path == SNAPSHOT_PATH:
             return await _snapshot(transport, request)
+        if request.path.startswith(ETCDS_STREAMS):  # not 403 or 410: etcd would stop, as if it was removed
+            return _refuse(transport.refused(Refusal(MISMATCH, IS_ETCD), request.remote))
         return await extra(request)
 
     return handle

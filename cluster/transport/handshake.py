@@ -6,6 +6,7 @@ The names and statuses come from etcd (etcd 3.4 server/rafthttp): 412 for anothe
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
@@ -16,12 +17,13 @@ PROTOCOL_VERSION = "1"
 
 
 class Identity(NamedTuple):
-    """This member's ids, its version for information, and its peer URLs."""
+    """This member's ids, its version for information, its peer URLs, and its `--initial-cluster-token`."""
 
     cluster_id: int
     member_id: int
     version: str = ""
     peer_urls: tuple[str, ...] = ()
+    token: str = ""
 
 
 class Refusal(NamedTuple):
@@ -36,6 +38,13 @@ MAX_STATED_URLS = 16
 MAX_VERSION_CHARACTERS = 32
 _PEER_URLS = "X-PeerURLs"
 _VERSION = "X-Server-Version"
+_TOKEN = "X-Etcdpy-Token-Hash"
+
+OTHER_TOKEN = "cluster ID mismatch: the members were started with another --initial-cluster-token"
+IS_ETCD = "the peer runs etcd, not etcdpy, and a cluster can't have members of both: see docs/migration.md"
+ETCDS_STREAMS = (f"{STREAM_PATH}/message/", f"{STREAM_PATH}/msgapp/")
+ETCDS_STATUSES = (301, 307)
+"""etcd's streams are below `STREAM_PATH`, so Go's router redirects a request for the path itself."""
 
 
 def request_headers(identity: Identity, to: int) -> dict[str, str]:
@@ -47,7 +56,12 @@ def request_headers(identity: Identity, to: int) -> dict[str, str]:
         _VERSION: identity.version,
         "X-Raft-Protocol": PROTOCOL_VERSION,
         **({_PEER_URLS: ",".join(identity.peer_urls)} if identity.peer_urls else {}),
+        **({_TOKEN: _hashed(identity.token)} if identity.token else {}),
     }
+
+
+def _hashed(token: str) -> str:
+    return hashlib.sha256(token.encode("utf-8", "surrogateescape")).hexdigest()[:16]
 
 
 def stated_urls(headers: Mapping[str, str]) -> tuple[str, ...]:
@@ -77,7 +91,8 @@ def check(
     if protocol != PROTOCOL_VERSION:
         return Refusal(412, "incompatible protocol version")
     if cluster_id != identity.cluster_id:
-        return Refusal(MISMATCH, "cluster ID mismatch")
+        has_other_token = _TOKEN in headers and headers[_TOKEN] != _hashed(identity.token)
+        return Refusal(MISMATCH, OTHER_TOKEN if has_other_token else "cluster ID mismatch")
     if to != identity.member_id:
         return Refusal(412, "to field mismatch")
     if sender in removed:

@@ -41,11 +41,18 @@ class DataCheck(Protocol):
     def accepts(self, peer: int, theirs: Introduction | None) -> bool:
         """Whether this member may use a connection with the peer."""
 
-    def hear_stranger(self, peer: int, theirs: Introduction) -> None:
-        """The caller has this cluster's id, but this member doesn't know it."""
+    def recognizes(self, peer: int, theirs: Introduction) -> bool:
+        """Whether the caller has the peer's directory. Only members know its random id."""
 
-    def compare(self, peer: int, theirs: Membership, *, is_refused: bool) -> None:
-        """Checks the members that a peer knows. `is_refused` if the peer doesn't count this member's ids among them."""
+    def is_doubted_by(self, stranger: Introduction) -> bool:
+        """Whether this member has lost data, if a caller that it doesn't know is right."""
+
+    def hear_stranger(self, peer: int, theirs: Introduction, members: Membership) -> bool:
+        """`members` come from the URLs of such a caller. Returns whether they make it a member of this cluster."""
+
+    def compare(self, peer: int, theirs: Membership, *, is_refused: bool, has_other_token: bool = False) -> None:
+        """Checks the members that a peer knows. `is_refused` if the peer doesn't count this member's ids among them,
+        and `has_other_token` if it was started with another `--initial-cluster-token`."""
 
     async def remember(self, peer: int, theirs: Introduction) -> None:
         """Stores the directory of a peer that has accepted this member's introduction."""

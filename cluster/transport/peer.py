@@ -13,7 +13,18 @@ import random
 from collections.abc import Callable, Sequence
 
 from cluster.transport.dial import Connection, DialError, Dialler, describe
-from cluster.transport.handshake import CONFLICT, GONE, MISMATCH, STREAM_PATH, UPGRADE, Identity, request_headers
+from cluster.transport.handshake import (
+    CONFLICT,
+    ETCDS_STATUSES,
+    GONE,
+    IS_ETCD,
+    MISMATCH,
+    OTHER_TOKEN,
+    STREAM_PATH,
+    UPGRADE,
+    Identity,
+    request_headers,
+)
 from cluster.transport.introduction import DataCheck, Introduction, as_header, from_headers
 from cluster.transport.outbound import Outbound
 from cluster.transport.questions import ask_members
@@ -53,7 +64,8 @@ class Peer:
         data_check: DataCheck | None = None,
     ) -> None:
         self.member_id = member_id
-        self.urls = tuple(urls)
+        self._known_urls = tuple(urls)
+        self._stated_urls: tuple[str, ...] = ()
         self.active_since: float | None = None
         self.outbound = Outbound(member_id, stats, on_unreachable)
         self._identity = identity
@@ -65,11 +77,28 @@ class Peer:
         self._wakeup = asyncio.Event()
         self._logged: set[tuple[str, int]] = set()
 
+    @property
+    def urls(self) -> tuple[str, ...]:
+        """The URLs in the membership, and then those to which the member may have moved."""
+        return (*self._known_urls, *self._stated_urls)
+
+    def called_from(self, urls: Sequence[str]) -> None:
+        """The member states these URLs. If it has moved, it needs our messages there to change its URLs in the
+        cluster. A URL with another scheme is ignored, so that TLS is never given up."""
+        schemes = tuple(f"{url.partition(':')[0]}:" for url in self._known_urls)
+        others = tuple(url for url in urls if url not in self._known_urls and url.startswith(schemes))
+        if others and others != self._stated_urls:
+            log.warning(
+                "peer advertises other URLs than the cluster has for it: if it has moved, run `etcdctl member update`",
+                extra={"fields": self._fields(known=",".join(self._known_urls), advertised=",".join(others))},
+            )
+        self._stated_urls = others
+
     def update(self, urls: Sequence[str]) -> None:
         """Changes the URLs for the next connection. The present one stays, as in etcd: the member listens on its new
         URLs only after a restart, and until then it needs our messages, also to learn that the change is committed."""
-        if self.urls != tuple(urls):
-            self.urls = tuple(urls)
+        if self._known_urls != tuple(urls):
+            self._known_urls, self._stated_urls = tuple(urls), ()
             self.wake()
 
     def wake(self) -> None:
@@ -108,9 +137,9 @@ class Peer:
             async with asyncio.timeout(HANDSHAKE_SECONDS):
                 connection, response = await self._dialler.exchange_heads(url, "GET", STREAM_PATH, headers, expect=101)
         except DialError as error:
-            self._warn_once(url, error.status, str(error))
+            self._warn_once(url, error.status, IS_ETCD if error.status in ETCDS_STATUSES else str(error))
             if error.status in (GONE, MISMATCH):
-                await self._compare_members(url, is_refused=True)
+                await self._compare_members(url, is_refused=True, has_other_token=OTHER_TOKEN in str(error))
             if error.status:
                 self._on_refused(error.status)
         except TimeoutError:
@@ -140,11 +169,12 @@ class Peer:
             if not is_accepted:
                 connection.abort()
 
-    async def _compare_members(self, url: str, *, is_refused: bool) -> bool:
+    async def _compare_members(self, url: str, *, is_refused: bool, has_other_token: bool = False) -> bool:
         """Without an introduction, a blank member asks whether it has run before. False if it gets no response."""
         if self._data_check is not None and self._data_check.is_blank:
             try:
-                self._data_check.compare(self.member_id, await ask_members([url], self._dialler), is_refused=is_refused)
+                theirs = await ask_members([url], self._dialler)
+                self._data_check.compare(self.member_id, theirs, is_refused=is_refused, has_other_token=has_other_token)
             except DialError as error:
                 self._warn_once(url, error.status, str(error))
                 return False

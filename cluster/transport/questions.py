@@ -1,4 +1,4 @@
-"""Asks another member which members it knows."""
+"""Asks another member which members it knows, and which program it runs."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from cluster.members.json_form import read_members
 from cluster.members.membership import Membership
 from cluster.transport.dial import DialError, Dialler
+from cluster.transport.handshake import ETCDS_STATUSES, STREAM_PATH
 
 ANSWER_SECONDS = 5.0
 
@@ -28,3 +29,15 @@ async def ask_members(urls: Iterable[str], dialler: Dialler) -> Membership:
         except (DialError, ValueError) as error:
             reasons.append(f"{url}: {error}")
     raise DialError("; ".join(reasons))
+
+
+async def is_etcd(url: str, dialler: Dialler) -> bool:
+    """Whether etcd serves this peer URL. False if there is no response."""
+    try:
+        async with asyncio.timeout(ANSWER_SECONDS):
+            await dialler.get(url, STREAM_PATH)
+    except DialError as error:
+        return error.status in ETCDS_STATUSES
+    except TimeoutError:
+        pass
+    return False

@@ -22,6 +22,7 @@ from cluster.transport.peer import Peer
 from cluster.transport.questions import ask_members
 from cluster.transport.snapshots import ByteReader, SnapshotError, SnapshotFiles, receive_snapshot, send_snapshot
 from cluster.transport.stats import TransportStats
+from cluster.transport.strangers import Strangers
 from raft.messages import Message, MessageType
 
 MAX_REFUSED_LOGGED: Final = 256
@@ -74,7 +75,8 @@ class Transport:
         self._receiving: asyncio.Task[Any] | None = None
         self._listener: TransportListener
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._refused: set[tuple[str | None, int]] = set()
+        self._refused: set[tuple[str | None, Refusal]] = set()
+        self._strangers = Strangers(dialler, self.ask_members)
 
     # Members
 
@@ -185,8 +187,8 @@ class Transport:
     def check(
         self, headers: Mapping[str, str], remote: str | None, certificate: Certificate | None = None
     ) -> int | Refusal:
-        """Returns the id of the calling member, or the reason to refuse it. A repeated refusal is logged only once. If
-        members need certificates, `certificate` must be valid for the member's host."""
+        """Returns the id of the calling member, or the reason to refuse it. If members need certificates,
+        `certificate` must be valid for the member's host."""
         if self._loop is None:
             return Refusal(503, "not running")
         verdict = check(headers, self.identity, self._peers, self._removed)
@@ -194,30 +196,38 @@ class Transport:
             verdict = self._admit(verdict, headers, certificate, remote or "")
         elif verdict.status == GONE and not self.informs_removed:
             verdict = Refusal(404, "sender is not a member")
-        if isinstance(verdict, int):
-            self._versions[verdict] = stated_version(headers)
-        if isinstance(verdict, Refusal) and len(self._refused) < MAX_REFUSED_LOGGED:
-            if (remote, verdict.status) not in self._refused:
-                log.warning("peer connection rejected", extra={"fields": {"remote": remote, "reason": verdict.reason}})
-            self._refused.add((remote, verdict.status))
+        if isinstance(verdict, Refusal):
+            return self.refused(verdict, remote)
+        self._versions[verdict] = stated_version(headers)
         return verdict
+
+    def refused(self, refusal: Refusal, remote: str | None) -> Refusal:
+        """Logs a refusal once for each address, and returns it."""
+        if len(self._refused) < MAX_REFUSED_LOGGED and (remote, refusal) not in self._refused:
+            log.warning("peer connection rejected", extra={"fields": {"remote": remote, "reason": refusal.reason}})
+            self._refused.add((remote, refusal))
+        return refusal
 
     def _admit(
         self, member_id: int, headers: Mapping[str, str], certificate: Certificate | None, remote: str
     ) -> int | Refusal:
-        """Checks the certificate against the known URLs, not against those that the caller states. An unknown caller is
-        refused, and may be accepted when it calls again."""
-        known, theirs = self._peers.get(member_id), from_headers(headers)
+        """Checks the certificate against the known URLs. Those that the caller states count only if it has the
+        member's data directory. An unknown caller is refused, and may be accepted when it calls again."""
+        known, theirs, stated = self._peers.get(member_id), from_headers(headers), stated_urls(headers)
         if known is None:
             if self.data_check is not None and theirs is not None:
-                self.data_check.hear_stranger(member_id, theirs)
+                self._strangers.hear(self.data_check, Member(member_id, "", stated), theirs, certificate, remote)
             if len(self._peers) < MAX_PEERS:
-                self._soon(self._listener.report_unknown_peer, member_id, stated_urls(headers))
+                self._soon(self._listener.report_unknown_peer, member_id, stated)
             return Refusal(404, "sender is not a member")
-        if certificate and not self._dialler.identifies(certificate, known.urls, remote):
+        if self.data_check is None or theirs is None or not self.data_check.recognizes(member_id, theirs):
+            stated = ()
+        if certificate and not self._dialler.identifies(certificate, (*known.urls, *stated), remote):
             return Refusal(403, "certificate is not valid for the member's host")
         if self.data_check is not None and not self.data_check.accepts(member_id, theirs):
             return Refusal(CONFLICT, "the data directories don't belong together")
+        if stated:
+            known.called_from(stated)
         return member_id
 
     def response_headers(self, caller: int) -> dict[str, str]:

@@ -180,12 +180,26 @@ async def test_a_member_that_was_left_out_of_a_restore_never_takes_part() -> Non
 
 
 @scenario
-async def test_a_stranger_stops_only_a_founder_that_has_met_nobody() -> None:
+async def test_a_stranger_stops_only_a_founder_that_has_met_nobody_and_only_if_it_is_a_member() -> None:
     a, c = Machine("a"), Machine("c")
     await meet(a, Machine("b"))
+    ours, stranger, claim = c.replica.membership, Member(9, "d", ("http://d:1",)), Introduction(1, 1, 0, 77, 0, 0)
+    for members in (ours, Membership(5, [*ours.members, stranger]), Membership(ours.cluster_id, [stranger])):
+        assert not c.check.hear_stranger(9, claim, members)
+        assert not c.loss
     for machine in (a, c):
-        machine.check.hear_stranger(9, Introduction(1, 1, 0, 77, 0, 0))
+        assert machine.check.hear_stranger(9, claim, Membership(ours.cluster_id, [*ours.members, stranger]))
     assert (bool(a.loss), bool(c.loss)) == (False, True)
+
+
+@scenario
+async def test_another_token_is_no_loss_unless_the_ids_show_that_it_is_the_same() -> None:
+    c, predecessor = Machine("c"), Member(9, "c", URLS["c"], ("http://c:2",))
+    c.check.compare(1, Membership(5, [predecessor]), is_refused=True, has_other_token=True)
+    assert not c.loss
+    founder = Membership.bootstrap({"a": URLS["a"]}, "").members[0]
+    c.check.compare(1, Membership(5, [founder, predecessor]), is_refused=True, has_other_token=True)
+    assert c.loss
 
 
 @scenario

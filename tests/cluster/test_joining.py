@@ -35,10 +35,10 @@ def test_a_peer_that_does_not_know_the_new_member_yet_is_asked_again() -> None:
     old, new = b'{"id": 1, "peerURLs": ["http://old:1"]}', b'{"id": 2, "peerURLs": ["http://a:1", "http://b:1"]}'
 
     async def scenario() -> None:
-        connect = Scripted(response(b"[%b]" % old), response(b"[%b, %b]" % (old, new)))
+        connect = Scripted(response(b"[%b]" % old), None, response(b"[%b, %b]" % (old, new)))
         found = await fetch_membership(["http://old:1"], ["http://b:1", "http://a:1"], Dialler(connect=connect))
         assert [member.id for member in found.members] == [1, 2]
-        assert len(connect.called_at) == 2
+        assert len(connect.called_at) == 4, "each answer is followed by the question for the program"
 
     in_simulated_time(scenario())
 
@@ -67,6 +67,6 @@ def test_the_order_of_the_urls_in_the_answer_does_not_matter() -> None:
     async def scenario() -> None:
         connect = Scripted(response(b'[{"id": 2, "peerURLs": ["http://b:1", "http://a:1"]}]'))
         await fetch_membership(["http://old:1"], ["http://a:1", "http://b:1"], Dialler(connect=connect))
-        assert len(connect.called_at) == 1
+        assert len(connect.called_at) == 2, "the members, and the program"
 
     in_simulated_time(scenario())

@@ -6,10 +6,14 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 
+from cluster.transport.handshake import STREAM_PATH, UPGRADE, Identity, request_headers
+from cluster.transport.introduction import Introduction, as_header
 from tests.support.cluster import Cluster, Member, eventually
 from tests.support.v3 import call
 
@@ -123,3 +127,41 @@ def test_a_cluster_begins_again_if_all_directories_are_deleted(cluster: Cluster)
     cluster.start()
     for revision, member in enumerate(cluster.members, 2):
         assert call(member, "kv/put", {"key": "a"})["header"]["revision"] == str(revision)
+
+
+@pytest.mark.parametrize("stated", ["closed port", "the member itself", "another cluster"])
+def test_a_stranger_cannot_stop_a_cluster_of_one(stated: str) -> None:
+    with Cluster(1) as cluster, Cluster(1, start=stated == "another cluster") as other:
+        [member] = cluster.members
+        header = call(member, "kv/put", {"key": "a"})["header"]
+        url = member.peer_url if stated == "the member itself" else other.members[0].peer_url
+        stranger = Identity(int(header["cluster_id"]), 9, "0.4.0", (url,))
+        headers = {
+            "Upgrade": UPGRADE,
+            **request_headers(stranger, int(header["member_id"])),
+            **as_header(Introduction(1, 1, 0, 77, 0, 0)),
+        }
+        with closing(HTTPConnection(member.peer_url.removeprefix("http://"))) as connection:
+            connection.request("GET", STREAM_PATH, headers=headers)
+            assert connection.getresponse().status == 404
+        eventually(lambda: "caller is no member" in member.log_text or not member.is_running, "the verdict")
+        assert member.is_running
+        member.restart()
+        assert call(member, "kv/range", {"key": "a"})["count"] == "1"
+
+
+def test_members_that_are_replaced_one_by_one_with_another_token_found_a_new_cluster(cluster: Cluster) -> None:
+    a, b, c = cluster.members
+    eventually(lambda: all(each["clientURLs"] for each in a.ask("/v2/members")["members"]), "published members")
+    old_id = call(a, "kv/put", {"key": "a"})["header"]["cluster_id"]
+    for member in cluster.members:
+        wipe(member)
+        member.command.append("--initial-cluster-token=another")
+        member.start()
+        if member is not c:
+            eventually(lambda m=member: "another --initial-cluster-token" in m.log_text or not m.is_running, "refusal")
+    for member in cluster.members:
+        member.wait_until_healthy()
+    found = call(b, "kv/range", {"key": "a"})
+    assert found["header"]["cluster_id"] != old_id
+    assert "kvs" not in found
