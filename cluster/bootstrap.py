@@ -61,6 +61,15 @@ def create_joining_member(
     _create(disk, directory, cluster, own, Snapshot(0, 0, ConfState()), empty_state, Origin.OTHER)
 
 
+def create_imported_member(
+    disk: Disk, directory: DataDir, membership: Membership, own: Member, term: int, state: Iterable[bytes]
+) -> None:
+    """Creates a member that continues a cluster of another program, with its ids and its term: clients take a lower
+    term in the same cluster for a stale member. All members must get the same arguments, except `own`."""
+    first = Snapshot(1, term, ConfState(membership.voters))
+    _create(disk, directory, membership, own, first, state, Origin.RESTORED)
+
+
 def _create(
     disk: Disk,
     directory: DataDir,

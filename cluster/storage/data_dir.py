@@ -79,8 +79,8 @@ class DataDir:
 
 
 def _make_private(path: str) -> None:
-    """Creates a directory that only its owner can read. An existing one gets this mode, with a warning. There is also a
-    warning if it is a symbolic link, or belongs to another user."""
+    """Creates a directory that only its owner can read. An existing one gets this mode if possible, with a warning.
+    There is also a warning if it is a symbolic link, or belongs to another user."""
     if not os.path.isdir(path):
         _make_durably(path)
     if os.path.islink(path):
@@ -90,8 +90,14 @@ def _make_private(path: str) -> None:
         log.warning("directory %s belongs to another user (uid %d), who can read and change it", path, found.st_uid)
     mode = stat.S_IMODE(found.st_mode)
     if mode & 0o077:
-        log.warning("directory %s was accessible to other users (mode %o), its mode is now 700", path, mode)
-        os.chmod(path, _MODE)
+        try:
+            os.chmod(path, _MODE)
+        except PermissionError:  # for example a volume with Kubernetes' fsGroup, which belongs to root
+            log.warning(
+                "directory %s is accessible to other users (mode %o), and only its owner can change that", path, mode
+            )
+        else:
+            log.warning("directory %s was accessible to other users (mode %o), its mode is now 700", path, mode)
 
 
 def _make_durably(path: str) -> None:

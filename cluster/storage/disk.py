@@ -65,6 +65,9 @@ class Disk(Protocol):
 
     def exists(self, path: str) -> bool: ...
 
+    def mkdir(self, path: str) -> None:
+        """Creates a directory that only its owner can read, unless it exists."""
+
     def fsync_dir(self, path: str) -> None:
         """Makes created, renamed and deleted names in the directory durable."""
 
@@ -126,6 +129,9 @@ class RealDisk:
 
     def exists(self, path: str) -> bool:
         return os.path.exists(path)
+
+    def mkdir(self, path: str) -> None:
+        os.makedirs(path, 0o700, exist_ok=True)
 
     def fsync_dir(self, path: str) -> None:
         handle = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

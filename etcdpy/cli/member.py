@@ -41,14 +41,14 @@ def rebuild_command(
     """Rebuild a member with damaged or lost files.
 
     The member must be stopped, and the others running. This removes it from the cluster, and adds it again with a new
-    id and the same peer URLs. Its old files are kept. Afterwards, start the member with its usual command line: it
-    copies the data from the other members. If this command is interrupted, run it again.
+    id and the same peer URLs. A learner stays a learner. Its old files are kept. Afterwards, start the member with its
+    usual command line: it copies the data from the other members. If this command is interrupted, run it again.
     """
     # Imported late, so that other commands don't load these parts of the server.
     from cluster.storage.data_dir import DataDir
     from cluster.storage.disk import RealDisk
-    from etcdpy.offline.members_api import ApiError, MembersApi
-    from etcdpy.offline.rebuild import CannotRebuild, give_to_owner, rebuild
+    from etcdpy.offline.members_api import MembersApi
+    from etcdpy.offline.rebuild import give_to_owner, rebuild, refuse_etcd
 
     with _failures():
         urls = Target((), str(cacert or ""), str(cert or ""), str(key or "")).at(endpoints).endpoints
@@ -56,12 +56,12 @@ def rebuild_command(
             api = MembersApi(urls, _tls(cacert, cert, key), _credentials(user))
         except ValueError as error:
             raise click.UsageError(str(error)) from None
-        directory = DataDir.open(str(data_dir), None if wal_dir is None else str(wal_dir))
+        places = str(data_dir), None if wal_dir is None else str(wal_dir)
+        refuse_etcd(*places, api)
+        directory = DataDir.open(*places)
         try:
             added = rebuild(RealDisk(), directory, api, name, click.echo)
             give_to_owner(directory)
-        except (ApiError, CannotRebuild) as reason:
-            raise click.ClickException(str(reason)) from None
         finally:
             directory.close()
         click.echo(
@@ -87,8 +87,10 @@ def _failures() -> Iterator[None]:
     """Shows expected failures as one line, without a traceback."""
     from cluster.storage.data_dir import DataDirInUse
     from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
+    from etcdpy.offline.members_api import ApiError
+    from etcdpy.offline.rebuild import CannotRebuild
 
     try:
         yield
-    except (DataDirInUse, DataCorrupt, DiskFull, StorageFailed, OSError) as error:
+    except (ApiError, CannotRebuild, DataDirInUse, DataCorrupt, DiskFull, StorageFailed, OSError) as error:
         raise click.ClickException(str(error)) from None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -66,11 +67,26 @@ def validate_initial_cluster(config: Config, resolve: Callable[[str], str]) -> N
             f"--initial-cluster: couldn't find local name {quote(config.name)} in the initial cluster configuration"
         )
     advertised = tuple(map(str, config.initial_advertise_peer_urls))
-    if own != advertised and _resolved(own, resolve) != _resolved(advertised, resolve):
+    if not are_same_urls(own, advertised, resolve):
         raise ConfigError(
             f"--initial-cluster has {config.name}={','.join(own)}"
             f" but --initial-advertise-peer-urls is {','.join(advertised)}"
         )
+
+
+def are_same_urls(ones: Sequence[str], others: Sequence[str], resolve: Callable[[str], str]) -> bool:
+    """As in etcd, a host name equals its address."""
+    return sorted(ones) == sorted(others) or _resolved(ones, resolve) == _resolved(others, resolve)
+
+
+def host_address(host: str) -> str:
+    """The host's first address. Returns the host unchanged if it can't be resolved, and for localhost, as in etcd."""
+    if host == "localhost":
+        return host
+    try:
+        return str(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)[0][4][0])
+    except (OSError, UnicodeError):
+        return host
 
 
 def _resolved(urls: Sequence[str], resolve: Callable[[str], str]) -> list[tuple[str, str, int]]:

@@ -10,7 +10,6 @@ import logging
 import os
 import resource
 import signal
-import socket
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -21,6 +20,7 @@ from cluster.members.cluster_version import ProgramTooOld
 from cluster.storage.data_dir import DataDirInUse
 from cluster.storage.disk import RealDisk
 from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
+from etcdpy.config.checks import host_address
 from etcdpy.config.config import FLAGS, Config, Machine, PrintRequested, VersionRequested, parse
 from etcdpy.config.config_file import decode
 from etcdpy.config.flags import ConfigError, HelpRequested
@@ -48,7 +48,7 @@ def main(argv: Sequence[str] | None = None, connect: Connect | None = None) -> i
     if argv is None and connect is None:
         _restart_with_utf_8()
     try:
-        machine = Machine(_has_data, _address, _read_file, _srv_records)
+        machine = Machine(_has_data, host_address, _read_file, _srv_records)
         return _run(parse(sys.argv[1:] if argv is None else argv, os.environ, machine), connect)
     except HelpRequested:
         return _answer(help_text(FLAGS))
@@ -119,18 +119,11 @@ def _without_system_certificates() -> Iterator[None]:
 
 def _has_data(config: Config) -> bool:
     from cluster.storage.durable import storage_exists
+    from etcdpy.etcd_directory.files import Layout
+    from etcdpy.etcd_directory.takeover import is_committed
 
-    return storage_exists(RealDisk(), os.path.abspath(config.wal_dir or Path(config.data_dir, "member", "wal")))
-
-
-def _address(host: str) -> str:
-    """The host's first address. Returns the host unchanged if it can't be resolved, and for localhost, as in etcd."""
-    if host == "localhost":
-        return host
-    try:
-        return str(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)[0][4][0])
-    except (OSError, UnicodeError):
-        return host
+    layout = Layout.of(config.data_dir, config.wal_dir)
+    return storage_exists(RealDisk(), str(layout.wal)) or is_committed(layout)
 
 
 def _read_file(path: str) -> str:

@@ -34,7 +34,9 @@ from etcdpy import __version__
 from etcdpy.cluster_service import ClusterService
 from etcdpy.compiled import is_compiled
 from etcdpy.config.config import Config
+from etcdpy.etcd_directory.files import CannotImport
 from etcdpy.member.commands import since
+from etcdpy.member.etcd_import import open_data_dir
 from etcdpy.member.events import Events
 from etcdpy.member.ports import Peers, Ports, open_ports
 from etcdpy.member.state_machine import StateMachine
@@ -60,7 +62,11 @@ async def serve(config: Config, connect: Connect = asyncio.open_connection) -> i
     """Runs one member until SIGTERM, SIGINT or its removal from the cluster. Returns the exit code. `connect` opens all
     connections to other members. Raises errors that prevent the start or stop the member: DataDirInUse, OSError, and
     the storage's errors."""
-    directory = DataDir.open(config.data_dir, config.wal_dir)
+    try:
+        directory = open_data_dir(config)
+    except CannotImport as reason:
+        log.error("cannot start on etcd's data directory", extra={"fields": {"reason": str(reason)}})
+        return 1
     try:
         server = await open_server(config, directory, connect)
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -137,7 +143,9 @@ class Server:
         syncer = WorkerThread(flusher=Flusher(self._sources.log_synced) if fsync else NoFlusher())
         files = open_storage(disk, directory.wal_dir, directory.snap_dir, syncer, config=_storage_config(config))
         urls = tuple(map(str, config.initial_advertise_peer_urls))
-        identity = Identity(files.metadata.cluster_id, files.metadata.member_id, __version__, urls)
+        identity = Identity(
+            files.metadata.cluster_id, files.metadata.member_id, __version__, urls, config.initial_cluster_token
+        )
         self.store = Store(config.v2_quirks, config.watch_history)
         self._state_machine = StateMachine(self.store)
         self._transport = Transport(identity, dialler=dialler, snapshots=files.snapshots, random=random.Random())

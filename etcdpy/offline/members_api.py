@@ -13,8 +13,10 @@ from etcdpy.client import membership
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.errors import EtcdError
 from etcdpy.client.flow import Flow
+from etcdpy.client.gateway import call
 from etcdpy.client.http import Answer, Request
 from etcdpy.client.session import Session
+from etcdpy.offline.save import PATH as SNAPSHOT_PATH
 
 ANSWER_SECONDS = 15.0
 
@@ -56,6 +58,20 @@ class MembersApi:
         found = self._run("list the members", membership.listing(self._session))
         return ClusterMembers(found.cluster_id, read_members(found.members))
 
+    def is_etcd(self) -> bool:
+        """Only etcdpy has a path for snapshots."""
+        return self._run("reach the cluster", self._session.ask(Request("GET", SNAPSHOT_PATH))).status == 404
+
+    def learners(self) -> set[int] | None:
+        """The members that vote only after `member promote`. Only v3 shows them: None without its gateway."""
+        try:
+            found = self._run("list the learners", call(self._session, "cluster/member/list", {}, read_only=True))
+        except ApiError:
+            if self._session.last is not None and self._session.last.status == 404:
+                return None
+            raise
+        return {int(member["ID"]) for member in found["members"] if member.get("isLearner")}
+
     def remove(self, member_id: int) -> None:
         """Removes the member, if it is still there."""
         try:
@@ -64,7 +80,11 @@ class MembersApi:
             if any(member.id == member_id for member in self.members().members):
                 raise
 
-    def add(self, peer_urls: Sequence[str]) -> Member:
+    def add(self, peer_urls: Sequence[str], *, is_learner: bool = False) -> Member:
+        if is_learner:
+            fields = {"peerURLs": [*peer_urls], "isLearner": True}
+            added = self._run("add the learner", call(self._session, "cluster/member/add", fields))["member"]
+            return Member(int(added["ID"]), "", tuple(added["peerURLs"]))
         return read_members([self._run("add the member", membership.add(self._session, peer_urls))])[0]
 
     def _run(self, purpose: str, flow: Flow[Result]) -> Result:

@@ -14,6 +14,7 @@ import json
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import NamedTuple
 
 from cluster.bootstrap import InitialCluster, create_joining_member
@@ -23,8 +24,10 @@ from cluster.storage.directory_file import read_loss
 from cluster.storage.disk import Disk, opened, replace_file
 from cluster.storage.wal.identity import read_metadata
 from cluster.storage.wal.repair import Metadata
+from etcdpy.etcd_directory.files import Layout, is_etcds
 from etcdpy.member.state_machine import StateMachine
-from etcdpy.offline.members_api import ClusterMembers, MembersApi
+from etcdpy.offline.members_api import MembersApi
+from etcdpy.offline.ownership import hand_over
 from etcdpy.v2.store.store import Store
 
 _PLAN = "rebuild.json"
@@ -40,6 +43,17 @@ class Plan(NamedTuple):
     member_id: int
     name: str
     peer_urls: tuple[str, ...]
+    stays_learner: bool = False
+
+
+def refuse_etcd(data_dir: str, wal_dir: str | None, api: MembersApi) -> None:
+    """Raises CannotRebuild if the files or the cluster are etcd's. Call it before the directory is opened."""
+    if is_etcds(Layout.of(data_dir, wal_dir)):
+        raise CannotRebuild(f"{data_dir} has the files of etcd: see docs/migration.md for the move to etcdpy")
+    if api.is_etcd():
+        raise CannotRebuild(
+            "the cluster runs etcd, not etcdpy, and can't have members of both: see docs/migration.md for the move"
+        )
 
 
 def rebuild(disk: Disk, directory: DataDir, api: MembersApi, name: str | None, tell: Callable[[str], object]) -> Member:
@@ -48,7 +62,7 @@ def rebuild(disk: Disk, directory: DataDir, api: MembersApi, name: str | None, t
     `name` identifies the member if its log is lost. `tell` is called with a text after each step. Raises CannotRebuild,
     ApiError, OSError and the storage's errors.
     """
-    plan = _plan(disk, directory, api.members(), name)
+    plan = _plan(disk, directory, api, name, tell)
     fields = {**plan._asdict(), "member_id": f"{plan.member_id:x}"}
     replace_file(disk, _plan_path(directory), json.dumps(fields).encode())
     for member in api.members().members:
@@ -57,7 +71,7 @@ def rebuild(disk: Disk, directory: DataDir, api: MembersApi, name: str | None, t
             tell(f"member {member.id:x} {plan.name} removed from the cluster")
     for place in directory.set_aside():
         tell(f"old files moved to {place}")
-    added = api.add(plan.peer_urls)
+    added = api.add(plan.peer_urls, is_learner=plan.stays_learner)
     cluster = api.members()
     members = [member._replace(is_learner=member.id == added.id) for member in cluster.members]
     initial = InitialCluster(plan.name, {plan.name: plan.peer_urls}, "")
@@ -71,16 +85,12 @@ def rebuild(disk: Disk, directory: DataDir, api: MembersApi, name: str | None, t
 
 def give_to_owner(directory: DataDir) -> None:
     """If root has rebuilt the member, gives the new files to the data directory's owner, which the member runs as."""
-    owner = os.stat(directory.path)
-    if os.geteuid() != 0 or owner.st_uid == 0:
-        return
-    for top in {os.path.dirname(directory.snap_dir), directory.wal_dir}:
-        for folder, _, files in os.walk(top):
-            for place in (folder, *(os.path.join(folder, file) for file in files)):
-                os.chown(place, owner.st_uid, owner.st_gid)
+    tops = Path(directory.snap_dir).parent, Path(directory.wal_dir)
+    hand_over(map(Path.resolve, tops), Path(directory.path))
 
 
-def _plan(disk: Disk, directory: DataDir, cluster: ClusterMembers, name: str | None) -> Plan:
+def _plan(disk: Disk, directory: DataDir, api: MembersApi, name: str | None, tell: Callable[[str], object]) -> Plan:
+    cluster = api.members()
     loss = read_loss(disk, directory.snap_dir)  # an emptied member may have computed wrong ids from its flags
     metadata = Metadata(loss.cluster_id, loss.member_id) if loss else read_metadata(disk, directory.wal_dir)
     if metadata is not None and metadata.cluster_id != cluster.cluster_id:
@@ -92,7 +102,10 @@ def _plan(disk: Disk, directory: DataDir, cluster: ClusterMembers, name: str | N
     if begun is not None and (metadata is None or metadata.member_id == begun.member_id):
         return begun
     member = _find(cluster.members, metadata, name)
-    return Plan(member.id, member.name, member.peer_urls)
+    learners = api.learners()
+    if learners is None:
+        tell("the cluster has no v3 gateway to tell whether the member is a learner, so it becomes a voter")
+    return Plan(member.id, member.name, member.peer_urls, member.id in (learners or ()))
 
 
 def _find(members: Sequence[Member], metadata: Metadata | None, name: str | None) -> Member:
@@ -124,5 +137,7 @@ def _load(disk: Disk, directory: DataDir) -> Plan | None:
         return None
     with suppress(ValueError, TypeError, KeyError), opened(disk, path) as handle:
         fields = json.loads(disk.pread(handle, disk.size(handle), 0))
-        return Plan(int(fields["member_id"], 16), fields["name"], tuple(fields["peer_urls"]))
+        return Plan(
+            int(fields["member_id"], 16), fields["name"], tuple(fields["peer_urls"]), fields.get("stays_learner", False)
+        )
     return None

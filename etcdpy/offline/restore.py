@@ -20,6 +20,7 @@ from cluster.bootstrap import InitialCluster, create_first_member
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
 from etcdpy.etcd_snapshot.file import Progress
+from etcdpy.offline.ownership import hand_over
 from etcdpy.offline.snapshot_file import load_for_new_cluster, no_progress
 
 UNFINISHED: Final = ".restoring"
@@ -86,13 +87,16 @@ def _reported(pieces: Iterable[bytes], progress: Progress) -> Iterator[bytes]:
 @contextmanager
 def _unfinished(places: list[Path]) -> Iterator[list[Path]]:
     """Temporary directories, which get their names only at the end. The data directory comes last. If it exists, it
-    may be a mount point: then the temporary directory is inside it."""
+    may be a mount point: then the temporary directory is inside it. What root creates gets the owner of the data
+    directory, or of the folder that it is created in."""
     unfinished = [one / UNFINISHED if one.is_dir() else one.with_name(one.name + UNFINISHED) for one in places]
     _remove(unfinished)  # those of an earlier run that was killed
     missing = [parent for place in places for parent in place.parents if not parent.exists()]
+    existing = next(folder for folder in (places[-1], *places[-1].parents) if folder.exists())
     renamed = []
     try:
         yield unfinished
+        hand_over([*unfinished, *missing], existing)
         for temporary, place in zip(unfinished, places, strict=True):
             for old, new in _renames(temporary, place):
                 old.rename(new)

@@ -39,6 +39,7 @@ PIECE_BYTES: Final = 256 << 10
 OWNER_ONLY: Final = 0o600
 OWN_FILES: Final = Path("/proc/self/fd")
 _REFUSED: Final = (401, 403)
+_FOR_ETCD: Final = "use `etcdctl snapshot save`: `etcdpyctl snapshot restore` reads its file"
 
 
 class CannotSave(Exception):
@@ -99,6 +100,8 @@ def _download(
             connection.request("POST", f"{PATH}?format=etcd" if for_etcd else PATH, headers=headers)
             with connection.getresponse() as response:
                 has_answered = True
+                if response.status == 404:
+                    raise _NoSnapshot(f"{_reason(response)}. If this server runs etcd, not etcdpy, {_FOR_ETCD}")
                 if response.status != 200:
                     raise _NoSnapshot(_reason(response), is_final=response.status in _REFUSED)
                 socket.settimeout(COUNTING_SECONDS if for_etcd else SILENCE_SECONDS)

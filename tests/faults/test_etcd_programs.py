@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.faults.make_data_dir import segments
 from tests.support.cluster import Cluster, Member, clean_environment, eventually, reserved_ports
 
 ETCD, ETCDCTL = shutil.which("etcd"), shutil.which("etcdctl")
@@ -133,22 +132,6 @@ def test_a_member_whose_snapshots_etcdctl_has_renamed_starts_again(member: Membe
     assert has_all_keys(member)
 
 
-@needs_etcd
-def test_a_member_that_is_started_on_etcds_directory_refuses_it_and_changes_nothing() -> None:
-    assert ETCD is not None
-    with Cluster(1, start=False) as cluster:
-        [member] = cluster.members
-        urls = ["--listen-client-urls", member.endpoint, "--advertise-client-urls", member.endpoint]
-        command = [ETCD, *urls, "--listen-peer-urls", member.peer_url, "--data-dir", str(member.data_dir)]
-        with subprocess.Popen(command, env=clean_environment(), stderr=subprocess.DEVNULL) as etcd:
-            try:
-                eventually(lambda: bool(segments(member)), "etcd's log")
-            finally:
-                etcd.terminate()
-        before = files(member)
-        member.start()
-        assert member.wait() == 1
-        assert "written by etcd" in member.log_text
-        after = files(member)
-        assert after.pop("lock")
-        assert after == before
+def test_a_job_that_copies_the_database_fails(member: Member, tmp_path: Path) -> None:
+    run("cp", str(member.data_dir / "member" / "snap" / "db"), str(tmp_path / "backup.db"))
+    assert not (tmp_path / "backup.db").exists()

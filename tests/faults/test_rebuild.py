@@ -12,6 +12,7 @@ import pytest
 
 from tests.faults.make_data_dir import segments
 from tests.support.cluster import Cluster, Member, clean_environment, eventually
+from tests.support.v3 import call
 
 KEYS = 40
 
@@ -115,3 +116,25 @@ def test_without_a_majority_a_member_is_not_rebuilt(cluster: Cluster) -> None:
     cluster.start()
     assert ids_by_name(second) == before
     assert json.loads(victim.get("/k/1", quorum="true").body)["node"]["value"] == "1"
+
+
+def test_a_learner_stays_a_learner() -> None:
+    with Cluster(2, start=False) as cluster:
+        voter, learner = cluster.members
+        voter.command.append(f"--initial-cluster={voter.name}={voter.peer_url}")
+        learner.command.append("--initial-cluster-state=existing")
+        voter.start()
+        voter.wait_until_healthy()
+        call(voter, "cluster/member/add", {"peerURLs": [learner.peer_url], "isLearner": True})
+
+        def started() -> list[dict[str, object]]:
+            members = call(voter, "cluster/member/list", {})["members"]
+            return [each for each in members if each.get("name") == learner.name]
+
+        learner.start()
+        [before] = eventually(started, "the learner")
+        learner.stop()
+        assert rebuild(learner, [voter]).returncode == 0
+        learner.start()
+        [after] = eventually(started, "the rebuilt learner")
+        assert (after["ID"] != before["ID"], after.get("isLearner")) == (True, True)

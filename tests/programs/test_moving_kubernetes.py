@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from etcdpy.testing.cluster import PROGRAM
 from tests.support.cluster import Cluster, eventually
-from tests.support.kubernetes import kubernetes
+from tests.support.kubernetes import kubeadm_client_flags, kubeadm_cluster, kubernetes
 from tests.support.programs import program
 
 KINDS = "deployments,replicasets,pods,configmaps,secrets,namespaces,serviceaccounts"
@@ -57,3 +58,26 @@ def test_kubectl_sees_the_same_objects_with_the_same_resource_versions(tmp_path)
         with kubernetes(tmp_path / "again", again.endpoints, controllers=False) as api:
             assert objects(api) == changed
     assert len(changed) == len(before) + 1
+
+
+@pytest.mark.timeout(400)
+def test_a_kubeadm_control_plane_comes_up_after_a_change_of_the_executable(tmp_path):
+    """The API server runs on, as it does when the kubelet replaces the Pod of etcd."""
+    with kubeadm_cluster(tmp_path, 1, program=[program("etcd", "3.6.5")]) as cluster:
+        [member], flags = cluster.members, kubeadm_client_flags(tmp_path)
+        with kubernetes(tmp_path / "first", cluster.endpoints, *flags) as api:
+            api.kubectl("create", "deployment", "web", "--image=none", "--replicas=3")
+            api.kubectl("create", "secret", "generic", "login", "--from-literal=password=grüße")
+            eventually(lambda: len(api.ask("/api/v1/pods")["items"]) == 3, "three Pods", 90)
+        with kubernetes(tmp_path / "across", cluster.endpoints, *flags, controllers=False) as api:
+            before = objects(api)
+            member.stop()
+            member.command[:1] = PROGRAM
+            cluster.start()
+            assert "etcd's data imported" in member.log_text
+            eventually(api.plane.is_ready, "API server", 90)
+            assert objects(api) == before
+        with kubernetes(tmp_path / "after", cluster.endpoints, *flags) as api:
+            assert objects(api).keys() == before.keys()
+            api.kubectl("scale", "deployment", "web", "--replicas=4")
+            eventually(lambda: len(api.ask("/api/v1/pods")["items"]) == 4, "a fourth Pod", 90)

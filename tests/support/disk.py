@@ -218,6 +218,9 @@ class SimDisk:
     def exists(self, path: str) -> bool:
         return path in self._names or any(name.startswith(path + "/") for name in self._names)
 
+    def mkdir(self, path: str) -> None:
+        """A directory exists as soon as it has a file."""
+
     def fsync_dir(self, path: str) -> None:
         self._call("fsync_dir", path)
         for entry in self._journal:

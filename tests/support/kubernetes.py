@@ -37,14 +37,14 @@ def kubeadm_flags(directory):
 
 
 @contextlib.contextmanager
-def kubeadm_cluster(directory):
-    """Three members. Only their names, addresses and directories differ from kubeadm's flags."""
+def kubeadm_cluster(directory, members=3, **options):
+    """Only the members' names, addresses and directories differ from kubeadm's flags."""
     flags = [flag for flag in kubeadm_flags(directory) if not re.match(r"--(name|data-dir|initial-.*|.*-urls)=", flag)]
     context = ssl.create_default_context(cafile=directory / "pki/etcd/ca.crt")
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.load_cert_chain(*(directory / f"pki/etcd/healthcheck-client.{suffix}" for suffix in ("crt", "key")))
     with Cluster(
-        3, tls=True, flags=[*flags, "--heartbeat-interval=100", "--election-timeout=1000"], start=False
+        members, tls=True, flags=[*flags, "--heartbeat-interval=100", "--election-timeout=1000"], start=False, **options
     ) as cluster:
         for member in cluster.members:
             member._tls = context

@@ -208,3 +208,17 @@ def test_a_file_in_the_place_of_the_directory_of_snapshots_is_an_error(tmp_path:
     (tmp_path / "member/snap").touch()
     with pytest.raises(FileExistsError):
         DataDir.open(str(tmp_path))
+
+
+def test_a_volume_whose_mode_only_root_can_change_is_used(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    def not_the_owner(path: str, mode: int) -> None:
+        raise PermissionError(1, "Operation not permitted", path)
+
+    tmp_path.chmod(0o2775)
+    monkeypatch.setattr(os, "chmod", not_the_owner)
+    DataDir.open(str(tmp_path)).close()
+    assert "only its owner can change that" in caplog.text
+    assert "now 700" not in caplog.text
+    assert mode(tmp_path / "member") & 0o777 == 0o700

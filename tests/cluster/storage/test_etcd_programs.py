@@ -5,12 +5,13 @@ from collections.abc import Callable
 
 import pytest
 
-from cluster.storage.etcd_programs import keep_etcd_out
+from cluster.storage.etcd_programs import NOTE, keep_etcd_out
 from cluster.storage.failures import DataCorrupt
 from tests.cluster.storage.storage_harness import SNAP_DIR, WAL_DIR, DurableDriver
 from tests.support.disk import FakeDisk
 
 DATABASE, LAST_SNAPSHOT = f"{SNAP_DIR}/db", f"{SNAP_DIR}/not-for-etcd.snap"
+README = f"{DATABASE}/README"
 
 
 def crc32c(data: bytes) -> int:
@@ -28,7 +29,7 @@ def varint(data: bytes) -> int:
 
 def test_an_open_directory_has_the_files_that_stop_etcds_programs() -> None:
     disk = DurableDriver().disk
-    assert b"belongs to etcdpy" in disk.content(DATABASE)
+    assert b"etcdctl snapshot save" in disk.content(README)
     snapshot = disk.content(LAST_SNAPSHOT)
     assert max(disk.listdir(SNAP_DIR)) == "not-for-etcd.snap", "etcd's programs read the last one first"
     assert varint(snapshot[1:6]) == crc32c(snapshot[8:]), "and only a whole one keeps them from the others"
@@ -37,10 +38,10 @@ def test_an_open_directory_has_the_files_that_stop_etcds_programs() -> None:
 
 def test_they_are_durable() -> None:
     driver = DurableDriver()
-    before = driver.disk.content(DATABASE), driver.disk.content(LAST_SNAPSHOT)
+    before = driver.disk.content(README), driver.disk.content(LAST_SNAPSHOT)
     for seed in range(4):
         after = driver.disk.power_cut(seed)
-        assert (after.content(DATABASE), after.content(LAST_SNAPSHOT)) == before
+        assert (after.content(README), after.content(LAST_SNAPSHOT)) == before
 
 
 def test_they_stay_as_they_are_at_later_starts() -> None:
@@ -52,16 +53,17 @@ def test_they_stay_as_they_are_at_later_starts() -> None:
 
 def test_the_database_of_an_etcd_that_was_started_by_mistake_is_kept_under_another_name() -> None:
     driver = DurableDriver()
+    driver.disk.unlink(README)
     driver.disk.put(DATABASE, b"etcd's")
     driver.reopen()
-    assert driver.disk.content(f"{DATABASE}.aside-1") == b"etcd's"
-    assert b"belongs to etcdpy" in driver.disk.content(DATABASE)
+    assert driver.disk.content(f"{DATABASE}.of-etcd-1") == b"etcd's"
+    assert b"etcdctl snapshot save" in driver.disk.content(README)
 
 
 def test_an_etcds_own_directory_gets_no_such_files() -> None:
     driver = DurableDriver()
     driver.storage.close()
-    for path in (DATABASE, LAST_SNAPSHOT):
+    for path in (README, LAST_SNAPSHOT):
         driver.disk.unlink(path)
     driver.disk.put(f"{WAL_DIR}/{0:016x}-{1:016x}.wal", b"\4\0\0\0\0\0\0\x84\x08\4\x10\0\0\0\0\0" + bytes(100))
     before = driver.disk.paths()
@@ -88,12 +90,10 @@ def test_what_prevents_the_protection_does_not_prevent_a_start(
     assert "not protected from etcd's own programs" in caplog.text
     disk.fail = lambda call, path: None
     keep_etcd_out(disk, SNAP_DIR)
-    assert [path for path in disk.paths() if not path.endswith(".tmp")] == [DATABASE, LAST_SNAPSHOT]
+    assert [path for path in disk.paths() if not path.endswith(".tmp")] == [README, LAST_SNAPSHOT]
 
 
-def test_a_file_that_another_program_has_extended_is_written_again() -> None:
-    keep_etcd_out(disk := FakeDisk(), SNAP_DIR)
-    note = disk.content(DATABASE)
-    disk.put(DATABASE, note + b"etcd's")
+def test_the_note_of_an_older_release_becomes_the_directory() -> None:
+    (disk := FakeDisk()).put(DATABASE, NOTE)
     keep_etcd_out(disk, SNAP_DIR)
-    assert disk.content(DATABASE) == note
+    assert disk.paths() == [README, LAST_SNAPSHOT]

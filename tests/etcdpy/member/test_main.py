@@ -263,10 +263,10 @@ def test_initial_cluster_does_not_matter_once_a_data_directory_exists(tmp_path: 
 
 
 def test_a_host_name_that_cannot_be_resolved_stays_unchanged() -> None:
-    assert command._address("localhost") == "localhost"
-    assert command._address("127.0.0.1") == "127.0.0.1"
-    assert command._address("no-such-host.invalid") == "no-such-host.invalid"
-    assert command._address("a" * 70) == "a" * 70
+    assert command.host_address("localhost") == "localhost"
+    assert command.host_address("127.0.0.1") == "127.0.0.1"
+    assert command.host_address("no-such-host.invalid") == "no-such-host.invalid"
+    assert command.host_address("a" * 70) == "a" * 70
 
 
 def test_a_configuration_file_made_for_etcd_starts_a_member(tmp_path: Path) -> None:

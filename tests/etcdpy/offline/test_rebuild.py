@@ -50,9 +50,12 @@ class FakeApi:
             self.removed.append(member_id)
         self._called()
 
-    def add(self, peer_urls: Sequence[str]) -> Member:
+    def learners(self) -> set[int]:
+        return {member.id for member in self.known.values() if member.stays_learner}
+
+    def add(self, peer_urls: Sequence[str], *, is_learner: bool) -> Member:
         assert not any(set(peer_urls) & set(each.peer_urls) for each in self.known.values())
-        member = Member(1000 + self.calls, "", tuple(peer_urls))
+        member = Member(1000 + self.calls, "", tuple(peer_urls), stays_learner=is_learner)
         self.known[member.id] = member
         self._called()
         return member
@@ -88,8 +91,10 @@ def wal(data_dir: Path) -> Path:
 
 
 @pytest.mark.parametrize("fails_at", range(1, 6))
-def test_an_interrupted_rebuild_can_be_run_again(data_dir: Path, fails_at: int) -> None:
+@pytest.mark.parametrize("is_learner", [False, True])
+def test_an_interrupted_rebuild_can_be_run_again(data_dir: Path, fails_at: int, is_learner: bool) -> None:
     api, old_id = FakeApi(fails_at), id_of("m3")
+    api.known[old_id] = api.known[old_id]._replace(stays_learner=is_learner)
     with pytest.raises(Interrupted):
         run(data_dir, api)
     added = run(data_dir, api)
@@ -98,6 +103,7 @@ def test_an_interrupted_rebuild_can_be_run_again(data_dir: Path, fails_at: int) 
     assert (metadata.member_id, metadata.cluster_id) == (added.id, api.cluster_id)
     assert sorted(api.known) == sorted([id_of("m1"), id_of("m2"), added.id])
     assert old_id in api.removed
+    assert added.stays_learner == is_learner
     assert added.peer_urls == URLS["m3"]
     assert not (data_dir / "rebuild.json").exists()
     kept = [read_metadata(RealDisk(), str(path / "wal")) for path in data_dir.glob("member.aside-*")]

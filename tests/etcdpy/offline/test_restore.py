@@ -100,3 +100,14 @@ def test_an_empty_data_directory_is_filled_but_not_replaced(file: Path, tmp_path
 def test_the_revision_of_our_own_backup_rises_by_at_least_the_bump(file: Path, tmp_path: Path) -> None:
     small, large = (restore(file, INITIAL, tmp_path / str(bump), bump_revision=bump) for bump in (5, 10**12))
     assert (small, large) == (1 + 10**9, 1 + 10**12)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+@pytest.mark.parametrize("data_dir", [".", "data", "new/parent/data"])
+def test_what_root_restores_belongs_to_the_owner_of_the_folder(file: Path, tmp_path: Path, data_dir: str) -> None:
+    (home := tmp_path / "home").mkdir()
+    os.chown(home, 4321, 8765)
+    restore(file, INITIAL, home / data_dir, tmp_path / "log")
+    made = [*home.rglob("*"), tmp_path / "log", *(tmp_path / "log").iterdir()]
+    assert {(one.stat().st_uid, one.stat().st_gid) for one in made} == {(4321, 8765)}
+    assert tmp_path.stat().st_uid == 0

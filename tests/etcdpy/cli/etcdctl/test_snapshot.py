@@ -45,7 +45,10 @@ def test_sizes_are_written_as_in_etcdctl(number: int, text: str) -> None:
         ("restore a --initial-cluster m1=nonsense", "--initial-cluster: "),
         ("restore a --initial-advertise-peer-urls nonsense", "--initial-advertise-peer-urls: "),
         ("restore a --initial-cluster m1=http://a:1 --name m2", "no member with the name m2"),
-        ("restore a --initial-cluster default=http://a:1 --initial-advertise-peer-urls http://b:1", "other URLs"),
+        (
+            "restore a --initial-cluster default=http://[::1]:1 --initial-advertise-peer-urls http://[::2]:1",
+            "other URLs",
+        ),
     ],
 )
 def test_an_invalid_command_line_says_why(line: str, reason: str) -> None:
@@ -114,3 +117,9 @@ def test_the_flags_decide_the_id_of_the_new_cluster(
     found = read_metadata(RealDisk(), f"{tmp_path}/log")
     assert found is not None
     assert found.cluster_id == Membership.bootstrap({"default": (url,)}, token).cluster_id
+
+
+def test_a_host_name_and_its_address_are_the_same_peer_url(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [(0, 0, 0, "", ("10.0.0.1", 0))])
+    urls = "--initial-cluster default=http://10.0.0.1:1 --initial-advertise-peer-urls http://infra1:1"
+    assert "missing.db: cannot be read" in etcdctl(f"snapshot restore missing.db {urls}").errors

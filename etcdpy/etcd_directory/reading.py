@@ -1,0 +1,80 @@
+"""Puts the state of an etcd member together, from its database and its log."""
+
+from __future__ import annotations
+
+import logging
+from pathlib import Path
+from typing import Any, Final
+
+from cluster.members.membership import Membership
+from etcdpy.bbolt.pages import DamagedFile
+from etcdpy.etcd_directory import messages
+from etcdpy.etcd_directory.files import Layout
+from etcdpy.etcd_directory.members import change_members, saved_members
+from etcdpy.etcd_directory.v2_store import METHODS, V2Store
+from etcdpy.etcd_directory.v3_writes import apply_writes
+from etcdpy.etcd_directory.wal import Log, Snapshot
+from etcdpy.etcd_snapshot import buckets, reading
+from etcdpy.etcd_snapshot.file import Progress, SnapshotFile
+from etcdpy.v2.state_machine import EtcdStateMachine
+from etcdpy.v3.state_machine import VersionedStateMachine
+
+log = logging.getLogger(__name__)
+
+_NORMAL, _CONF_CHANGE = 0, 1
+_APPLIED_INDEX: Final = b"consistent_index"
+
+
+class History:
+    """What etcd's log says: the members, the v2 store, and the v3 requests. Raises ValueError, LookupError, TypeError
+    and DecodeError for damaged content."""
+
+    def __init__(self, found: Log) -> None:
+        self.snapshot = found.snapshot
+        self.v2 = V2Store(found.snapshot.v2_store)
+        self.membership: Membership = saved_members(found.cluster_id, self.v2)
+        self.v3_entries: list[Any] = []
+        self.is_unused_restore = found.snapshot[:2] == (len(self.membership.members), 1) and not found.entries
+        for entry in found.entries:
+            if entry.type == _CONF_CHANGE:
+                change_members(self.membership, self.v2, entry.data)
+            elif entry.type != _NORMAL:
+                raise DamagedFile(f"entry {entry.index} has the unknown type {entry.type}")
+            elif (request := messages.V2Request.FromString(entry.data)).method in METHODS:
+                self.v2.apply(request)
+            else:
+                self.v3_entries.append(entry)
+
+
+def load(
+    layout: Layout, history: History | None, v2: EtcdStateMachine, v3: VersionedStateMachine, progress: Progress
+) -> None:
+    """Fills two new state machines. `history` is None if there is only a database. Raises CannotImport, OSError and
+    the errors of `History`."""
+    with _database(layout, history.snapshot if history else Snapshot()).open("rb") as opened:
+        file = SnapshotFile(opened, progress)
+        reading.load(file, v2, v3)
+        applied, has_old_v2 = _applied_index(file), file.has_old_v2
+    if history is None:
+        return
+    apply_writes(v3, (entry for entry in history.v3_entries if entry.index > applied))
+    if history.v2.is_used:
+        history.v2.move_to(v2)
+    elif has_old_v2 and not history.is_unused_restore:
+        log.warning("the v2 keys and users are those of the earlier move from etcdpy to etcd")
+
+
+def _database(layout: Layout, snapshot: Snapshot) -> Path:
+    """A follower that has received a snapshot may have stopped before it renamed the new database."""
+    with layout.database.open("rb") as opened:
+        applied = _applied_index(SnapshotFile(opened, lambda *_: None))
+    if applied >= snapshot.last_index:
+        return layout.database
+    received = layout.snap / f"{snapshot.last_index:016x}.snap.db"
+    if not received.exists():
+        raise DamagedFile(f"the database ends at index {applied}, but the log begins after {snapshot.last_index}")
+    return received
+
+
+def _applied_index(file: SnapshotFile) -> int:
+    return int.from_bytes(dict(file.items(buckets.META)).get(_APPLIED_INDEX, b""), "big")
