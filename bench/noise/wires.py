@@ -22,6 +22,7 @@ _SLOW_PIECES: Final = 30
 _SLOW_READ_BYTES: Final = 4096
 _READ_BYTES: Final = 1 << 20
 _CANCEL_AFTER_SECONDS: Final = (0.002, 0.02, 0.1, 0.3)
+_MOST_ATTEMPTS: Final = 100_000
 _SILENCE_SECONDS: Final = 0.2
 _CLOSE: Final = b"\x88\x02\x03\xe8"
 """The last frame on a websocket."""
@@ -61,6 +62,12 @@ class Job:
         self.tally.calls += calls
         self.tally.written_bytes += calls * self.request.plain_bytes * self.writes
         return calls
+
+    def give_back(self, calls: int) -> None:
+        """For calls that were cancelled before their request was complete. They can't write anything."""
+        if self.tally.calls < _MOST_ATTEMPTS:
+            self.calls_left += calls
+            self.tally.written_bytes -= calls * self.request.plain_bytes * self.writes
 
     def count(self, is_served: bool) -> None:
         self.tally.served += is_served
@@ -199,6 +206,7 @@ _FRAME_BYTES: Final = 16_384
 class _Stream:
     credit: int = 0
     """The member's updates of the window, minus the bytes that were sent."""
+    is_sent: bool = False
     has_data: bool = False
 
 
@@ -245,6 +253,7 @@ class _Grpc:
                     await self._input()
         for stream in self._streams:
             self._frame(_RESET, 0, stream, _CANCEL)
+        self._job.give_back(sum(not stream.is_sent for stream in self._streams.values()))
 
     async def _send(self, number: int, data: memoryview, *, ends: bool) -> None:
         while data and (stream := self._streams.get(number)):
@@ -254,7 +263,8 @@ class _Grpc:
                 continue
             self._window -= size
             stream.credit -= size
-            self._frame(_DATA, _END_STREAM * (ends and size == len(data)), number, data[:size])
+            stream.is_sent = ends and size == len(data)
+            self._frame(_DATA, _END_STREAM * stream.is_sent, number, data[:size])
             data = data[size:]
 
     async def _input(self) -> None:

@@ -81,3 +81,11 @@ def test_the_machine_is_blamed_only_for_what_happened_during_a_request():
     assert delays.between(0, 10) == 3 + 2
     assert delays.between(10, 20) == 0
     assert delays.between(30, 32) == 2
+
+
+def test_a_write_that_is_cancelled_in_mid_request_can_be_tried_again():
+    tally = Tally()
+    noise, _ = jobs(Order(draws.Draw("put", "grpc", "cancel", 100, 1, "off", "leader"), 1, 1, 1, ""), tally)
+    calls = noise.take()
+    noise.give_back(calls)
+    assert (tally.written_bytes, noise.take()) == (0, calls)
