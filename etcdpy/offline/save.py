@@ -13,6 +13,7 @@ import json
 import os
 import secrets
 import ssl
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection, HTTPException, HTTPResponse
@@ -46,6 +47,10 @@ class CannotSave(Exception):
     """There is no new file. The text is one line for the user."""
 
 
+class _Stale(Exception):
+    """This member offers its own state, which no majority has confirmed."""
+
+
 class _NoSnapshot(Exception):
     """This member sent no complete snapshot."""
 
@@ -62,22 +67,29 @@ def save(
     progress: Callable[[str, int], object],
     *,
     for_etcd: bool = False,
+    warn: Callable[[str], object] = lambda text: None,
 ) -> Status:
     """Asks the endpoints in order, until one has sent a whole snapshot. `user` is name and password. `progress` gets
     the endpoint and the number of bytes received so far. `for_etcd` asks for etcd's format. Raises CannotSave,
-    ValueError for an invalid endpoint, and OSError if the file can't be written."""
+    ValueError for an invalid endpoint, and OSError if the file can't be written.
+
+    A member without a majority may lack acknowledged writes. So it is the last resort, and `warn` is told."""
     reasons = []
-    for endpoint in map(Endpoint, endpoints):
+    attempts = deque((Endpoint(url), len(endpoints) == 1) for url in endpoints)
+    while attempts:
+        endpoint, is_last_resort = attempts.popleft()
         try:
             with _new_file(file) as (output, path):
                 progress(endpoint.url, 0)
-                for piece in _download(endpoint, tls, user, for_etcd):
+                for piece in _download(endpoint, tls, user, for_etcd, warn if is_last_resort else None):
                     output.write(piece)
                     progress(endpoint.url, output.tell())
                 output.flush()
                 if for_etcd and not is_from_etcd(path):
                     raise _NoSnapshot("this member can't send etcd's format: upgrade it")
                 return read_status(path)
+        except _Stale:
+            attempts.append((endpoint, True))
         except InvalidSnapshot:
             reasons.append(f"{endpoint.url}: the snapshot was damaged on its way")
         except _NoSnapshot as reason:
@@ -88,9 +100,13 @@ def save(
 
 
 def _download(
-    endpoint: Endpoint, tls: ssl.SSLContext | None, user: tuple[str, str] | None, for_etcd: bool
+    endpoint: Endpoint,
+    tls: ssl.SSLContext | None,
+    user: tuple[str, str] | None,
+    for_etcd: bool,
+    on_stale: Callable[[str], object] | None,
 ) -> Iterator[bytes]:
-    """Raises _NoSnapshot."""
+    """Raises _NoSnapshot, and without `on_stale` also _Stale."""
     credentials = "" if user is None else base64.b64encode(":".join(user).encode("utf-8", "surrogateescape")).decode()
     headers = {"Authorization": f"Basic {credentials}"} if credentials else {}
     is_sent = has_answered = False
@@ -104,6 +120,10 @@ def _download(
                     raise _NoSnapshot(f"{_reason(response)}. If this server runs etcd, not etcdpy, {_FOR_ETCD}")
                 if response.status != 200:
                     raise _NoSnapshot(_reason(response), is_final=response.status in _REFUSED)
+                if response.getheader("X-Etcdpy-Stale"):
+                    if on_stale is None:
+                        raise _Stale
+                    on_stale(f"{endpoint.url} has no majority, so its snapshot may lack the newest writes")
                 socket.settimeout(COUNTING_SECONDS if for_etcd else SILENCE_SECONDS)
                 while piece := response.read(PIECE_BYTES):
                     yield piece

@@ -17,6 +17,7 @@ class Reply(NamedTuple):
 
     body: object = b""
     status: int = 200
+    headers: tuple[tuple[str, str], ...] = ()
 
 
 class Received(NamedTuple):
@@ -41,12 +42,14 @@ def canned(*replies: Reply, tls: ssl.SSLContext | None = None) -> Iterator[Canne
         disable_nagle_algorithm = True
 
         def answer(self) -> None:
-            body, status = replies[min(len(received), len(replies) - 1)]
+            body, status, headers = replies[min(len(received), len(replies) - 1)]
             sent = self.rfile.read(int(self.headers.get("Content-Length", 0)))
             received.append(Received(f"{self.command} {self.path}", self.headers, sent))
             content = body if isinstance(body, bytes) else json.dumps(body).encode()
             self.send_response_only(status)
             self.send_header("X-Etcd-Cluster-Id", "c1")
+            for header in headers:
+                self.send_header(*header)
             self.send_header("Content-Length", str(len(content)))
             self.end_headers()
             self.wfile.write(content)

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import base64
+from typing import Final
 
 from etcdpy.login.credentials import Credentials, parse_basic
 from etcdpy.login.passwords import Passwords
 from etcdpy.login.rate_limit import RateLimit
 from etcdpy.login.verifier import Verifier
 from etcdpy.v3.auth.model import AuthState
+
+MAX_LOGIN_BYTES: Final = 8192
+"""Logins wait, and names are remembered. So a longer one is refused at once, like a longer header of HTTP Basic."""
 
 
 class Logins:
@@ -22,6 +26,8 @@ class Logins:
 
     async def is_right(self, name: str, password: bytes, address: str) -> bool:
         """Raises `Busy` if the password was not checked."""
+        if len(password) > MAX_LOGIN_BYTES or (len(name) > MAX_LOGIN_BYTES and name not in self._state.users):
+            return False
         header = b"Basic " + base64.b64encode(login_name(name).encode() + b":" + password)
         user = await self._verifier.user_of(Credentials(header, address=address))
         return user == login_name(name) and name in self._state.users

@@ -105,3 +105,15 @@ def test_v2_and_its_root_in_v3_say_try_again(refuse_all, transport):
             assert json.loads(answer.body) == {"message": TRY_AGAIN}
 
     run(scenario, [transport])
+
+
+@pytest.mark.plain
+@pytest.mark.parametrize("field", ["name", "password"])
+def test_a_huge_login_does_not_wait_in_memory(refuse_all, field):
+    async def scenario(api):
+        await enable_users(api)
+        refuse_all()
+        login = {"name": "ann", "password": "other", field: "x" * 100_000}
+        assert (await refusal(api, "auth/authenticate", login))[0] == 400
+
+    run(scenario, ALL[:1])

@@ -154,3 +154,11 @@ def test_the_wrong_scheme_is_named(tmp_path: Path, has_tls: bool) -> None:
         url = f"{'http' if has_tls else 'https'}://127.0.0.1:{cluster.members[0].port}"
         with pytest.raises(CannotSave, match=r"use http://|to an HTTPS server"):
             save([url], ssl.create_default_context(), None, tmp_path / "file", Mock())
+
+
+@pytest.mark.parametrize(("second", "asked", "warnings"), [(200, 2, 0), (503, 3, 1)])
+def test_a_member_without_a_majority_is_the_last_resort(snapshot, tmp_path, second, asked, warnings):
+    stale, warn = Reply(snapshot, headers=(("X-Etcdpy-Stale", "true"),)), Mock()
+    with canned(stale, Reply(snapshot, second), stale) as member:
+        save([member.url] * 2, None, None, tmp_path / "backup.db", Mock(), warn=warn)
+    assert (len(member.received), warn.call_count) == (asked, warnings)
