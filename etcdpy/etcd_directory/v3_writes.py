@@ -113,7 +113,7 @@ def apply_writes(machine: VersionedStateMachine, entries: Iterable[Any]) -> None
 
 def _apply(machine: VersionedStateMachine, data: bytes) -> None:
     """Raises RequestError if etcd's result may be another one."""
-    request = decode(_REQUEST, data)
+    request = decode(_REQUEST, data, len(data))
     header = request.pop("header", {})
     for name, content in request.items():
         message, command_of = _WRITES[int(name.removeprefix("field_"))]

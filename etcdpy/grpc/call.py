@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol, TypeAlias
 from etcdpy.grpc.head import Head
 from etcdpy.grpc.outbox import Outbox, Stream
 from etcdpy.grpc.status import INTERNAL, StatusError
+from etcdpy.process.memory import Reservation
 
 log = logging.getLogger(__name__)
 
@@ -32,6 +33,16 @@ class Call(Stream):
         self.timer: asyncio.TimerHandle | None = None
         self.is_paused = False
         self.read_on: Callable[[Call], None] | None = None  # set while requests wait
+        self.reservation: Reservation | None = None  # for a large request
+
+    def release_request(self) -> None:
+        if self.reservation is not None:
+            self.reservation.release()
+            self.reservation = None
+
+    def finish(self, error: StatusError | None = None) -> None:
+        self.release_request()
+        super().finish(error)
 
     def pause(self) -> None:
         """Delivers no requests until `resume`. Then flow control makes the client wait."""
@@ -55,6 +66,8 @@ class Call(Stream):
             self.cancelled()
 
     def cancelled(self) -> None:
+        self.release_request()
+        self.work.end()
         _call_back(self.on_cancel)
 
     def close(self) -> None:

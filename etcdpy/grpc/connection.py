@@ -13,11 +13,12 @@ from etcdpy.grpc.head import TIMEOUT, Client, parse_head, parse_timeout
 from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, PROTOCOL_ERROR, Http2, Listener
 from etcdpy.grpc.inbox import Inbox
 from etcdpy.grpc.memory import FREE_BYTES, HeldBytes
-from etcdpy.grpc.outbox import TURN_SECONDS, Flusher, Outbox, Stream
+from etcdpy.grpc.outbox import Flusher, Outbox, Stream
 from etcdpy.grpc.pings import BANDWIDTH_PROBE, Keepalive, PingPolicy
 from etcdpy.grpc.status import DEADLINE_EXCEEDED, UNAVAILABLE, Headers, StatusError
 from etcdpy.http.client_name import address_of, common_name_of
 from etcdpy.http.two_threads import Output
+from etcdpy.process.scheduler import Share, Turn
 
 log = logging.getLogger(__name__)
 
@@ -29,7 +30,7 @@ TICK_SECONDS: Final = 0.05
 READ_BYTES: Final = 8 << 10
 """HTTP/2 gets so much at once. One byte of compressed headers can stand for 4 KiB."""
 MAX_READ_AHEAD_BYTES: Final = 64 << 10
-"""So much is read from a client that doesn't read itself. It may be a request to cancel what it is getting."""
+"""So much is read before its turn, or from a client that doesn't read itself. That may be a request to cancel."""
 CALL_BYTES: Final = 512
 """What an open call counts in the limit for memory."""
 MAX_REMEMBERED: Final = 16
@@ -93,7 +94,9 @@ class Connection(Listener):
         self._client = Client(address_of(transport), common_name)
         self._http2 = Http2(limits.max_streams)
         self._authority = AuthorityRepair()
-        self._outbox = Outbox(self._http2, Output(transport), shared.flusher, self._flushed)
+        self._share = Share()
+        self._input = Turn(self._share, self._read_input)
+        self._outbox = Outbox(self._share, self._http2, Output(transport), shared.flusher, self._flushed)
         self._inbox = Inbox(self._outbox, limits.max_message_bytes)
         self._pings = PingPolicy(limits.min_ping_seconds)
         self._keepalive = Keepalive(limits.keepalive_interval, limits.keepalive_timeout, self._ping, self.abort)
@@ -108,7 +111,6 @@ class Connection(Listener):
         self._call_bytes = 0
         self._held_bytes = 0
         self._is_ticking = False
-        self._is_behind = False  # input waits for the next iteration of the event loop
         self._is_paused = False
         self._needs_flush = True
         self._has_preface = False
@@ -125,12 +127,12 @@ class Connection(Listener):
     def data_received(self, data: bytes) -> None:
         if self._has_ended:
             return
-        self._keepalive.heard_at = now = time.monotonic()
+        self._keepalive.heard_at = time.monotonic()
         if not self._outbox.is_writable:
             self._read_ahead += len(data)
         self._unread = self._unread + data if self._unread else data
-        if not self._is_behind:
-            self._work(now)
+        self._input.run()
+        self._limit_reading()
 
     def pause_writing(self) -> None:
         self._outbox.is_writable = False
@@ -148,21 +150,19 @@ class Connection(Listener):
         self._shared.connections.discard(self)
         self._end()
         self._timer.cancel()
+        self._input.close()
         self._outbox.flushed = None  # without reference cycles, the memory is free at once
 
-    # The work of one iteration of the event loop.
+    # The work of one turn.
 
-    def _work(self, now: float) -> None:
-        """It never stops between the events of one slice of input, so only one connection has them in memory."""
+    def _read_input(self) -> bool:
+        """Returns whether some is left. It never stops between the events of one slice of input, so only one connection
+        has them in memory."""
         http2, data, at = self._http2, self._unread, 0
         while not self._has_ended:
             if http2.has_events:
                 http2.deliver(self)
-            elif at >= len(data):
-                break
-            elif at and time.monotonic() > now + TURN_SECONDS:
-                self._is_behind = True
-                asyncio.get_running_loop().call_soon(self._catch_up)
+            elif at >= len(data) or (at and not self._share.has_turn()):
                 break
             else:
                 some = data[at : at + READ_BYTES]
@@ -170,12 +170,13 @@ class Connection(Listener):
                 http2.receive(self._repaired(some) if self._authority.is_needed else some)
                 self._needs_flush = self._needs_flush or at < len(data)
                 self._tick_later()
-        self._unread = data[at:] if self._is_behind else b""
+        self._unread = b"" if self._has_ended else data[at:]
         if self._needs_flush:
             self._needs_flush = False
             self._outbox.flush_soon()
         self._limit_reading()
         self._limit_memory()
+        return bool(self._unread)
 
     def _repaired(self, data: bytes) -> bytes:
         repaired = self._authority.repair(data)
@@ -184,18 +185,14 @@ class Connection(Listener):
             self._shared.warn("invalid :authority of a gRPC client ignored", self._client.address, value, logging.INFO)
         return repaired
 
-    def _catch_up(self) -> None:
-        self._is_behind = False
-        self._work(time.monotonic())
-
     def _flushed(self) -> None:
-        if self._http2.has_events and not self._is_behind:
-            self._work(time.monotonic())
+        if self._http2.has_events and not self._input.is_queued:
+            self._read_input()
         else:
             self._limit_memory()
 
     def _limit_reading(self) -> None:
-        is_paused = self._is_behind or self._read_ahead > MAX_READ_AHEAD_BYTES
+        is_paused = len(self._unread) > MAX_READ_AHEAD_BYTES or self._read_ahead > MAX_READ_AHEAD_BYTES
         if is_paused != self._is_paused and not self._transport.is_closing():
             self._is_paused = is_paused
             if is_paused:
@@ -309,6 +306,7 @@ class Connection(Listener):
     def tick(self) -> None:
         """Comes soon after any input. Starts the timers of the calls that are still open, and sends what may wait."""
         self._is_ticking = False
+        self._inbox.tick()
         self._outbox.flush_soon()
         timed_up_to = self._timed_up_to
         for call in reversed(self._calls.values()):

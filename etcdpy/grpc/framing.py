@@ -16,6 +16,7 @@ MAX_SENT_BYTES: Final = (1 << 31) - 1
 
 _pack_prefix: Final = struct.Struct(">xI").pack
 _GZIP: Final = 16 + zlib.MAX_WBITS
+_MAX_COMPRESSION: Final = 1032
 
 
 def prefix(size: int) -> bytes:
@@ -36,7 +37,8 @@ class MessageReader:
     """Finds the messages in the pieces of a body."""
 
     def __init__(self, max_bytes: int, is_gzip: bool) -> None:
-        self.expected = 0  # the size of the incomplete message with its prefix, or 0 if that is not known yet
+        self.needed_bytes = 0  # the memory for the next message, or 0 until its prefix is there
+        self._end = 0
         self._max_bytes = max_bytes
         self._is_gzip = is_gzip
         self._buffer = bytearray()
@@ -48,20 +50,22 @@ class MessageReader:
     def add(self, data: bytes) -> None:
         self._buffer += data
 
-    def take(self) -> bytes | None:
-        """The next message, if it is complete. Raises StatusError as soon as its prefix is there."""
+    def has_message(self) -> bool:
+        """Whether the next message is complete. Raises StatusError as soon as its prefix is there."""
         buffer = self._buffer
-        if len(buffer) < PREFIX_BYTES:
-            return None
-        flag, size = buffer[0], int.from_bytes(buffer[1:PREFIX_BYTES], "big")
-        self._validate(flag, size)
-        end = PREFIX_BYTES + size
-        if len(buffer) < end:
-            self.expected = end
-            return None
-        self.expected = 0
-        message = bytes(buffer[PREFIX_BYTES:end])
-        del buffer[:end]
+        if not self._end and len(buffer) >= PREFIX_BYTES:
+            flag, size = buffer[0], int.from_bytes(buffer[1:PREFIX_BYTES], "big")
+            self._validate(flag, size)
+            self._end = PREFIX_BYTES + size
+            self.needed_bytes = min(size * _MAX_COMPRESSION, self._max_bytes) if flag else size
+        return 0 < self._end <= len(buffer)
+
+    def take(self) -> bytes:
+        """Call it after `has_message`. Raises StatusError."""
+        buffer = self._buffer
+        flag, message = buffer[0], bytes(buffer[PREFIX_BYTES : self._end])
+        del buffer[: self._end]
+        self._end = self.needed_bytes = 0
         return self._decompressed(message) if flag else message
 
     def _validate(self, flag: int, size: int) -> None:

@@ -27,8 +27,9 @@ RESETS: Final = (50_000, 10_000)
 
 STREAM_WINDOW: Final = 65_535
 """HTTP/2's default."""
+NARROW_WINDOW: Final = 1 << 10
 CONNECTION_WINDOW: Final = 1 << 30
-"""So large that streams whose data must wait never block the others. `memory.py` limits that data."""
+"""So large that streams whose data must wait never block the others. The streams' windows limit that data."""
 
 _CONFIGURATION: Final = ngh2.Configuration(
     auto_window_update=False,
@@ -162,9 +163,16 @@ class Http2:
             return
 
     def widen_window(self, stream: int, size: int) -> None:
-        """Lets the client send `size` bytes without waiting."""
+        """Lets the client send `size` bytes without waiting, even if the windows become narrow meanwhile."""
         try:
-            self._engine.set_local_window_size(min(size, CONNECTION_WINDOW), stream_id=stream)
+            self._engine.set_local_window_size(min(size + STREAM_WINDOW, CONNECTION_WINDOW // 2), stream_id=stream)
+        except ngh2.NGH2Error:
+            return
+
+    def set_windows(self, size: int) -> None:
+        """Changes how much the client may send on each stream before the server acknowledges it."""
+        try:
+            self._engine.update_settings({ngh2.Setting.INITIAL_WINDOW_SIZE: size})
         except ngh2.NGH2Error:
             return
 

@@ -1,26 +1,29 @@
 """Delivers the requests of a connection to their methods, and makes a client wait that sends too much.
 
-A client may send 64 KiB on a stream before the server acknowledges them. The server doesn't while the call is paused or
-congested, or while other large messages of the connection are on their way.
+A client may send one window on a stream before the server acknowledges it. The server doesn't while the call is paused
+or congested, or while its message waits for memory (`etcdpy/process/memory.py`). Thousands of streams could each fill
+their window meanwhile, so all windows are narrow while a message waits. Small requests still fit through them.
 """
 
 from __future__ import annotations
 
-import time
+from collections import OrderedDict
+from functools import partial
 from typing import Final
 
 from etcdpy.grpc.call import Call, Receiver, status_of
 from etcdpy.grpc.framing import PREFIX_BYTES, MessageReader, is_one_message
-from etcdpy.grpc.http2 import STREAM_WINDOW
-from etcdpy.grpc.outbox import TURN_SECONDS, Outbox
-from etcdpy.grpc.status import INTERNAL, StatusError
+from etcdpy.grpc.http2 import NARROW_WINDOW, STREAM_WINDOW
+from etcdpy.grpc.outbox import Outbox
+from etcdpy.grpc.status import INTERNAL, RESOURCE_EXHAUSTED, StatusError
+from etcdpy.process.memory import PROGRESS_BYTES, UNCOUNTED_BYTES
+from etcdpy.process.scheduler import SMALL, Job
 
-MAX_ARRIVING_BYTES: Final = 4 << 20
-"""A connection receives messages that are larger than a window only up to this sum, and at least one."""
+_TOO_SLOW: Final = StatusError(RESOURCE_EXHAUSTED, "the request arrives too slowly, and others wait for its memory")
 
 
 class _Requests:
-    """The requests of a call, unless it is one small message."""
+    """The requests of a call, unless it is one small message that is served at once."""
 
     def __init__(self, call: Call, max_bytes: int, receiver: Receiver | None) -> None:
         self.call = call
@@ -28,19 +31,23 @@ class _Requests:
         self.receiver = receiver
         self.only_message: bytes | None = None  # without a receiver, it waits for the end of the stream
         self.unacknowledged = 0
-        self.admitted_bytes = 0
         self.held_bytes = 0
+        self.progress_bytes = 0  # the size of the incomplete message at which it has made progress again
 
 
-class Inbox:
+class Inbox(Job):
+    """Its steps deliver the requests that had to wait. `held_bytes` counts those without a reservation."""
+
     def __init__(self, outbox: Outbox, max_message_bytes: int) -> None:
+        super().__init__(outbox.share, SMALL)
         self.held_bytes = 0
         self._outbox = outbox
         self._http2 = outbox.http2
         self._max_message_bytes = max_message_bytes
         self._requests: dict[int, _Requests] = {}
-        self._arriving_bytes = 0
-        self._next_large: dict[int, _Requests] = {}
+        self._due: OrderedDict[int, Call] = OrderedDict()
+        self._without_memory: set[int] = set()
+        self._has_narrow_windows = False
 
     def open(self, call: Call) -> None:
         """Begins a call with a stream of requests."""
@@ -56,7 +63,7 @@ class Inbox:
         serve = call.method.serve
         if not call.is_open:
             self._http2.acknowledge(call.id, len(data))
-        elif is_last and serve is not None and is_one_message(data) and call.id not in self._requests:
+        elif is_last and serve is not None and self._can_serve_now(call, data):
             self._http2.acknowledge(call.id, len(data))
             try:
                 serve(call, data[PREFIX_BYTES:])
@@ -70,13 +77,33 @@ class Inbox:
             requests.unacknowledged += len(data)
             self._read(call)
 
+    def _can_serve_now(self, call: Call, data: bytes) -> bool:
+        if not is_one_message(data) or call.id in self._requests:
+            return False
+        return self.share.has_turn() and self._has_memory(call, len(data) - PREFIX_BYTES)
+
     def forget(self, stream: int) -> None:
         requests = self._requests.pop(stream, None) if self._requests else None
         if requests is not None:
             self.held_bytes -= requests.held_bytes
-            self._next_large.pop(stream, None)
+            self._due.pop(stream, None)
+            self._without_memory.discard(stream)
             self._acknowledge(requests)
-            self._release(requests)
+
+    def tick(self) -> None:
+        if self._has_narrow_windows and not self._without_memory:
+            self._has_narrow_windows = False
+            self._http2.set_windows(STREAM_WINDOW)
+
+    def step(self) -> bool:
+        while self._due and self.share.has_turn():
+            self._read(self._due.popitem(last=False)[1])
+        return bool(self._due)
+
+    def _read_later(self, call: Call) -> None:
+        self._without_memory.discard(call.id)
+        self._due[call.id] = call
+        self.schedule()
 
     def _read(self, call: Call) -> None:
         call.read_on = None
@@ -84,77 +111,101 @@ class Inbox:
         if requests is None:
             return
         try:
-            is_waiting = not self._deliver_messages(requests)
-            if call.has_all_requests and call.is_open and not is_waiting:
-                self._deliver_end(requests)
+            wants_more = self._deliver_messages(requests)
+            if wants_more and call.has_all_requests and call.is_open:
+                wants_more = self._deliver_end(requests)
         except Exception as error:
-            is_waiting = False
+            wants_more = False
             call.cancel(status_of(error))
-        if not call.is_open or (call.has_all_requests and not is_waiting):
+        if not call.is_open or (call.has_all_requests and wants_more):
             self.forget(call.id)
             return
-        held_bytes = requests.reader.size + len(requests.only_message or b"")
+        reservation = call.reservation
+        reserved = reservation.size if reservation is not None and reservation.is_granted else 0
+        held_bytes = max(0, requests.reader.size + len(requests.only_message or b"") - reserved)
         self.held_bytes += held_bytes - requests.held_bytes
         requests.held_bytes = held_bytes
-        if is_waiting:
-            call.read_on = self._read
-        elif requests.admitted_bytes or requests.reader.expected <= STREAM_WINDOW:
-            self._acknowledge(requests)
-        else:
-            self._next_large[call.id] = requests
-            self._admit()
+        if wants_more:
+            self._expect_more(requests)
 
     def _deliver_messages(self, requests: _Requests) -> bool:
-        """Returns False if messages may be left. Then the call is `drained` when it can go on."""
-        call, receiver = requests.call, requests.receiver
-        until = time.monotonic() + TURN_SECONDS
-        while call.is_open and requests.reader.size:
-            if receiver is not None and (call.is_paused or call.is_congested):
+        """Returns False if the call must wait. Then `_read` is called again when it can go on."""
+        call, reader = requests.call, requests.reader
+        while call.is_open and reader.size:
+            if requests.receiver is not None and (call.is_paused or call.is_congested):
+                call.read_on = self._read
                 return False
-            if time.monotonic() > until:
-                self._outbox.wait(call)
-                return False
-            message = requests.reader.take()
-            if message is None:
-                break
-            self._release(requests)
-            if receiver is not None:
-                receiver.receive(message)
-            elif requests.only_message is None:
-                requests.only_message = message
-            else:
+            is_complete = reader.has_message()
+            if requests.only_message is not None and reader.size >= PREFIX_BYTES:
                 raise StatusError(INTERNAL, "cardinality violation: received several requests, and expected one")
+            if not self._has_memory(call, reader.needed_bytes):
+                return False
+            if not is_complete:
+                break
+            if not self._has_turn(call):
+                return False
+            self._deliver(requests, reader.take())
         return True
 
-    def _deliver_end(self, requests: _Requests) -> None:
-        serve = requests.call.method.serve
+    def _deliver(self, requests: _Requests, message: bytes) -> None:
+        """The one request of a call keeps its memory until the response: it may be a proposal by then."""
+        call, requests.progress_bytes = requests.call, 0
+        if requests.receiver is not None:
+            call.release_request()
+            requests.receiver.receive(message)
+            return
+        requests.only_message = message
+        if call.reservation is not None:
+            call.reservation.shrink(max(len(message), 1))
+
+    def _deliver_end(self, requests: _Requests) -> bool:
+        """Returns False if the call must wait."""
+        call = requests.call
         if requests.reader.size:
             raise StatusError(INTERNAL, "unexpected EOF")
+        if not self._has_turn(call):
+            return False
         if requests.receiver is not None:
             requests.receiver.end_of_requests()
-        elif serve is not None and requests.only_message is not None:
-            serve(requests.call, requests.only_message)
+        elif call.method.serve is not None and requests.only_message is not None:
+            call.method.serve(call, requests.only_message)
         else:
             raise StatusError(INTERNAL, "cardinality violation: received no request, and expected one")
+        return True
 
-    def _admit(self) -> None:
-        """Lets the next large messages come."""
-        while self._next_large:
-            requests = next(iter(self._next_large.values()))
-            size = requests.reader.expected
-            if self._arriving_bytes and self._arriving_bytes + size > MAX_ARRIVING_BYTES:
-                return
-            del self._next_large[requests.call.id]
-            self._arriving_bytes += size
-            requests.admitted_bytes = size
-            self._http2.widen_window(requests.call.id, size)
-            self._acknowledge(requests)
+    def _has_turn(self, call: Call) -> bool:
+        """From here on, the call waits for the server, and not for its client."""
+        if call.reservation is not None:
+            call.reservation.wait_for_client(None)
+        if self.share.has_turn():
+            return True
+        self._read_later(call)
+        return False
 
-    def _release(self, requests: _Requests) -> None:
-        if requests.admitted_bytes:
-            self._arriving_bytes -= requests.admitted_bytes
-            requests.admitted_bytes = 0
-            self._admit()
+    def _has_memory(self, call: Call, size: int) -> bool:
+        if size <= UNCOUNTED_BYTES:
+            return True
+        reservation = call.reservation
+        if reservation is None:
+            pool = self.share.memory.for_request(size)
+            reservation = call.reservation = pool.reserve(self.share, size, partial(self._read_later, call))
+        if reservation.is_granted:
+            return True
+        self._without_memory.add(call.id)
+        if not self._has_narrow_windows:
+            self._has_narrow_windows = True
+            self._http2.set_windows(NARROW_WINDOW)
+            self._outbox.flush_soon()
+        return False
+
+    def _expect_more(self, requests: _Requests) -> None:
+        call, reader = requests.call, requests.reader
+        if call.reservation is not None and reader.size >= requests.progress_bytes:
+            if reader.needed_bytes and not requests.progress_bytes:
+                self._http2.widen_window(call.id, reader.needed_bytes)
+            requests.progress_bytes = reader.size + PROGRESS_BYTES
+            call.reservation.wait_for_client(partial(call.cancel, _TOO_SLOW))
+        self._acknowledge(requests)
 
     def _acknowledge(self, requests: _Requests) -> None:
         self._http2.acknowledge(requests.call.id, requests.unacknowledged)

@@ -1,4 +1,7 @@
-"""Limits the memory for clients that send incomplete messages, or don't read their responses."""
+"""The last limit for memory that has no reservation: open calls, the data in their windows, and queued output.
+
+Flow control keeps a client far below it, unless it leaves thousands of calls unfinished or unread.
+"""
 
 from __future__ import annotations
 

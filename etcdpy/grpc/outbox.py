@@ -9,13 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final
 
 from etcdpy.grpc.framing import PREFIX_BYTES, prefix
-from etcdpy.grpc.http2 import NO_ERROR, Http2
+from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, Http2
 from etcdpy.grpc.status import (
     OK_TRAILERS,
     RESPONSE_HEADERS,
@@ -25,6 +24,9 @@ from etcdpy.grpc.status import (
     trailers_of,
 )
 from etcdpy.http.two_threads import Output, Write, write_all
+from etcdpy.process.memory import PROGRESS_BYTES
+from etcdpy.process.scheduler import SOCKET, Job, Share
+from etcdpy.process.work import Work
 
 log = logging.getLogger(__name__)
 
@@ -34,9 +36,10 @@ SMALL_BYTES: Final = 4 << 10
 """More than this is queued only as far as the window has room: the library frees data only when all of it is sent."""
 MAX_QUEUED_BYTES: Final = 1 << 20
 """If the queue of a connection has more, all streams with data in it are congested."""
+MAX_BACKLOG_BYTES: Final = 8 << 20
 MAX_TURN_BYTES: Final = 256 << 10
-TURN_SECONDS: Final = 0.005
-"""After this time, the work for one client waits for the next iteration of the event loop."""
+SECONDS_PER_BYTE: Final = 2e-9
+"""About what it costs to frame, encrypt and write the output of a step."""
 MANY_WRITES: Final = 256
 """So many connections are written to with two threads."""
 
@@ -57,10 +60,9 @@ class Flusher:
 
     def _flush(self) -> None:
         due, self._due = self._due, []
-        until = time.monotonic() + TURN_SECONDS
         writes: list[Write] = []
         for outbox in due:
-            data = outbox.take(until)
+            data = outbox.take()
             if len(due) >= MANY_WRITES and 0 < len(data) < PIECE_BYTES:
                 writes.append((outbox.output, data))
             elif data:
@@ -72,10 +74,14 @@ class Flusher:
                 outbox.flushed()
 
 
-class Outbox:
-    """The sending side of a connection. `flushed` is called after each write, and is None after the last."""
+class Outbox(Job):
+    """The sending side of a connection. Its steps make the pieces. `flushed` is called after each write, and is None
+    after the last."""
 
-    def __init__(self, http2: Http2, output: Output, flusher: Flusher, flushed: Callable[[], None]) -> None:
+    def __init__(
+        self, share: Share, http2: Http2, output: Output, flusher: Flusher, flushed: Callable[[], None]
+    ) -> None:
+        super().__init__(share, SOCKET)
         self.http2 = http2
         self.output = output
         self.flushed: Callable[[], None] | None = flushed
@@ -128,21 +134,22 @@ class Outbox:
         if stream in self._blocked:
             self._ready[stream] = self._blocked.pop(stream)
 
-    def take(self, until: float) -> bytes:
-        """The bytes to write now. It stops making pieces at the time `until`."""
-        if not self.is_writable or self.output.transport.is_closing():
-            self._is_due = False
-            return b""
-        if self._ready:
-            self._advance(until)
+    @property
+    def _can_write(self) -> bool:
+        return self.is_writable and not self.output.transport.is_closing()
+
+    def take(self) -> bytes:
+        """The bytes to write now."""
         self._is_due = False
+        if not self._can_write:
+            return b""
         data = self.http2.take_output()
         if self._unwanted:
             data += self._resets()
         if self.queued_bytes:
             self.queued_bytes = self.http2.queued_bytes()
         if self._ready and self.http2.window() > 0:
-            self.flush_soon()
+            self.schedule()
         return data
 
     def _resets(self) -> bytes:
@@ -154,9 +161,12 @@ class Outbox:
                 http2.reset(stream, NO_ERROR)
         return http2.take_output()
 
-    def _advance(self, until: float) -> None:
-        http2 = self.http2
-        limit = self.queued_bytes + min(MAX_TURN_BYTES, http2.window())
+    def step(self) -> bool:
+        """The next step follows the write."""
+        if not self._can_write:
+            return False
+        http2, before = self.http2, self.queued_bytes
+        limit = before + min(MAX_TURN_BYTES, http2.window())
         flushing: dict[int, Stream] = {}
         while self._ready and self.queued_bytes < limit:
             stream = self._ready.pop(next(iter(self._ready)))
@@ -167,24 +177,29 @@ class Outbox:
                 flushing[stream.id] = stream
             elif stream.advance():
                 self._ready[stream.id] = stream
-            if time.monotonic() > until:
+            if not self.share.has_turn():
                 break
         self._ready.update(flushing)
+        self.share.charge((self.queued_bytes - before) * SECONDS_PER_BYTE)
+        self.flush_soon()
+        return False
 
 
 class Stream:
     """The response of one call: messages, and then a status. After the status, or if the client has cancelled the
-    call, the methods do nothing."""
+    call, the methods do nothing. `work` ends when the response is sent or given up."""
 
     def __init__(self, outbox: Outbox, stream: int) -> None:
         self.id = stream
         self.is_open = True
         self.has_all_requests = False
+        self.work = Work(outbox.share)
         self._outbox = outbox
         self._has_headers = False
         self._backlog: deque[tuple[Iterator[bytes], int]] | None = None
         self._rest = b""  # of the last piece
         self._trailers: Headers | None = None  # they wait for the backlog
+        self._sent_bytes = 0  # since the last progress
 
     @property
     def has_backlog(self) -> bool:
@@ -193,7 +208,9 @@ class Stream:
     @property
     def has_room(self) -> bool:
         """Whether to use `send` for a message of up to `PIECE_BYTES`. Otherwise `send_pieces` needs less memory."""
-        return self._backlog is None and self._outbox.queued_bytes < MAX_QUEUED_BYTES
+        outbox = self._outbox
+        has_room = outbox.queued_bytes < MAX_QUEUED_BYTES and outbox.backlog_bytes < MAX_BACKLOG_BYTES
+        return has_room and self._backlog is None
 
     @property
     def is_congested(self) -> bool:
@@ -222,12 +239,14 @@ class Stream:
 
     def send_pieces(self, pieces: Iterator[bytes], held_bytes: int) -> None:
         """Sends a message that begins with its `prefix`. An empty piece only lets other work run. Before its first
-        byte, the iterator may raise StatusError. `held_bytes` is about the memory that it needs."""
+        byte, the iterator may raise StatusError. `held_bytes` is about the memory that it needs without a
+        reservation."""
         if self.is_open:
             if self._backlog is None:
                 self._backlog = deque()
             self._backlog.append((pieces, held_bytes))
             self._outbox.backlog_bytes += held_bytes
+            self._note_progress()
             self._outbox.wait(self)
             self._outbox.flush_soon()
 
@@ -278,9 +297,24 @@ class Stream:
                     self._send_trailers(self._trailers)
         elif piece:
             self._queue_what_fits(piece)
+        else:
+            self._note_progress()
+
+    def _note_progress(self) -> None:
+        self._sent_bytes = 0
+        self.work.wait_for_client(self._end_stalled)
+
+    def _end_stalled(self) -> None:
+        """A part of the message may be sent, so no status can follow. Clients report RESOURCE_EXHAUSTED."""
+        self._give_up()
+        self._outbox.http2.reset(self.id, ENHANCE_YOUR_CALM)
+        self._outbox.flush_soon()
 
     def _queue_what_fits(self, piece: bytes) -> None:
         room = self._room()
+        self._sent_bytes += min(room, len(piece))
+        if self._sent_bytes >= PROGRESS_BYTES:
+            self._note_progress()
         self._queue(piece[:room])
         self._keep(piece[room:])
 
@@ -299,6 +333,7 @@ class Stream:
         if self.is_open:
             self.is_open = False
             self.cancelled()
+        self.work.end()
 
     def _queue(self, data: bytes) -> None:
         self._send_headers()
@@ -322,6 +357,7 @@ class Stream:
         self._ended()
 
     def _ended(self) -> None:
+        self.work.end()
         self._outbox.has_responded = True
         self._outbox.flush_soon()
         if not self.has_all_requests:

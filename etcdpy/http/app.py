@@ -26,7 +26,7 @@ from etcdpy.http.responses import (
     redirect_response,
     too_many_logins,
 )
-from etcdpy.http.stream import Stream
+from etcdpy.http.stream import LargeResponse, Stream
 from etcdpy.http.websocket import WebSocketHandler, wants_websocket
 from etcdpy.http.wire import HttpDate, cors_headers, encode, encode_stream_head, ends_with_connection
 from etcdpy.login.passwords import Busy
@@ -88,6 +88,8 @@ class App:
             log.debug("connection ended", extra={"fields": {"reason": str(reason)}})
             exchange.abort()
             return Sent(keep_alive=False)
+        finally:
+            exchange.work.end()
 
     async def _serve(self, request: web.BaseRequest, exchange: Exchange) -> web.StreamResponse:
         exchange.check_head()
@@ -115,7 +117,8 @@ class App:
         if isinstance(answer, Response):
             return await self._send(exchange, answer, cors)
         framing = exchange.framing._replace(cors=cors)
-        exchange.stream_begins()
+        if not isinstance(answer, LargeResponse):
+            exchange.stream_begins()
         exchange.write(encode_stream_head(200, answer.headers, self.date(), framing))
         is_complete = await answer.send(exchange, framing)
         return Sent(is_complete and framing.keep_alive and framing.version == 1)
@@ -152,6 +155,7 @@ class App:
             request.content_length,
             request.headers.get("Authorization"),
             exchange.read,
+            exchange.work,
             common_name_of(request.transport) if self._names_from_certificates else None,
             address_of(request.transport),
             request.headers,

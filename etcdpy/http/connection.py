@@ -23,6 +23,9 @@ from etcdpy.http.request import BadRequest, BodyTooLarge
 from etcdpy.http.request_line import MAX_PARSED_LINE_BYTES, RequestLine, rewrite
 from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.http.wire import Framing, bare_error
+from etcdpy.process.memory import PROGRESS_BYTES
+from etcdpy.process.scheduler import TASK_SECONDS, Share, Turn
+from etcdpy.process.work import Work
 
 log = logging.getLogger(__name__)
 
@@ -72,6 +75,7 @@ class Exchange:
         self._request = request
         self._transport = request.transport
         self.method, self.target = connection_of(request).line or (request.method, request.raw_path)
+        self.work = Work(connection_of(request).share)
         self._stall_deadline: asyncio.TimerHandle
         self._draining = asyncio.Lock()
         self._continue_is_due = False
@@ -112,15 +116,20 @@ class Exchange:
         request = self._request
         if (request.content_length or 0) > limit:
             raise BodyTooLarge
+        if request.body_exists:
+            await self.work.room_for_request(request.content_length or limit)
         if self._continue_is_due:
             self._continue_is_due = False
             self.write(_CONTINUE)
         pieces: list[bytes] = []
-        size = 0
+        size = progress_bytes = 0
         begun = asyncio.get_running_loop().time()
         while not request.content.at_eof():
             if request.transport is None:  # aiohttp raises a RuntimeError if the client left before the handler ran
                 raise ConnectionResetError("client disconnected")
+            if size >= progress_bytes:
+                progress_bytes = size + PROGRESS_BYTES
+                self.work.wait_for_client(self.abort)
             try:
                 async with asyncio.timeout_at(begun + BODY_GRACE_SECONDS + size / BODY_BYTES_PER_SECOND):
                     piece = await request.content.readany()
@@ -132,6 +141,7 @@ class Exchange:
             size += len(piece)
             if size > limit:
                 raise BodyTooLarge
+        self.work.wait_for_client(None)
         return b"".join(pieces)
 
     def write(self, data: bytes) -> None:
@@ -197,12 +207,16 @@ class Connection(web.RequestHandler):
         "_is_stream",
         "_is_websocket",
         "_received",
+        "_turn",
         "_waiting",
         "line",
+        "share",
     )
 
     def __init__(self, server: Server, **kwargs: Any) -> None:
         super().__init__(server, **kwargs)
+        self.share = Share()
+        self._turn = Turn(self.share, self._feed)
         self._waiting = server.waiting
         self._received = bytearray()
         self._is_paused = False
@@ -226,13 +240,26 @@ class Connection(web.RequestHandler):
         """Passes received data to aiohttp, as far as possible now."""
         try:
             self._feed_body()
-            while self._received and self._body.is_complete and not self._is_answering and self._feed_head():
-                self._feed_body()
+            if self._received and self._body.is_complete and not self._is_answering:
+                self._begin_request()
         except BadRequest as refusal:
             if self.transport is not None:
                 self.transport.write(refusal.answer)
             self.force_close()
         self._limit_reading()
+        if self._has_ended and not self._is_busy:
+            self.close()
+
+    @property
+    def _is_busy(self) -> bool:
+        return self._is_answering or self._turn.is_queued
+
+    def _begin_request(self) -> None:
+        if self._turn.is_queued or not self.share.has_turn():
+            self._turn.schedule()
+        elif self._feed_head():
+            self.share.charge(TASK_SECONDS)
+            self._feed_body()
 
     def _feed_head(self) -> bool:
         """Returns False if the head is incomplete."""
@@ -264,7 +291,7 @@ class Connection(web.RequestHandler):
 
     def _limit_reading(self) -> None:
         self._waiting.update(self, len(self._received))
-        is_paused = self._is_answering and len(self._received) > MAX_READ_AHEAD_BYTES
+        is_paused = self._is_busy and len(self._received) > MAX_READ_AHEAD_BYTES
         if is_paused != self._is_paused and self.transport is not None:
             self._is_paused = is_paused
             if is_paused:
@@ -276,7 +303,8 @@ class Connection(web.RequestHandler):
         """The client has closed its sending side, but may wait for responses. Then the connection stays open until the
         last one. (This is impossible with asyncio's TLS.)"""
         self._has_ended = True
-        return self._is_answering and not self._is_stream and self.ssl_context is None
+        is_waiting = self._turn.is_queued or (self._is_answering and not self._is_stream)
+        return is_waiting and self.ssl_context is None
 
     def force_close(self) -> None:
         self._received.clear()
@@ -285,6 +313,7 @@ class Connection(web.RequestHandler):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._cancel_head_deadline()
+        self._turn.close()
         super().connection_lost(exc)
 
     def stream_begins(self) -> None:
@@ -314,8 +343,6 @@ class Connection(web.RequestHandler):
         """The response is written, and the connection stays open."""
         self._is_answering = False
         self._feed()
-        if self._has_ended and not self._is_answering:
-            self.close()
 
     def _cancel_head_deadline(self) -> None:
         if self._head_deadline is not None:

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple, TypeAlias, TypeVar, cast
 
 import httptools
@@ -25,16 +25,18 @@ from etcdpy.golang.path import BadEscape, clean_path, unescape
 from etcdpy.http.client_name import address_of, common_name_of, is_plain_loopback
 from etcdpy.http.guard import Guard
 from etcdpy.http.responses import Response
-from etcdpy.http.stream import LongPoll
+from etcdpy.http.stream import LargeResponse, LongPoll
 from etcdpy.http.two_threads import Output, Write, write_all
 from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.http.wire import Framing, encode, encode_stream_head
 from etcdpy.login.credentials import NO_CREDENTIALS, Credentials
+from etcdpy.process.scheduler import Share, Turn
+from etcdpy.process.work import Work
 
 Reply: TypeAlias = Callable[[object], None]
-"""Gets a `Response` or a `LongPoll`."""
+"""Gets a `Response`, a `LargeResponse` or a `LongPoll`."""
 
-Answer: TypeAlias = Callable[[bytes, Credentials, Reply], None]
+Answer: TypeAlias = Callable[[bytes, Credentials, Work, Reply], None]
 """Answers a request with this body, by calling the function once, now or later."""
 
 Prepare: TypeAlias = Callable[[str, str, str, str | None], Answer | None]
@@ -47,7 +49,7 @@ MAX_HEAD_BYTES: Final = 8 << 10
 MAX_BODY_BYTES: Final = 64 << 10
 MAX_BUFFERED_BYTES: Final = 256 << 10
 MAX_TURN_BYTES: Final = 256 << 10
-"""After this many bytes in one iteration of the event loop, further pipelined requests wait for the next iteration."""
+"""Responses wait for the end of an iteration of the event loop only up to this sum."""
 MANY_POLLS: Final = 64
 """If so many long polls end together, two threads send their responses."""
 MAX_REMEMBERED: Final = 4096
@@ -71,10 +73,6 @@ _PLAIN_HEADERS: Final = frozenset(
 )
 _LENGTH: Final = re.compile(rb"[0-9]{1,9}")
 _HOST: Final = re.compile(rb"[A-Za-z0-9.:_\-\[\]]+")
-
-
-class NotSimple(Exception):
-    """Raised by an `Answer` instead of answering, if the request isn't simple at the moment."""
 
 
 class PlainHeaders(NamedTuple):
@@ -143,13 +141,13 @@ class Lane:
     def __call__(self) -> asyncio.Protocol:
         return cast(asyncio.Protocol, FastLane(self))
 
-    def write(self, output: Output, data: bytes) -> bool:
+    def write(self, output: Output, data: bytes) -> None:
         """Sends a response. The first one in an iteration of the event loop is sent immediately, and the others
         together at its end. Then a client on the same machine is woken up only once, which is the most expensive part
         of sending.
 
         Large responses are sent immediately, because only a transport with data can report that the client does not
-        read. Returns whether this iteration has sent `MAX_TURN_BYTES`."""
+        read."""
         self._turn_bytes += len(data)
         if self._in_turn:
             self._answers.append((output, data))
@@ -157,10 +155,8 @@ class Lane:
             self._in_turn = True
             self._call_soon(self.flush)
             output.transport.write(data)
-        if self._turn_bytes <= MAX_TURN_BYTES:
-            return False
-        self.flush()
-        return True
+        if self._turn_bytes > MAX_TURN_BYTES:
+            self.flush()
 
     def flush(self) -> None:
         """Sends the waiting responses."""
@@ -276,6 +272,7 @@ class FastLane:
         "_buffer",
         "_busy",
         "_checks_host",
+        "_chunks",
         "_connection_credentials",
         "_credentials",
         "_deadline",
@@ -287,8 +284,11 @@ class FastLane:
         "_own_headers",
         "_poll",
         "_running",
+        "_share",
         "_transport",
+        "_turn",
         "_unsent_bytes",
+        "_work",
     )
 
     def __init__(self, lane: Lane) -> None:
@@ -296,7 +296,11 @@ class FastLane:
         self._transport: asyncio.Transport
         self._output: Output
         self._buffer = b""
-        self._busy = False  # a request is being answered
+        self._share = Share()
+        self._turn = Turn(self._share, self._take_turn)
+        self._work = Work(self._share)
+        self._chunks: Iterator[bytes] | None = None  # the rest of a large response
+        self._busy = False  # a request is being answered, or waits for its turn
         self._poll: LongPoll | None = None  # its head is sent, and its body is not
         self._running = False  # `_run` is on the stack
         self._has_ended = False  # the client sends no more
@@ -336,13 +340,18 @@ class FastLane:
     def resume_writing(self) -> None:
         self._is_writable = True
         self._clear_deadline()
-        if not self._busy:
+        if self._chunks is not None:
+            self._turn.schedule()
+        elif not self._busy:
             self._continue()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._lane.connections.discard(self)
         self._clear_deadline()
         self._close_poll()
+        self._turn.close()
+        self._work.end()
+        self._chunks = None
         self._buffer = b""
         self._own_headers = {}
         self._busy = True  # no more requests are answered
@@ -362,7 +371,9 @@ class FastLane:
         """Answers the requests in the buffer, until one is incomplete or must wait for the cluster."""
         self._running = True
         while self._buffer and not self._busy and self._is_writable:
-            if not self._begin_next():
+            if not self._share.has_turn():
+                self._wait_for_turn()
+            elif not self._begin_next():
                 break
         self._running = False
         if self._deadline is None and self._buffer and not self._busy and self._is_writable:
@@ -393,13 +404,8 @@ class FastLane:
         credentials = (
             self._credentials_of(headers.authorization) if headers.authorization else self._connection_credentials
         )
-        try:
-            request.answer(buffer[head_end:end], credentials, self._reply)
-        except NotSimple:
-            self._busy = False
-            self._buffer = buffer
-            self._hand_over()
-            return False
+        self._work = Work(self._share)
+        request.answer(buffer[head_end:end], credentials, self._work, self._reply)
         return True
 
     def _credentials_of(self, authorization: bytes) -> Credentials:
@@ -411,15 +417,18 @@ class FastLane:
 
     def _reply(self, answer: object) -> None:
         if type(answer) is Response and not self._transport.is_closing():
-            is_enough = self._lane.write(self._output, encode(answer, self._lane.date(), self._lane.framing))
-            if is_enough and self._buffer:
-                asyncio.get_running_loop().call_soon(self._end_turn)
-                return
+            self._lane.write(self._output, encode(answer, self._lane.date(), self._lane.framing))
+            self._work.end()
             self._busy = False
             if not self._running:
                 self._continue()
         elif isinstance(answer, LongPoll):
             self._begin_poll(answer)
+        elif isinstance(answer, LargeResponse) and not self._transport.is_closing():
+            lane = self._lane
+            lane.write(self._output, encode_stream_head(200, answer.headers, lane.date(), lane.framing))
+            self._chunks = answer.chunks(lane.framing)
+            self._turn.schedule()
 
     def _begin_poll(self, poll: LongPoll) -> None:
         if self._transport.is_closing():
@@ -448,7 +457,7 @@ class FastLane:
         if not is_complete:
             self.close()
         elif self._buffer or self._has_ended:  # the next request must not run in the middle of a change
-            asyncio.get_running_loop().call_soon(self._end_turn)
+            self._wait_for_turn()
         else:
             self._busy = False
 
@@ -459,10 +468,33 @@ class FastLane:
             if self._buffer:
                 self._lane.waiting.update(self, 0)
 
-    def _end_turn(self) -> None:
-        """Continues after the other connections were served."""
+    def _wait_for_turn(self) -> None:
+        self._busy = True
+        self._turn.schedule()
+
+    def _take_turn(self) -> bool:
+        if self._chunks is not None and not self._send_chunk(self._chunks):
+            return self._is_writable and not self._transport.is_closing()
         self._busy = False
         self._continue()
+        return False
+
+    def _send_chunk(self, chunks: Iterator[bytes]) -> bool:
+        """Returns whether the response is complete."""
+        if not self._is_writable or self._transport.is_closing():
+            return False
+        self._lane.flush()  # it may have the head
+        try:
+            data = next(chunks, None)
+        except ConnectionError:
+            self._transport.abort()
+            return False
+        if data is not None:
+            self._transport.write(data)
+            return False
+        self._chunks = None
+        self._work.end()
+        return True
 
     def _continue(self) -> None:
         """Continues with the next request, or closes the connection. If the client must read first, `resume_writing`
@@ -493,6 +525,7 @@ class FastLane:
         if not self._is_writable:  # aiohttp's protocol would not notice this, so `resume_writing` calls this again
             return
         self._busy = True
+        self._turn.close()
         self._clear_deadline()
         self._lane.connections.discard(self)
         data, self._buffer = self._buffer, b""

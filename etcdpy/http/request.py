@@ -10,6 +10,7 @@ from etcdpy.http.responses import Response
 from etcdpy.http.stream import Stream
 from etcdpy.http.wire import bare_error
 from etcdpy.login.credentials import Credentials
+from etcdpy.process.work import Work
 
 
 class BadRequest(Exception):
@@ -35,6 +36,7 @@ class Request(NamedTuple):
     authorization: str | None
     read: Callable[[int], Awaitable[bytes]]
     """Returns the body. Raises `BodyTooLarge` if it has more bytes than the argument. Can be called only once."""
+    work: Work
     common_name: str | None = None
     """With `--client-cert-auth`, the name in the connection's verified client certificate."""
     address: str = ""

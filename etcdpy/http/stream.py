@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from abc import abstractmethod
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 from typing import Protocol, TypeAlias
 
 from etcdpy.http.responses import Headers
-from etcdpy.http.wire import Framing
+from etcdpy.http.wire import Framing, chunk, last_chunk
+from etcdpy.process.scheduler import LARGE
+from etcdpy.process.work import Work
 
 
 class Client(Protocol):
@@ -35,6 +38,50 @@ class Stream(Protocol):
     async def send(self, client: Client, framing: Framing) -> bool:
         """Writes the body in chunks (`wire.chunk`, `wire.last_chunk`). Returns False if the body is incomplete, and the
         connection must be closed. Cancelled when the client disconnects."""
+
+
+async def write_in_turns(work: Work, client: Client, pieces: Iterator[bytes]) -> None:
+    """Makes each piece when the client has taken the one before, and has its turn. An empty one only ends a step."""
+    while await work.in_turn(partial(_write_next, client, pieces), LARGE):
+        await client.drained()
+
+
+def _write_next(client: Client, pieces: Iterator[bytes]) -> bool:
+    piece = next(pieces, None)
+    if piece:
+        client.write(piece)
+    return piece is not None
+
+
+class LargeResponse:
+    """A `Stream` whose body is made in pieces, as fast as the client reads. It needs no task, so the fast lane can
+    serve it, too. `pieces` may raise ConnectionError."""
+
+    def __init__(self, headers: Headers, pieces: Iterator[bytes], work: Work) -> None:
+        self.headers = headers
+        self._pieces: Iterator[bytes] | None = pieces
+        self._work = work
+        work.wait_for_client(self._give_up)
+
+    def chunks(self, framing: Framing) -> Iterator[bytes]:
+        if framing.head_only:
+            return
+        while self._pieces is not None:
+            piece = next(self._pieces, None)
+            if piece is None:
+                yield last_chunk(framing)
+                return
+            self._work.wait_for_client(self._give_up)
+            yield chunk(piece, framing) if piece else b""
+        raise ConnectionAbortedError("the client reads too slowly, and others wait for the memory of its response")
+
+    async def send(self, client: Client, framing: Framing) -> bool:
+        await write_in_turns(self._work, client, self.chunks(framing))
+        return True
+
+    def _give_up(self) -> None:
+        self._pieces = None
+        self._work.end()
 
 
 Finish: TypeAlias = Callable[[bytes, bool], None]

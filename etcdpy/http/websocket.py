@@ -3,15 +3,15 @@ large message can be sent in fragments, with backpressure."""
 
 from __future__ import annotations
 
-import asyncio
 import struct
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Final, NamedTuple
 
 from aiohttp import WSMsgType, web
 
 from etcdpy.http.connection import Exchange, connection_of
 from etcdpy.http.request import BadRequest, Request
+from etcdpy.http.stream import write_in_turns
 
 FRAME_BYTES: Final = 128 << 10
 CLOSE_SECONDS: Final = 1.0
@@ -19,18 +19,20 @@ _FINAL: Final = 0x80
 
 
 class WebSocket:
+    """`client` takes the frames."""
+
     def __init__(self, response: web.WebSocketResponse, exchange: Exchange) -> None:
         self._response = response
-        self._exchange = exchange
+        self.client = exchange
 
     async def receive(self) -> bytes | None:
         """The next message, or None at the end of the connection."""
-        await asyncio.sleep(0)  # a client may have sent thousands
         while True:
-            await self._exchange.drained()
+            await self.client.work.turn()  # a client may have sent thousands
+            await self.client.drained()
             message = await self._response.receive()
             if message.type == WSMsgType.PING:
-                self._exchange.write(_frame(_FINAL | WSMsgType.PONG, bytes(message.data)))
+                self.client.write(_frame(_FINAL | WSMsgType.PONG, bytes(message.data)))
             elif message.type == WSMsgType.TEXT:
                 return str(message.data).encode()
             elif message.type != WSMsgType.PONG:
@@ -38,16 +40,22 @@ class WebSocket:
 
     async def send(self, pieces: Iterable[bytes]) -> None:
         """Sends one text message, and waits until the client can take more."""
-        kind, frame = WSMsgType.TEXT, b""
-        for piece in pieces:
-            if len(frame) >= FRAME_BYTES:
-                self._exchange.write(_frame(kind, frame))
-                kind, frame = WSMsgType.CONTINUATION, b""
-                await self._exchange.drained()
-                await asyncio.sleep(0)
-            frame += piece
-        self._exchange.write(_frame(_FINAL | kind, frame))
-        await self._exchange.drained()
+        await write_in_turns(self.client.work, self.client, fragments(pieces))
+
+
+def text_frame(text: bytes) -> bytes:
+    return _frame(_FINAL | WSMsgType.TEXT, text)
+
+
+def fragments(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """The frames of one text message."""
+    kind, frame = WSMsgType.TEXT, b""
+    for piece in pieces:
+        if len(frame) >= FRAME_BYTES:
+            yield _frame(kind, frame)
+            kind, frame = WSMsgType.CONTINUATION, b""
+        frame += piece
+    yield _frame(_FINAL | kind, frame)
 
 
 class WebSocketHandler(NamedTuple):

@@ -47,7 +47,9 @@ from etcdpy.pki.member_tls import MemberTls, make_tls, warnings
 from etcdpy.process.acceptor import Acceptor
 from etcdpy.process.descriptors import limit_for_clients, limit_for_peers
 from etcdpy.process.garbage import GarbageCollection
+from etcdpy.process.scheduler import Share
 from etcdpy.process.systemd import notify, notify_when_ready
+from etcdpy.process.work import Work
 from etcdpy.v2.store.store import Store
 
 log = logging.getLogger(__name__)
@@ -151,7 +153,7 @@ class Server:
         self._transport = Transport(identity, dialler=dialler, snapshots=files.snapshots, random=random.Random())
         runtime = real_runtime(asyncio.get_running_loop())
         self.replica = Replica(files, self._state_machine, self._transport, runtime, _replica_config(config))
-        add_regular_work(self.replica, self._state_machine, config, runtime)
+        add_regular_work(self.replica, self._state_machine, config, runtime, Work(Share()).start)
         self.node = self.replica.node
         self._data_dir = directory.path
         self._events = Events(self.node, self._state_machine)

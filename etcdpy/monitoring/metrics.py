@@ -122,7 +122,7 @@ def exposition(*collectors: Collector) -> Handler:
     GCCollector(registry=registry)
 
     async def handle(request: Request) -> Response:
-        text = _WITHOUT_TOTAL.sub(rb"\1", generate_latest(registry))
+        text = _WITHOUT_TOTAL.sub(rb"\1", await request.work.in_turn(lambda: generate_latest(registry)))
         return Response(200, f"Content-Type: {CONTENT_TYPE_PLAIN_0_0_4}\r\n", text)
 
     return handle

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from typing import Any
 
-from etcdpy.cluster_service import Node
+from etcdpy.cluster_service import Cancellable, Node
 from etcdpy.quota import Quota
 from etcdpy.v2.commands import Command, Get, Watch
 from etcdpy.v2.errors import EtcdError
@@ -32,63 +32,19 @@ class Service:
         self.node = node
         self.store = store
         self._quota = quota or Quota(lambda: store.bytes, sys.maxsize)
-        self._listings = 0
-        """The number of recursive reads that were executed with `quorum`."""
-        self._listings_waiting = 0
-        self._listing: tuple[Get, Event] | None = None
-        """The last of these reads with its answer. It is kept while other recursive reads wait."""
         self.cluster_id = f"{node.membership.cluster_id:x}"
 
-    def write(self, command: Command, done: Done) -> None:
-        """Replicates the command. `done` gets its result as soon as this member has applied it."""
+    def write(self, command: Command, done: Done, client: Hashable = None) -> Cancellable | None:
+        """Replicates the command (`Node.propose`). `done` gets its result as soon as this member has applied it."""
         if not self._quota.has_space() and (error := refusal(self.store, command)):
             done(error)
-        else:
-            self.node.propose(command, done)
-
-    def read(self, get: Get, done: Done) -> None:
-        """Executes a read: immediately from this member's data, or linearizable with `quorum`."""
-        if get.quorum and get.recursive:
-            self._list(get, done)
-        elif get.quorum:
-            self.node.read_index(lambda failure: done(failure if failure is not None else self.read_now(get)))
-        else:
-            done(self.read_now(get))
-
-    def _list(self, get: Get, done: Done) -> None:
-        """Reads a directory with everything below it. If a member fails, a thousand clients may read the same large
-        directory at once. They share one answer, because it is encoded only once. Otherwise, this member would be too
-        busy to send heartbeats."""
-        listings_before = self._listings
-        self._listings_waiting += 1
-
-        def confirmed(failure: Exception | None) -> None:
-            self._listings_waiting -= 1
-            if failure is not None:
-                done(failure)
-            elif (shared := self._listing) and self._is_current(shared, get, listings_before):
-                self.store.stats.succeeded("gets")
-                done(shared[1])
-            else:
-                result = self.read_now(get)
-                self._listings += 1
-                self._listing = (get, result) if isinstance(result, Event) else None
-                done(result)
-            if not self._listings_waiting:
-                self._listing = None
-
-        self.node.read_index(confirmed)
-
-    def _is_current(self, listing: tuple[Get, Event], get: Get, listings_before: int) -> bool:
-        """Whether this is also the right answer to a request that came after the given number of listings. The store
-        must be the same. TTLs change without it, so the answer must be newer than the request."""
-        return listing[0] == get and listing[1].store_index == self.store.index and self._listings > listings_before
+            return None
+        return self.node.propose(command, done, client)
 
     def read_now(self, get: Get) -> Event | Exception:
-        """Reads this member's data, which may be old."""
+        """Reads this member's data, which may be old. After a ReadIndex, the read is linearizable."""
         try:
-            now_ns = self.store.stopped_ns or self.node.now_ns()
-            event = self.store.get(get.path, get.recursive, get.sorted, now_ns)
+            event = self.store.get(get.path, get.recursive, get.sorted, self.now_ns())
         except EtcdError as refusal:
             self.store.stats.failed("gets")
             return refusal
@@ -97,6 +53,9 @@ class Service:
             return unexpected
         self.store.stats.succeeded("gets")
         return event
+
+    def now_ns(self) -> int:
+        return self.store.stopped_ns or self.node.now_ns()
 
     def watch(self, watch: Watch, on_event: Callable[[Event], object], on_closed: Callable[[], object]) -> Watcher:
         """Returns a paused watcher (see `etcdpy/v2/store/watcher.py`). Raises `EtcdError` 401."""

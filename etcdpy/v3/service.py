@@ -7,15 +7,25 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-from cluster.errors import LearnerNotReady, NotCapable, NotEnoughStartedMembers, RequestTooLarge, TooManyRequests
+from cluster.errors import (
+    Cancelled,
+    LearnerNotReady,
+    NotCapable,
+    NotEnoughStartedMembers,
+    RequestTooLarge,
+    TooManyRequests,
+)
 from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import ClusterService, awaited
+from etcdpy.process.scheduler import LARGE
+from etcdpy.process.work import Work, WorkEnded
 from etcdpy.quota import Quota
 from etcdpy.v3.commands import Alarm, AlarmKind, LeaseRenew
 from etcdpy.v3.errors import (
+    CANCELED,
     LEARNER_NOT_READY,
     NO_SPACE,
     NOT_CAPABLE,
@@ -95,6 +105,19 @@ class Service:
         alarm = Alarm(True, self._member_id, AlarmKind.NOSPACE)
         self.cluster.node.propose(alarm, lambda _: done(RequestError(NO_SPACE)))
 
+    def read_in_steps(
+        self, work: Work, revision: int, steps: Iterator[object], done: Callable[[Any], object], kind: int = LARGE
+    ) -> None:
+        """Like `Work.start`. The store keeps all revisions from this one on until the steps end."""
+        store = self.machine.store
+        store.pin(revision)
+
+        def unpin(result: Any) -> None:
+            store.unpin(revision)
+            done(result)
+
+        work.start(steps, unpin, kind)
+
     async def trimmed(self, revision: int) -> None:
         """Returns when `Upkeep` has freed the memory of a compaction at this revision."""
         while not self.machine.store.is_trimmed(revision):  # noqa: ASYNC110
@@ -124,14 +147,6 @@ class Service:
         self.cluster.node.propose(LeaseRenew(list(waiting)), done)
 
 
-async def in_portions(step: Callable[[], bool]) -> None:
-    """Calls `step` until it returns False. In between, other clients are served."""
-    while True:
-        if not step():
-            return
-        await asyncio.sleep(0)
-
-
 def result_of(result: Any) -> Any:
     return as_request_error(result) if isinstance(result, Exception) else result
 
@@ -140,6 +155,8 @@ def as_request_error(failure: Exception) -> RequestError:
     match failure:
         case RequestError():
             return failure
+        case WorkEnded() | Cancelled():
+            return RequestError(CANCELED)
         case NotCapable():
             return RequestError(NOT_CAPABLE)
         case NotEnoughStartedMembers() | TooManyRequests():  # in etcd, these have no code

@@ -1,8 +1,5 @@
-"""The regular work of the versioned store: ending leases, compacting, and freeing memory.
-
-The leader proposes commands for the first two, so all members agree. Each member frees its own memory, in portions of
-less than a millisecond.
-"""
+"""The regular work of the versioned store that the leader proposes, so that all members agree: ending leases, and
+compacting."""
 
 from __future__ import annotations
 
@@ -13,18 +10,11 @@ from typing import Any, Final
 from cluster.errors import ClusterError
 from etcdpy.cluster_service import Node
 from etcdpy.v3.commands import Compact, LeaseExpire
-from etcdpy.v3.store.keyspace import NO_READ
 from etcdpy.v3.store.store import Store
 
 EXPIRED_AT_ONCE: Final = 1000
 REPEAT_TICKS: Final = 10
 """A proposal without a result is repeated after this time."""
-
-TRIMMED_AT_ONCE: Final = 200
-"""A member frees this many old versions at a time, so that clients don't wait longer than a millisecond."""
-
-WATCH_GRACE_NS: Final = 2_000_000_000
-"""After a compaction, watches have this long to read the events before it."""
 
 COMPACTION_TICKS: Final = 100
 """After this many ticks, a member notes the revision, and checks whether a compaction is due."""
@@ -58,16 +48,9 @@ class Upkeep:
         self._revisions: deque[tuple[int, int]] = deque()
         """Pairs of a time and the revision at that time, for the time of the retention."""
         self._looks_again = False
-        self._trims = False
-        self._target = 0
-        """The compacted revision up to which memory is freed now, or as soon as nobody needs it."""
-        self._grace_ends_ns = 0
-        self._oldest_read = NO_READ
 
     def check(self) -> None:
         self._ticks += 1
-        self._store.watches.forget_shared()
-        self._begin_trimming()
         if self._ticks % COMPACTION_TICKS == 0 and self._retention:
             self._compact()
         if not self._node.is_leader:
@@ -117,21 +100,3 @@ class Upkeep:
                 target = self._revisions.popleft()[1]
         if self._node.is_leader and target > max(self._store.keys.compacted, 1):
             self._node.propose(Compact(target), lambda result: None)
-
-    def _begin_trimming(self) -> None:
-        """Waits for the reads that were at work in the last two ticks, and for a short time for watches."""
-        store, before = self._store, self._oldest_read
-        self._oldest_read = store.take_oldest_read()
-        if self._trims or store.is_trimmed(store.keys.compacted):
-            return
-        now_ns = self._node.now_ns()
-        if store.is_trimmed(self._target):
-            self._target, self._grace_ends_ns = store.keys.compacted, now_ns + WATCH_GRACE_NS
-        is_watched = now_ns < self._grace_ends_ns and store.watches.need_history(store.keys, self._target)
-        if not is_watched and min(before, self._oldest_read) >= self._target:
-            self._trim()
-
-    def _trim(self) -> None:
-        self._trims = self._store.trim(TRIMMED_AT_ONCE, self._target)
-        if self._trims:
-            self._call_later(0, self._trim)

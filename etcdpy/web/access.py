@@ -10,15 +10,18 @@ so that the other one doesn't count a wrong password with every request.
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Generator, Mapping
+from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from cluster.errors import ClusterError
 from etcdpy.golang.form import FormError, parse_query
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import JSON_TYPE, Response, message_response
-from etcdpy.login.credentials import Credentials, parse_basic
+from etcdpy.login.credentials import parse_basic
 from etcdpy.login.policy import DISPLAY, OPTIONAL, Policy
+from etcdpy.process.scheduler import SMALL
+from etcdpy.process.work import Work
 from etcdpy.v2.auth.access_control import AccessControl
 from etcdpy.v3.auth.model import AuthState
 
@@ -42,10 +45,21 @@ class Viewer(NamedTuple):
     v2: str
     v3: str
     is_current: bool
+    work: Work
+
+    async def in_steps(self, steps: Generator[None, None, object], size: int = 0) -> object:
+        """`size` is the memory that they need."""
+        with self.work.part() as work:
+            await work.room_for_response(size)
+            return await work.finish(steps, SMALL)
 
 
 View: TypeAlias = Callable[[Viewer, Mapping[str, str]], Awaitable[object]]
 """Gets the parameters of the query, and returns JSON. Raises Refusal."""
+
+
+def in_one_step(view: Callable[[Viewer, Mapping[str, str]], object]) -> View:
+    return lambda viewer, query: viewer.work.in_turn(partial(view, viewer, query))
 
 
 class Access:
@@ -92,18 +106,19 @@ class Access:
             query = parse_query(request.query)
             for _ in range(ATTEMPTS):
                 version = self._version
-                viewer = await self._identify(request.credentials, query.get("login", "v2,v3").split(","), is_current)
-                result = await view(viewer, query)
+                viewer = await self._identify(request, query.get("login", "v2,v3").split(","), is_current)
+                body = await request.work.in_turn(partial(json.dumps, await view(viewer, query)))
                 if version == self._version:
-                    return Response(200, f"Cache-Control: no-store\r\n{JSON_TYPE}", json.dumps(result).encode())
+                    return Response(200, f"Cache-Control: no-store\r\n{JSON_TYPE}", body.encode())
         except FormError as error:
             return message_response(400, str(error))
         except Refusal as refusal:
             return message_response(refusal.status, str(refusal))
         return message_response(503, "users or roles keep changing: try again")
 
-    async def _identify(self, credentials: Credentials, apis: list[str], is_current: bool) -> Viewer:
+    async def _identify(self, request: Request, apis: list[str], is_current: bool) -> Viewer:
         """Raises Refusal for a login that no API accepts. As in the gateway, a certificate names no v3 user."""
+        credentials = request.credentials
         v2: str | None = ""
         v3: str | None = ""
         if self._v2.state.enabled and "v2" in apis:
@@ -113,7 +128,7 @@ class Access:
             v3 = login.user if login and await self._is_right_in_v3(*login, credentials.address) else None
         if None in (v2, v3) and not (v2 or v3):
             raise Refusal
-        return Viewer(v2 or "", v3 or "", is_current)
+        return Viewer(v2 or "", v3 or "", is_current, request.work)
 
     @property
     def _version(self) -> object:

@@ -1,12 +1,12 @@
-"""Visits all keys below a directory, without making other clients wait."""
+"""Visits all keys below a directory, in steps."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import Iterator
 
+from etcdpy.v2.store.event import NodeView
 from etcdpy.v2.store.key_node import Directory, Node
 from etcdpy.v2.store.store import Store
-from etcdpy.web.pacing import Pacing
 
 
 def node_at(store: Store, path: str) -> Node | None:
@@ -16,19 +16,14 @@ def node_at(store: Store, path: str) -> Node | None:
     return node
 
 
-async def keys_below(store: Store, path: str) -> AsyncIterator[tuple[str, Node]]:
-    """The keys and nodes below a directory, without hidden ones. Keys that change in the meantime may be missing, or
-    have their old value."""
-    waiting = [(path.rstrip("/"), node_at(store, path))]
-    pacing = Pacing()
-    while waiting:
-        parent, node = waiting.pop()
-        if not isinstance(node, Directory):
-            continue
-        for name, child in node.visible_children(in_order=False):
-            key = f"{parent}/{name}"
-            yield key, child
-            if isinstance(child, Directory):
-                waiting.append((key, child))
-            if pacing.is_due:
-                await pacing.pause()
+def keys_below(store: Store, path: str) -> Iterator[NodeView | None]:
+    """The nodes below a directory, without hidden ones. None is only the end of a step."""
+    path = "/" + "/".join(filter(None, path.split("/")))
+    if not isinstance(node_at(store, path), Directory):
+        return
+    listing = store.begin_listing(path, True, False, 0)
+    try:
+        for item in listing.views():
+            yield item[1] if item and item[0] else None
+    finally:
+        store.end_listing(listing)

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Generator, Mapping
 from typing import Any, Final
 
-from etcdpy.v2.store.key_node import File
 from etcdpy.v2.store.store import Store
 from etcdpy.web.keys import keys_below
 
@@ -14,18 +13,22 @@ SHOWN_CHARACTERS: Final = 300
 """Longer values are cut."""
 
 
-async def search(store: Store, path: str, text: str, may_read: Callable[[str], bool]) -> Mapping[str, Any]:
+def search(store: Store, path: str, text: str, may_read: Callable[[str], bool]) -> Generator[None, None, object]:
     """The keys below `path` that have `text` in their name or value, in any case. A text with a slash is compared with
     the whole key. `is_cut` says that there are more."""
     text = text.lower()
     found: list[Mapping[str, Any]] = []
-    async for key, node in keys_below(store, path):
+    for node in keys_below(store, path):
+        yield None
+        if node is None:
+            continue
+        key, value = node.key, node.value
         name = key if "/" in text else key.rpartition("/")[2]
-        matches = text in name.lower() or (isinstance(node, File) and text in node.value.lower())
-        if matches and may_read(key if isinstance(node, File) else f"{key}/"):
+        matches = text in name.lower() or (value is not None and text in value.lower())
+        if matches and may_read(f"{key}/" if node.dir else key):
             if len(found) == MAX_FOUND:
                 return {"nodes": _sorted(found), "is_cut": True}
-            content = {"value": node.value[:SHOWN_CHARACTERS]} if isinstance(node, File) else {"dir": True}
+            content = {"dir": True} if value is None else {"value": value[:SHOWN_CHARACTERS]}
             found.append({"key": key, **content, "modifiedIndex": node.modified_index})  # as in `/v2/keys`
     return {"nodes": _sorted(found), "is_cut": False}
 

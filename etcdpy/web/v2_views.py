@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 
 from etcdpy.v2.auth.access_control import AccessControl
@@ -42,10 +43,11 @@ class V2Views:
 
     async def search(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?below=/services&text=web`"""
-        return await search(self._store, query.get("below", "/"), query.get("text", ""), self._may_read(viewer))
+        steps = search(self._store, query.get("below", "/"), query.get("text", ""), self._may_read(viewer))
+        return await viewer.in_steps(steps, self._store.bytes // 4)
 
     async def services(self, viewer: Viewer, query: Mapping[str, str]) -> object:
-        return await instances(self._store, self._may_read(viewer))
+        return await viewer.in_steps(instances(self._store, self._may_read(viewer)), self._store.bytes)
 
     async def value(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?key=/a`. The API's JSON replaces bytes that are not UTF-8."""
@@ -55,7 +57,7 @@ class V2Views:
         node = node_at(self._store, key)
         if not isinstance(node, File):
             raise Refusal(404, "Key not found")
-        return values.content(node.value.encode("utf-8", "surrogateescape"))
+        return await viewer.work.in_turn(partial(values.content, node.value.encode("utf-8", "surrogateescape")))
 
     def _may_read(self, viewer: Viewer) -> Callable[[str], bool]:
         return lambda key: self._access_control.allows(Access(viewer.v2, key, recursive=False, write=False))

@@ -12,7 +12,7 @@ from etcdpy.v2.auth.access_control import AccessControl
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.state_machine import VersionedStateMachine
 from etcdpy.web import figures
-from etcdpy.web.access import Access, IsRight, View, Viewer
+from etcdpy.web.access import Access, IsRight, View, Viewer, in_one_step
 from etcdpy.web.files import serve_file
 from etcdpy.web.overview import Overview, without_figures
 from etcdpy.web.v2_views import V2Views
@@ -42,11 +42,11 @@ class WebUi:
         access = Access(policy, v2_users, v3.auth, is_right_in_v3)
         views: dict[str, View] = {
             "v3/keys": self._v3.keys,
-            "v3/changes": self._v3.changes,
+            "v3/changes": in_one_step(self._v3.changes),
             "v3/search": self._v3.search,
-            "v3/revisions": self._v3.revisions,
+            "v3/revisions": in_one_step(self._v3.revisions),
             "v3/leases": self._v3.leases,
-            "v3/users": self._v3.users,
+            "v3/users": in_one_step(self._v3.users),
         }
         if serves_v2:
             views |= {"search": self._v2.search, "services": self._v2.services, "value": self._v2.value}

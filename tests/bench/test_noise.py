@@ -34,7 +34,7 @@ def test_a_call_has_the_fields_of_its_rpc(name):
     [method] = [method for method in METHODS if method.path == rpc.path]
     assert rpc.route in method.routes
     assert_fits(message, method.request)
-    assert codec.decode(method.request, as_protobuf(message)).keys() <= json.loads(as_json(message)).keys()
+    assert codec.decode(method.request, as_protobuf(message), 1 << 31).keys() <= json.loads(as_json(message)).keys()
 
 
 def test_responses_are_read_by_field_numbers():

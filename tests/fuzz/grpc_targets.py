@@ -21,6 +21,7 @@ from tests.etcdpy.grpc.toy_server import LIMITS, Toy
 from tests.support import http2 as wire
 from tests.support.random_messages import random_fields
 
+MAX_VALUES = 2432
 KV_METHODS = {
     Op.RANGE: methods.RANGE,
     Op.PUT: methods.PUT,
@@ -80,7 +81,8 @@ def _messages(pieces):
     try:
         for piece in pieces:
             reader.add(piece)
-            found.extend(iter(reader.take, None))
+            while reader.has_message():
+                found.append(reader.take())
     except StatusError as error:
         found.append(error.code)
     assert all(len(one) <= 1000 for one in found if isinstance(one, bytes))
@@ -91,20 +93,20 @@ def protobuf(data):
     """The request of any method. If our own decoder takes it, the `protobuf` package reads the same."""
     for method in methods.METHODS:
         try:
-            fields = codec.decode(method.request, data)
+            fields = codec.decode(method.request, data, MAX_VALUES)
         except RequestError:
             continue
-        assert codec.decode(method.request, codec.encode(method.request, fields)) == fields
+        assert codec.decode(method.request, codec.encode(method.request, fields), 1 << 31) == fields
     return sum(is_decoded_directly(op, data) for op in KV_METHODS) > 0
 
 
 def is_decoded_directly(op, data):
-    method, reader = KV_METHODS[op], KvReader(data)
+    method, reader = KV_METHODS[op], KvReader(data, MAX_VALUES)
     try:
         command = reader.command(op)
     except (Unusual, RequestError):
         return False
-    expected, serializable = command_of(method, codec.decode(method.request, data))
+    expected, serializable = command_of(method, codec.decode(method.request, data, MAX_VALUES))
     assert repr(command) == repr(_with_plain_ops(expected))
     assert not is_read(command) or reader.all_serializable == serializable
     return True

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
 from cluster.errors import NoSpace, NotCapable, TooManyRequests
 from etcdpy.v2.commands import CompareAndDelete, CompareAndSwap, Create, Delete, Get, KeyCommand, Set, Update
 from etcdpy.v2.errors import COMPARE_FAILED, EtcdError
+from etcdpy.v2.service import Service
 from etcdpy.v2.store.event import Event
 
 from .member import SimMember
@@ -161,7 +163,7 @@ class Clients:
         self.history.append(operation)
         world.watch.asked(operation)
         command = operation.command()
-        ask = member.service.read if operation.is_read else member.service.write
+        ask = partial(_read, member.service) if operation.is_read else member.service.write
         if member.program == OLD and command[-1] in NEW_COMMANDS:
             self._told(operation, NotCapable(NEW, OLD))
         else:
@@ -206,3 +208,10 @@ class Clients:
         for operation in list(self._waiting.values()):
             if operation.member is member:
                 self._end(operation, "connection lost")
+
+
+def _read(service: Service, get: Get, done: Callable[[Any], None]) -> None:
+    if get.quorum:
+        service.node.read_index(lambda failure: done(failure or service.read_now(get)))
+    else:
+        done(service.read_now(get))

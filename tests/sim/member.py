@@ -7,7 +7,7 @@ the member at every await, and the simulated disk can crash it at every call.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Coroutine, Generator, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from random import Random
@@ -296,9 +296,16 @@ class SimMember:
                 plan.replica_config._replace(version=self.program, since=since, client_urls=(f"http://{self}:2379",)),
             )
         self.has_stored_run = files.directory_file.saved.runs != runs
-        add_regular_work(self.replica, machine, plan.config, self._runtime())
+        add_regular_work(self.replica, machine, plan.config, self._runtime(), self._start_steps)
         self.service = Service(self.node, self.store)
         self.replica.connect()
+
+    def _start_steps(self, steps: Iterator[None], done: Callable[[None], object]) -> None:
+        """Stands in for the scheduler: other events may come between any two steps."""
+        if next(steps, True):
+            done(None)
+        else:
+            self._runtime().call_later(0, lambda: self._start_steps(steps, done))
 
     def _watched_parts(self) -> Any:
         """Replaces some parts of the replica by those that report to the watch."""

@@ -5,25 +5,28 @@ Both HTTP servers use it. Watches with `stream=true` work only through `serve`.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from cluster.members.cluster_version import Version
-from etcdpy.cluster_service import awaited
 from etcdpy.golang.form import MAX_FORM_BYTES
 from etcdpy.http.fast_lane import Answer
 from etcdpy.http.request import BodyTooLarge, Request
 from etcdpy.http.responses import Response, too_many_logins
-from etcdpy.http.stream import Stream
-from etcdpy.login.credentials import NO_CREDENTIALS, Credentials
+from etcdpy.http.stream import LargeResponse, Stream
+from etcdpy.login.credentials import Credentials
 from etcdpy.login.verifier import UNKNOWN, Unknown
 from etcdpy.process.audit_log import REFUSED, AuditLog
+from etcdpy.process.work import Work, resolve
 from etcdpy.v2.api.counters import SLOW_SECONDS, RequestCounters
 from etcdpy.v2.api.parse import KEYS_PREFIX, KeysRequest, has_form_body, parse_keys
+from etcdpy.v2.api.reads import Reads, Rendered
 from etcdpy.v2.api.refused import body_too_large
-from etcdpy.v2.api.render import as_etcd_error, error_response, event_response
+from etcdpy.v2.api.render import as_etcd_error, error_response, event_response, watch_headers
 from etcdpy.v2.api.watch import WatchPoll, WatchStream
 from etcdpy.v2.auth.access_control import AccessControl
 from etcdpy.v2.commands import Access, Get, OnBehalf, Watch, WithPassword, password_tag
@@ -33,7 +36,7 @@ from etcdpy.v2.store.event import Event
 
 log = logging.getLogger(__name__)
 
-Reply = Callable[[Response | Watch], None]
+Reply = Callable[[Response | LargeResponse | Watch], None]
 """Receives a response, or a watch that is allowed."""
 
 _READS: Final = frozenset(("GET", "HEAD"))
@@ -54,6 +57,7 @@ class Keys:
         audit: AuditLog | None = None,
     ) -> None:
         self._service = service
+        self._reads = Reads(service)
         self._access_control = access_control
         self._auth = access_control.state
         self._counters = counters
@@ -73,9 +77,10 @@ class Keys:
             return self.refusal(error)
         except BodyTooLarge:
             return self.too_large(content_length)
-        answer: Response | Watch = await awaited(
-            lambda reply: self.handle(method, path, query, content_type, body, reply, request.credentials)
-        )
+        handle = partial(self.handle, method, path, query, content_type, body, request.credentials, request.work)
+        answered: asyncio.Future[Response | LargeResponse | Watch] = asyncio.get_running_loop().create_future()
+        await request.work.in_turn(partial(handle, partial(resolve, answered)))
+        answer = await answered
         return self._begin_watch(answer)
 
     def handle(
@@ -85,8 +90,9 @@ class Keys:
         query: str,
         content_type: str | None,
         body: bytes,
+        credentials: Credentials,
+        work: Work,
         reply: Reply,
-        credentials: Credentials = NO_CREDENTIALS,
     ) -> None:
         """Answers a request by calling `reply` once, now or later. `parse_keys` explains the first arguments."""
         try:
@@ -94,15 +100,15 @@ class Keys:
         except EtcdError as error:
             reply(self.refusal(error))
             return
-        self.perform(method, request, reply, credentials)
+        self.perform(method, request, reply, credentials, work)
 
     def prepare(self, method: str, path: str, query: str, content_type: str | None) -> Answer | None:
         """Parses a request without its body (`fast_lane.Prepare`). Streams and invalid requests are not simple."""
         if path != KEYS_PREFIX and not path.startswith(f"{KEYS_PREFIX}/"):
             return None
         if method in ("PUT", "POST"):
-            return lambda body, credentials, reply: self.handle(
-                method, path, query, content_type, body, reply, credentials
+            return lambda body, credentials, work, reply: self.handle(
+                method, path, query, content_type, body, credentials, work, reply
             )
         try:
             request = parse_keys(method, path, query, content_type, b"", quirks=self._quirks)
@@ -110,30 +116,34 @@ class Keys:
             return None
         operation = request.operation
         if type(operation) is not Watch:
-            return lambda body, credentials, reply: self.perform(method, request, reply, credentials)
+            return lambda body, credentials, work, reply: self.perform(method, request, reply, credentials, work)
         if operation.stream:
             return None
-        return lambda body, credentials, reply: self.perform(
-            method, request, lambda answer: reply(self._begin_watch(answer)), credentials
+        return lambda body, credentials, work, reply: self.perform(
+            method, request, lambda answer: reply(self._begin_watch(answer)), credentials, work
         )
 
-    def perform(
-        self, method: str, request: KeysRequest, reply: Reply, credentials: Credentials = NO_CREDENTIALS
-    ) -> None:
+    def perform(self, method: str, request: KeysRequest, reply: Reply, credentials: Credentials, work: Work) -> None:
         """Answers a parsed request, if it is allowed."""
         if not self._auth.enabled:
-            self._perform(method, request, reply, None, credentials)
+            self._perform(method, request, reply, None, credentials, work)
             return
         user = self._access_control.known(credentials)
         if user is UNKNOWN:
             self._access_control.identify(
-                credentials, lambda user: self._perform_as(user, method, request, reply, credentials)
+                credentials, lambda user: self._perform_as(user, method, request, reply, credentials, work)
             )
         else:
-            self._perform_as(user, method, request, reply, credentials)
+            self._perform_as(user, method, request, reply, credentials, work)
 
     def _perform_as(
-        self, user: str | Unknown | None, method: str, request: KeysRequest, reply: Reply, credentials: Credentials
+        self,
+        user: str | Unknown | None,
+        method: str,
+        request: KeysRequest,
+        reply: Reply,
+        credentials: Credentials,
+        work: Work,
     ) -> None:
         """`user` is None for wrong credentials, and `UNKNOWN` if they were not checked."""
         if isinstance(user, Unknown):
@@ -145,10 +155,16 @@ class Keys:
                 self._audit.add(access.user, credentials.address, REFUSED, access.key, 0)
             reply(self.refusal(DENIED))
         else:
-            self._perform(method, request, reply, access, credentials)
+            self._perform(method, request, reply, access, credentials, work)
 
     def _perform(
-        self, method: str, request: KeysRequest, reply: Reply, access: Access | None, credentials: Credentials
+        self,
+        method: str,
+        request: KeysRequest,
+        reply: Reply,
+        access: Access | None,
+        credentials: Credentials,
+        work: Work,
     ) -> None:
         """`access` is None without authentication."""
         operation = request.operation
@@ -157,13 +173,17 @@ class Keys:
             reply(operation._replace(access=access or Access("", request.key, request.recursive, write=False)))
         elif type(operation) is not Get:
             command: Any = operation
-            done = self._when_done(method, request, begun, reply, access, credentials)
-            self._service.write(command if access is None else self._on_behalf(access, command, credentials), done)
-        elif operation.quorum:
-            self._service.read(operation, self._when_done(_QUORUM_GET, request, begun, reply, access, credentials))
+            done = self._when_done(method, request, begun, reply, access, credentials, work)
+            command = command if access is None else self._on_behalf(access, command, credentials)
+            work.cancel_at_end(self._service.write(command, done, work.share))
+        elif operation.quorum or not self._reads.is_small(operation):
+            counted = _QUORUM_GET if operation.quorum else method
+            self._reads.read(
+                operation, work, self._when_done(counted, request, begun, reply, access, credentials, work)
+            )
         else:
             self._counters.received[method] += 1
-            reply(self._response(method, request, self._service.read_now(operation), begun))
+            reply(self._response(method, request, self._service.read_now(operation), begun, work))
 
     def _on_behalf(self, access: Access, command: Any, credentials: Credentials) -> OnBehalf | WithPassword:
         """The permission is checked again when the command is applied. So is the password, if all members can."""
@@ -181,22 +201,24 @@ class Keys:
         reply: Reply,
         access: Access | None,
         credentials: Credentials,
+        work: Work,
     ) -> Callable[[Any], None]:
         """Counts a request that needs the cluster. Returns the function that answers it with the cluster's result."""
         self._counters.received[method] += 1
+        reads = type(request.operation) is Get
 
         def done(result: Any) -> None:
-            if self._audit and type(result) is Event and method != _QUORUM_GET:
+            if self._audit and type(result) is Event and not reads:
                 self._audit.add(
                     access.user if access else "", credentials.address, result.action, result.node.key, result.index
                 )
             try:
                 if self._auth.enabled:
-                    if self._is_outdated(method, result, access, credentials):
-                        self.perform("GET" if method == _QUORUM_GET else method, request, reply, credentials)
+                    if self._is_outdated(reads, result, access, credentials):
+                        self.perform("GET" if method == _QUORUM_GET else method, request, reply, credentials, work)
                         return
                     result = self._as_allowed(result, access or Access("", request.key, request.recursive, True))
-                response = self._response(method, request, result, begun)
+                response = self._response(method, request, result, begun, work)
             except Exception:  # the node calls this function, and an exception would stop it
                 log.exception("response could not be encoded")
                 response = self.refusal(as_etcd_error(RuntimeError()))
@@ -204,10 +226,10 @@ class Keys:
 
         return done
 
-    def _is_outdated(self, method: str, result: Any, access: Access | None, credentials: Credentials) -> bool:
+    def _is_outdated(self, reads: bool, result: Any, access: Access | None, credentials: Credentials) -> bool:
         """Whether a request must begin again, because this member has learned meanwhile that authentication is on, or
         that the user has changed. A write is repeated only if it was refused."""
-        if method != _QUORUM_GET and not (type(result) is EtcdError and result.code == UNAUTHORIZED):
+        if not reads and not (type(result) is EtcdError and result.code == UNAUTHORIZED):
             return False
         return access is None or self._access_control.known(credentials) != access.user
 
@@ -221,7 +243,9 @@ class Keys:
             return result
         return _without_old_values(result)
 
-    def _response(self, method: str, request: KeysRequest, result: Any, begun: float) -> Response:
+    def _response(
+        self, method: str, request: KeysRequest, result: Any, begun: float, work: Work
+    ) -> Response | LargeResponse:
         counters, seconds = self._counters, time.monotonic() - begun
         if seconds > SLOW_SECONDS:
             size = len(request.key) + len(getattr(request.operation, "value", None) or "")
@@ -231,6 +255,11 @@ class Keys:
             node = self._service.node
             no_value, cluster_id = request.no_value_on_success, self._service.cluster_id
             return event_response(result, no_value, cluster_id, node.raft_index, node.term)
+        if isinstance(result, Rendered):
+            counters.durations[method].observe(seconds)
+            node = self._service.node
+            headers = watch_headers(self._service.cluster_id, result.index, node.raft_index, node.term)
+            return LargeResponse(headers, result.pieces(), work)
         error = as_etcd_error(result)
         counters.failed[method, error.http_status] += 1
         return self.refusal(error)
@@ -246,9 +275,9 @@ class Keys:
         refusal = self.refusal(EtcdError(INVALID_FORM, body_too_large(self._max_request_bytes)))
         return Response(413, refusal.headers, refusal.body, close=True)
 
-    def _begin_watch(self, watch: Response | Watch) -> Response | Stream:
+    def _begin_watch(self, watch: Response | LargeResponse | Watch) -> Response | Stream:
         """Begins a watch, and passes a response on. Checks the permission again, because it may have changed since."""
-        if isinstance(watch, Response):
+        if not isinstance(watch, Watch):
             return watch
         assert watch.access is not None
         if not self._access_control.allows(watch.access):

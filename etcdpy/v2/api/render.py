@@ -8,6 +8,7 @@ Pure functions. As in Go, header names are in canonical form and sorted. `wire.p
 from __future__ import annotations
 
 import time
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Final
 
@@ -88,6 +89,29 @@ def render_node(node: NodeView) -> str:
                 waiting += (child, ",")
             waiting.append(item.nodes[0])
     return "".join(pieces)
+
+
+def listing_parts(views: Iterable[tuple[int, NodeView] | None]) -> Iterator[str]:
+    """The same as `event_body` for the `views` of a listing, node by node. Only the next one shows whether a node has
+    children."""
+    yield '{"action":"get","node":'
+    tails: list[str] = []
+    last: NodeView | None = None
+    for item in views:
+        if item is None:
+            yield ""
+            continue
+        depth, view = item
+        if last is not None and depth > len(tails):
+            tails.append(f"]{_node_tail(last)}}}")
+            yield f'{{{_node_head(last)}"nodes":['
+        elif last is not None:
+            ends = "".join(reversed(tails[depth:])) if depth < len(tails) else ""
+            del tails[depth:]
+            yield f"{_leaf(last)}{ends},"
+        last = view
+    assert last is not None
+    yield f"{_leaf(last)}{''.join(reversed(tails))}}}\n"
 
 
 def event_body(event: Event) -> bytes:

@@ -30,6 +30,7 @@ from etcdpy.v2.errors import (
 from etcdpy.v2.store.event import Event, NodeView
 from etcdpy.v2.store.event_history import EventHistory, Slot
 from etcdpy.v2.store.key_node import Directory, File, Node
+from etcdpy.v2.store.listing import Listing, fits
 from etcdpy.v2.store.stats import StoreStats
 from etcdpy.v2.store.ttl_heap import LAST_NS, Deadline, TtlHeap
 from etcdpy.v2.store.watcher import Watcher
@@ -68,6 +69,7 @@ class Store:
         self.stats = StoreStats()
         self.stopped_ns: int | None = None  # the time at which all TTLs have stopped, in a restored backup
         self._quirks = quirks
+        self._listings: list[Listing] = []
 
     # Reads
 
@@ -91,6 +93,20 @@ class Store:
             waiting += [child for child in children if isinstance(child, Directory)]
         return count
 
+    def fits(self, path: str, recursive: bool, limit: int) -> bool:
+        """Whether the result of `get` has at most about so many bytes."""
+        node = self._lookup(path)
+        return node is None or fits(node, path, recursive, limit)
+
+    def begin_listing(self, path: str, recursive: bool, sorted: bool, now_ns: int) -> Listing:
+        """Like `get`, for a large result. Call `end_listing` afterwards."""
+        listing = Listing(self._find(path), "" if path == "/" else path, recursive, sorted, now_ns, self.index)
+        self._listings.append(listing)
+        return listing
+
+    def end_listing(self, listing: Listing) -> None:
+        self._listings.remove(listing)
+
     def statistics(self) -> dict[str, int]:
         """The counters of `/v2/stats/store`, in the same order."""
         return {**self.stats.counters, "watchers": self.hub.count}
@@ -102,12 +118,12 @@ class Store:
         value."""
         if refresh:
             value = _value_of(self._find(path))
-        siblings, name = self._make_way(path)
-        node = siblings.get(name)
+        parent, name = self._make_way(path)
+        node = parent.children.get(name)
         if isinstance(node, Directory):
             raise EtcdError(NOT_A_FILE, path, self.index)
         prev_view = node.view(path, now_ns) if node is not None else None
-        view = self._put(siblings, name, path, value, dir, ttl_ns, now_ns)
+        view = self._put(parent, name, path, value, dir, ttl_ns, now_ns)
         return self._publish(Event("set", view, prev_view, self.index, refresh))
 
     def create(self, path: str, value: str, dir: bool, unique: bool, ttl_ns: int | None, now_ns: int) -> Event:
@@ -115,10 +131,10 @@ class Store:
         name."""
         if unique:
             path = f"{'' if path == '/' else path}/{self.index + 1:020}"
-        siblings, name = self._make_way(path)
-        if name in siblings:
+        parent, name = self._make_way(path)
+        if name in parent.children:
             raise EtcdError(KEY_EXISTS, path, self.index)
-        view = self._put(siblings, name, path, value, dir, ttl_ns, now_ns)
+        view = self._put(parent, name, path, value, dir, ttl_ns, now_ns)
         return self._publish(Event("create", view, None, self.index))
 
     def update(self, path: str, value: str, ttl_ns: int | None, refresh: bool, now_ns: int) -> Event:
@@ -254,6 +270,7 @@ class Store:
         deadlines = []
         for deadline_ns, created_index, path in self.deadlines.live():
             node = self._find(path)
+            self._keep_node(node)
             node.expiration_ns = min(deadline_ns + later_ns, LAST_NS)
             deadlines.append((node.expiration_ns, created_index, path))
         self.deadlines.load(deadlines)
@@ -290,23 +307,34 @@ class Store:
             node = node.children[names[depth]]
         return EtcdError(KEY_NOT_FOUND, "/".join(names[: depth + 1]), self.index)
 
-    def _make_way(self, path: str) -> tuple[dict[str, Node], str]:
+    def _make_way(self, path: str) -> tuple[Directory, str]:
         """Creates missing parent directories. Returns the children of the last one, and the last name in `path`.
 
         The operation can't fail after a directory was created, because the new directory is empty.
         """
         self._refuse_root(path)
         names = path.split("/")
-        children = self.root.children
+        parent = self.root
         for depth in range(1, len(names) - 1):
-            node = children.get(names[depth])
+            node = parent.children.get(names[depth])
             if node is None:
-                node = children[names[depth]] = Directory(self.index + 1, self.index + 1, None)
+                self._keep_entry(parent, names[depth])
+                node = parent.children[names[depth]] = Directory(self.index + 1, self.index + 1, None)
                 self.bytes += NODE_BYTES + len(names[depth])
             elif isinstance(node, File):
                 raise EtcdError(NOT_A_DIRECTORY, "/".join(names[: depth + 1]), self.index)
-            children = node.children
-        return children, names[-1]
+            parent = node
+        return parent, names[-1]
+
+    def _keep_entry(self, parent: Directory, name: str) -> None:
+        """Call this before a name is added, replaced or removed."""
+        for listing in self._listings:
+            listing.keep_entry(parent, name)
+
+    def _keep_node(self, node: Node) -> None:
+        """Call this before a node is changed."""
+        for listing in self._listings:
+            listing.keep_node(node)
 
     def _refuse_root(self, path: str) -> None:
         if path == "/":
@@ -327,7 +355,7 @@ class Store:
 
     def _put(
         self,
-        siblings: dict[str, Node],
+        parent: Directory,
         name: str,
         path: str,
         value: str,
@@ -344,11 +372,12 @@ class Store:
             else:
                 self.deadlines.push((expiration_ns, index, path))
         node = Directory(index, index, expiration_ns) if dir else File(value, index, index, expiration_ns)
-        replaced = siblings.get(name)
+        replaced = parent.children.get(name)
         self.bytes += (0 if dir else len(value)) + (
             NODE_BYTES + len(name) if replaced is None else -len(_value_of(replaced))
         )
-        siblings[name] = node
+        self._keep_entry(parent, name)
+        parent.children[name] = node
         return node.view(path, now_ns)
 
     def _write(
@@ -356,6 +385,7 @@ class Store:
     ) -> Event:
         """Changes an existing node with the next index."""
         prev_view = node.view(path, now_ns)
+        self._keep_node(node)
         self.index += 1
         if isinstance(node, File):
             self.bytes += len(value) - len(node.value)
@@ -375,6 +405,7 @@ class Store:
         parent_path, _, name = path.rpartition("/")
         parent = self._find(parent_path or "/")
         assert isinstance(parent, Directory)
+        self._keep_entry(parent, name)
         del parent.children[name]
         self.bytes -= _bytes_of(name, node)
         self.index += 1

@@ -10,19 +10,20 @@ from typing import Any, Final
 from etcdpy.grpc.head import parse_timeout
 from etcdpy.grpc.status import StatusError
 from etcdpy.http.app import Route
-from etcdpy.http.fast_lane import Answer, NotSimple, Reply
+from etcdpy.http.fast_lane import Answer, Reply
 from etcdpy.http.request import BodyTooLarge, Request
 from etcdpy.http.responses import Response, http_error
-from etcdpy.http.stream import Stream
+from etcdpy.http.stream import LargeResponse, Stream
 from etcdpy.http.websocket import WebSocket, WebSocketHandler
 from etcdpy.login.credentials import Credentials
+from etcdpy.process.work import Work, resolve
 from etcdpy.v3.commands import Operation
 from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, UNKNOWN, ErrorKind, RequestError
 from etcdpy.v3.gateway import responses
 from etcdpy.v3.gateway.json_codec import codec_of
 from etcdpy.v3.gateway.key_values import result_parts, result_text
 from etcdpy.v3.gateway.outbox import ChunkedStream, Outbox
-from etcdpy.v3.gateway.requests import Limits, decode, decode_all
+from etcdpy.v3.gateway.requests import Limits, decode, requests_in
 from etcdpy.v3.gateway.single_keys import simple_put, simple_range
 from etcdpy.v3.gateway.websocket import BEARER, serve_stream, token_of, unless_closed
 from etcdpy.v3.rpc import methods
@@ -64,18 +65,16 @@ class Gateway:
     # The fast lane
 
     def _answer_directly(self, method: Method) -> Answer:
-        def answer(body: bytes, credentials: Credentials, reply: Reply) -> None:
+        def answer(body: bytes, credentials: Credentials, work: Work, reply: Reply) -> None:
             token = credentials.authorization.decode("utf-8", "surrogateescape")
-            call = Call(token, credentials.common_name, credentials.address, False, True)
+            call = Call(token, credentials.common_name, credentials.address, False, True, work=work)
             try:
                 self._dispatch.refuse_early(method, call)
                 command, serializable = self._command(method, body)
             except RequestError as refusal:
                 reply(self._refuse(method, refusal))
                 return
-            if not self._dispatch.has_small_result(command):
-                raise NotSimple  # the fast lane has no backpressure within a response
-            self._dispatch.kv(method, command, serializable, call, lambda result: reply(self._whole(result)))
+            self._dispatch.kv(method, command, serializable, call, lambda result: reply(self._response(result, work)))
 
         return answer
 
@@ -89,10 +88,12 @@ class Gateway:
             return simple, False
         return command_of(method, decode(codec_of(method.request), body, self._limits))
 
-    def _whole(self, result: Any) -> Response:
+    def _response(self, result: Any, work: Work) -> Response | LargeResponse:
         if isinstance(result, RequestError):
             return responses.error(result.kind)
-        return responses.whole(result_text(result, self._header(result.revision)))
+        header = self._header(result.revision)
+        text = result_text(result, header)
+        return responses.sliced(result_parts(result, header), work) if text is None else responses.whole(text)
 
     def _refuse(self, method: Method, refusal: RequestError) -> Response:
         self._dispatch.refused(method, refusal.kind.code)
@@ -104,16 +105,12 @@ class Gateway:
     async def _handle(self, method: Method, request: Request) -> Response | Stream:
         if request.method != "POST":
             return http_error(405, "Method Not Allowed")
-        call, codec = _call_of(request, request.authorization), codec_of(method.request)
+        call = _call_of(request, request.authorization)
         try:
             self._dispatch.refuse_early(method, call)
             seconds = _timeout_of(request)
             body = await request.read(self._limits.body_bytes)
-            requests = (
-                decode_all(codec, body, self._limits)
-                if method.streams_requests
-                else [decode(codec, body, self._limits)]
-            )
+            requests = await requests_in(method, body, self._limits, call.work)
         except BodyTooLarge:
             return self._refuse(method, RequestError(REQUEST_TOO_LARGE))
         except RequestError as refusal:
@@ -128,22 +125,13 @@ class Gateway:
             result = RequestError(DEADLINE_EXCEEDED)
         if isinstance(result, RequestError):
             return responses.error(result.kind)
-        return responses.sliced(self._parts(method, result))
+        return await call.work.in_turn(partial(responses.sliced, self._parts(method, result), call.work))
 
     async def _unary(self, method: Method, request: Fields, call: Call) -> Any:
         """The response, or a RequestError."""
         finished: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-
-        def done(result: Any) -> None:
-            if not finished.done():
-                finished.set_result(result)
-
-        cancel = self._dispatch.unary(method, request, call, done)
-        try:
-            return await finished
-        finally:
-            if cancel is not None:
-                cancel()
+        self._dispatch.unary(method, request, call, partial(resolve, finished))
+        return await finished
 
     def _parts(self, method: Method, result: Any) -> Iterator[str]:
         if method in KEY_METHODS:
@@ -152,7 +140,7 @@ class Gateway:
 
     async def _stream(self, method: Method, requests: list[Fields], call: Call) -> Response | Stream:
         """The first response decides the HTTP status."""
-        outbox = Outbox(codec_of(method.response))
+        outbox = Outbox(codec_of(method.response), call.work)
         session = self._dispatch.open(method, call, outbox)
         for request in requests:
             session.receive(request)
@@ -176,7 +164,7 @@ class Gateway:
         if message is None:
             return
         try:
-            fields = decode(codec_of(method.request), message, self._limits)
+            (fields,) = await requests_in(method, message, self._limits, call.work)
         except RequestError as refusal:
             self._dispatch.refused(method, refusal.kind.code)
             result: Any = refusal
@@ -201,9 +189,8 @@ def _call_of(request: Request, token: str | None) -> Call:
     """Headers with the prefix `Grpc-Metadata-` are gRPC's metadata."""
     metadata = request.headers
     requires_leader = metadata.get("Grpc-Metadata-Hasleader") == "true"
-    return Call(
-        metadata.get("Grpc-Metadata-Token") or token, request.common_name, request.address, requires_leader, True
-    )
+    token = metadata.get("Grpc-Metadata-Token") or token
+    return Call(token, request.common_name, request.address, requires_leader, True, work=request.work)
 
 
 async def _not_found(request: Request) -> Response:

@@ -1,6 +1,6 @@
 """Encodes the store's results and events, which most responses consist of, without making messages of them first.
 
-The texts come in parts, none with many records, so that the caller can divide its work.
+The texts come in parts, none with many records or a large value, so that the caller can divide its work.
 """
 
 from __future__ import annotations
@@ -8,10 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from etcdpy.v3.gateway.json_codec import key_value
+from etcdpy.v3.gateway.json_codec import base64, key_value
 from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.transaction import DeleteResult, PutResult, TxnResult
+
+VALUE_BYTES_AT_ONCE: Final = 3 << 14
+"""A multiple of three, so that base64 needs no padding."""
 
 _NAMES: Final[dict[type, str]] = {
     RangeResult: "response_range",
@@ -21,13 +24,13 @@ _NAMES: Final[dict[type, str]] = {
 }
 
 
-def result_text(result: Any, header: str) -> str:
-    """The same as `result_parts`, in one piece. It is faster for the most frequent results."""
+def result_text(result: Any, header: str) -> str | None:
+    """The same as `result_parts` for the most frequent results, but faster. None for all others."""
     if isinstance(result, PutResult) and result.previous is None:
         return f'{{"header":{header}}}'
-    if isinstance(result, RangeResult) and result.count == 1 and result.records:
+    if isinstance(result, RangeResult) and result.count == 1 and result.records and _is_small(result.records[0]):
         return f'{{"header":{header},"kvs":[{key_value(result.records[0], not result.keys_only)}],"count":"1"}}'
-    return "".join(result_parts(result, header))
+    return None
 
 
 def result_parts(result: Any, header: str) -> Iterator[str]:
@@ -36,7 +39,8 @@ def result_parts(result: Any, header: str) -> Iterator[str]:
         yield from _records("kvs", result.records, not result.keys_only)
         yield (',"more":true' if result.more else "") + (f',"count":"{result.count}"' if result.count else "")
     elif isinstance(result, PutResult):
-        yield "" if result.previous is None else f',"prev_kv":{key_value(result.previous, True)}'
+        if result.previous is not None:
+            yield from _record(',"prev_kv":', result.previous, True)
     elif isinstance(result, DeleteResult):
         yield f',"deleted":"{result.deleted}"' if result.deleted else ""
         yield from _records("prev_kvs", result.previous, True)
@@ -51,14 +55,38 @@ def event_parts(records: Sequence[Record], previous: Sequence[Record | None] | N
     for place, record in enumerate(records):
         before = None if previous is None else previous[place]
         kind = "" if record.version else '"type":"DELETE",'
-        prev_kv = "" if before is None else f',"prev_kv":{key_value(before, True)}'
-        yield f'{"," if place else ""}{{{kind}"kv":{key_value(record, True)}{prev_kv}}}'
+        start = f'{"," if place else ""}{{{kind}"kv":'
+        if before is None and _is_small(record):
+            yield f"{start}{key_value(record, True)}}}"
+            continue
+        yield from _record(start, record, True)
+        if before is not None:
+            yield from _record(',"prev_kv":', before, True)
+        yield "}"
+
+
+def _is_small(record: Record) -> bool:
+    return len(record.value) <= VALUE_BYTES_AT_ONCE
+
+
+def _record(before: str, record: Record, has_value: bool) -> Iterator[str]:
+    if not has_value or _is_small(record):
+        yield before + key_value(record, has_value)
+        return
+    start, lease, end = key_value(record, False)[:-1].partition(',"lease"')
+    yield f'{before}{start},"value":"'
+    for first in range(0, len(record.value), VALUE_BYTES_AT_ONCE):
+        yield base64(record.value[first : first + VALUE_BYTES_AT_ONCE])
+    yield f'"{lease}{end}}}'
 
 
 def _records(name: str, records: Sequence[Record], has_values: bool) -> Iterator[str]:
     before = f',"{name}":['
     for record in records:
-        yield before + key_value(record, has_values)
+        if _is_small(record):
+            yield before + key_value(record, has_values)
+        else:
+            yield from _record(before, record, has_values)
         before = ","
     if records:
         yield "]"

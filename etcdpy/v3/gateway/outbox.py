@@ -4,30 +4,41 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Sequence
-from typing import Protocol
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import chain
+from typing import Final, NamedTuple
 
-from etcdpy.http.stream import Client
+from etcdpy.http.stream import Client, write_in_turns
 from etcdpy.http.wire import Framing, chunk, last_chunk
+from etcdpy.process.work import Work
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.gateway import responses
 from etcdpy.v3.gateway.json_codec import Message
 from etcdpy.v3.gateway.key_values import event_parts
-from etcdpy.v3.gateway.responses import SLICE_BYTES, next_slice
-from etcdpy.v3.rpc.call import Session, SharedEvents
+from etcdpy.v3.gateway.responses import slices_of
+from etcdpy.v3.rpc.call import MAX_SHARED_BYTES, Session, SharedEvents
 from etcdpy.v3.schema.kinds import Fields
 
+_ENCODING: Final = "json"
 
-class Deliver(Protocol):
-    async def __call__(self, pieces: Sequence[bytes], /) -> None:
-        """Sends one message, and waits until the client can take more."""
+
+class Frames(NamedTuple):
+    """Turns a message into bytes for `client`. `large` gets a function that returns its slices."""
+
+    client: Client
+    small: Callable[[bytes], bytes]
+    large: Callable[[Callable[[], Iterator[bytes]]], Iterator[bytes]]
 
 
 class Outbox:
-    """Implements `Sink`. `error` is that with which the stream has ended."""
+    """Implements `Sink`. `error` is that with which the stream has ended. A small response is written at once if the
+    client can take it. All others wait for `pass_on`."""
 
-    def __init__(self, codec: Message) -> None:
+    def __init__(self, codec: Message, work: Work) -> None:
         self._codec = codec
+        self._work = work
+        self._frames: Frames | None = None
         self._waiting: deque[Fields] = deque()
         self._news = asyncio.Event()
         self._is_empty = asyncio.Event()
@@ -38,6 +49,10 @@ class Outbox:
         self.wants_requests.set()
 
     def send(self, response: Fields) -> None:
+        frames = self._frames
+        if frames is not None and not self._waiting and not frames.client.is_congested and _is_small(response):
+            frames.client.write(frames.small(self._text(response)))
+            return
         self._waiting.append(response)
         self._is_empty.clear()
         self._news.set()
@@ -66,44 +81,46 @@ class Outbox:
             await self._news.wait()
         return bool(self._waiting)
 
-    async def pass_on(self, deliver: Deliver) -> None:
+    async def pass_on(self, frames: Frames) -> None:
         """Returns at the end of the stream. Its error is the last message."""
+        self._frames = frames
         while await self.has_response():
-            await deliver(await self._encoded(self._waiting[0]))
+            await frames.client.drained()
+            await write_in_turns(self._work, frames.client, self._framed(self._waiting[0], frames))
             self._waiting.popleft()
             if not self._waiting:
                 self._is_empty.set()
+        self._frames = None
         if self.error is not None:
-            await deliver([responses.stream_error(self.error.kind).body])
+            frames.client.write(frames.small(responses.stream_error(self.error.kind).body))
+        await frames.client.drained()
 
-    async def _encoded(self, response: Fields) -> list[bytes]:
+    def _framed(self, response: Fields, frames: Frames) -> Iterator[bytes]:
+        if _is_small(response):
+            yield frames.small(self._text(response))
+        else:
+            yield from frames.large(partial(self._slices, response))
+
+    def _text(self, response: Fields) -> bytes:
+        """Small events are encoded once for all streams."""
         events: SharedEvents | None = response.get("events")
-        text = self._codec.encode(response if events is None else {**response, "events": None})
         if events is None:
-            return [f'{{"result":{text}}}'.encode("utf-8", "surrogateescape")]
-        if "json" not in events.encoded:
-            events.encoded["json"] = _EventSlices(events)
-        return [f'{{"result":{text[:-1]},"events":['.encode(), *await events.encoded["json"].all(), b"]}}"]
+            return f'{{"result":{self._codec.encode(response)}}}'.encode("utf-8", "surrogateescape")
+        if _ENCODING not in events.encoded:
+            events.encoded[_ENCODING] = "".join(event_parts(events.records, events.previous)).encode()
+        return b"%b%b]}}" % (self._start(response).encode(), events.encoded[_ENCODING])
+
+    def _slices(self, response: Fields) -> Iterator[bytes]:
+        events: SharedEvents = response["events"]
+        return slices_of(chain([self._start(response)], event_parts(events.records, events.previous), ["]}}"]))
+
+    def _start(self, response: Fields) -> str:
+        return f'{{"result":{self._codec.encode({**response, "events": None})[:-1]},"events":['
 
 
-class _EventSlices:
-    """All streams that wait for these events work on the same encoding."""
-
-    def __init__(self, events: SharedEvents) -> None:
-        self._parts = event_parts(events.records, events.previous)
-        self._slices: list[bytes] = []
-        self._is_complete = False
-        self._turn = asyncio.Lock()
-
-    async def all(self) -> list[bytes]:
-        if not self._is_complete:
-            async with self._turn:
-                while not self._is_complete:
-                    self._slices.append(next_slice(self._parts))
-                    self._is_complete = len(self._slices[-1]) < SLICE_BYTES
-                    if not self._is_complete:
-                        await asyncio.sleep(0)
-        return self._slices
+def _is_small(response: Fields) -> bool:
+    events: SharedEvents | None = response.get("events")
+    return events is None or events.size <= MAX_SHARED_BYTES
 
 
 class ChunkedStream:
@@ -116,22 +133,24 @@ class ChunkedStream:
         self._session = session
 
     async def send(self, client: Client, framing: Framing) -> bool:
-        async def deliver(pieces: Sequence[bytes]) -> None:
-            size = sum(map(len, pieces)) + 1
-            if size <= SLICE_BYTES:
-                client.write(chunk(b"".join([*pieces, b"\n"]), framing))
-            else:
-                client.write(b"%x\r\n" % size if framing.version else b"")
-                for piece in pieces:
-                    client.write(piece)
-                    await client.drained()
-                    await asyncio.sleep(0)
-                client.write(b"\n\r\n" if framing.version else b"\n")
-            await client.drained()
+        def small(text: bytes) -> bytes:
+            return chunk(text + b"\n", framing)
 
         try:
-            await self._outbox.pass_on(deliver)
+            await self._outbox.pass_on(Frames(client, small, partial(_large_chunk, framing)))
         finally:
             self._session.close()
         client.write(last_chunk(framing))
         return True
+
+
+def _large_chunk(framing: Framing, slices: Callable[[], Iterator[bytes]]) -> Iterator[bytes]:
+    """A chunk begins with its size. The message is encoded twice, so that a slow reader doesn't hold all of it."""
+    if framing.version:
+        size = 1
+        for piece in slices():
+            size += len(piece)
+            yield b""
+        yield b"%x\r\n" % size
+    yield from slices()
+    yield b"\n\r\n" if framing.version else b"\n"

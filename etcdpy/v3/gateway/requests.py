@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Generator
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from etcdpy.golang.json_values import JsonError, loads, loads_each
+from etcdpy.process.scheduler import SMALL
+from etcdpy.process.work import Work
 from etcdpy.v3.checks import MAX_NESTED_OPERATIONS
 from etcdpy.v3.errors import (
     INVALID_ARGUMENT,
@@ -15,7 +19,8 @@ from etcdpy.v3.errors import (
     ErrorKind,
     RequestError,
 )
-from etcdpy.v3.gateway.json_codec import Message
+from etcdpy.v3.gateway.json_codec import Message, codec_of
+from etcdpy.v3.rpc.methods import Method
 from etcdpy.v3.schema.kinds import Fields
 
 JSON_OVERHEAD_BYTES: Final = 512 << 10
@@ -46,13 +51,15 @@ class Limits(NamedTuple):
             raise RequestError(kind)
 
 
-def decode_all(message: Message, body: bytes, limits: Limits) -> list[Fields]:
-    """The requests of a stream, up to the first invalid one. Raises RequestError if there is none before it."""
+def decode_all(message: Message, body: bytes, limits: Limits) -> Generator[None, None, list[Fields]]:
+    """Steps that return the requests of a stream, up to the first invalid one. They raise RequestError if there is
+    none before it."""
     limits.check(body, TOO_MANY_REQUESTS)
     found: list[Fields] = []
     try:
         for value in loads_each(body):
             found.append(message.decode(value))
+            yield None
     except (JsonError, RecursionError) as error:
         if not found:
             raise RequestError(ErrorKind(UNKNOWN, str(error))) from None
@@ -71,6 +78,14 @@ def decode(message: Message, body: bytes, limits: Limits) -> Fields:
     if len(body) > limits.request_bytes and _content_bytes(fields) > limits.request_bytes:
         raise RequestError(REQUEST_TOO_LARGE)
     return fields
+
+
+async def requests_in(method: Method, body: bytes, limits: Limits, work: Work) -> list[Fields]:
+    """A stream may have several, or none. Raises RequestError."""
+    codec = codec_of(method.request)
+    if method.streams_requests:
+        return await work.finish(decode_all(codec, body, limits), SMALL)
+    return [await work.in_turn(partial(decode, codec, body, limits))]
 
 
 def _content_bytes(value: Any) -> int:

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
 from http import HTTPStatus
+from itertools import chain
 from typing import Final
 
 from etcdpy.golang import json_values
 from etcdpy.http.responses import JSON_TYPE, Headers, Response
-from etcdpy.http.stream import Client
-from etcdpy.http.wire import Framing, chunk, last_chunk
+from etcdpy.http.stream import LargeResponse
+from etcdpy.process.work import Work
 from etcdpy.v3.errors import ErrorKind
 
 STREAM_HEADERS: Final[Headers] = f"{JSON_TYPE}Grpc-Metadata-Content-Type: application/grpc\r\n"
 
-SLICE_BYTES: Final = 128 << 10
-"""Between two slices of a large response, other clients are served, and the leader sends its heartbeats."""
+SLICE_BYTES: Final = 64 << 10
+"""So much of a large response is encoded in one step."""
 
 _STATUS: Final = {1: 408, 3: 400, 4: 504, 5: 404, 6: 409, 7: 403, 8: 429, 9: 400, 11: 400, 12: 501, 14: 503, 16: 401}
 """The HTTP status for each code of gRPC. All others become 500."""
@@ -26,9 +26,12 @@ def whole(text: str) -> Response:
     return Response(200, STREAM_HEADERS, text.encode("utf-8", "surrogateescape"))
 
 
-def sliced(parts: Iterator[str]) -> Response | LargeResponse:
+def sliced(parts: Iterator[str], work: Work) -> Response | LargeResponse:
+    """A slice is encoded when the client has taken the one before. Records never change, so the store may."""
     first = next_slice(parts)
-    return Response(200, STREAM_HEADERS, first) if len(first) < SLICE_BYTES else LargeResponse(first, parts)
+    if len(first) < SLICE_BYTES:
+        return Response(200, STREAM_HEADERS, first)
+    return LargeResponse(STREAM_HEADERS, chain([first], slices_of(parts)), work)
 
 
 def slices_of(parts: Iterator[str]) -> Iterator[bytes]:
@@ -44,24 +47,6 @@ def next_slice(parts: Iterator[str]) -> bytes:
         if size >= SLICE_BYTES:
             break
     return "".join(taken).encode("utf-8", "surrogateescape")
-
-
-class LargeResponse:
-    """A slice is encoded when the client has taken the one before. Records never change, so the store may."""
-
-    def __init__(self, first: bytes, rest: Iterator[str]) -> None:
-        self.headers = STREAM_HEADERS
-        self._next = first
-        self._rest = rest
-
-    async def send(self, client: Client, framing: Framing) -> bool:
-        while self._next:
-            client.write(chunk(self._next, framing))
-            await client.drained()
-            await asyncio.sleep(0)
-            self._next = next_slice(self._rest)
-        client.write(last_chunk(framing))
-        return True
 
 
 def error(kind: ErrorKind) -> Response:

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
+from functools import partial
 from typing import Any, Final
 
 from etcdpy.http.request import Request
-from etcdpy.http.websocket import WebSocket
+from etcdpy.http.websocket import WebSocket, fragments, text_frame
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.gateway.json_codec import codec_of
-from etcdpy.v3.gateway.outbox import Outbox
-from etcdpy.v3.gateway.requests import Limits, decode, decode_all
+from etcdpy.v3.gateway.outbox import Frames, Outbox
+from etcdpy.v3.gateway.requests import Limits, requests_in
 from etcdpy.v3.rpc.call import Call, Session
 from etcdpy.v3.rpc.dispatch import Dispatch
 from etcdpy.v3.rpc.methods import Method
-from etcdpy.v3.schema.kinds import Fields
 
 BEARER: Final = "Bearer"
 
@@ -27,11 +27,11 @@ def token_of(request: Request) -> str | None:
 
 
 async def serve_stream(dispatch: Dispatch, method: Method, call: Call, socket: WebSocket, limits: Limits) -> None:
-    outbox = Outbox(codec_of(method.response))
+    outbox = Outbox(codec_of(method.response), call.work)
     session = dispatch.open(method, call, outbox)
     reading = asyncio.create_task(_read(method, socket, session, outbox, limits))
     try:
-        await outbox.pass_on(socket.send)
+        await outbox.pass_on(Frames(socket.client, text_frame, lambda slices: fragments(slices())))
     finally:
         session.close()
         reading.cancel()
@@ -59,8 +59,8 @@ async def _read(method: Method, socket: WebSocket, session: Session, outbox: Out
     error = None
     try:
         while (message := await socket.receive()) is not None:
-            for request in _requests_in(message, method, limits):
-                session.receive(request)
+            for request in await requests_in(method, message, limits, socket.client.work):
+                await socket.client.work.in_turn(partial(session.receive, request))
             await outbox.wants_requests.wait()
             await outbox.drained()
     except RequestError as refusal:
@@ -68,9 +68,3 @@ async def _read(method: Method, socket: WebSocket, session: Session, outbox: Out
     finally:
         session.close()
         outbox.finish(error)
-
-
-def _requests_in(message: bytes, method: Method, limits: Limits) -> list[Fields]:
-    """As in a body, there may be several, or none. Raises RequestError."""
-    codec = codec_of(method.request)
-    return decode_all(codec, message, limits) if method.streams_requests else [decode(codec, message, limits)]

@@ -8,28 +8,24 @@ from typing import Any, Final
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
-from google.protobuf.unknown_fields import UnknownFieldSet
 
-from etcdpy.v3.errors import INVALID_ARGUMENT, ErrorKind, RequestError
+from etcdpy.v3.grpc.inspection import by_number, inspect, undecodable
 from etcdpy.v3.schema.kinds import BYTES, STRING, Enum, Field, Fields, Message
 from etcdpy.v3.schema.messages import KEY_VALUE
 from etcdpy.v3.store.record import Record
 
-MAX_VALUES: Final = 50_000
-"""The limit for the elements of all repeated fields of a request. Two bytes are enough for one, and each costs time."""
 VALUES_AT_ONCE: Final = 1000
 
-_INTERNAL: Final = 13
-_TOO_MANY_VALUES: Final = ErrorKind(INVALID_ARGUMENT, f"etcdserver: request has more than {MAX_VALUES} repeated values")
 _FieldDescription: Final = descriptor_pb2.FieldDescriptorProto
 
 
-def decode(message: Message, data: bytes, max_values: int = MAX_VALUES) -> Fields:
-    """Unknown fields are ignored. Raises RequestError."""
+def decode(message: Message, data: bytes, max_values: int) -> Fields:
+    """Unknown fields are ignored, but count as values (see `inspect`). Raises RequestError."""
+    inspect(message, data, max_values)
     try:
-        return _Converter(max_values).fields_of(message, class_of(message).FromString(data))
+        return _fields_of(message, class_of(message).FromString(data))
     except DecodeError as error:
-        raise RequestError(ErrorKind(_INTERNAL, f"grpc: error unmarshalling request: {error}")) from None
+        raise undecodable(str(error)) from None
 
 
 def encode(message: Message, fields: Fields) -> bytes:
@@ -57,41 +53,19 @@ def _plain(value: Any) -> Any:
     return value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
 
 
-class _Converter:
-    def __init__(self, max_values: int) -> None:
-        self._remaining = max_values
-
-    def fields_of(self, message: Message, parsed: Any) -> Fields:
-        """For the `protobuf` package, a field of the wrong type is an unknown one. etcd refuses it."""
-        known = _by_number(message)
-        fields: Fields = {}
-        for unknown in self._counted(UnknownFieldSet(parsed)):
-            if unknown.field_number in known:
-                name = known[unknown.field_number].name
-                raise DecodeError(f"proto: wrong wireType = {unknown.wire_type} for field {name}")
-        for description, value in parsed.ListFields():
-            field = known[description.number]
-            if field.is_repeated:
-                fields[field.name] = [self._value_of(field, one) for one in self._counted(value)]
-            else:
-                fields[field.name] = self._value_of(field, value)
-        return fields
-
-    def _value_of(self, field: Field, value: Any) -> Any:
-        if isinstance(field.kind, Message):
-            return self.fields_of(field.kind, value)
-        return value.decode("utf-8", "surrogateescape") if field.kind == STRING else value
-
-    def _counted(self, values: Any) -> Any:
-        self._remaining -= len(values)
-        if self._remaining < 0:
-            raise RequestError(_TOO_MANY_VALUES)
-        return values
+def _fields_of(message: Message, parsed: Any) -> Fields:
+    known = by_number(message)
+    fields: Fields = {}
+    for description, value in parsed.ListFields():
+        field = known[description.number]
+        fields[field.name] = [_value_of(field, one) for one in value] if field.is_repeated else _value_of(field, value)
+    return fields
 
 
-@cache
-def _by_number(message: Message) -> dict[int, Field]:
-    return {field.number: field for field in message.fields}
+def _value_of(field: Field, value: Any) -> Any:
+    if isinstance(field.kind, Message):
+        return _fields_of(field.kind, value)
+    return value.decode("utf-8", "surrogateescape") if field.kind == STRING else value
 
 
 @cache

@@ -11,7 +11,6 @@ from typing import Any, Final
 
 from etcdpy.v3.commands import NO_OPERATION, Compare, CompareTarget, DeleteRange, Op, Put, Range, Txn, from_row
 from etcdpy.v3.errors import TOO_MANY_OPERATIONS, RequestError
-from etcdpy.v3.grpc.codec import MAX_VALUES
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, Reader
 from etcdpy.v3.rpc.kv_requests import MAX_DEPTH
 
@@ -27,11 +26,11 @@ _TXN: Final = int(Op.TXN)
 class KvReader(Reader):
     """`all_serializable` says whether the request has ranges, and all of them are serializable."""
 
-    def __init__(self, data: bytes) -> None:
+    def __init__(self, data: bytes, max_values: int) -> None:
         super().__init__(data)
         self._ranges = 0
         self._serializable_ranges = 0
-        self._values = 0
+        self._values_left = max_values
 
     @property
     def all_serializable(self) -> bool:
@@ -115,7 +114,7 @@ class KvReader(Reader):
         return operations
 
     def _enter_value(self) -> int:
-        self._values += 1
-        if self._values > MAX_VALUES:
+        self._values_left -= 1
+        if self._values_left < 0:
             raise RequestError(TOO_MANY_OPERATIONS)
         return self.enter()

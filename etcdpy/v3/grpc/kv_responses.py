@@ -18,7 +18,6 @@ from etcdpy.v3.store.transaction import DeleteResult, OperationResult, PutResult
 
 _RECORD_BYTES: Final = 256
 """Added for each record and operation, so that a small response has few of them."""
-_REFERENCE_BYTES: Final = 8
 _RESPONSES: Final = 3 << 3 | LENGTH
 
 
@@ -44,7 +43,7 @@ def send_result(call: Call, result: OperationResult, header: bytes) -> None:
     if _room_after(result, room) >= 0:
         call.send(encode_result(result, header))
     else:
-        call.send_pieces(result_in_pieces(result, header), _held_bytes(result))
+        call.send_pieces(result_in_pieces(result, header), _operations(result) * _RECORD_BYTES)
 
 
 def _room_after(result: OperationResult, room: int) -> int:
@@ -66,11 +65,9 @@ def _room_after(result: OperationResult, room: int) -> int:
     return room
 
 
-def _held_bytes(result: OperationResult) -> int:
-    """Keys and values belong to the store."""
-    if isinstance(result, TxnResult):
-        return sum([_RECORD_BYTES + _held_bytes(response) for response in result.responses])
-    return _REFERENCE_BYTES * len(_records_of(result).records)
+def _operations(result: OperationResult) -> int:
+    """Their records have a reservation."""
+    return 1 + sum([_operations(one) for one in result.responses]) if isinstance(result, TxnResult) else 1
 
 
 def encode_result(result: OperationResult, header: bytes) -> bytes:

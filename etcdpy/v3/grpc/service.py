@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from itertools import chain
 from typing import Any, Final
 
 from etcdpy.config.config import Config
@@ -15,6 +16,7 @@ from etcdpy.grpc.head import Head
 from etcdpy.grpc.outbox import PIECE_BYTES
 from etcdpy.grpc.server import Server
 from etcdpy.grpc.status import UNIMPLEMENTED, StatusError
+from etcdpy.v3.checks import MAX_NESTED_OPERATIONS
 from etcdpy.v3.commands import Op
 from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, ErrorKind, RequestError
 from etcdpy.v3.grpc import codec
@@ -52,16 +54,18 @@ def grpc_server(config: Config, dispatch: Dispatch) -> Server:
         keepalive_interval=config.grpc_keepalive_interval and max(1.0, config.grpc_keepalive_interval),
         keepalive_timeout=config.grpc_keepalive_timeout,
     )
-    return Server(GrpcService(dispatch, config.max_request_bytes).route, limits, config.client_cert_auth)
+    service = GrpcService(dispatch, config.max_request_bytes, config.max_txn_ops)
+    return Server(service.route, limits, config.client_cert_auth)
 
 
 class GrpcService:
     """Finds the function for a request."""
 
-    def __init__(self, dispatch: Dispatch, max_request_bytes: int) -> None:
+    def __init__(self, dispatch: Dispatch, max_request_bytes: int, max_txn_operations: int) -> None:
         header = dispatch.header(0)
         self.dispatch = dispatch
         self.max_request_bytes = max_request_bytes
+        self.max_values = 3 * max_txn_operations + MAX_NESTED_OPERATIONS  # those of the largest transaction
         self.headers = Headers(header["cluster_id"], header["member_id"])
 
     def route(self, head: Head) -> OneRequest | ManyRequests:
@@ -109,12 +113,13 @@ class _Endpoint:
         self.headers = service.headers
         self.method = method
         self._caller = caller
+        self._max_values = service.max_values
         self._op = int(_KV_OPS.get(method.path, 0))
         is_limited = method is not RANGE and not method.streams_responses  # etcd limits what goes into its log
         self._max_bytes = service.max_request_bytes + (0 if is_limited else OVERHEAD_BYTES)
 
     def serve_kv(self, call: Call, data: bytes) -> None:
-        reader = KvReader(data)
+        reader = KvReader(data, self._max_values)
         try:
             command = reader.command(self._op)
             if len(data) > self._max_bytes and not is_read(command):
@@ -124,14 +129,15 @@ class _Endpoint:
             return
         except RequestError as error:
             raise self._refusal(error) from None
-        self.dispatch.kv(self.method, command, reader.all_serializable, self._caller, _Reply(self, call))
+        caller = self._caller.with_work(call.work)
+        self.dispatch.kv(self.method, command, reader.all_serializable, caller, _Reply(self, call))
 
     def serve(self, call: Call, data: bytes) -> None:
-        call.on_cancel = self.dispatch.unary(self.method, self.decode(data), self._caller, _Reply(self, call))
+        self.dispatch.unary(self.method, self.decode(data), self._caller.with_work(call.work), _Reply(self, call))
 
     def open(self, call: Call) -> _Stream:
         stream = _Stream(self, call)
-        stream.session = self.dispatch.open(self.method, self._caller, stream)
+        stream.session = self.dispatch.open(self.method, self._caller.with_work(call.work), stream)
         return stream
 
     def serve_stream(self, call: Call, data: bytes) -> None:
@@ -144,7 +150,7 @@ class _Endpoint:
         try:
             if len(data) > self._max_bytes:
                 raise RequestError(REQUEST_TOO_LARGE)
-            return codec.decode(self.method.request, data)
+            return codec.decode(self.method.request, data, self._max_values)
         except RequestError as error:
             raise self._refusal(error) from None
 
@@ -237,15 +243,17 @@ class _Stream:
 
 
 def _send(call: Call, message: Message, fields: Fields) -> None:
-    first, *others = codec.slices_of(fields)
-    data = codec.encode(message, first)
-    if len(data) <= PIECE_BYTES and not others:
-        call.send(data)
+    slices = codec.slices_of(fields)
+    data, second = codec.encode(message, next(slices)), next(slices, None)
+    if second is not None:  # the service has reserved memory for its long lists
+        call.send_pieces(_in_pieces(message, [data], chain([second], slices)), len(data))
+    elif len(data) > PIECE_BYTES:
+        call.send_pieces(_in_pieces(message, [data], slices), len(data))
     else:
-        call.send_pieces(_in_pieces(message, [data], others), len(data) + PIECE_BYTES * len(others))
+        call.send(data)
 
 
-def _in_pieces(message: Message, parts: list[bytes], slices: list[Fields]) -> Iterator[bytes]:
+def _in_pieces(message: Message, parts: list[bytes], slices: Iterator[Fields]) -> Iterator[bytes]:
     for fields in slices:
         parts.append(codec.encode(message, fields))
         yield b""

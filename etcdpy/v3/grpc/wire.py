@@ -9,7 +9,11 @@ from __future__ import annotations
 from typing import Final
 
 VARINT: Final = 0
+FIXED_64: Final = 1
 LENGTH: Final = 2
+GROUP: Final = 3
+GROUP_END: Final = 4
+FIXED_32: Final = 5
 
 _TWO_TO_63: Final = 1 << 63
 _TWO_TO_64: Final = 1 << 64
@@ -94,6 +98,28 @@ class Reader:
             raise Unusual
         return value
 
+    @property
+    def bytes_left(self) -> int:
+        """In the present message."""
+        return self._end - self._at
+
+    def next_tag(self) -> int:
+        return self._varint()
+
+    def skip_value(self, type: int) -> None:
+        """The value of a group is fields of its own."""
+        if type == VARINT:
+            self._varint()
+        elif type == LENGTH:
+            self._at = self._end_of_value()
+        elif type in (FIXED_64, FIXED_32):
+            self.skip(8 if type == FIXED_64 else 4)
+
+    def skip(self, size: int) -> None:
+        if size > self.bytes_left:
+            raise Unusual
+        self._at += size
+
     def bytes_value(self) -> bytes:
         end = self._end_of_value()
         start, self._at = self._at, end
@@ -115,9 +141,8 @@ class Reader:
         self._end = outer_end
 
     def _end_of_value(self) -> int:
-        start = self._at
         size = self._varint()
-        if self._at + size > self._end or self._at - start > 4:
+        if self._at + size > self._end:
             raise Unusual
         return self._at + size
 

@@ -20,6 +20,7 @@ from etcdpy.cluster_service import awaited
 from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import Busy
 from etcdpy.login.policy import V3_API, Api, Freshness, Policy
+from etcdpy.process.work import Work
 from etcdpy.v3.admission import ADMITTED_SINCE
 from etcdpy.v3.auth.tokens import Tokens
 from etcdpy.v3.commands import Admitted, Caller, Command, OnBehalf, Op, from_row
@@ -138,22 +139,25 @@ class Access:
             done(result_of(result))
 
         if self._knows_admitted():
-            self._node.propose(from_row(Admitted, (call.v2_login, full, _ADMITTED)), finish)
+            self._propose(from_row(Admitted, (call.v2_login, full, _ADMITTED)), call.work, finish)
         elif call.v2_login is not None:
-            self._node.propose(full, finish)
+            self._propose(full, call.work, finish)
         else:
-            self._propose_after_read_index(full, finish)
+            self._propose_after_read_index(full, call.work, finish)
 
-    def _propose_after_read_index(self, command: Command, done: Callable[[Any], None]) -> None:
+    def _propose(self, command: Command, work: Work, done: Callable[[Any], None]) -> None:
+        work.cancel_at_end(self._node.propose(command, done, work.share))
+
+    def _propose_after_read_index(self, command: Command, work: Work, done: Callable[[Any], None]) -> None:
         def decide(failure: Exception | None) -> None:
             if failure is not None:
                 done(failure)
             elif self._knows_admitted():
-                self._node.propose(from_row(Admitted, (None, command, _ADMITTED)), done)
+                self._propose(from_row(Admitted, (None, command, _ADMITTED)), work, done)
             elif self.is_restricted():
                 done(RequestError(ONLY_V2_ROOT))
             else:
-                self._node.propose(command, done)
+                self._propose(command, work, done)
 
         self._node.read_index(decide)
 

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable
-from typing import Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
+from etcdpy.process.scheduler import Share
+from etcdpy.process.work import Work
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.schema.kinds import Fields
-from etcdpy.v3.store.watches import Events
+from etcdpy.v3.store.watcher import Events
 
 SharedEvents: TypeAlias = Events
 """The field `events` of a watch response. Equal watches get the same object, so a transport encodes it once."""
+
+MAX_SHARED_BYTES: Final = 192 << 10
+"""Larger events are encoded in pieces, as their client reads them."""
 
 
 class LastingLogin:
@@ -26,13 +31,13 @@ class LastingLogin:
 
 
 class Call:
-    """The metadata of a request. It never changes, so a transport may use it for many requests.
+    """The metadata of a request. It never changes. `work` ends when the client has its response, or has left.
 
     `common_name` is that of a verified client certificate. As in etcd, it names no v3 user in the gateway.
     `requires_leader` is the metadata `hasleader`. Only `Access` sets `v2_login` and `login`, in a `copy`.
     """
 
-    __slots__ = ("address", "common_name", "is_gateway", "login", "requires_leader", "token", "v2_login")
+    __slots__ = ("address", "common_name", "is_gateway", "login", "requires_leader", "token", "v2_login", "work")
 
     def __init__(
         self,
@@ -41,17 +46,22 @@ class Call:
         address: str = "",
         requires_leader: bool = False,
         is_gateway: bool = False,
+        work: Work | None = None,
     ) -> None:
         self.token = token or None
         self.common_name = common_name
         self.address = address
         self.requires_leader = requires_leader
         self.is_gateway = is_gateway
+        self.work: Work = Work(Share()) if work is None else work
         self.v2_login: tuple[str, str] | None = None
         self.login: LastingLogin | None = None
 
     def copy(self) -> Call:
-        call = Call(self.token, self.common_name, self.address, self.requires_leader, self.is_gateway)
+        return self.with_work(self.work)
+
+    def with_work(self, work: Work) -> Call:
+        call = Call(self.token, self.common_name, self.address, self.requires_leader, self.is_gateway, work)
         call.v2_login, call.login = self.v2_login, self.login
         return call
 

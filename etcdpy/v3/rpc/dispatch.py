@@ -10,6 +10,7 @@ from functools import partial
 from time import perf_counter
 from typing import Any, TypeAlias
 
+from etcdpy.process.scheduler import TASK_SECONDS
 from etcdpy.v3.commands import Operation
 from etcdpy.v3.errors import ONLY_V2_ROOT, RequestError
 from etcdpy.v3.rpc import methods
@@ -62,15 +63,12 @@ class Dispatch:
     def term(self) -> int:
         return self._node.term
 
-    def has_small_result(self, command: Operation) -> bool:
-        return self._keys.has_small_result(command)
-
     def kv(self, method: Method, command: Operation, serializable: bool, call: Call, done: Done) -> None:
         """Executes a request for keys. Calls `done` once, now or later, with the store's result or a RequestError."""
         reads = is_read(command)
         finish = _KeyCall(self.counters, method, command, reads, done).finish
         if not self._service.is_capable or (self._audit is not None and not reads):
-            self._start(self._kv_in_task(method, command, serializable, call, finish), False)
+            self._start(self._kv_in_task(method, command, serializable, call, finish), call, False)
             return
         refusal = self._admission.refusal(call, serializable and method is methods.RANGE)
         if refusal is None:
@@ -78,9 +76,10 @@ class Dispatch:
         else:
             finish(refusal)
 
-    def unary(self, method: Method, request: Fields, call: Call, done: Done) -> Callable[[], object] | None:
+    def unary(self, method: Method, request: Fields, call: Call, done: Done) -> None:
         """Calls `done` once, with the response or a RequestError. For the `KEY_METHODS`, the response is the store's
-        result. A method that waits returns a function that cancels it, and then `done` is not called."""
+        result. If the call's work ends before, `done` may not be called. Only a change goes on then, for the audit
+        log."""
         if method in KEY_METHODS:
             try:
                 command, serializable = command_of(method, request)
@@ -89,7 +88,7 @@ class Dispatch:
                 done(refusal)
             else:
                 self.kv(method, command, serializable, call, done)
-            return None
+            return
         counters, begun = self.counters.methods[method], perf_counter()
         counters.started += 1
 
@@ -104,12 +103,14 @@ class Dispatch:
                 self.counters.add_slow(seconds, method, request, result)
             done(result)
 
-        task = self._start(self._unary_in_task(method, request, call), method.waits)
+        task = self._start(self._unary_in_task(method, request, call), call, method.waits)
         task.add_done_callback(finish)
-        return task.cancel if method.waits else None
+        if method.waits or not method.changes:
+            call.work.cancel_at_end(task)
 
     def open(self, method: Method, call: Call, sink: Sink) -> Session:
         """Begins a stream. The transport must close the session in the end."""
+        call.work.share.charge(TASK_SECONDS)
         admit = partial(self._admission.admit, method, call)
         counters = self.counters.methods[method]
         return self._streams.open(admit, self._openers[method], call.requires_leader, sink, counters)
@@ -136,8 +137,9 @@ class Dispatch:
 
     # Calls with a task
 
-    def _start(self, work: Any, waits: bool) -> asyncio.Task[Any]:
-        task: asyncio.Task[Any] = asyncio.get_running_loop().create_task(work)
+    def _start(self, coroutine: Any, call: Call, waits: bool) -> asyncio.Task[Any]:
+        call.work.share.charge(TASK_SECONDS)
+        task: asyncio.Task[Any] = asyncio.get_running_loop().create_task(coroutine)
         self._tasks[task] = waits
         task.add_done_callback(self._tasks.pop)
         return task

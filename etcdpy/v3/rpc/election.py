@@ -63,7 +63,7 @@ class Elections:
         key, end = keys_of(name)
         machine = self._service.machine
         with Changes(machine.store, key, end, revision + 1) as changes:
-            while records := await changes.next():
+            while records := await changes.next(call.work):
                 machine.auth.check(self._access.caller(call), key, end, PermissionKind.READ)
                 for record in records:
                     if leader is None or record.key == leader.key:

@@ -1,25 +1,27 @@
 """The service KV: reads, writes, transactions and compaction (etcd 3.5, etcdserver/v3_server.go).
 
 Most requests come here, so they run on callbacks, without a task. Their responses are the results of the store, which
-the transports encode.
+the transports encode. A request with a large result reserves memory first. Until then it has chosen no revision, so it
+holds nothing of the store.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any, Final, TypeAlias
 
 from etcdpy.cluster_service import awaited
+from etcdpy.process.memory import UNCOUNTED_BYTES
+from etcdpy.process.scheduler import LARGE, SMALL, Job
 from etcdpy.v3.checks import check
-from etcdpy.v3.commands import Compact, Op, Operation, Put, Range, Txn
-from etcdpy.v3.errors import EMPTY_USER, INVALID_TOKEN, OLD_AUTH_REVISION, ONLY_V2_ROOT, RequestError
+from etcdpy.v3.commands import Compact, DeleteRange, Operation, Put, Range, Txn
+from etcdpy.v3.errors import CANCELED, EMPTY_USER, INVALID_TOKEN, OLD_AUTH_REVISION, ONLY_V2_ROOT, RequestError
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
-from etcdpy.v3.rpc.large_reads import LargeReads
-from etcdpy.v3.rpc.range_queue import RangeQueue
 from etcdpy.v3.schema.kinds import Fields
-from etcdpy.v3.service import Service
+from etcdpy.v3.service import Service, as_request_error
 from etcdpy.v3.state_machine import check as check_permission
 from etcdpy.v3.store import ranges
 from etcdpy.v3.store.ranges import RangeResult
@@ -31,8 +33,11 @@ Done: TypeAlias = Callable[[Any], None]
 PUT_BYTES: Final = 256
 """etcd adds this to the size of each key when it compares the size of the store with the quota."""
 
+REFERENCE_BYTES: Final = 16
+ENCODED_BYTES: Final = 400
+ENCODED_AT_ONCE: Final = 250
+"""A result needs references to all its records, and more for those that are being encoded."""
 SMALL_RECORDS: Final = 100
-SMALL_BYTES: Final = 2 << 20
 
 LOGIN_ATTEMPTS: Final = 3
 """How often a request is tried again, if users or roles change while it is on its way."""
@@ -44,8 +49,6 @@ class Keys:
         self._machine = service.machine
         self._access = access
         self._max_txn_operations = max_txn_operations
-        self.range_queue = RangeQueue()
-        self.large_reads = LargeReads()
         self._tasks: set[asyncio.Task[None]] = set()
 
     def execute(self, command: Operation, serializable: bool, call: Call, done: Done) -> None:
@@ -54,8 +57,9 @@ class Keys:
         self._attempt(_Request(self, command, serializable, call, done))
 
     async def result(self, command: Operation, call: Call) -> Any:
-        """The same for coroutines. Raises RequestError."""
-        return await awaited(lambda done: self.execute(command, False, call, done))
+        """The same for coroutines, which may also clean up after their call has ended. Raises RequestError."""
+        with call.work.part() as work:
+            return await awaited(partial(self.execute, command, False, call.with_work(work)))
 
     async def compact(self, request: Fields, call: Call) -> Fields:
         """With `physical`, waits until the old versions don't need any memory."""
@@ -65,28 +69,28 @@ class Keys:
             await self._service.trimmed(revision)
         return {"header": self._service.header(applied.revision)}
 
-    def has_small_result(self, command: Operation) -> bool:
-        """Whether the result would need no slices if the command was executed now."""
-        return self._result_bytes(command) <= SMALL_BYTES
-
-    def _result_bytes(self, command: Any) -> int:
-        """An estimate. It is too large for anything that is expensive to find out."""
+    def count_records(self, command: Operation) -> int:
+        """How many records of ranges its result may have, if it was executed now."""
+        keys = self._machine.store.keys
         if isinstance(command, Txn):
-            return sum([self._result_bytes(one) for one in (*command.success, *command.failure)])
-        if command.count_only if command.op == Op.RANGE else not command.prev_kv:
+            count = 0
+            for operation in (*command.success, *command.failure):
+                count += self.count_records(operation)
+            return count
+        if isinstance(command, Put) or not command.end:
             return 0
-        end = b"" if command.op == Op.PUT else command.end
-        if end and command.op == Op.RANGE and command.revision:
-            return SMALL_BYTES + 1
-        records = ranges.between(self._machine.store.keys, command.key, end, 0, SMALL_RECORDS + 1)
-        if len(records) > SMALL_RECORDS:
-            return SMALL_BYTES + 1
-        return sum([PUT_BYTES + len(one.key) + len(one.value) for one in records])
+        if isinstance(command, DeleteRange):
+            return keys.living.count(command.key, command.end) if command.prev_kv else 0
+        if command.count_only or (command.limit <= SMALL_RECORDS and ranges.stops_early(command)):
+            return 0 if command.count_only else command.limit
+        count = keys.living.count(command.key, command.end)
+        count += keys.deleted.count(command.key, command.end) if command.revision > 0 else 0
+        return min(count, command.limit) if ranges.stops_early(command) else count
 
     def _attempt(self, request: _Request) -> None:
         command, service = request.command, self._service
         try:
-            if is_read(command):
+            if request.reads:
                 check(command, self._max_txn_operations)
                 if request.serializable and self._access.policy.has_caught_up:
                     request.confirmed(None)
@@ -95,9 +99,8 @@ class Keys:
             elif (new_bytes := _new_bytes(command)) and not service.quota.has_space(new_bytes):
                 self._refuse_without_space(request)
             else:
-                assert not isinstance(command, Range)
                 check(command, self._max_txn_operations)
-                self._access.propose(command, request.call, request.finish)
+                request.step()
         except RequestError as refusal:
             request.finish(refusal)
 
@@ -106,6 +109,23 @@ class Keys:
         if self._access.caller(request.call) is None and self._machine.auth.enabled:
             raise RequestError(EMPTY_USER)
         self._service.refuse_without_space(request.done)
+
+    def propose(self, request: _Request) -> None:
+        command = request.command
+        assert not isinstance(command, Range)
+        try:
+            self._access.propose(command, request.call, request.finish)
+        except RequestError as refusal:
+            request.finish(refusal)
+
+    def complete(self, request: _Request, result: RangeResult | TxnResult, steps: Iterator[None]) -> None:
+        """No revision that it reads is older than the last compaction."""
+
+        def done(failure: Exception | None) -> None:
+            result.rest = None
+            request.done(result if failure is None else as_request_error(failure))
+
+        self._service.read_in_steps(request.call.work, self._machine.store.keys.compacted, steps, done, request.kind)
 
     def read_now(self, read: Operation, call: Call) -> Any:
         machine = self._machine
@@ -128,7 +148,7 @@ class Keys:
     async def _attempt_again(self, request: _Request) -> None:
         """This member may have been behind, and not have known the login yet. Or it is v2's root, whose password must
         be verified first. A read has just waited for all earlier changes, and now waits for nothing else."""
-        is_reading = is_read(request.command)
+        is_reading = request.reads
         try:
             if not is_reading:
                 await self._service.confirm()
@@ -143,10 +163,13 @@ class Keys:
             self._attempt(request)
 
 
-class _Request:
-    __slots__ = ("attempts", "call", "command", "done", "keys", "serializable")
+class _Request(Job):
+    """Its first step reserves memory, if it needs any. Its last one begins the read, or proposes the write."""
 
     def __init__(self, keys: Keys, command: Operation, serializable: bool, call: Call, done: Done) -> None:
+        super().__init__(call.work.share, SMALL)
+        self.reads = is_read(command)
+        self.has_memory = False
         self.keys = keys
         self.command = command
         self.serializable = serializable
@@ -155,22 +178,34 @@ class _Request:
         self.attempts = 0
 
     def confirmed(self, failure: RequestError | None) -> None:
-        if failure is not None:
-            self.finish(failure)
-        elif isinstance(self.command, Range) and self.command.end:
-            self.keys.range_queue.add(self.read)
+        if failure is None:
+            self.run()
         else:
-            self.read()
+            self.finish(failure)
 
-    def read(self) -> None:
-        self.finish(self.keys.read_now(self.command, self.call))
+    def step(self) -> bool:
+        work = self.call.work
+        if work.has_ended:
+            self.done(RequestError(CANCELED))
+        elif not self.has_memory and (size := self._size_result()) > UNCOUNTED_BYTES:
+            work.reserve_response(size, self.run)
+        elif self.reads:
+            self.finish(self.keys.read_now(self.command, self.call))
+        else:
+            self.keys.propose(self)
+        return False
+
+    def _size_result(self) -> int:
+        count = self.keys.count_records(self.command)
+        self.has_memory, self.kind = True, SMALL if count <= SMALL_RECORDS else LARGE
+        return REFERENCE_BYTES * count + ENCODED_BYTES * min(count, ENCODED_AT_ONCE)
 
     def finish(self, result: Any) -> None:
         if isinstance(result, RequestError) and self.attempts < LOGIN_ATTEMPTS and self._may_pass_later(result):
             self.attempts += 1
             self.keys.attempt_later(self)
         elif isinstance(result, (RangeResult, TxnResult)) and result.rest is not None:
-            self.keys.large_reads.complete(result, self.done)
+            self.keys.complete(self, result, result.rest)
         else:
             self.done(result)
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import heapq
 import math
 import secrets
-from collections.abc import Awaitable, Callable
-from itertools import islice
+from collections.abc import Awaitable, Callable, Generator
 from typing import Final
 
 from etcdpy.cluster_service import awaited
+from etcdpy.process.scheduler import SMALL
+from etcdpy.sorting import sorted_in_steps
 from etcdpy.v3.checks import check
 from etcdpy.v3.commands import LeaseGrant, LeaseRevoke, PermissionKind
 from etcdpy.v3.errors import RequestError
@@ -28,7 +28,8 @@ _ELECTION_TIMEOUTS: Final = 1.5
 LEASE_BYTES: Final = 64
 """etcd adds this when it compares the size of the store with the quota."""
 
-SORTED_AT_ONCE: Final = 5000
+LISTED_BYTES: Final = 300
+"""The memory for a lease in a list, and at most for a key."""
 
 MAX_WAITING_RENEWALS: Final = 1000
 """A stream with more must wait."""
@@ -82,6 +83,13 @@ class Leases:
         """An unknown lease gets the TTL -1."""
         id, with_keys = request.get("ID", 0), request.get("keys", False)
         if with_keys:
+            lease = self._service.machine.store.keys.leases.get(id)
+            await call.work.room_for_response(LISTED_BYTES * len(lease.keys) if lease else 0)
+        return await call.work.finish(self._time_to_live(id, with_keys, call), SMALL)
+
+    def _time_to_live(self, id: int, with_keys: bool, call: Call) -> Generator[None, None, Fields]:
+        self._access.authorize(Who.USERS, call)
+        if with_keys:
             self._check_keys(id, call, PermissionKind.READ)
         lease = self._service.machine.store.keys.leases.get(id)
         if lease is None:
@@ -93,35 +101,26 @@ class Leases:
                 0 if self._service.machine.is_stopped else self._service.cluster.node.now_ns()
             ),
             "grantedTTL": lease.ttl,
-            "keys": await _sorted(list(lease.keys)) if with_keys else (),
+            "keys": (yield from sorted_in_steps(list(lease.keys), bytes)) if with_keys else (),
         }
 
     async def leases(self, request: Fields, call: Call) -> Fields:
+        await call.work.room_for_response(LISTED_BYTES * len(self._service.machine.store.keys.leases))
+        return await call.work.finish(self._leases(call), SMALL)
+
+    def _leases(self, call: Call) -> Generator[None, None, Fields]:
         listed: list[Fields] = []
         for ids in self._service.machine.store.keys.leases.slices_by_deadline():
             self._access.authorize(Who.USERS, call)
             for id in ids:
                 self._check_keys(id, call, PermissionKind.READ)
             listed += [{"ID": id} for id in ids]
-            await asyncio.sleep(0)
+            yield None
         return {"header": self._service.header(), "leases": listed}
 
     def _check_keys(self, id: int, call: Call, kind: int) -> None:
         """Raises RequestError unless the client may use all keys of the lease."""
         check_lease(self._service.machine, id, self._access.caller(call), kind)
-
-
-async def _sorted(keys: list[bytes]) -> list[bytes]:
-    """A lease may have very many keys, so they are sorted in slices, and merged in slices."""
-    for first in range(0, len(keys), SORTED_AT_ONCE):
-        keys[first : first + SORTED_AT_ONCE] = sorted(keys[first : first + SORTED_AT_ONCE])
-        await asyncio.sleep(0)
-    runs = heapq.merge(*(keys[first : first + SORTED_AT_ONCE] for first in range(0, len(keys), SORTED_AT_ONCE)))
-    merged: list[bytes] = []
-    while len(merged) < len(keys):
-        merged += islice(runs, SORTED_AT_ONCE)
-        await asyncio.sleep(0)
-    return merged
 
 
 class _KeepAliveSession:

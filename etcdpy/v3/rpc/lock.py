@@ -9,8 +9,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any, Final, NamedTuple
 
+from etcdpy.process.work import Work
 from etcdpy.v3.commands import (
     Compare,
     CompareResult,
@@ -102,7 +104,7 @@ class Locks:
                 return int(result.revision)
             before = result.responses[0].records[0]
             with Changes(self._service.machine.store, before.key, b"", result.revision + 1, no_put=True) as changes:
-                await changes.next()
+                await changes.next(call.work)
 
 
 class Changes:
@@ -120,19 +122,18 @@ class Changes:
     def __exit__(self, *exception: object) -> None:
         self._store.unwatch(self._watcher)
 
-    async def next(self) -> list[Record]:
+    async def next(self, work: Work) -> list[Record]:
         """Waits for changes. Returns none if compaction has removed some."""
         while True:
             if not self._watcher.unread:
                 self._news.clear()
                 await self._news.wait()
             try:
-                records = self._store.read_events(self._watcher).records
+                records = (await work.in_turn(partial(self._store.read_events, self._watcher))).records
             except RequestError:
                 return []
             if records:
                 return records
-            await asyncio.sleep(0)
 
 
 def keys_of(name: bytes) -> tuple[bytes, bytes]:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
+from functools import partial
 from typing import Final
 
 from cluster.errors import ClusterError
+from etcdpy.cluster_service import awaited
 from etcdpy.etcd_version import ETCD_VERSION
 from etcdpy.v3.commands import Alarm
 from etcdpy.v3.errors import (
@@ -21,7 +23,7 @@ from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.methods import Who
 from etcdpy.v3.schema.kinds import Fields
-from etcdpy.v3.service import Service, as_request_error, in_portions
+from etcdpy.v3.service import Service, as_request_error
 from etcdpy.v3.state_machine import alarm_name
 
 GET: Final = 0
@@ -92,7 +94,8 @@ class Maintenance:
         """The hash is the same on all members. It differs from that of etcd."""
         header = self._service.header()
         state = self._service.machine.store.hash(request.get("revision", 0))
-        await in_portions(lambda: state.step(HASHED_AT_ONCE))
+        steps = iter(lambda: state.step(HASHED_AT_ONCE), False)
+        await awaited(partial(self._service.read_in_steps, call.work, state.revision, steps))
         return {"header": header, "hash": state.value, "compact_revision": state.compacted}
 
     async def move_leader(self, request: Fields, call: Call) -> Fields:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from time import perf_counter
 from typing import Any, Final, TypeAlias
 
+from etcdpy.process.scheduler import SMALL
 from etcdpy.v3.errors import NO_LEADER, ErrorKind, RequestError
 from etcdpy.v3.rpc.call import Call, Session, Sink
 from etcdpy.v3.rpc.counters import CANCELED, CODES, OK, MethodCounters
@@ -79,21 +81,27 @@ class _Stream:
         self._on_end = on_end
         self._begun: float = perf_counter()
         self._session: Session | None = None
-        self._early: list[Fields] = []
+        self._early: deque[Fields] | None = deque()
         self._has_all_requests = False
         self._has_ended = False
         self._admission = run_for(self, self._begin(admit, opener))
 
     async def _begin(self, admit: Callable[[], Awaitable[Call]], opener: Opener) -> None:
-        session = self._session = opener(await admit(), self)
-        early, self._early = self._early, []
-        for request in early:
-            if not self._has_ended:
-                session.receive(request)
+        call = await admit()
+        self._session = opener(call, self)
+        await call.work.finish(self._pass_on_early_requests(self._session), SMALL)
+
+    def _pass_on_early_requests(self, session: Session) -> Generator[None, None, None]:
+        early = self._early
+        while early and not self._has_ended:
+            if len(early) == 1:  # before the last one, because the session may pause them again
+                self.resume_requests()
+            session.receive(early.popleft())
+            if early:
+                yield None
+        self._early = None
         if self._has_all_requests:
             self.end_of_requests()
-        elif early:
-            self.resume_requests()
 
     # Session
 
@@ -101,15 +109,15 @@ class _Stream:
         if self._has_ended:
             return
         self._counters.received += 1
-        if self._session is not None:
-            self._session.receive(request)
-        else:
+        if self._early is not None:
             self._early.append(request)
             self.pause_requests()
+        elif self._session is not None:
+            self._session.receive(request)
 
     def end_of_requests(self) -> None:
         self._has_all_requests = True
-        if self._session is not None and not self._has_ended:
+        if self._early is None and self._session is not None and not self._has_ended:
             self._session.end_of_requests()
 
     def close(self) -> None:

@@ -1,7 +1,8 @@
 """The service Watch (etcd 3.5, v3rpc/watch.go): many watches on one stream.
 
 The history of the store is the queue of each watch. So a client that reads slowly costs no memory, and gets all events
-when it reads again. Its watch ends only if compaction has removed events that it still needs.
+when it reads again. Its watch ends only if compaction has removed events that it still needs. A stream has two jobs for
+the scheduler, so that live events wait neither for large reads nor for watches that catch up.
 
 A progress notification says that the client has all events up to its revision. So it is only sent while a watch has no
 unread events, and takes the same way to the client.
@@ -12,20 +13,20 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from typing import Any, Final
 
+from etcdpy.process.scheduler import LARGE, LIVE, Job
+from etcdpy.process.work import Work
 from etcdpy.v3.commands import Caller, PermissionKind
 from etcdpy.v3.errors import COMPACTED, DENIED, TOO_MANY_REQUESTS, RequestError
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call, Session, Sink
 from etcdpy.v3.rpc.counters import CODES
-from etcdpy.v3.rpc.fan_out import FanOut
 from etcdpy.v3.rpc.streams import run_for
 from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
-from etcdpy.v3.store.watcher import EVENT_BYTES, Watcher
-from etcdpy.v3.store.watches import Events
+from etcdpy.v3.store.watcher import EVENTS_AT_ONCE, Events, Watcher, event_size
 
 NO_WATCH: Final = -1
 """The id in responses that concern no watch, or all of them."""
@@ -33,10 +34,10 @@ NO_WATCH: Final = -1
 NO_PUT: Final = 0
 NO_DELETE: Final = 1
 PROGRESS_SPREAD: Final = 0.1
-_FRAGMENTS: Final = "fragments"
 
 MAX_WATCHES = 100_000
-"""The limit for all watches on one member."""
+"""The limit for all watches on one member. For a connection with few, it is twice as high."""
+FEW_WATCHES = 100
 
 
 class WatchService:
@@ -47,13 +48,22 @@ class WatchService:
         self.access = access
         self.fragment_bytes = fragment_bytes
         self.progress_seconds = progress_seconds
-        self.fan_out = FanOut()
         self.sessions: set[WatchSession] = set()
+        self._counts: dict[object, int] = {}  # for each connection
 
     def open(self, call: Call, sink: Sink) -> Session:
         session = WatchSession(self, call, sink)
         self.sessions.add(session)
         return session
+
+    def has_room(self, connection: object) -> bool:
+        count = self.service.machine.store.watches.count
+        return count < MAX_WATCHES or (count < 2 * MAX_WATCHES and self._counts.get(connection, 0) < FEW_WATCHES)
+
+    def count(self, connection: object, more: int) -> None:
+        self._counts[connection] = self._counts.get(connection, 0) + more
+        if not self._counts[connection]:
+            del self._counts[connection]
 
 
 class _Watch:
@@ -80,10 +90,7 @@ class _Watch:
         )
 
     def wake(self) -> None:
-        if not self.is_due:
-            self.is_due = True
-            self.session.due.append(self)
-            self.session.wake()
+        self.session.live.add(self)
 
     def notify_progress(self, seconds: float) -> None:
         """Asks for a notification after each such time without events. The time varies, so that the notifications of
@@ -99,8 +106,30 @@ class _Watch:
         self.timer = loop.call_later(due_at - now, self.notify_progress, seconds)
 
 
+class _Due(Job):
+    """The watches of a stream that have something to send."""
+
+    def __init__(self, session: WatchSession, work: Work, kind: int) -> None:
+        super().__init__(work.share, kind)
+        self.watches: deque[_Watch] = deque()
+        self._session = session
+
+    def add(self, watch: _Watch) -> None:
+        if not watch.is_due:
+            watch.is_due = True
+            self.watches.append(watch)
+            self.schedule()
+
+    def step(self) -> bool:
+        while self._session.serve_next(self.watches):
+            if not self.share.has_turn():
+                return bool(self.watches)
+        return False
+
+
 class WatchSession:
-    """`due` are the watches that have something to send."""
+    """While `_waiting` runs, no events are sent. While it sends fragments, requests wait, too: a client drops the
+    fragments that it has if another response comes between them."""
 
     def __init__(self, watches: WatchService, call: Call, sink: Sink) -> None:
         self._watches = watches
@@ -114,23 +143,29 @@ class WatchSession:
         self._next_id = 0
         self._authorized_at = self._auth_state()
         self._wants_progress = False
-        self._is_scheduled = False
-        self._left_in_turn = 0
         self._waiting: asyncio.Task[None] | None = None
-        self.due: deque[_Watch] = deque()
+        self._postponed: deque[Fields] | None = None
+        self._work = call.work
+        self.live = _Due(self, call.work, LIVE)
+        self._behind = _Due(self, call.work, LARGE)
 
     # Requests
 
     def receive(self, request: Fields) -> None:
+        if self._postponed is None:
+            self._execute(request)
+        else:
+            self._postponed.append(request)
+            self._sink.pause_requests()
+
+    def _execute(self, request: Fields) -> None:
         if "create_request" in request:
             self._create(request["create_request"])
         elif "cancel_request" in request:
             self._cancel(request["cancel_request"].get("watch_id", 0), {})
         elif "progress_request" in request and self._by_id:
             self._wants_progress = True
-            if self.due:
-                self.wake()
-            else:
+            if not self._has_events:
                 self._authorize_again()
                 self._send_progress()
 
@@ -138,13 +173,18 @@ class WatchSession:
         """The watches go on, as in etcd."""
 
     def close(self) -> None:
-        for watch in self._by_id.values():
-            self._end(watch)
-        self._by_id.clear()
-        self.due.clear()
+        watches, self._by_id = self._by_id, {}
         self._watches.sessions.discard(self)
         if self._waiting is not None:
             self._waiting.cancel()
+        Work(self._work.share).start(self._end_all(watches), lambda _: None)
+
+    def _end_all(self, watches: dict[int, _Watch]) -> Iterator[None]:
+        for watch in watches.values():
+            self._end(watch)
+            yield None
+        self.live.watches.clear()
+        self._behind.watches.clear()
 
     def _create(self, request: Fields) -> None:
         if request.get("start_revision", 0) < 0:
@@ -157,7 +197,7 @@ class WatchSession:
             self._refuse(f"rpc error: code = {CODES[refusal.kind.code]} desc = {refusal}")
             return
         watch = _Watch(self, request, login)
-        if self._store.watches.count >= MAX_WATCHES:
+        if not self._watches.has_room(self._work.share):
             self._refuse(TOO_MANY_REQUESTS.message)
         elif watch.id and watch.id in self._by_id:
             self._refuse("mvcc: duplicate watch ID provided on the WatchStream")
@@ -176,10 +216,11 @@ class WatchSession:
             watch.id = self._next_id
             self._next_id += 1
         self._by_id[watch.id] = watch
+        self._watches.count(self._work.share, 1)
         if notifies_progress:
             watch.notify_progress(self._watches.progress_seconds)
         if watch.watcher.unread:
-            watch.wake()
+            self._behind.add(watch)
         self._sink.send({"header": self._service.header(), "watch_id": watch.id, "created": True})
 
     def _refuse(self, reason: str) -> None:
@@ -194,48 +235,45 @@ class WatchSession:
 
     def _end(self, watch: _Watch) -> None:
         self._store.unwatch(watch.watcher)
+        self._watches.count(self._work.share, -1)
         if watch.timer is not None:
             watch.timer.cancel()
 
     # Events
 
-    def wake(self) -> None:
-        if not self._is_scheduled and self._waiting is None:
-            self._is_scheduled = True
-            self._watches.fan_out.schedule(self._step)
+    @property
+    def _has_events(self) -> bool:
+        return bool(self.live.watches or self._behind.watches) or self._waiting is not None
 
-    def _step(self) -> bool:
-        """Serves one watch. Returns whether the turn of this stream goes on: it has one for each watch that was due."""
-        if not self._left_in_turn:
-            self._left_in_turn = len(self.due)
-        if self._by_id and self._sink.is_congested:
-            self._is_scheduled, self._left_in_turn = False, 0
-            self._waiting = run_for(self._sink, self._send_later())
+    def serve_next(self, due: deque[_Watch]) -> bool:
+        """Returns whether the next one may follow."""
+        if not self._by_id:
+            due.clear()
+        if not self._by_id or self._waiting is not None:
             return False
-        self._send_next()
-        self._left_in_turn = min(max(self._left_in_turn - 1, 0), len(self.due))
-        if self._left_in_turn:
-            return True
-        self._is_scheduled = False
-        if self.due:
-            self.wake()
-        return False
-
-    async def _send_later(self) -> None:
-        await self._sink.drained()
-        self._waiting = None
-        if self.due or self._wants_progress:
-            self.wake()
-
-    def _send_next(self) -> None:
+        if self._sink.is_congested:
+            self._waiting = run_for(self._sink, self._go_on_when_drained())
+            return False
         self._authorize_again()
-        if self.due:
-            watch = self.due.popleft()
+        if due:
+            watch = due.popleft()
             watch.is_due = False
             if watch.watcher.active:
                 self._serve(watch)
-        if self._wants_progress and not self.due:
+        if self._wants_progress and not self._has_events:
             self._send_progress()
+        return bool(due)
+
+    async def _go_on_when_drained(self) -> None:
+        await self._sink.drained()
+        self._go_on()
+
+    def _go_on(self) -> None:
+        self._waiting = None
+        if self.live.watches or self._wants_progress:
+            self.live.schedule()
+        if self._behind.watches:
+            self._behind.schedule()
 
     def _serve(self, watch: _Watch) -> None:
         wants_progress, watch.wants_progress = watch.wants_progress, False
@@ -245,6 +283,7 @@ class WatchSession:
             self._sink.send({"header": self._service.header(), "watch_id": watch.id})
 
     def _send_events(self, watch: _Watch) -> None:
+        before = watch.watcher.unread - 1
         try:
             events = self._store.read_events(watch.watcher)
         except RequestError:
@@ -252,19 +291,47 @@ class WatchSession:
             self._cancel(watch.id, {"header": header, "compact_revision": self._store.keys.compacted})
             return
         if watch.watcher.unread:
-            watch.wake()
+            self._behind.add(watch)
         if not events.records:
             return
         if watch.timer is not None:
             watch.active_at = asyncio.get_running_loop().time()
-        header = self._service.header(events.revision)
-        if watch.is_split:
-            if _FRAGMENTS not in events.encoded:
-                events.encoded[_FRAGMENTS] = list(_fragments(events, self._watches.fragment_bytes))
-            *fragments, events = events.encoded[_FRAGMENTS]
-            for fragment in fragments:
-                self._sink.send({"header": header, "watch_id": watch.id, "fragment": True, "events": fragment})
-        self._sink.send({"header": header, "watch_id": watch.id, "events": events})
+        if events.is_complete and not (watch.is_split and events.size > self._watches.fragment_bytes):
+            self._sink.send({"header": self._service.header(events.revision), "watch_id": watch.id, "events": events})
+            return
+        completed = asyncio.Event()
+        self._service.read_in_steps(self._work, before, events.completed(), lambda _: completed.set())
+        self._waiting = run_for(self._sink, self._send_large(watch, events, completed))
+
+    async def _send_large(self, watch: _Watch, events: Events, completed: asyncio.Event) -> None:
+        await completed.wait()
+        if self._work.has_ended:
+            return
+        if watch.watcher.active:
+            postponed = self._postponed = deque[Fields]()
+            await self._send_fragments(watch, events)
+            await self._work.finish(self._execute_all(postponed))
+            self._sink.resume_requests()
+        self._go_on()
+
+    async def _send_fragments(self, watch: _Watch, events: Events) -> None:
+        response = {"header": self._service.header(events.revision), "watch_id": watch.id}
+        begin = 0
+        while watch.is_split:
+            fragment = await self._work.finish(_fragment(events, begin, self._watches.fragment_bytes))
+            begin += len(fragment.records)
+            if begin == len(events.records):
+                events = fragment
+                break
+            self._sink.send({**response, "fragment": True, "events": fragment})
+            await self._sink.drained()
+        self._sink.send({**response, "events": events})
+
+    def _execute_all(self, requests: deque[Fields]) -> Generator[None, None, None]:
+        while requests:
+            self._execute(requests.popleft())
+            yield None
+        self._postponed = None
 
     def _send_progress(self) -> None:
         """One response for the whole stream. As in etcd, there is none while a watch begins in the future."""
@@ -307,24 +374,17 @@ class WatchSession:
                 self._cancel(watch.id, {"cancel_reason": DENIED.message})
 
 
-def _fragments(events: Events, limit: int) -> Iterator[Events]:
-    """Each one is smaller than the limit, unless it is a single event."""
+def _fragment(events: Events, begin: int, limit: int) -> Generator[None, None, Events]:
+    """The events from `begin` on that are smaller than the limit together, and at least one."""
     records, previous = events.records, events.previous
-
-    def part(begin: int, end: int) -> Events:
-        return Events(records[begin:end], events.revision, None if previous is None else previous[begin:end])
-
-    begin = total = 0
-    for place, record in enumerate(records):
-        before = None if previous is None else previous[place]
-        size = (
-            EVENT_BYTES
-            + len(record.key)
-            + len(record.value)
-            + (0 if before is None else len(before.key) + len(before.value))
-        )
-        if total + size > limit and place > begin:
-            yield part(begin, place)
-            begin, total = place, 0
-        total += size
-    yield part(begin, len(records))
+    end, total = begin, 0
+    while end < len(records):
+        total += event_size(records[end], None if previous is None else previous[end])
+        if total > limit and end > begin:
+            break
+        end += 1
+        if end % EVENTS_AT_ONCE == 0:
+            yield None
+    fragment = Events(records[begin:end], events.revision, None if previous is None else previous[begin:end])
+    yield from fragment.completed()
+    return fragment

@@ -39,15 +39,13 @@ class History:
         else:
             self._blocks.append([slot])
 
-    def at(self, revision: int) -> list[Record]:
-        block, place = divmod(revision - self._begin, _BLOCK)
-        slot = self._blocks[block][place]
-        return slot if isinstance(slot, list) else [slot]
+    def slot(self, revision: int) -> Slot:
+        place = revision - self._begin
+        return self._blocks[place // _BLOCK][place % _BLOCK]
 
-    def some(self, revision: int, limit: int) -> list[Slot]:
-        """The slots from `revision` on: at least one, and at most `limit`. No slot if it is a future revision."""
-        block, place = divmod(revision - self._begin, _BLOCK)
-        return self._blocks[block][place : place + limit] if block < len(self._blocks) else []
+    def at(self, revision: int) -> list[Record]:
+        slot = self.slot(revision)
+        return slot if isinstance(slot, list) else [slot]
 
     def runs(self, revision: int) -> Runs:
         """For searching a large revision."""

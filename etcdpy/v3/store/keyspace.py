@@ -23,15 +23,12 @@ from etcdpy.v3.store.sorted_records import SortedRecords
 KEY_BYTES: Final = 130
 VERSION_BYTES: Final = 170
 
-NO_READ: Final = 1 << 61
-
 
 class Keyspace:
     """`revision` is the newest one, and `compacted` the oldest one that can be read (-1: all). `bytes` is the
     approximate memory for all versions, and `living_bytes` for those in `living`. Compaction has freed the versions
     before the changes up to the revision `cut`. For the last of these, `uncut` has the rest. When it has
-    none, `trimmed` is that revision, too. `oldest_read` is the oldest revision that reads in slices have lately used.
-    """
+    none, `trimmed` is that revision, too."""
 
     def __init__(self) -> None:
         self.revision = 1
@@ -40,7 +37,6 @@ class Keyspace:
         self.cut = 0
         self.trimmed = 0
         self.freed = 0  # the number of versions that compaction has freed
-        self.oldest_read = NO_READ
         self.uncut: Iterator[Record] = iter(())
         self.living = SortedRecords()
         self.deleted = SortedRecords()

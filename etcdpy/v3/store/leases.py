@@ -84,6 +84,9 @@ class Leases:
         """All leases, in the order of their ids."""
         return iter(sorted(self._leases.values(), key=lambda lease: lease.id))
 
+    def unordered(self) -> list[Lease]:
+        return list(self._leases.values())
+
     def get(self, id: int) -> Lease | None:
         return self._leases.get(id)
 

@@ -32,6 +32,14 @@ class Milestones:
                 return as_of(milestones[place], revision)
         return as_of(newest, revision)
 
+    def after(self, key: bytes, revision: int, count: int) -> Record | None:
+        """The last of the next `count` milestones after a revision. None if there are fewer."""
+        milestones = self._of_key.get(key)
+        if milestones is None:
+            return None
+        place = bisect_right(milestones, revision, key=_REVISION) + count - 1
+        return milestones[place] if place < len(milestones) else None
+
     def forget(self, key: bytes, revision: int) -> None:
         """Drops the milestones of a key up to this revision."""
         milestones = self._of_key.get(key)

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
-from etcdpy.v3.commands import Compare, Operation, Range, Txn
+from etcdpy.v3.commands import Compare, Operation, Txn
 from etcdpy.v3.errors import RequestError
-from etcdpy.v3.store import comparisons, slices, transaction
+from etcdpy.v3.store import comparisons, transaction
 from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.transaction import TxnResult
 
@@ -30,10 +30,7 @@ def begin(keys: Keyspace, txn: Txn, on_chosen: Callable[[TxnResult], None]) -> T
         if chosen.rest is not None:
             yield from chosen.rest
 
-    branches = ((txn.success, success), (txn.failure, failure))
-    reads = [read for branch, begun in branches if isinstance(begun, TxnResult) for read in branch]
-    revisions = [read.revision for read in reads if isinstance(read, Range) and read.revision > 0]
-    result.rest = slices.pinned(keys, min([result.revision, *revisions]), steps())
+    result.rest = steps()
     return result
 
 

@@ -1,6 +1,6 @@
 """Visits and counts the keys of a range at one revision, in slices of about a millisecond.
 
-The store may change between two slices, because old revisions can still be read. Only compaction must wait (`pinned`).
+The store may change between two slices, because old revisions can still be read. Only `trim` must wait (`Store.pin`).
 A range here always has an end, which may be OPEN_END.
 """
 
@@ -12,7 +12,6 @@ from operator import attrgetter
 from typing import Final
 
 from etcdpy.v3.commands import OPEN_END
-from etcdpy.v3.errors import COMPACTED, RequestError
 from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.runs import LARGE
@@ -20,21 +19,6 @@ from etcdpy.v3.store.runs import LARGE
 SLICE_KEYS: Final = 1000
 
 _KEY: Final = attrgetter("key")
-
-
-def pinned(keys: Keyspace, revision: int, steps: Iterator[None]) -> Iterator[None]:
-    """The same steps, which ask compaction to leave this revision in memory. Raises RequestError if it has not."""
-    keys.oldest_read = min(keys.oldest_read, revision)
-    return _pinned(keys, revision, steps)
-
-
-def _pinned(keys: Keyspace, revision: int, steps: Iterator[None]) -> Iterator[None]:
-    while revision >= keys.cut:
-        keys.oldest_read = min(keys.oldest_read, revision)
-        if next(steps, True):
-            return
-        yield None
-    raise RequestError(COMPACTED)
 
 
 def records(keys: Keyspace, key: bytes, end: bytes, revision: int, wanted: int = SLICE_KEYS) -> Iterator[list[Record]]:

@@ -15,7 +15,7 @@ from etcdpy.v3.store import slices
 from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.record import Record
 
-STEP_BYTES: Final = 4 << 20
+STEP_BYTES: Final = 1 << 20
 
 
 class StateHash:
@@ -31,15 +31,12 @@ class StateHash:
         self.revision = revision if revision > 0 else keys.revision
         self.compacted = keys.compacted
         self.value = 1  # an answer would leave out 0, the usual hash of no keys
-        self._keys = keys
         self._slices = slices.records(keys, b"\0", OPEN_END, self.revision)
         self._waiting: list[Record] = next(self._slices)[::-1]  # the rest of a slice, in reverse order
 
     def step(self, limit: int) -> bool:
-        """Adds at most `limit` keys and about STEP_BYTES, and returns whether there may be more. Raises RequestError if
-        the revision was compacted in the meantime."""
-        if self.revision < self._keys.compacted:
-            raise RequestError(COMPACTED)
+        """Adds at most `limit` keys and about STEP_BYTES, and returns whether there may be more. The caller pins the
+        revision."""
         size = 0
         while self._waiting and limit > 0 and size < STEP_BYTES:
             record = self._waiting.pop()

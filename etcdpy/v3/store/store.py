@@ -15,25 +15,21 @@ accepted them.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import islice
 from typing import Final
 
 from etcdpy.v3.commands import DeleteRange, Put, Range, Txn
-from etcdpy.v3.store import compaction, ranges, read_transaction, slices, transaction
+from etcdpy.v3.store import compaction, ranges, read_transaction, transaction
 from etcdpy.v3.store.counters import Counters
-from etcdpy.v3.store.keyspace import NO_READ, Keyspace
+from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.leases import Lease
 from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.runs import LARGE
 from etcdpy.v3.store.state_hash import StateHash
 from etcdpy.v3.store.transaction import DeleteResult, PutResult, TxnResult
-from etcdpy.v3.store.watcher import Watcher
-from etcdpy.v3.store.watches import Events, Watches
+from etcdpy.v3.store.watcher import Events, Watcher
+from etcdpy.v3.store.watches import Watches
 
 LEASE_BYTES: Final = 480
-
-FIRST_STEPS: Final = 4
-"""A read takes so many steps at once, which completes a range of up to a thousand keys."""
 
 
 class Store:
@@ -43,6 +39,7 @@ class Store:
         self.keys = Keyspace()
         self.watches = Watches()
         self.counters = Counters()
+        self._pins: dict[int, int] = {}
 
     @property
     def revision(self) -> int:
@@ -60,15 +57,9 @@ class Store:
         return ranges.read(self.keys, request)
 
     def begin_range(self, request: Range) -> RangeResult:
-        """Like `range`, but leaves most of the work for a large range to the result's `rest`."""
+        """Like `range`, but leaves the work for a range of several keys to the result's `rest`."""
         self.counters.ranges += 1
-        result = ranges.begin(self.keys, request)
-        rest = result.rest
-        if rest is not None:
-            is_complete = len(list(islice(rest, FIRST_STEPS))) < FIRST_STEPS
-            revision = request.revision if request.revision > 0 else result.revision
-            result.rest = None if is_complete else slices.pinned(self.keys, revision, rest)
-        return result
+        return ranges.begin(self.keys, request)
 
     def begin_read_txn(self, command: Txn) -> TxnResult:
         """Like `begin_txn` for a transaction of ranges, but comparisons of several keys are left to `rest`, too."""
@@ -134,10 +125,18 @@ class Store:
         """Whether the memory of a compaction at this revision is free."""
         return self.keys.trimmed >= revision
 
-    def take_oldest_read(self) -> int:
-        """The oldest revision that reads in slices have used since the last call."""
-        revision, self.keys.oldest_read = self.keys.oldest_read, NO_READ
-        return revision
+    def pin(self, revision: int) -> None:
+        """A read in steps keeps this revision and all later ones, until `unpin`."""
+        self._pins[revision] = self._pins.get(revision, 0) + 1
+
+    def unpin(self, revision: int) -> None:
+        self._pins[revision] -= 1
+        if not self._pins[revision]:
+            del self._pins[revision]
+
+    def may_trim(self, revision: int) -> bool:
+        """Whether no read needs the versions before this revision."""
+        return not self._pins or min(self._pins) >= revision
 
     # Leases
 

@@ -16,7 +16,7 @@ from typing import Final, TypeAlias
 
 from etcdpy.v3.commands import OPEN_END, Compare, DeleteRange, Put, Range, Txn
 from etcdpy.v3.errors import COMPACTED, FUTURE_REVISION, KEY_NOT_FOUND, TOO_MANY_OPERATIONS, RequestError
-from etcdpy.v3.store import comparisons, ranges, slices
+from etcdpy.v3.store import comparisons, ranges
 from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.record import Record
@@ -116,8 +116,7 @@ def begin(keys: Keyspace, txn: Txn) -> TxnResult:
     result = run.branch(branch)
     result.revision = keys.visible_revision
     if run.postponed:
-        oldest = min([read.revision if read.revision > 0 else keys.revision for read in reads])
-        result.rest = slices.pinned(keys, oldest, chain(*run.postponed))
+        result.rest = chain(*run.postponed)
     return result
 
 

@@ -1,12 +1,14 @@
 """All watches, and their way through the history.
 
 The history is the queue: a watcher only remembers the first revision that it hasn't read. So a slow client costs no
-memory. A compaction doesn't end a watch that has begun before it, until the memory of its unread events is freed.
-`read` returns whole revisions, so a revision is never split.
+memory. A compaction doesn't end a watch that has begun before it: its unread events are saved before `trim` frees the
+history, up to `MAX_SAVED_BYTES` for all watches. `read` returns whole revisions, so a revision is never split.
 """
 
 from __future__ import annotations
 
+from collections import deque
+from collections.abc import Iterator
 from typing import Any, Final
 
 from etcdpy.v3.commands import OPEN_END
@@ -14,42 +16,25 @@ from etcdpy.v3.errors import COMPACTED, EMPTY_WATCH_RANGE, RequestError
 from etcdpy.v3.store.history import Slot
 from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.record import Record
-from etcdpy.v3.store.runs import LARGE, Runs
+from etcdpy.v3.store.runs import Runs
+from etcdpy.v3.store.unread import next_records, spans
 from etcdpy.v3.store.watch_index import Group, WatchIndex
-from etcdpy.v3.store.watcher import EVENT_BYTES, Event, Watcher, previous_of
+from etcdpy.v3.store.watcher import Events, Watcher
 
 REVISIONS_AT_ONCE: Final = 1000
-BYTES_AT_ONCE: Final = 1 << 20
-CHANGES_AT_ONCE: Final = 10_000
+BYTES_AT_ONCE: Final = 128 << 10
+MAX_SAVED_BYTES = 128 << 20
+"""Above this, the watches that have saved most lose their events. One revision may be larger."""
 
 MAX_SHARED: Final = 256
 """So many results of `read` are kept for watchers that will ask for the same."""
 
 
-class Events:
-    """The next events of a watch, maybe none. With them, the client knows everything up to `revision`.
-
-    A record with version 0 is a deletion. `previous` has the pair before each record, if the watch asked for them.
-    Equal watches get the same object, so the caller can keep its encodings in `encoded`.
-    """
-
-    __slots__ = ("encoded", "previous", "records", "revision")
-
-    def __init__(self, records: list[Record], revision: int, previous: list[Record | None] | None = None) -> None:
-        self.records = records
-        self.revision = revision
-        self.previous = previous
-        self.encoded: dict[Any, Any] = {}
-
-    @property
-    def events(self) -> list[Event]:
-        previous = self.previous
-        return [Event(record, previous[place] if previous else None) for place, record in enumerate(self.records)]
-
-
 class Watches:
     def __init__(self) -> None:
         self.count = 0
+        self.saved_bytes = 0
+        self._saving: dict[Watcher, int] = {}  # and its bytes
         self._all: Group = {}
         self._of_puts = WatchIndex()
         self._of_deletions = WatchIndex()
@@ -74,6 +59,7 @@ class Watches:
         if not watcher.active:
             return
         watcher.active = False
+        self._drop_saved(watcher)
         del self._all[watcher]
         for index in self._indexes(watcher):
             index.remove(watcher)
@@ -85,7 +71,7 @@ class Watches:
 
     def need_history(self, keys: Keyspace, revision: int) -> bool:
         """Whether freeing the memory up to this revision would take unread events, or their previous pairs."""
-        return any(keys.cut < one.unread <= revision and one.compacted < revision for one in self._all)
+        return any(_needs_history(one, keys, revision) for one in self._all)
 
     def forget_shared(self) -> None:
         """Frees the events that were kept for equal watchers."""
@@ -137,61 +123,93 @@ class Watches:
     ) -> Events:
         """Reads at most `revisions` revisions, and ends after the one that exceeds `bytes`. There is more to read while
         `watcher.unread` is not 0. Raises RequestError if compaction has overtaken the watch."""
-        revision = watcher.unread
-        if not revision:
+        if watcher.saved:
+            return self._take_saved(watcher, watcher.saved)
+        if not watcher.unread:
             return Events([], keys.revision)
+        events = self._from_history(watcher, keys, revisions, bytes)
+        if events.revision < keys.revision:
+            watcher.unread = events.revision + 1
+        else:
+            watcher.unread, watcher.is_busy = 0, False
+        return events
+
+    def _from_history(self, watcher: Watcher, keys: Keyspace, revisions: int, bytes: int) -> Events:
+        revision = watcher.unread
         if revision < watcher.compacted or (revision < keys.compacted and revision <= keys.cut):
             raise RequestError(COMPACTED)
         compacted = max(watcher.compacted, keys.cut, revision - 1)
         asked = (revision, compacted, watcher.key, watcher.end, watcher.prev_kv, watcher.no_put, watcher.no_delete)
         events = self._shared.get(asked)
         if events is None:
-            events = _next_events(watcher, keys, revisions, bytes)
-            if watcher.prev_kv:
-                events.previous = [previous_of(record, compacted) for record in events.records]
-            if self.count > 1 and events.records:
+            records, last = next_records(watcher, keys, revisions, bytes)
+            events = Events(records, last, [] if watcher.prev_kv else None, compacted)
+            if self.count > 1 and records:
                 if len(self._shared) >= MAX_SHARED:
                     self.forget_shared()
                 self._shared[asked] = events
-        watcher.unread = events.revision + 1 if events.revision < keys.revision else 0
         return events
+
+    # Events that outlive a compaction
+
+    def save_unread(self, keys: Keyspace, revision: int) -> Iterator[None]:
+        """Steps after which no watch needs the history up to this revision, unless its events have found no room."""
+        for watcher in list(self._all):
+            while watcher.active and _needs_history(watcher, keys, revision) and watcher.unread >= watcher.compacted:
+                first = watcher.unread
+                events = self._from_history(watcher, keys, REVISIONS_AT_ONCE, BYTES_AT_ONCE)
+                yield from events.completed()
+                if watcher.active and watcher.unread == first and not self._save(watcher, events):
+                    break
+                yield None
+            yield None
+
+    def _save(self, watcher: Watcher, events: Events) -> bool:
+        """Returns False if there is no room."""
+        if events.records and not events.keepers and self.saved_bytes > MAX_SAVED_BYTES:
+            had_saved = watcher in self._saving
+            self._make_room()
+            if had_saved and watcher not in self._saving:
+                return False
+        watcher.unread = events.revision + 1
+        if events.records:
+            if watcher.saved is None:
+                watcher.saved = deque()
+            watcher.saved.append(events)
+            self._saving[watcher] = self._saving.get(watcher, 0) + events.size
+            self.saved_bytes += 0 if events.keepers else events.size
+            events.keepers += 1
+        return True
+
+    def _make_room(self) -> None:
+        for watcher in sorted(self._saving, key=self._saving.__getitem__, reverse=True):
+            if self.saved_bytes <= MAX_SAVED_BYTES * 3 // 4:
+                break
+            self._drop_saved(watcher)
+
+    def _drop_saved(self, watcher: Watcher) -> None:
+        """The watcher goes back to the history, and ends if that is gone."""
+        saved = watcher.saved
+        if saved:
+            watcher.unread = saved[0].records[0].mod_revision
+            while saved:
+                self._take_saved(watcher, saved)
+
+    def _take_saved(self, watcher: Watcher, saved: deque[Events]) -> Events:
+        events = saved.popleft()
+        events.keepers -= 1
+        self.saved_bytes -= 0 if events.keepers else events.size
+        self._saving[watcher] -= events.size
+        if not saved:
+            del self._saving[watcher]
+        return events
+
+
+def _needs_history(watcher: Watcher, keys: Keyspace, revision: int) -> bool:
+    return keys.cut < watcher.unread <= revision and watcher.compacted < revision
 
 
 def _wants_any(watcher: Watcher, records: list[Record], runs: Runs | None) -> bool:
     if runs is None:
         return any(watcher.wants(record) for record in records)
-    return bool(_spans(watcher, runs))
-
-
-def _spans(watcher: Watcher, runs: Runs) -> list[tuple[int, int]]:
-    return runs.spans(watcher.key, watcher.end, not watcher.no_delete, not watcher.no_put)
-
-
-def _next_events(watcher: Watcher, keys: Keyspace, revisions: int, bytes_left: int) -> Events:
-    records: list[Record] = []
-    revision, visited = watcher.unread, 0
-    for slot in keys.history.some(revision, revisions):
-        before = len(records)
-        if not isinstance(slot, list):
-            if watcher.wants(slot):
-                records.append(slot)
-        elif len(slot) <= LARGE:
-            records += [record for record in slot if watcher.wants(record)]
-            visited += len(slot)
-        else:
-            for first, last in _spans(watcher, keys.history.runs(revision)):
-                records += slot[first:last]
-            visited += len(slot)
-        while before < len(records) and bytes_left > 0:
-            bytes_left -= _size(records[before], watcher.prev_kv)
-            before += 1
-        revision += 1
-        if bytes_left <= 0 or visited >= CHANGES_AT_ONCE:
-            break
-    return Events(records, revision - 1)
-
-
-def _size(record: Record, prev_kv: bool) -> int:
-    """The approximate number of bytes in a message."""
-    previous = record.previous if prev_kv else None
-    return EVENT_BYTES + len(record.key) + len(record.value) + (len(previous.value) if previous is not None else 0)
+    return bool(spans(watcher, runs))

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Generator
 from heapq import nsmallest
-from typing import Any, Final
+from operator import attrgetter
+from typing import Final
 
+from etcdpy.sorting import sorted_in_steps
 from etcdpy.v3.store.leases import Lease, Leases
-from etcdpy.web.pacing import Pacing
 from etcdpy.web.v3.readable import Readable
 
 PAGE_LEASES: Final = 100
 SHOWN_KEYS: Final = 50
+KEYS_AT_ONCE: Final = 1000
 
 
 def lease_name(id: int) -> str:
@@ -19,27 +21,35 @@ def lease_name(id: int) -> str:
     return f"{id:016x}"
 
 
-async def page(leases: Leases, readable: Readable, text: str, skip: int, now_ns: int) -> Mapping[str, Any]:
+def page(leases: Leases, readable: Readable, text: str, skip: int, now_ns: int) -> Generator[None, None, object]:
     """The leases with `text` in their id, by id. A user who may not read all keys sees only the leases of its keys."""
     found: list[Lease] = []
-    pacing, sees_all = Pacing(), readable.is_everything
-    for lease in leases:
-        if text in lease_name(lease.id) and (sees_all or any(key in readable for key in lease.keys)):
+    for lease in leases.unordered():
+        if text in lease_name(lease.id) and (readable.is_everything or (yield from _keys(lease, readable))[0]):
             found.append(lease)
-        if pacing.is_due:
-            await pacing.pause()
+        yield None
+    found = yield from sorted_in_steps(found, attrgetter("id"))
     rows = []
     for lease in found[skip : skip + PAGE_LEASES]:
-        keys = lease.keys if sees_all else [key for key in lease.keys if key in readable]
+        count, keys = yield from _keys(lease, readable)
         rows.append(
             {
                 "id": lease_name(lease.id),
                 "ttl": lease.ttl,
                 "remaining": lease.remaining_seconds(now_ns),
-                "count": len(keys),
-                "keys": [key.hex() for key in nsmallest(SHOWN_KEYS, keys)],
+                "count": count,
+                "keys": [key.hex() for key in keys],
             }
         )
-        if pacing.is_due:
-            await pacing.pause()
     return {"leases": rows, "count": len(found), "page_size": PAGE_LEASES}
+
+
+def _keys(lease: Lease, readable: Readable) -> Generator[None, None, tuple[int, list[bytes]]]:
+    """How many of its keys the user may read, and the first ones."""
+    keys, count = list(lease.keys), 0
+    first: list[bytes] = []
+    for place in range(0, len(keys), KEYS_AT_ONCE):
+        some = [key for key in keys[place : place + KEYS_AT_ONCE] if key in readable]
+        count, first = count + len(some), nsmallest(SHOWN_KEYS, first + some)
+        yield None
+    return count, first

@@ -2,27 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import Generator, Iterator, Mapping
+from itertools import islice
 from typing import Any, Final
 
 from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.store import Store
 from etcdpy.web import values
-from etcdpy.web.pacing import Pacing
 from etcdpy.web.search import MAX_FOUND
 from etcdpy.web.v3.readable import Readable, Span
 
 PAGE_ROWS: Final = 500
+KEYS_AT_ONCE: Final = 500
 MAX_CHANGES: Final = 2000
 
 
-async def page(store: Store, readable: Readable, prefix: bytes, part: Span) -> Mapping[str, Any]:
+def page(store: Store, readable: Readable, prefix: bytes, part: Span) -> Generator[None, None, object]:
     """The first keys and directories directly below `prefix` that are within `part`. `next` is where the following page
     begins, or None. A directory costs one step, however many keys it has."""
     rest: Span | None = Span.of_prefix(prefix).within(part)
     nodes: list[Mapping[str, Any]] = []
-    pacing = Pacing()
     while rest is not None and (record := next(readable.records(store.keys.living, rest), None)):
         name, slash, _ = record.key[len(prefix) :].partition(b"/")
         row = Span.of_prefix(prefix + name + slash) if slash else Span(record.key, record.key + b"\0")
@@ -32,8 +32,7 @@ async def page(store: Store, readable: Readable, prefix: bytes, part: Span) -> M
             {"key": row.begin.hex(), "count": readable.count(store.keys.living, row)} if slash else _row(record)
         )
         rest = None if row.end is None else Span(row.end, rest.end)
-        if pacing.is_due:
-            await pacing.pause()
+        yield None
     return {"nodes": nodes, "next": None}
 
 
@@ -49,13 +48,14 @@ def changed_keys(keys: Keyspace, readable: Readable, prefix: bytes, since: int) 
     return sorted({one.key.hex() for one in changes if one.key.startswith(prefix) and one.key in readable})
 
 
-async def search(store: Store, readable: Readable, prefix: bytes, text: str) -> Mapping[str, Any]:
+def search(store: Store, readable: Readable, prefix: bytes, text: str) -> Generator[None, None, object]:
     """The keys with `text` in the rest of their name, and then those with it in their value, in any case. `is_cut` says
     that there are more."""
     text = text.lower()
     by_name: list[Record] = []
     by_value: list[Record] = []
-    async for record in _visit(store, readable, Span.of_prefix(prefix)):
+    for record in _visit(store, readable, Span.of_prefix(prefix)):
+        yield None
         if _contains(record.key if "/" in text else record.key[len(prefix) :], text):
             by_name.append(record)
             if len(by_name) > MAX_FOUND:
@@ -66,18 +66,11 @@ async def search(store: Store, readable: Readable, prefix: bytes, text: str) -> 
     return {"nodes": [_row(record) for record in found[:MAX_FOUND]], "is_cut": len(found) > MAX_FOUND}
 
 
-async def _visit(store: Store, readable: Readable, rest: Span) -> AsyncIterator[Record]:
-    """Keys may change in the pauses, so the visit then finds its place again. The caller must not await."""
-    pacing = Pacing()
-    while True:
-        for record in readable.records(store.keys.living, rest):
-            yield record
-            if pacing.is_due:
-                rest = Span(record.key + b"\0", rest.end)
-                break
-        else:
-            return
-        await pacing.pause()
+def _visit(store: Store, readable: Readable, rest: Span) -> Iterator[Record]:
+    """Keys may change between two records, so each slice finds its place again."""
+    while records := list(islice(readable.records(store.keys.living, rest), KEYS_AT_ONCE)):
+        yield from records
+        rest = Span(records[-1].key + b"\0", rest.end)
 
 
 def _contains(data: bytes, text: str) -> bool:

@@ -37,9 +37,11 @@ class V3Views:
     async def keys(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?prefix=KEY&from=KEY&to=KEY`"""
         part = Span(_key(query, "from"), _key(query, "to") or None)
-        return await tree.page(self._machine.store, self._readable(viewer), _key(query, "prefix"), part)
+        return await viewer.in_steps(
+            tree.page(self._machine.store, self._readable(viewer), _key(query, "prefix"), part)
+        )
 
-    async def changes(self, viewer: Viewer, query: Mapping[str, str]) -> object:
+    def changes(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?prefix=KEY&since=REVISION`. With another `access`, the user may see other keys."""
         readable, keys, prefix = self._readable(viewer), self._machine.store.keys, _key(query, "prefix")
         return {
@@ -51,11 +53,11 @@ class V3Views:
 
     async def search(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?prefix=KEY&text=web`"""
-        return await tree.search(
-            self._machine.store, self._readable(viewer), _key(query, "prefix"), query.get("text", "")
+        return await viewer.in_steps(
+            tree.search(self._machine.store, self._readable(viewer), _key(query, "prefix"), query.get("text", ""))
         )
 
-    async def revisions(self, viewer: Viewer, query: Mapping[str, str]) -> object:
+    def revisions(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?key=KEY&newest=REVISION&chosen=REVISION`"""
         key = _key(query, "key")
         if key not in self._readable(viewer):
@@ -67,9 +69,10 @@ class V3Views:
         readable, machine = self._readable(viewer), self._machine
         now_ns = 0 if machine.is_stopped else self._now_ns()
         text = query.get("text", "").lower()
-        return await leases.page(machine.store.keys.leases, readable, text, _number(query, "skip"), now_ns)
+        steps = leases.page(machine.store.keys.leases, readable, text, _number(query, "skip"), now_ns)
+        return await viewer.in_steps(steps, 24 * len(machine.store.keys.leases))
 
-    async def users(self, viewer: Viewer, query: Mapping[str, str]) -> object:
+    def users(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """A user without the role root sees only itself and its roles."""
         self._admit(viewer)
         auth = self._machine.auth

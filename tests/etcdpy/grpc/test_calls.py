@@ -10,7 +10,6 @@ import pytest
 from etcdpy.grpc import server
 from etcdpy.grpc.authority import AuthorityRepair
 from etcdpy.grpc.connection import Connection
-from etcdpy.grpc.inbox import MAX_ARRIVING_BYTES
 from etcdpy.grpc.pings import BANDWIDTH_PROBE
 from etcdpy.grpc.status import StatusError
 from tests.etcdpy.grpc.toy_server import PIECE, with_toy
@@ -197,18 +196,6 @@ async def test_requests_wait_while_the_method_pauses_them(toy):
     assert toy.served == 0
     call.resume()
     assert (await client.ended(stream)).messages == [b"a"]
-
-
-@with_toy()
-async def test_many_large_requests_of_a_connection_take_turns(toy):
-    client, size = await toy.connect(), 1 << 20
-    streams = [client.open("/hold", message(bytes(size))[:-1], is_last=False) for _ in range(20)]
-    await until(lambda: sum(not client.engine.queued_body_size(stream) for stream in streams) >= 3)
-    await client.call("/other")
-    assert 20 * size - client.engine.queued_body_size() < MAX_ARRIVING_BYTES + 20 * 65_535
-    for stream in streams:
-        client.send(stream, b"\0", is_last=True)
-    await until(lambda: len(toy.held) == 20)
 
 
 @with_toy(max_streams=3)

@@ -144,18 +144,13 @@ async def test_a_client_that_does_not_read_its_socket_gets_only_what_the_kernel_
     assert len((await client.ended(stream)).body) == 5 + 2000 * len(PIECE)
 
 
-@pytest.mark.parametrize(
-    ("path", "body", "is_last"),
-    [("/hold", message(bytes(60_000))[:-1], False), ("/echo", message(bytes(60_000)), True)],
-    ids=["incomplete requests", "unread responses"],
-)
 @with_toy()
-async def test_the_connection_that_holds_most_memory_is_closed(toy, monkeypatch, caplog, path, body, is_last):
+async def test_the_connection_that_holds_most_memory_is_closed(toy, monkeypatch, caplog):
     monkeypatch.setattr(memory, "MAX_HELD_BYTES", 2 << 20)
     modest, greedy = [await toy.connect({ngh2.Setting.INITIAL_WINDOW_SIZE: 1}) for _ in range(2)]
     for client, count in ((modest, 10), (greedy, 50)):
         for _ in range(count):
-            client.open(path, body, is_last, is_read=False)
+            client.open("/echo", message(bytes(60_000)), is_read=False)
     await until(lambda: greedy.is_closed)
     assert (await modest.call("/other")).status[0] == 12
     assert "memory" in caplog.text

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from itertools import count
 from typing import Any
 from unittest.mock import Mock
 
@@ -17,11 +18,9 @@ from etcdpy.http.fast_lane import (
     MAX_REMEMBERED,
     MAX_REMEMBERED_BYTES,
     MAX_REMEMBERED_OWN,
-    MAX_TURN_BYTES,
     Answer,
     FastLane,
     Lane,
-    NotSimple,
     Reply,
 )
 from etcdpy.http.responses import Response
@@ -29,8 +28,16 @@ from etcdpy.http.stream import LongPoll
 from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.login.credentials import Credentials
 from tests.support.simulated_time import in_simulated_time
+from tests.support.steps import use_up_the_budget
 
 pytestmark = pytest.mark.plain  # it changes the constants, which are compiled
+
+
+@pytest.fixture(autouse=True)
+def _time_stands_still(monkeypatch: pytest.MonkeyPatch) -> None:
+    """So a slow machine doesn't make a request wait for its turn."""
+    monkeypatch.setattr("etcdpy.process.scheduler.monotonic", float)
+
 
 HIGH_WATER = 64 << 10
 FORM = "application/x-www-form-urlencoded"
@@ -112,14 +119,11 @@ class FakeApi:
     def __init__(self) -> None:
         self.asked: list[tuple[str, str, str, str | None, bytes]] = []
         self.credentials: list[Credentials] = []
-        self.needs_task = False
         self.replies: list[Reply] = []
         self.answer: Response | None = Response(200, "", b"ok\n")
 
     def prepare(self, method: str, path: str, query: str, content_type: str | None) -> Answer | None:
-        def answer(body: bytes, credentials: Credentials, reply: Reply) -> None:
-            if self.needs_task:
-                raise NotSimple
+        def answer(body: bytes, credentials: Credentials, work: object, reply: Reply) -> None:
             self.asked.append((method, path, query, content_type, body))
             self.credentials.append(credentials)
             if self.answer is None:
@@ -173,17 +177,6 @@ def test_a_simple_write_is_answered_immediately() -> None:
             b"HTTP/1.1 200 OK\r\nDate: now\r\nContent-Length: 3\r\nContent-Type: text/plain; charset=utf-8\r\n\r\nok\n"
         ]
         assert bench.slow == []
-
-    in_loop(test)
-
-
-def test_an_api_can_pass_a_request_on_at_any_time() -> None:
-    def test(bench: Bench) -> None:
-        bench.receive(put())
-        bench.keys.needs_task = True
-        bench.receive(put("value=y") + get())
-        assert len(bench.keys.asked) == 1
-        assert [slow.received for slow in bench.slow] == [put("value=y") + get()]
 
     in_loop(test)
 
@@ -383,7 +376,9 @@ def test_large_responses_wait_for_the_client() -> None:
     asyncio.run(scenario())
 
 
-def test_a_client_with_many_requests_does_not_delay_others() -> None:
+def test_a_client_with_many_requests_does_not_delay_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.process.scheduler.monotonic", count(step=0.0001).__next__)
+
     async def scenario() -> None:
         bench = Bench()
         bench.keys.answer = Response(200, "", b"v" * 1_000)
@@ -791,12 +786,12 @@ def test_a_client_must_wait_until_most_of_its_requests_are_answered() -> None:
 def test_a_lost_connection_executes_no_more_requests() -> None:
     async def scenario() -> None:
         bench = Bench()
-        bench.keys.answer = Response(200, "", bytes(2 * MAX_TURN_BYTES))
+        use_up_the_budget()
         bench.receive(get() + put())
         bench.transport.abort()
         bench.connection.connection_lost(None)
         await asyncio.sleep(2 * BODY_SECONDS)
-        assert (len(bench.keys.asked), bench.slow) == (1, [])
+        assert (bench.keys.asked, bench.slow) == ([], [])
 
     in_simulated_time(scenario())
 

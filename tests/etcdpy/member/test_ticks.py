@@ -24,7 +24,9 @@ class Leader(FakeNode):
         super().__init__(Store())
         self.store = self.state.v3.store
         self._checks: list[Callable[[], object]] = []
-        add_regular_work(Mock(node=self, at_each_tick=self._checks.append), self.state, parse(list(flags), {}), Mock())
+        add_regular_work(
+            Mock(node=self, at_each_tick=self._checks.append), self.state, parse(list(flags), {}), Mock(), Mock()
+        )
 
     def tick_after(self, seconds: int, ticks: int = 1) -> None:
         self.time_ns += seconds * SECOND

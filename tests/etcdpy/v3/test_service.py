@@ -14,7 +14,7 @@ from etcdpy.quota import Quota
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put
 from etcdpy.v3.errors import LEARNER_NOT_READY, NOT_CAPABLE, REQUEST_TOO_LARGE, UNAVAILABLE, ErrorKind, RequestError
-from etcdpy.v3.service import Service, in_portions
+from etcdpy.v3.service import Service
 from tests.support.http_fakes import FakeNode, running_api
 from tests.support.simulated_time import in_simulated_time
 from tests.support.v3 import result
@@ -78,22 +78,6 @@ def test_a_header_names_the_cluster_the_member_and_the_term() -> None:
     node.status = node.status._replace(term=9, lead=7)
     expected = {"cluster_id": node.membership.cluster_id, "member_id": node.status.member_id, "raft_term": 9}
     assert [service.header(), service.header(1)] == [{**expected, "revision": 2}, {**expected, "revision": 1}]
-
-
-def test_other_clients_are_served_between_portions() -> None:
-    async def scenario() -> None:
-        work = ["first", "second"]
-        done: list[str] = []
-
-        def step() -> bool:
-            done.append(work.pop(0))
-            return bool(work)
-
-        asyncio.get_running_loop().call_soon(done.append, "other")
-        await in_portions(step)
-        assert done == ["first", "other", "second"]
-
-    in_simulated_time(scenario())
 
 
 def test_a_member_that_is_not_in_its_own_list_is_no_learner() -> None:

@@ -9,11 +9,9 @@ import pytest
 
 from cluster.errors import RequestTimeout
 from etcdpy.v2.store.store import Store
-from etcdpy.v3.commands import Compact, DeleteRange, Put, Range
-from etcdpy.v3.errors import RequestError
+from etcdpy.v3.commands import Compact, Put
 from etcdpy.v3.store.leases import KEYS_AT_ONCE, LEASES_AT_ONCE
-from etcdpy.v3.store.watcher import Watcher
-from etcdpy.v3.upkeep import COMPACTION_TICKS, EXPIRED_AT_ONCE, TRIMMED_AT_ONCE, Upkeep
+from etcdpy.v3.upkeep import COMPACTION_TICKS, EXPIRED_AT_ONCE, Upkeep
 from raft.messages import Role
 from tests.support.http_fakes import FakeNode
 
@@ -61,19 +59,6 @@ def test_nothing_is_compacted_without_a_retention(mode: str) -> None:
     member = Member(mode)
     member.run(100)
     assert member.store.keys.compacted <= 0
-
-
-def test_memory_is_freed_in_portions_with_other_work_between_them() -> None:
-    member = Member()
-    for _ in range(2):
-        member.run(2000)
-        member.store.compact(member.store.revision)
-        for _ in range(20):
-            member.upkeep.check()
-        assert member.store.keys.compacted - member.store.keys.cut > 1000
-        while member.later:
-            member.later.pop()()
-        assert member.store.keys.cut == member.store.keys.compacted
 
 
 @pytest.mark.parametrize(("seconds_without_leader", "seconds_left"), [(0, 30), (5, 25), (100, 11)])
@@ -142,68 +127,6 @@ def test_a_follower_ends_no_lease() -> None:
     member.store.grant_lease(7, 0, member.node.time_ns)
     member.run(5)
     assert member.store.keys.leases.get(7)
-
-
-def test_only_one_portion_of_freeing_memory_waits_at_a_time() -> None:
-    member = Member()
-    for _ in range(5 * TRIMMED_AT_ONCE):
-        member.store.put(Put(b"a"))
-    member.store.compact(member.store.revision)
-    for _ in range(3):
-        member.upkeep.check()
-    assert len(member.later) == 1
-
-
-def watch_behind_a_compaction(member: Member) -> Watcher:
-    """Three puts and a compaction are applied before the watch can read."""
-    member.store.watch(watcher := Watcher(b"w", b"", 0, int, prev_kv=True))
-    for value in (b"1", b"2", b"3"):
-        member.store.put(Put(b"w", value))
-    member.store.compact(member.store.revision)
-    return watcher
-
-
-def test_a_watch_that_was_up_to_date_gets_the_events_before_a_compaction() -> None:
-    member = Member()
-    watcher = watch_behind_a_compaction(member)
-    member.store.watch(late := Watcher(b"w", b"", 2, int))
-    member.run(1)
-    events = member.store.read_events(watcher).events
-    assert [(one.record.value, one.previous and one.previous.value) for one in events] == [
-        (b"1", None),
-        (b"2", b"1"),
-        (b"3", b"2"),
-    ]
-    with pytest.raises(RequestError, match="compacted"):
-        member.store.read_events(late)
-    member.upkeep.check()
-    assert member.store.is_trimmed(4)
-
-
-def test_a_watch_that_does_not_read_keeps_compacted_memory_only_for_a_short_time() -> None:
-    member = Member()
-    watcher = watch_behind_a_compaction(member)
-    member.run(3)
-    assert member.store.is_trimmed(4)
-    with pytest.raises(RequestError, match="compacted"):
-        member.store.read_events(watcher)
-
-
-def test_memory_is_freed_only_after_a_read_that_needs_it() -> None:
-    member = Member()
-    for number in range(9000):
-        member.store.put(Put(b"k%d" % number))
-    result = member.store.begin_range(Range(b"k", b"l"))
-    compacted = member.store.delete_range(DeleteRange(b"k", b"l")).revision
-    member.store.compact(compacted)
-    for _ in result.rest or ():
-        member.node.time_ns += 10 * SECOND
-        member.upkeep.check()
-    assert (len(result.records), member.later) == (9000, [])
-    member.run(1)
-    while member.later:
-        member.later.pop()()
-    assert member.store.is_trimmed(compacted)
 
 
 def test_an_expired_lease_behind_many_renewed_ones_waits_for_no_further_tick() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from cluster.errors import RequestTimeout
 from etcdpy.v3 import commands
-from etcdpy.web import figures, pacing
+from etcdpy.web import figures
 from tests.support.http_fakes import never_confirms, run
 from tests.support.passwords import basic
 from tests.support.v3 import enable_users, result
@@ -119,7 +119,7 @@ def test_a_search_during_which_authentication_begins_releases_nothing(monkeypatc
     async def scenario(api):
         await fill(api)
 
-        async def enable_meanwhile(_):
+        def enable_meanwhile(*_):
             for command in (
                 commands.UserAdd("root", ""),
                 commands.UserGrantRole("root", "root"),
@@ -128,8 +128,7 @@ def test_a_search_during_which_authentication_begins_releases_nothing(monkeypatc
                 api.node.state.v3.apply_one(command, 0)
 
         with monkeypatch.context() as patch:
-            patch.setattr(pacing, "SLICE_SECONDS", -1)
-            patch.setattr(pacing.Pacing, "pause", enable_meanwhile)
+            patch.setattr("etcdpy.web.v3.tree._contains", enable_meanwhile)
             assert await ask(api, "v3/search?text=value") == 401
 
     run(scenario)

@@ -1,6 +1,5 @@
 """The tree, the search and the history of v3, compared with simple models."""
 
-import asyncio
 from random import Random
 
 import pytest
@@ -9,9 +8,10 @@ from etcdpy.v3 import commands
 from etcdpy.v3.auth.model import AuthState, Permission, User
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.store.store import Store
-from etcdpy.web import pacing, values
+from etcdpy.web import values
 from etcdpy.web.v3 import revisions, tree
 from etcdpy.web.v3.readable import Readable, Span
+from tests.support.steps import finished
 
 EVERYTHING = Readable([Span()])
 
@@ -28,14 +28,14 @@ def may_read(auth, key):
     return True
 
 
-async def walk(store, readable, prefix):
+def walk(store, readable, prefix):
     """All keys below a directory, page by page."""
     keys, begin = [], b""
     while begin is not None:
-        page = await tree.page(store, readable, prefix, Span(begin))
+        page = finished(tree.page(store, readable, prefix, Span(begin)))
         for node in page["nodes"]:
             key = bytes.fromhex(node["key"])
-            below = await walk(store, readable, key) if "count" in node else [key]
+            below = walk(store, readable, key) if "count" in node else [key]
             assert len(below) == node.get("count", 1) > 0
             assert b"/" not in key[len(prefix) : -1 if "count" in node else None]
             keys += below
@@ -46,7 +46,7 @@ async def walk(store, readable, prefix):
 @pytest.mark.parametrize("seed", range(50))
 def test_a_user_finds_exactly_the_keys_that_the_api_lets_it_read(seed, monkeypatch):
     monkeypatch.setattr(tree, "PAGE_ROWS", 3)
-    monkeypatch.setattr(pacing, "SLICE_SECONDS", -1)
+    monkeypatch.setattr(tree, "KEYS_AT_ONCE", 2)
     dice, store, auth = Random(seed), Store(), AuthState()
     keys = sorted({random_key(dice) for _ in range(80)})
     for key in keys:
@@ -59,9 +59,9 @@ def test_a_user_finds_exactly_the_keys_that_the_api_lets_it_read(seed, monkeypat
             for key, end in ranges
         )
     readable, expected = Readable.of_user(auth, "ann"), [key for key in keys if may_read(auth, key)]
-    assert asyncio.run(walk(store, readable, b"")) == expected
+    assert walk(store, readable, b"") == expected
     assert [key for key in keys if key in readable] == expected
-    found = asyncio.run(tree.search(store, readable, b"", "vALUE"))["nodes"]
+    found = finished(tree.search(store, readable, b"", "vALUE"))["nodes"]
     assert (
         [one["key"] for one in found] == tree.changed_keys(store.keys, readable, b"", 1) == [*map(bytes.hex, expected)]
     )
@@ -72,7 +72,7 @@ def test_keys_with_the_text_in_their_name_come_first_however_many_values_have_it
     store = Store()
     for key in ("a", "b", "c", "d", "Ä"):
         store.put(commands.Put(key.encode(), "ä".encode()))
-    found = asyncio.run(tree.search(store, EVERYTHING, b"", "ä"))
+    found = finished(tree.search(store, EVERYTHING, b"", "ä"))
     assert ([bytes.fromhex(one["key"]).decode() for one in found["nodes"]], found["is_cut"]) == (["Ä", "a"], True)
 
 

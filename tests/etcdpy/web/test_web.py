@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import mmap
 import time
-from itertools import count
-from unittest.mock import Mock
 
 import pytest
 
@@ -15,12 +12,10 @@ from cluster.errors import RequestTimeout
 from etcdpy import __version__
 from etcdpy.v2.store.store import Store
 from etcdpy.web import figures
-from etcdpy.web.keys import keys_below
-from etcdpy.web.pacing import SLICE_SECONDS
 from etcdpy.web.services import instances
 from raft.messages import Role
 from tests.support.http_fakes import Api, request_bytes, run
-from tests.support.simulated_time import in_simulated_time
+from tests.support.steps import finished
 
 
 def store_with(values: dict[str, str]) -> Store:
@@ -47,29 +42,10 @@ def test_a_member_tells_the_others_its_figures() -> None:
     run(scenario, quota_backend_bytes=12_345)
 
 
-def test_other_clients_have_a_turn_after_each_slice_of_a_visit(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Here, a slice has time for about ten keys."""
-    monkeypatch.setattr("etcdpy.web.pacing.time", Mock(monotonic=count(step=SLICE_SECONDS / 10).__next__))
-    store = store_with({f"/{number}": "" for number in range(100)})
-
-    async def visit() -> int:
-        return len([key async for key, _ in keys_below(store, "/")])
-
-    async def scenario() -> None:
-        visiting, turns = asyncio.create_task(visit()), 0
-        while not visiting.done():
-            turns += 1
-            await asyncio.sleep(0)
-        assert visiting.result() == 100
-        assert 8 <= turns <= 12
-
-    in_simulated_time(scenario())
-
-
 def test_only_valid_entries_of_a_service_are_instances() -> None:
     valid = {f"/services/{key}": "10.0.0.1:80" for key in ("web/b", "web/a", "db/eu/c", "no-service")}
     store = store_with({**valid, "/services/web/c": "no address"})
-    found = asyncio.run(instances(store, lambda key: True))
+    found = finished(instances(store, lambda key: True))
     assert [(one["name"], one["id"]) for one in found] == [("db/eu", "c"), ("web", "a"), ("web", "b")]
     assert (found[0]["address"], found[0]["port"]) == ("10.0.0.1", 80)
 
@@ -97,5 +73,5 @@ def test_disabled_instances_are_critical() -> None:
     mark = '{"service": null, "instances": {"a": "new disk"}}'
     entries = {"/services/web/a": "10.0.0.1:80", "/services/web/b": "10.0.0.2:80", "/services/_maintenance/web": mark}
     for may_read, reason in ((lambda _: True, "new disk"), (lambda key: key.startswith("/services/web/"), "")):
-        listed = asyncio.run(instances(store_with(entries), may_read))
+        listed = finished(instances(store_with(entries), may_read))
         assert [(one["health"], one.get("maintenance")) for one in listed] == [("critical", reason), ("passing", None)]

@@ -43,7 +43,7 @@ def test_root_can_work_directly_after_enabling_authentication_through_another_me
 
 def test_a_change_is_refused_if_its_permission_ends_before_it_is_applied() -> None:
     async def scenario(api: Api) -> None:
-        api.node.propose = lambda command, done: done(EtcdError(UNAUTHORIZED, "Insufficient credentials"))
+        api.node.propose = lambda command, done, client: done(EtcdError(UNAUTHORIZED, "Insufficient credentials"))
         assert (await api.ask("PUT", "/v2/auth/roles/app", '{"role":"app"}')).status == 401
 
     run(scenario)

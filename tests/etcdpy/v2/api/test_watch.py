@@ -6,14 +6,13 @@ import asyncio
 import contextlib
 import gc
 import json
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
 from cluster.state_machine import Position
-from etcdpy.cluster_service import awaited
 from etcdpy.http import connection, waiting_bytes
 from etcdpy.http.fast_lane import MANY_POLLS
 from etcdpy.http.wire import Framing
@@ -283,12 +282,11 @@ def test_a_revoked_watch_gets_no_further_events_of_the_same_batch(query: str) ->
 @pytest.mark.plain
 def test_a_watch_is_refused_if_its_permission_was_just_revoked(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(api: Api) -> None:
-        async def decide_then_let_other_tasks_run(start: Callable[[Callable[[Any], None]], None]) -> Any:
-            answer = await awaited(start)
+        def decide_then_let_other_tasks_run(future: Any, answer: Any) -> None:
+            future.set_result(answer)
             api.node.machine.auth.put_role(Role("guest", Permissions(), None, Permissions(("/*",), ("/*",))))
-            return answer
 
-        monkeypatch.setattr("etcdpy.v2.api.keys.awaited", decide_then_let_other_tasks_run)
+        monkeypatch.setattr("etcdpy.v2.api.keys.resolve", decide_then_let_other_tasks_run)
         api.node.machine.auth.put_user("root", "hash", None, None, None, True)
         api.node.machine.auth.enable(guest_is_open=True)
         async with watching(api, "&stream=true") as client:

@@ -9,7 +9,7 @@ from etcdpy.grpc.outbox import PIECE_BYTES
 from etcdpy.v3.commands import Op
 from etcdpy.v3.errors import TOO_MANY_OPERATIONS, RequestError
 from etcdpy.v3.grpc import codec
-from etcdpy.v3.grpc.events import EncodedEvents
+from etcdpy.v3.grpc.events import events_in_pieces
 from etcdpy.v3.grpc.kv_requests import KvReader
 from etcdpy.v3.grpc.kv_responses import Headers, encode_result, result_in_pieces
 from etcdpy.v3.rpc.methods import METHODS
@@ -17,6 +17,7 @@ from etcdpy.v3.schema import messages
 from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.transaction import DeleteResult, PutResult, TxnResult
+from etcdpy.v3.store.watcher import Events
 from tests.fuzz.grpc_targets import KV_METHODS, is_decoded_directly
 from tests.support.random_messages import NUMBERS, random_fields
 
@@ -28,25 +29,27 @@ RESPONSES = {
     "response_txn": messages.TXN_RESPONSE,
 }
 
+MAX_VALUES = 2432
+
 
 def test_each_message_survives_encoding():
     dice = random.Random(1)
     for message in [message for method in METHODS for message in (method.request, method.response)] * 5:
         fields = random_fields(message, dice)
-        assert codec.decode(message, codec.encode(message, fields)) == fields
+        assert codec.decode(message, codec.encode(message, fields), MAX_VALUES) == fields
 
 
 def test_a_field_of_the_wrong_type_is_refused_and_an_unknown_one_is_ignored():
-    assert codec.decode(messages.DELETE_RANGE_REQUEST, b"\x0a\1k\x78\1") == {"key": b"k"}
+    assert codec.decode(messages.DELETE_RANGE_REQUEST, b"\x0a\1k\x78\1", MAX_VALUES) == {"key": b"k"}
     with pytest.raises(RequestError, match="wrong wireType = 0 for field range_end"):
-        codec.decode(messages.DELETE_RANGE_REQUEST, b"\x0a\1k\x10\1")
+        codec.decode(messages.DELETE_RANGE_REQUEST, b"\x0a\1k\x10\1", MAX_VALUES)
 
 
 def test_the_slices_of_a_long_list_are_one_message():
     fields = {"header": HEADER, "TTL": 5, "keys": [b"%d" % number for number in range(2500)]}
     parts = [codec.encode(messages.LEASE_TIME_TO_LIVE_RESPONSE, some) for some in codec.slices_of(fields)]
     assert len(parts) == 4
-    assert codec.decode(messages.LEASE_TIME_TO_LIVE_RESPONSE, b"".join(parts)) == fields
+    assert codec.decode(messages.LEASE_TIME_TO_LIVE_RESPONSE, b"".join(parts), 1 << 31) == fields
 
 
 @pytest.mark.parametrize("op", KV_METHODS)
@@ -67,12 +70,12 @@ def test_deep_nesting_and_long_lists_are_refused():
     for _ in range(1000):
         operation = codec.encode(messages.PUT_REQUEST, {"value": nested}).replace(b"\x12", b"\x22", 1) or b"\x22\0"
         nested = codec.encode(messages.PUT_REQUEST, {"value": operation})  # the same bytes as `success`
-    for data in (nested, b"\x12\0" * (codec.MAX_VALUES + 1)):
+    for data in (nested, b"\x12\0" * (MAX_VALUES + 1)):
         with pytest.raises(RequestError) as raised:
-            KvReader(data).command(Op.TXN)
+            KvReader(data, MAX_VALUES).command(Op.TXN)
         assert raised.value.kind == TOO_MANY_OPERATIONS
         with pytest.raises(RequestError):
-            codec.decode(messages.TXN_REQUEST, data)
+            codec.decode(messages.TXN_REQUEST, data, MAX_VALUES)
 
 
 def random_records(dice):
@@ -136,9 +139,26 @@ def test_events_are_encoded_as_protobuf_does_for_watches_that_take_turns():
             for record, before in zip(records, previous, strict=True)
         ]
         expected = codec.encode(messages.WATCH_RESPONSE, {"events": events})
-        encoded = EncodedEvents(records, previous)
-        first, second = encoded.in_pieces(b"\x10\1"), encoded.in_pieces(b"")
+        events = Events(records, 1, previous)
+        first, second = events_in_pieces(b"\x10\1", events), events_in_pieces(b"", events)
         begun = next(first)
         assert joined(second) == expected
         assert joined([begun, *first]) == b"\x10\1" + expected
-        assert encoded.whole in (None, expected)
+
+
+@pytest.mark.plain
+@pytest.mark.parametrize(
+    ("message", "data"),
+    [
+        (messages.RANGE_REQUEST, b"\x78\1" * 750_000),
+        (messages.RANGE_REQUEST, b"\x0a\0" * 750_000),
+        (messages.RANGE_REQUEST, b"\x7b\x7c" * 750_000),
+        (messages.WATCH_REQUEST, b"\x0a\x84\x80\x40\x2a\x80\x80\x40" + bytes(1 << 20)),
+        (messages.TXN_REQUEST, b"\x0a\x80\x80\x40" + b"\x78\1" * (1 << 19)),
+    ],
+    ids=["unknown", "repeated key", "groups", "packed filters", "unknown in a comparison"],
+)
+def test_too_many_fields_are_refused_before_anything_is_built(monkeypatch, message, data):
+    monkeypatch.setattr(codec, "class_of", None)
+    with pytest.raises(RequestError, match="more than 2432 repeated values or unknown fields"):
+        codec.decode(message, data, MAX_VALUES)

@@ -13,10 +13,11 @@ from cluster.members.membership import Membership
 from etcdpy.cluster_service import ClusterService, awaited
 from etcdpy.config.config import Config
 from etcdpy.login.policy import LINEARIZABLE
+from etcdpy.process import scheduler
 from etcdpy.quota import Quota
 from etcdpy.v3.commands import Compare, Put, Range, Txn, UserChangePassword, UserRevokeRole
 from etcdpy.v3.errors import RequestError
-from etcdpy.v3.rpc import methods, range_queue
+from etcdpy.v3.rpc import methods
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.methods import METHODS, Who
 from etcdpy.v3.v3_api import V3Api
@@ -162,7 +163,7 @@ def api_of(node):
     [(methods.RANGE, Range(b"a", b"b")), (methods.TXN, Txn([Compare(b"a", b"b", 0, 1, 0)], [Range(b"a")], []))],
 )
 def test_reads_of_several_keys_that_arrive_together_are_spread_over_iterations_of_the_loop(monkeypatch, method, read):
-    monkeypatch.setattr(range_queue, "perf_counter", itertools.count(1, range_queue.SLICE_SECONDS / 10).__next__)
+    monkeypatch.setattr(scheduler, "monotonic", itertools.count(1, scheduler.BUDGET_SECONDS / 10).__next__)
 
     async def scenario(api):
         await result(api, "kv/put", {"key": "a"})

@@ -8,7 +8,7 @@ from typing import Any
 
 from etcdpy.v3.commands import Put, Txn
 from etcdpy.v3.rpc.kv_requests import MAX_DEPTH
-from etcdpy.v3.upkeep import TRIMMED_AT_ONCE
+from etcdpy.v3.trimming import TRIMMED_AT_ONCE
 from tests.support.http_fakes import Api
 from tests.support.v3 import ALL, ask, compact_physically, refusal, result, run
 from tests.support.v3_transports import WebSockets

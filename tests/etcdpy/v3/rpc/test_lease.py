@@ -20,6 +20,7 @@ from etcdpy.v3.commands import Put
 from etcdpy.v3.v3_api import V3Api
 from tests.support.http_fakes import Api, FakeNode, policy_of
 from tests.support.simulated_time import in_simulated_time
+from tests.support.steps import new_work
 from tests.support.v3 import ALL, DUPLEX, ask, enable_users, refusal, result, run, streaming
 from tests.support.waiting import until
 
@@ -180,7 +181,7 @@ def test_renewals_wait_for_a_client_that_does_not_read_their_answers() -> None:
         )
         path, body = "/v3/lease/keepalive", b'{"ID":7}' * 10
         stream = await v3.routes[path].handler(
-            Request("POST", path, "", None, None, None, AsyncMock(return_value=body))
+            Request("POST", path, "", None, None, None, AsyncMock(return_value=body), new_work())
         )
         assert not isinstance(stream, Response)
         written = bytearray()

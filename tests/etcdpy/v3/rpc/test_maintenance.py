@@ -147,7 +147,9 @@ def test_an_alarm_without_a_member_ends_for_all_members() -> None:
     run(scenario)
 
 
-def test_the_header_of_a_hash_has_the_hashed_revision() -> None:
+def test_the_header_of_a_hash_has_the_hashed_revision(monkeypatch) -> None:
+    monkeypatch.setattr("etcdpy.process.scheduler.BUDGET_SECONDS", 0.0)
+
     async def scenario() -> None:
         node = FakeNode(Store())
         store = node.state.v3.store

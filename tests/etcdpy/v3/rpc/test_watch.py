@@ -246,11 +246,14 @@ def test_a_busy_watch_does_not_delay_the_others_on_its_stream() -> None:
 
 def test_the_number_of_watches_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch, "MAX_WATCHES", 2)
+    monkeypatch.setattr(watch, "FEW_WATCHES", 1)
 
     async def scenario(api: Api) -> None:
         async with watching(api, create(), create(), create()) as stream:
             reasons = [(await stream.next()).get("cancel_reason") for _ in range(3)]
             assert reasons == [None, None, "etcdserver: too many requests"]
+            async with watching(api, create()) as other:
+                assert "cancel_reason" not in await other.next(), "one client can't take all"
 
     run(scenario)
 
@@ -308,10 +311,10 @@ def test_a_message_of_old_events_has_the_revision_that_it_reaches() -> None:
     async def scenario(api: Api) -> None:
         for _ in range(REVISIONS_AT_ONCE + 5):
             api.node.state.v3.store.put(Put(b"a"))
-        async with watching(api, create(start_revision=1)) as stream:
+        async with watching(api, create(start_revision=2)) as stream:
             await stream.next()
             first = await stream.next()
-            assert first["revision"] == int(first["events"][-1]["kv"]["mod_revision"]) == REVISIONS_AT_ONCE
+            assert first["revision"] == int(first["events"][-1]["kv"]["mod_revision"]) == REVISIONS_AT_ONCE + 1
             await stream.next()
 
     run(scenario)

@@ -50,15 +50,13 @@ def test_a_hash_does_not_depend_on_its_portions_or_on_writes_between_them() -> N
     assert (state.step(2), state.value) == (False, expected)
 
 
-def test_a_hash_needs_a_revision_that_can_be_read_until_its_end() -> None:
+def test_a_hash_needs_a_revision_that_can_be_read() -> None:
     store = store_with(Put(b"a"), Put(b"b"), Put(b"c"))
-    begun = store.hash(2)
     store.compact(3)
     assert hash_of(store, 3)
     for ask, reason in (
         (lambda: store.hash(2), "compacted"),
         (lambda: store.hash(5), "future"),
-        (lambda: begun.step(1), "compacted"),
     ):
         with pytest.raises(RequestError, match=reason):
             ask()

@@ -119,16 +119,6 @@ def test_only_the_branch_that_a_comparison_in_slices_chooses_can_fail_and_is_cou
         list(store.begin_read_txn(Txn([ALL_EXIST], future, [])).rest)
 
 
-def test_a_comparison_in_slices_keeps_compaction_from_freeing_what_it_may_read() -> None:
-    store = store_with_keys(3)
-    store.put(Put(b"a"))
-    for reads, oldest in (([], 3), ([Range(b"\0", b"\0", revision=2)], 2)):
-        steps = store.begin_read_txn(Txn([ALL_EXIST], reads, [Range(b"a", revision=99)])).rest
-        assert store.take_oldest_read() == oldest
-        next(steps)
-        assert store.take_oldest_read() == oldest
-
-
 @pytest.mark.parametrize("watches", [20, 250])
 def test_watches_get_their_part_of_large_revisions(watches: int) -> None:
     both, flag = Both(watches), lambda: both.draw.random() < 0.3
@@ -165,13 +155,3 @@ def test_many_keys_are_added_and_removed_by_blocks() -> None:
         later = sorted(key for key in present if key >= KEYS[first])
         assert [record.key for record in records.first(KEYS[first], b"\0", 400)] == later
         assert (records.count(KEYS[first], b"\0"), len(records)) == (len(later), len(present))
-
-
-def test_a_read_whose_revision_was_freed_fails_instead_of_returning_a_part() -> None:
-    store = Store()
-    store.txn(Txn([], [Put(b"%d" % number) for number in range(9000)], []))
-    result = store.begin_range(Range(b"\0", b"\0"))
-    store.compact(store.delete_range(DeleteRange(b"\0", b"\0")).revision)
-    store.trim(10**6)
-    with pytest.raises(RequestError, match="compacted"):
-        result.finish()

@@ -1,0 +1,172 @@
+"""Backpressure in bytes: a call reserves memory before it reads a large request, or builds a large response.
+
+A call that finds no room waits. Requests and responses have separate pools, so they can't wait for each other. So have
+small and large sizes: slow uploads of megabytes delay no put of 100 KB, even on the same connection.
+
+A reservation may wait for its client, who reads or sends too slowly. If others need its room, its call is ended.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable
+from time import monotonic
+from typing import Final
+
+UNCOUNTED_BYTES: Final = 1 << 10
+"""So much needs no reservation."""
+SMALL_BYTES: Final = 256 << 10
+
+# The limits of each pool.
+FREE_BYTES = 128 << 10
+"""A connection always gets so much."""
+CONNECTION_BYTES = 16 << 20
+MEMBER_BYTES = 48 << 20
+"""For the first reservation of a connection, the limit is twice as high."""
+
+STALL_SECONDS = 10.0
+PROGRESS_BYTES: Final = 64 << 10
+"""A client that doesn't send or read so much in `STALL_SECONDS` is stalled."""
+
+
+class Reservation:
+    """`on_granted` is None as soon as it holds its bytes."""
+
+    def __init__(self, pool: Pool, owner: object, size: int) -> None:
+        self.owner = owner
+        self.size = size
+        self.on_granted: Callable[[], object] | None = None
+        self.on_stalled: Callable[[], object] | None = None
+        self.progress_at = 0.0
+        self._pool = pool
+
+    @property
+    def is_granted(self) -> bool:
+        return self.on_granted is None
+
+    def wait_for_client(self, on_stalled: Callable[[], object] | None) -> None:
+        """Call it again after each `PROGRESS_BYTES`, and with None when it is the member's turn. `on_stalled` must
+        release the reservation."""
+        self.on_stalled, self.progress_at = on_stalled, monotonic()
+
+    def shrink(self, size: int) -> None:
+        if size < self.size:
+            self._pool.shrink(self, size)
+
+    def release(self) -> None:
+        """Also ends the wait for it. May be called twice."""
+        self._pool.shrink(self, 0)
+        self.on_granted = self.on_stalled = None
+
+
+class Pool:
+    """The connections that wait take turns, and each one's reservations keep their order."""
+
+    def __init__(self) -> None:
+        self.total = 0
+        self._held: dict[object, int] = {}
+        self._granted: set[Reservation] = set()
+        self._waiting: dict[object, OrderedDict[Reservation, None]] = {}
+        self._is_full = False  # somebody waits because of the member's limit
+        self._is_due = False
+        self._is_watching = False
+
+    def reserve(self, owner: object, size: int, on_granted: Callable[[], object]) -> Reservation:
+        """Calls `on_granted` later, unless the result `is_granted` at once."""
+        reservation = Reservation(self, owner, min(size, MEMBER_BYTES))
+        is_free = self._held.get(owner, 0) + size <= FREE_BYTES
+        if is_free or (owner not in self._waiting and not self._is_full and self._fits(reservation)):
+            self._grant(reservation)
+        else:
+            reservation.on_granted = on_granted
+            self._waiting.setdefault(owner, OrderedDict())[reservation] = None
+            self._grant_soon()
+        return reservation
+
+    def shrink(self, reservation: Reservation, size: int) -> None:
+        owner = reservation.owner
+        if reservation in self._granted:
+            freed = reservation.size - size
+            self.total -= freed
+            self._held[owner] -= freed
+            if not size:
+                self._granted.remove(reservation)
+            if not self._held[owner]:
+                del self._held[owner]
+        elif not size and not reservation.is_granted:
+            self._stop_waiting(reservation)
+        reservation.size = size
+        if self._waiting or self._is_full:
+            self._grant_soon()
+
+    def _fits(self, reservation: Reservation) -> bool:
+        held, size = self._held.get(reservation.owner, 0), reservation.size
+        if not held:
+            return size <= FREE_BYTES or self.total + size <= 2 * MEMBER_BYTES
+        return held + size <= FREE_BYTES or (held + size <= CONNECTION_BYTES and self.total + size <= MEMBER_BYTES)
+
+    def _grant(self, reservation: Reservation) -> None:
+        self.total += reservation.size
+        self._held[reservation.owner] = self._held.get(reservation.owner, 0) + reservation.size
+        self._granted.add(reservation)
+
+    def _stop_waiting(self, reservation: Reservation) -> None:
+        queue = self._waiting[reservation.owner]
+        del queue[reservation]
+        if not queue:
+            del self._waiting[reservation.owner]
+
+    def _grant_soon(self) -> None:
+        if not self._is_due:
+            self._is_due = True
+            asyncio.get_running_loop().call_soon(self._grant_waiting)
+
+    def _grant_waiting(self) -> None:
+        self._is_due = self._is_full = False
+        owners = list(self._waiting)
+        while owners:
+            owners = [owner for owner in owners if self._grant_next(owner)]
+        if self._waiting and not self._is_watching:
+            self._is_watching = True
+            asyncio.get_running_loop().call_later(STALL_SECONDS / 10, self._end_stalled)
+
+    def _grant_next(self, owner: object) -> bool:
+        """The owner goes to the end of the line. Once the pool is full, only first reservations overtake."""
+        queue = self._waiting.get(owner)
+        if queue is None:
+            return False
+        reservation, held = next(iter(queue)), self._held.get(owner, 0)
+        if not self._fits(reservation) or (self._is_full and held and held + reservation.size > FREE_BYTES):
+            self._is_full = self._is_full or not held or held + reservation.size <= CONNECTION_BYTES
+            return False
+        self._waiting[owner] = self._waiting.pop(owner)
+        self._stop_waiting(reservation)
+        self._grant(reservation)
+        on_granted, reservation.on_granted = reservation.on_granted, None
+        assert on_granted is not None
+        on_granted()
+        return True
+
+    def _end_stalled(self) -> None:
+        self._is_watching = False
+        stalled_at = monotonic() - STALL_SECONDS
+        for reservation in list(self._granted):
+            is_in_the_way = self._is_full or reservation.owner in self._waiting
+            if reservation.on_stalled is not None and reservation.progress_at < stalled_at and is_in_the_way:
+                reservation.on_stalled()
+        self._grant_soon()
+
+
+class Memory:
+    """The pools of a member."""
+
+    def __init__(self) -> None:
+        self._requests = Pool(), Pool()
+        self._responses = Pool(), Pool()
+
+    def for_request(self, size: int) -> Pool:
+        return self._requests[0] if size <= SMALL_BYTES else self._requests[1]
+
+    def for_response(self, size: int) -> Pool:
+        return self._responses[0] if size <= SMALL_BYTES else self._responses[1]

@@ -1,0 +1,169 @@
+"""All that one call has under way: its jobs, its memory, its proposal and its task. They end when the call does."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Generator, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Any, Protocol, TypeVar
+
+from etcdpy.process.memory import UNCOUNTED_BYTES, Pool, Reservation
+from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
+
+T = TypeVar("T")
+
+
+class Cancellable(Protocol):
+    def cancel(self) -> object: ...
+
+
+class WorkEnded(ConnectionError):
+    """The result of steps whose call has ended."""
+
+
+class Work:
+    """The transport creates it for a call, and calls `end` when the response is sent or the client has left."""
+
+    def __init__(self, share: Share) -> None:
+        self.share = share
+        self.has_ended = False
+        self._pending: list[Cancellable] | None = None
+        self._reservations: list[Reservation] | None = None
+
+    def end(self) -> None:
+        """May be called twice."""
+        self.has_ended = True
+        if self._reservations is not None:
+            reservations, self._reservations = self._reservations, None
+            for reservation in reservations:
+                on_granted = reservation.on_granted
+                reservation.release()
+                if on_granted is not None:
+                    on_granted()
+        if self._pending is not None:
+            pending, self._pending = self._pending, None
+            for one in pending:
+                one.cancel()
+
+    @contextmanager
+    def part(self) -> Iterator[Work]:
+        """Work of the same client that ends with the block, and not with this call."""
+        work = Work(self.share)
+        try:
+            yield work
+        finally:
+            work.end()
+
+    def cancel_at_end(self, pending: Cancellable | None) -> None:
+        if pending is None:
+            return
+        if self.has_ended:
+            pending.cancel()
+        elif self._pending is None:
+            self._pending = [pending]
+        else:
+            self._pending.append(pending)
+
+    # Time
+
+    def start(self, steps: Iterator[object], done: Callable[[Any], object], kind: int = LARGE) -> None:
+        """Takes the steps, now or later. `done` gets the value that they return, their exception, or `WorkEnded`."""
+        _Steps(self, steps, done, kind).run()
+
+    async def finish(self, steps: Generator[Any, None, T], kind: int = LARGE) -> T:
+        """The same for coroutines."""
+        future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        job = _Steps(self, steps, partial(resolve, future), kind)
+        job.run()
+        try:
+            result = await future
+        finally:
+            job.is_wanted = False
+        if isinstance(result, Exception):
+            raise result
+        value: T = result
+        return value
+
+    async def in_turn(self, step: Callable[[], T], kind: int = SMALL) -> T:
+        """For work that can't be divided."""
+        return step() if self.share.has_turn() else await self.finish(one_step(step), kind)
+
+    async def turn(self) -> None:
+        """For a loop whose rounds are cheap."""
+        await self.in_turn(bool)
+
+    # Memory
+
+    def reserve_response(self, size: int, then: Callable[[], object]) -> None:
+        """Calls `then` when there is room, or when the call has ended."""
+        if self._reserve(self.share.memory.for_response(size), size, then):
+            then()
+
+    async def room_for_response(self, size: int) -> None:
+        await self._room(self.share.memory.for_response(size), size)
+
+    async def room_for_request(self, size: int) -> None:
+        await self._room(self.share.memory.for_request(size), size)
+
+    def wait_for_client(self, on_stalled: Callable[[], object] | None) -> None:
+        """See `Reservation.wait_for_client`."""
+        if self._reservations is not None:
+            for reservation in self._reservations:
+                reservation.wait_for_client(on_stalled)
+
+    async def _room(self, pool: Pool, size: int) -> None:
+        granted = asyncio.Event()
+        if not self._reserve(pool, size, granted.set):
+            await granted.wait()
+        if self.has_ended:
+            raise WorkEnded
+
+    def _reserve(self, pool: Pool, size: int, on_granted: Callable[[], object]) -> bool:
+        if size <= UNCOUNTED_BYTES or self.has_ended:
+            return True
+        reservation = pool.reserve(self.share, size, on_granted)
+        self._reservations = [*(self._reservations or ()), reservation]
+        return reservation.is_granted
+
+
+class _Steps(Job):
+    def __init__(self, work: Work, steps: Iterator[object], done: Callable[[Any], object], kind: int) -> None:
+        super().__init__(work.share, kind)
+        self.is_wanted = True
+        self._work = work
+        self._steps = steps
+        self._done = done
+
+    def step(self) -> bool:
+        result: Any = None
+        try:
+            while self.is_wanted and not self._work.has_ended:
+                _advance(self._steps)
+                if not self.share.has_turn():
+                    self.kind = LARGE
+                    return True
+            getattr(self._steps, "close", int)()
+            result = WorkEnded()
+        except StopIteration as end:
+            result = end.value
+        except Exception as failure:
+            result = failure
+        self._done(result)
+        return False
+
+
+def _advance(steps: Any) -> None:
+    """Compiled, `next` would drop the value that a generator returns."""
+    steps.__next__()
+
+
+def one_step(step: Callable[[], T]) -> Generator[None, None, T]:
+    yield from ()
+    return step()
+
+
+def resolve(future: asyncio.Future[Any], result: Any) -> None:
+    """The task that waits for it may have been cancelled."""
+    if not future.done():
+        future.set_result(result)

@@ -1,0 +1,74 @@
+"""A client that sends too fast is slowed down, and a slow one holds only its own share."""
+
+import ngh2
+import pytest
+
+from etcdpy.grpc import memory as last_limit
+from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NARROW_WINDOW, STREAM_WINDOW
+from etcdpy.process import memory
+from tests.etcdpy.grpc.toy_server import with_toy
+from tests.support.http2 import message
+from tests.support.waiting import until
+
+
+def window_of(client):
+    return client.engine.remote_settings[ngh2.Setting.INITIAL_WINDOW_SIZE]
+
+
+@pytest.mark.parametrize("size", [20_000, 70_000, 400_000])
+@with_toy()
+async def test_a_burst_of_large_requests_waits_in_the_client_and_all_arrive(toy, monkeypatch, size):
+    monkeypatch.setattr(memory, "CONNECTION_BYTES", 1 << 20)
+    monkeypatch.setattr(last_limit, "MAX_HELD_BYTES", 4 << 20)
+    client, at_once = await toy.connect(), (1 << 20) // size
+    for _ in range(at_once + 1):
+        client.open("/hold", message(bytes(size)))
+    await until(lambda: window_of(client) == NARROW_WINDOW)
+    for _ in range(300):
+        client.open("/hold", message(bytes(size)))
+    assert (await client.call("/echo", b"small")).messages == [b"small"]
+    for finished in range(0, at_once + 301, at_once):
+        await until(lambda finished=finished: len(toy.held) == min(finished + at_once, at_once + 301))
+        for call in toy.held[finished:]:
+            call.finish()
+    await until(lambda: client.open("/echo", message(b"")) and window_of(client) == STREAM_WINDOW)
+
+
+@with_toy()
+async def test_slow_uploads_behind_a_proxy_delay_no_smaller_one(toy):
+    proxy = await toy.connect()
+    for _ in range(20):
+        proxy.open("/hold", message(bytes(1_450_000))[:100_000], is_last=False)
+    assert (await proxy.call("/echo", bytes(100_000))).messages == [bytes(100_000)]
+
+
+@with_toy()
+async def test_cancelled_uploads_free_their_memory(toy):
+    client = await toy.connect()
+    for stream in [client.open("/hold", message(bytes(1 << 20))[:10], is_last=False) for _ in range(40)]:
+        client.engine.reset_stream(stream, 8)
+    assert (await client.call("/echo", bytes(1 << 20))).status == (0, "")
+
+
+@with_toy()
+async def test_a_stalled_upload_gives_way_without_ending_its_connection(toy, monkeypatch):
+    monkeypatch.setattr(memory, "CONNECTION_BYTES", 1 << 20)
+    monkeypatch.setattr(memory, "STALL_SECONDS", 0.3)
+    proxy = await toy.connect()
+    stalled = proxy.open("/hold", message(bytes(1 << 20))[:10], is_last=False)
+    proxy.open("/hold", message(bytes(1 << 20))[:10], is_last=False)
+    assert (await proxy.ended(stalled)).status[0] == 8
+    assert (await proxy.call("/echo", b"")).status == (0, "")
+
+
+@with_toy()
+async def test_a_stalled_download_gives_way_without_ending_its_connection(toy, monkeypatch):
+    monkeypatch.setattr(memory, "STALL_SECONDS", 0.3)
+    proxy = await toy.connect()
+    stalled = proxy.open("/hold", message(b""), is_read=False)
+    second = proxy.open("/hold", message(b""))
+    await until(lambda: len(toy.held) == 2)
+    for call, pieces in zip(toy.held, (b"100", b"0"), strict=True):
+        call.work.reserve_response(memory.CONNECTION_BYTES, lambda call=call, pieces=pieces: toy.large(call, pieces))
+    assert (await proxy.ended(second)).status == (0, "")
+    assert proxy.responses[stalled].reset == ENHANCE_YOUR_CALM

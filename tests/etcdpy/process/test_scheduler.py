@@ -1,0 +1,185 @@
+"""The scheduler, with a clock that only the steps move."""
+
+import asyncio
+from random import Random
+
+import pytest
+
+from etcdpy.process import scheduler
+from etcdpy.process.scheduler import BUDGET_SECONDS, LARGE, LIVE, SMALL, STEP_SECONDS, Job, Share
+from etcdpy.process.work import Work, WorkEnded
+from tests.support.steps import new_work, use_up_the_budget
+
+pytestmark = pytest.mark.plain
+
+
+class Clock:
+    now = 0.0
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch):
+    monkeypatch.setattr(scheduler, "monotonic", lambda: found.now)
+    return (found := Clock())
+
+
+class Busy(Job):
+    """Each step takes `seconds`."""
+
+    def __init__(self, clock, share, kind=LARGE, steps=10**9, seconds=STEP_SECONDS):
+        super().__init__(share, kind)
+        self.clock, self.left, self.seconds, self.spent = clock, steps, seconds, 0.0
+        self.run()
+
+    def step(self):
+        self.clock.now += self.seconds
+        self.spent += self.seconds
+        self.left -= 1
+        self.ended_at = self.clock.now
+        return self.left > 0
+
+
+async def iterations(count):
+    for _ in range(count):
+        await asyncio.sleep(0)
+
+
+async def wait_of(clock, share, kind):
+    """The time until a job of one step is done."""
+    begun, job = clock.now, Busy(clock, share, kind, 1, STEP_SECONDS / 20)
+    while job.left:  # noqa: ASYNC110
+        await asyncio.sleep(0)
+    return job.ended_at - begun
+
+
+def test_a_small_call_runs_at_once_while_nobody_waits(clock):
+    async def scenario():
+        assert Busy(clock, Share(), SMALL, 1).left == 0
+
+    asyncio.run(scenario())
+
+
+def test_all_clients_together_get_one_budget_in_an_iteration(clock):
+    async def scenario():
+        begun = 0.0
+        for number in range(300):
+            Busy(clock, Share(), (SMALL, LARGE, LIVE)[number % 3])
+        for _ in range(50):
+            assert clock.now - begun <= BUDGET_SECONDS + 2 * STEP_SECONDS
+            begun = clock.now
+            await asyncio.sleep(0)
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("kind", [SMALL, LIVE])
+def test_a_quiet_client_overtakes_any_number_of_busy_ones(clock, seed, kind):
+    async def scenario():
+        dice, quiet = Random(seed), Share()
+        for share in [Share() for _ in range(dice.randint(1, 200))]:
+            for _ in range(dice.randint(1, 10)):
+                Busy(clock, share, dice.choice((SMALL, LARGE, LIVE)))
+        await iterations(600)
+        for _ in range(50):
+            await iterations(dice.randint(1, 9))
+            assert await wait_of(clock, dice.choice((quiet, Share())), kind) <= 3 * BUDGET_SECONDS
+
+    asyncio.run(scenario())
+
+
+def test_a_quiet_client_overtakes_long_steps_also_after_a_hiccup_of_its_own(clock):
+    async def scenario():
+        quiet = Share()
+        for _ in range(100):
+            Busy(clock, Share(), seconds=0.03)
+        await iterations(400)
+        for _ in range(20):
+            assert await wait_of(clock, quiet, SMALL) <= 0.04
+        hiccup = Busy(clock, quiet, SMALL, 1, 0.5)
+        await iterations(10)
+        assert (hiccup.left, await wait_of(clock, quiet, SMALL) <= 0.04) == (0, True)
+
+    asyncio.run(scenario())
+
+
+def test_a_small_job_behind_a_proxy_does_not_wait_for_the_large_ones(clock):
+    async def scenario():
+        proxy = Share()
+        for _ in range(1000):
+            Busy(clock, proxy)
+        await iterations(10)
+        assert await wait_of(clock, proxy, SMALL) <= 3 * STEP_SECONDS
+
+    asyncio.run(scenario())
+
+
+def test_clients_get_equal_time_whatever_their_number_of_jobs(clock):
+    async def scenario():
+        greedy = Share()
+        many = [Busy(clock, greedy) for _ in range(20)]
+        one = Busy(clock, Share())
+        await iterations(1000)
+        assert one.spent == pytest.approx(sum(job.spent for job in many), rel=0.05)
+
+    asyncio.run(scenario())
+
+
+def test_neither_live_events_nor_new_connections_starve_a_large_read(clock):
+    async def scenario():
+        Busy(clock, Share(), LIVE, seconds=2 * BUDGET_SECONDS)
+        read = Busy(clock, Share(), steps=20)
+        for _ in range(2000):
+            Busy(clock, Share(), SMALL, 1)
+            await asyncio.sleep(0)
+            await asyncio.sleep(0)
+        assert read.left == 0
+
+    asyncio.run(scenario())
+
+
+def test_a_failing_job_does_not_stop_the_others(clock, caplog):
+    async def scenario():
+        use_up_the_budget()
+        Busy(clock, Share()).clock = None
+        await wait_of(clock, Share(), SMALL)
+        assert "unhandled exception in a job" in caplog.text
+
+    asyncio.run(scenario())
+
+
+def test_steps_end_with_their_call(clock):
+    def steps():
+        try:
+            while True:
+                clock.now += STEP_SECONDS
+                yield None
+        finally:
+            results.append("closed")
+
+    async def scenario():
+        work = new_work()
+        work.start(steps(), results.append)
+        await iterations(5)
+        work.end()
+        ended_at = clock.now
+        await iterations(5)
+        assert (clock.now, results[0], type(results[1])) == (ended_at, "closed", WorkEnded)
+
+    results = []
+    asyncio.run(scenario())
+
+
+def test_a_coroutine_gets_the_value_or_the_exception_of_its_steps():
+    def steps(divisor):
+        yield None
+        return 6 // divisor
+
+    async def scenario():
+        work = Work(Share())
+        use_up_the_budget()
+        assert await work.finish(steps(2)) == 3
+        with pytest.raises(ZeroDivisionError):
+            await work.finish(steps(0))
+
+    asyncio.run(scenario())

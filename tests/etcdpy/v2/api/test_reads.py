@@ -1,0 +1,118 @@
+"""Large reads of v2: in steps, of one moment, and rendered once for all who wait."""
+
+import asyncio
+import json
+from random import Random
+
+import pytest
+
+from etcdpy.v2.api.reads import Reads
+from etcdpy.v2.api.render import event_body, listing_parts
+from etcdpy.v2.commands import Get
+from etcdpy.v2.errors import EtcdError
+from etcdpy.v2.service import Service
+from etcdpy.v2.store.store import Store
+from tests.support.http_fakes import FakeNode, run
+from tests.support.steps import new_work, use_up_the_budget
+from tests.support.waiting import until
+
+LIST = Get("/d", True, True, False)
+
+
+def change(store, dice):
+    path = "/" + "/".join(dice.choices(("a", "b", "c", "_d", "é"), k=dice.randint(1, 4)))
+    value, ttl_ns = str(dice.random()), dice.choice((None, 10**18))
+    changes = [lambda: store.set(path, value, dice.random() < 0.2, ttl_ns, False, 0)] * 3
+    changes += [lambda: store.update(path, dice.choice(("", value)), ttl_ns, False, 0)] * 2
+    try:
+        dice.choice([*changes, lambda: store.delete(path, True, path.count("/") > 1, 0)])()
+    except EtcdError:
+        return
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_a_listing_shows_the_store_as_it_was_at_its_beginning(seed):
+    dice, store = Random(seed), Store()
+    for _ in range(dice.choice((0, 10, 300))):
+        change(store, dice)
+    recursive = dice.random() < 0.8
+    expected = event_body(store.get("/", recursive, True, 5))
+    listing, parts = store.begin_listing("/", recursive, True, 5), []
+    for part in listing_parts(listing.views()):
+        parts.append(part)
+        for _ in range(5):
+            change(store, dice)
+    assert "".join(parts).encode() == expected
+
+
+def filled(store, count=1000):
+    for number in range(count):
+        store.set(f"/d/{number}", "v" * 100, False, None, False, 0)
+    return store
+
+
+def reads_of(store):
+    return Reads(Service(FakeNode(store), store))
+
+
+def test_readers_that_wait_together_share_one_response_and_later_ones_see_later_writes():
+    async def scenario():
+        store, results = filled(Store()), []
+        reads, works = reads_of(store), [new_work() for _ in range(4)]
+        use_up_the_budget()
+        for work in works[:3]:
+            reads.read(LIST, work, results.append)
+        works[0].end()
+        await until(lambda: results)
+        store.set("/d/0", "new", False, None, False, 0)
+        reads.read(LIST, works[3], results.append)
+        await until(lambda: len(results) == 4)
+        assert results[1] is results[2]
+        values = [json.loads(b"".join(one.pieces()))["node"]["nodes"][0]["value"] for one in results[2:]]
+        assert values == ["v" * 100, "new"]
+        pool = works[0].share.memory.for_response(results[1].size)
+        assert pool.total == results[1].size + results[3].size
+        for work in works:
+            work.end()
+        assert pool.total == 0
+
+    asyncio.run(scenario())
+
+
+def test_a_listing_whose_readers_have_left_is_given_up_and_the_next_one_follows():
+    async def scenario():
+        store, results = filled(Store()), []
+        reads, gone = reads_of(store), [new_work() for _ in range(2)]
+        use_up_the_budget()
+        reads.read(LIST, gone[0], results.append)
+        reads.read(LIST._replace(sorted=False), gone[1], results.append)
+        for work in gone:
+            work.end()
+        reads.read(LIST, new_work(), results.append)
+        (result,) = await until(lambda: results)
+        assert len(json.loads(b"".join(result.pieces()))["node"]["nodes"]) == 1000
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("query", ["", "?quorum=true"])
+def test_a_large_directory_and_a_large_value_arrive_whole(query):
+    async def scenario(api):
+        filled(api.store).set("/large", "é" * 400_000, False, None, False, 0)
+        for path in ("/d", "/large"):
+            answer = await api.ask("GET", f"/v2/keys{path}{query}")
+            assert answer.body == event_body(api.store.get(path, False, False, 0))
+            assert answer.header("X-Etcd-Index") == "1001"
+        assert (await api.ask("HEAD", "/v2/keys/d")).body == b""
+
+    run(scenario)
+
+
+def test_a_response_that_is_far_larger_than_the_store_is_refused():
+    async def scenario(api):
+        for number in range(1000):
+            api.store.set(f"/{'d' * 50_000}/{number}", "", False, None, False, 0)
+        answer = await api.ask("GET", "/v2/keys/?recursive=true")
+        assert (answer.status, "read fewer keys" in answer.body.decode()) == (500, True)
+
+    run(scenario)

@@ -1,0 +1,25 @@
+"""Runs work in steps without the scheduler."""
+
+from etcdpy.process.scheduler import Share
+from etcdpy.process.work import Work
+
+
+def finished(steps):
+    """What the steps return."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        return end.value
+
+
+def new_work():
+    """That of a call on a new connection."""
+    return Work(Share())
+
+
+def use_up_the_budget():
+    """All work in this iteration of the event loop must wait for its turn."""
+    share = Share()
+    share.has_turn()
+    share.charge(1.0)
