@@ -29,7 +29,7 @@ HOT = {
     "etcdpy/golang": "form json_string path quote",
     "etcdpy/grpc": "call connection framing head http2 inbox outbox pings",
     "etcdpy/http": "boundaries client_name fast_lane guard request request_line responses stream two_threads wire",
-    "etcdpy/login": "credentials rate_limit verifier",
+    "etcdpy/login": "credentials policy rate_limit verifier",
     "etcdpy/member": "commands state_machine",
     "etcdpy/monitoring": "sources",
     "etcdpy/process": "memory scheduler work",
@@ -37,11 +37,11 @@ HOT = {
     "etcdpy/v2/api": "counters keys parse reads render watch",
     "etcdpy/v2/auth": "access_control check model",
     "etcdpy/v2/store": "event event_history key_node listing snapshot stats store ttl_heap watcher watcher_hub",
-    "etcdpy/v3": "admission checks service state_machine",
+    "etcdpy/v3": "checks service state_machine",
     "etcdpy/v3/auth": "model permissions tokens",
     "etcdpy/v3/gateway": "gateway json_codec key_values requests responses single_keys",
     "etcdpy/v3/grpc": "events inspection kv_requests kv_responses records service wire",
-    "etcdpy/v3/rpc": "access call counters dispatch kv kv_requests streams watch",
+    "etcdpy/v3/rpc": "access admission call counters dispatch kv kv_requests streams watch",
     "etcdpy/v3/store": "compaction comparisons counters history keyspace leases milestones ranges record runs slices"
     " snapshot sorted_records state_hash store transaction unread watch_index watcher watches",
 }

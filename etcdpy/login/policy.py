@@ -40,11 +40,6 @@ class Scope(NamedTuple):
     only_v3: tuple[Api, ...]
     both: tuple[Api, ...]
 
-    def guards(self, v2_is_enabled: bool, v3_is_enabled: bool) -> tuple[Api, ...]:
-        if v2_is_enabled:
-            return self.both if v3_is_enabled else self.only_v2
-        return self.only_v3 if v3_is_enabled else ()
-
 
 V2_ADMINISTRATION: Final = Scope(only_v2=(Api.V2,), only_v3=(Api.V3,), both=(Api.V2,))
 """v2's members, users and roles, and the debug endpoints. Whoever adds a member receives all data."""
@@ -162,7 +157,9 @@ class Policy:
         self.has_caught_up = False
 
     def guards(self, scope: Scope) -> tuple[Api, ...]:
-        return scope.guards(self._v2.auth.enabled, self._v3.auth.enabled)
+        if self._v2.auth.enabled:
+            return scope.both if self._v3.auth.enabled else scope.only_v2
+        return scope.only_v3 if self._v3.auth.enabled else ()
 
     async def root_of(self, api: Api, credentials: Credentials) -> str | None:
         """The name of an administrator, "" while the API has no authentication, and otherwise None."""

@@ -79,8 +79,9 @@ def _check_txn(txn: Txn, max_operations: int) -> None:
     left = max_operations - max(len(txn.compares), len(txn.success), len(txn.failure))
     if left < 0:
         raise RequestError(TOO_MANY_OPERATIONS)
-    if not all(compare.key for compare in txn.compares):
-        raise RequestError(EMPTY_KEY)
+    for compare in txn.compares:
+        if not compare.key:
+            raise RequestError(EMPTY_KEY)
     for operation in (*txn.success, *txn.failure):
         if isinstance(operation, Txn):
             _check_txn(operation, left)

@@ -21,13 +21,14 @@ from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import Busy
 from etcdpy.login.policy import V3_API, Api, Freshness, Policy
 from etcdpy.process.work import Work
-from etcdpy.v3.admission import ADMITTED_SINCE
 from etcdpy.v3.auth.tokens import Tokens
 from etcdpy.v3.commands import Admitted, Caller, Command, OnBehalf, Op, from_row
 from etcdpy.v3.errors import EMPTY_USER, ONLY_V2_ROOT, TOO_MANY_LOGINS, UNKNOWN, ErrorKind, RequestError
 from etcdpy.v3.rpc.call import Call, LastingLogin
 from etcdpy.v3.rpc.methods import Who
 from etcdpy.v3.service import Service, as_request_error, result_of
+
+ADMITTED_SINCE: Final = Version(0, 3)
 
 _ADMITTED: Final = int(Op.ADMITTED)
 _ON_BEHALF: Final = int(Op.ON_BEHALF)

@@ -220,9 +220,10 @@ def is_read(command: Operation) -> bool:
     """As in etcd, a nested transaction counts as a write."""
     if not isinstance(command, Txn):
         return isinstance(command, Range)
-    return all(isinstance(one, Range) for one in command.success) and all(
-        isinstance(one, Range) for one in command.failure
-    )
+    for operation in (*command.success, *command.failure):  # noqa: SIM110 - a loop is faster than a generator
+        if not isinstance(operation, Range):
+            return False
+    return True
 
 
 def _new_bytes(command: Operation) -> int:

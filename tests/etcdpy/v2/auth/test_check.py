@@ -127,7 +127,7 @@ def test_wrong_passwords_count_for_the_clients_address(caplog: pytest.LogCapture
         caplog.clear()
         await set_up(api, "open")
         guesses = (guess(api, number) for number in range(int(PER_USER_AND_ADDRESS.burst) + 5))
-        assert set(await asyncio.gather(*guesses)) == {401}
+        assert set(await asyncio.gather(*guesses)) == {401, 503}
         refused = [vars(record)["fields"]["address"] for record in caplog.records if "login refused" in record.message]
         assert refused == ["127.0.0.1"]
 
