@@ -38,7 +38,7 @@ class WebUi:
         self._overview = overview
         self._serves_v2 = serves_v2
         self._v2 = V2Views(v2_store, v2_users)
-        self._v3 = V3Views(v3, v2_users.state, cluster.node.now_ns)
+        self._v3 = V3Views(v3, v2_users.state, policy, cluster.node.now_ns)
         access = Access(policy, v2_users, v3.auth, is_right_in_v3)
         views: dict[str, View] = {
             "v3/keys": self._v3.keys,

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from etcdpy.process.scheduler import LARGE, LIVE, Job
 from etcdpy.process.work import Work
-from etcdpy.v3.commands import Caller, PermissionKind
+from etcdpy.v3.commands import PermissionKind
 from etcdpy.v3.errors import COMPACTED, DENIED, TOO_MANY_REQUESTS, RequestError
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call, Session, Sink
@@ -67,12 +67,9 @@ class WatchService:
 
 
 class _Watch:
-    """`login` is the user who created it, with what their token depends on. It is None without authentication."""
-
-    def __init__(self, session: WatchSession, request: Fields, login: tuple[str, str, bytes] | None) -> None:
+    def __init__(self, session: WatchSession, request: Fields) -> None:
         filters = request.get("filters", ())
         self.session = session
-        self.login = login
         self.id: int = request.get("watch_id", 0)
         self.is_split: bool = request.get("fragment", False)
         self.is_due = False
@@ -191,12 +188,12 @@ class WatchSession:
             self._refuse(COMPACTED.message)
             return
         try:
-            login = self._authorize(request.get("key") or b"\0", request.get("range_end", b""))
+            self._authorize(request.get("key") or b"\0", request.get("range_end", b""))
         except RequestError as refusal:
             # Clients read the name of the code, and log in again if their token was the reason.
             self._refuse(f"rpc error: code = {CODES[refusal.kind.code]} desc = {refusal}")
             return
-        watch = _Watch(self, request, login)
+        watch = _Watch(self, request)
         if not self._watches.has_room(self._work.share):
             self._refuse(TOO_MANY_REQUESTS.message)
         elif watch.id and watch.id in self._by_id:
@@ -342,15 +339,9 @@ class WatchSession:
 
     # Permissions
 
-    def _authorize(self, key: bytes, end: bytes) -> tuple[str, str, bytes] | None:
-        """Returns the login. Raises RequestError."""
-        caller = self._access.caller(self._call)
-        self._auth.check(caller, key, end, PermissionKind.READ)
-        return None if caller is None else self._login_of(caller.user)
-
-    def _login_of(self, name: str) -> tuple[str, str, bytes]:
-        user = self._auth.users.get(name)
-        return name, "" if user is None else user.password_hash, self._auth.secret
+    def _authorize(self, key: bytes, end: bytes) -> None:
+        """Raises RequestError."""
+        self._auth.check(self._access.caller(self._call), key, end, PermissionKind.READ)
 
     def _auth_state(self) -> Any:
         """A value that changes when a user may have lost a permission."""
@@ -358,18 +349,14 @@ class WatchSession:
         return auth.enabled, auth.revision, auth.secret, self._access.shuts_out(self._call)
 
     def _authorize_again(self) -> None:
-        """Ends the watches that the client may not have any more. A token that has only expired ends none."""
+        """Ends the watches that the client may not have any more."""
         state = self._auth_state()
         if state == self._authorized_at:
             return
         self._authorized_at = state
         for watch in list(self._by_id.values()):
-            key, end, login = watch.watcher.key, watch.watcher.end, watch.login
             try:
-                if login is not None and self._auth.enabled and login == self._login_of(login[0]):
-                    self._auth.check(Caller(login[0], self._auth.revision), key, end, PermissionKind.READ)
-                else:
-                    watch.login = self._authorize(key, end)
+                self._authorize(watch.watcher.key, watch.watcher.end)
             except RequestError:
                 self._cancel(watch.id, {"cancel_reason": DENIED.message})
 

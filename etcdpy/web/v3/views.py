@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from etcdpy.login.policy import V3_API, Api, Policy
 from etcdpy.v2.auth import model as v2
 from etcdpy.v2.auth.check import may_administrate
 from etcdpy.v3.state_machine import VersionedStateMachine, alarm_name
@@ -16,9 +17,12 @@ from etcdpy.web.v3.readable import Readable, Span
 class V3Views:
     """While only v2 has authentication, only its root may see v3, as in the API. `now_ns` is the cluster's time."""
 
-    def __init__(self, machine: VersionedStateMachine, v2_users: v2.AuthState, now_ns: Callable[[], int]) -> None:
+    def __init__(
+        self, machine: VersionedStateMachine, v2_users: v2.AuthState, policy: Policy, now_ns: Callable[[], int]
+    ) -> None:
         self._machine = machine
         self._v2_users = v2_users
+        self._policy = policy
         self._now_ns = now_ns
 
     def login(self, viewer: Viewer) -> Mapping[str, Any]:
@@ -86,7 +90,10 @@ class V3Views:
         return {"users": list(users.items()), "roles": roles, "sees_all": sees_all}
 
     def _admits(self, viewer: Viewer) -> bool:
-        return bool(viewer.v3) if self._machine.auth.enabled else may_administrate(self._v2_users, viewer.v2)
+        return all(
+            viewer.v3 if api is Api.V3 else may_administrate(self._v2_users, viewer.v2)
+            for api in self._policy.guards(V3_API)
+        )
 
     def _admit(self, viewer: Viewer) -> None:
         if not self._admits(viewer):
