@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import logging
+import os
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
@@ -54,11 +55,11 @@ def open_data_dir(config: Config) -> DataDir:
             etcds_locks.enter_context(locked(layout))
             log.info("importing etcd's data directory", extra={"fields": {"data_dir": str(layout.data)}})
             found = _read(config, layout)
+            make_tls(config, str(layout.data))  # a member that can't start leaves the directory to etcd
         directory = DataDir.open(config.data_dir, config.wal_dir)
         on_failure.callback(directory.close)
         takeover.recover(layout)
         if found is not None:
-            make_tls(config, directory.path)  # a member that can't start leaves the directory to etcd
             _write(layout, found)
         on_failure.pop_all()
         return directory
@@ -70,6 +71,9 @@ def _read(config: Config, layout: Layout) -> _Import:
         raise CannotImport(
             f"{layout.wal} has a log of etcd, but {layout.database} is not its database. Check --data-dir and --wal-dir"
         )
+    for directory in (layout.data, layout.member, layout.snap, layout.wal):
+        if directory.exists() and not os.access(directory, os.R_OK | os.W_OK | os.X_OK):
+            raise CannotImport(f"uid {os.geteuid()} can't read and write {directory}. Run etcdpy as etcd's user")
     try:
         if not layout.segments:
             membership, own = _members_from_flags(config, layout)

@@ -252,4 +252,4 @@ def test_v2_keys_and_users(version, snapshot_count):
         found = v2_state(member)
         found[-1]["roles"] = [role for role in found[-1]["roles"] if role["role"] != "guest"]
         assert found == expected
-        assert member.put("/next", value="1").node["modifiedIndex"] > index
+        assert member.put("/next", value="1").node["modifiedIndex"] > index + 3
