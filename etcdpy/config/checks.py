@@ -115,9 +115,10 @@ def _check_certificate(kind: str, urls: tuple[Url, ...], cert_file: str | None, 
     url = next((url for url in urls if url.is_tls), None)
     if url is not None and not cert_file and not auto_tls:
         prefix = "peer-" if kind == "peer" else ""
+        needed = f"TLS key/cert (--{prefix}cert-file, --{prefix}key-file) must be provided for {kind}"
+        is_metrics = kind == "metrics"  # etcd has other words for it
         raise ConfigError(
-            f"TLS key/cert (--{prefix}cert-file, --{prefix}key-file) must be provided for {kind} url {url}"
-            " with HTTPS scheme"
+            f"client {needed} secure url {url}" if is_metrics else f"{needed} url {url} with HTTPS scheme"
         )
 
 

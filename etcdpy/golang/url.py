@@ -54,9 +54,11 @@ class Url(NamedTuple):
         return f"{self.scheme}://{host}:{self.port}"
 
 
-def parse_urls(texts: Iterable[str], schemes: str = "http or https") -> tuple[Url, ...]:
-    """Returns each URL once, sorted by text as in etcd. Raises `UrlError`."""
-    urls = {parse_url(text, schemes) for text in texts}
+def parse_urls(texts: Iterable[str], schemes: str = "http or https", beside: Iterable[str] = ()) -> tuple[Url, ...]:
+    """Returns each URL once, sorted by text as in etcd. Unix sockets are allowed only if `beside` has one: a client
+    must not make the members of an ordinary cluster connect to their machines' sockets. Raises `UrlError`."""
+    allows_unix = any(url.partition(":")[0] in _UNIX for url in beside)
+    urls = {parse_socket_url(text) if allows_unix else parse_url(text, schemes) for text in texts}
     if not urls:
         raise UrlError("no valid URLs given")
     return tuple(sorted(urls, key=str))

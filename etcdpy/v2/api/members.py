@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 
 from cluster.errors import ClusterError
 from cluster.members import json_form
@@ -110,7 +111,7 @@ class Members:
         body = await read_body(request, self._max_request_bytes)
         await self._authorize(request)  # again, because a client can delay its body
         try:
-            return parse_peer_urls(body)
+            return parse_peer_urls(body, [url for member in self._cluster.members for url in member.peer_urls])
         except (JsonError, UrlError) as error:
             raise Refused(400, str(error)) from None
 
@@ -127,11 +128,12 @@ def _member_id(request: Request) -> int:
     return int(digits, 16)
 
 
-def parse_peer_urls(body: bytes) -> list[str]:
-    """The `peerURLs` of a request, sorted. Raises `JsonError` or `UrlError` with the text of Go or etcd."""
-    urls = parse_urls(_peer_urls_in(body), "http, https, unix, or unixs")
+def parse_peer_urls(body: bytes, present: Sequence[str] = ()) -> list[str]:
+    """The `peerURLs` of a request, sorted. `present` are those of the members. Raises `JsonError` or `UrlError` with
+    the text of Go or etcd."""
+    urls = parse_urls(_peer_urls_in(body), "http, https, unix, or unixs", present)
     for url in urls:
-        if not url.port:
+        if not url.port and not url.is_unix:
             raise UrlError(f"URL must have a port from 1: {url}")
     return [str(url) for url in urls]
 

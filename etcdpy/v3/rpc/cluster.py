@@ -47,7 +47,7 @@ class Members:
 
     async def add(self, request: Fields, call: Call) -> Fields:
         """With `isLearner`, the new member votes only after `promote`."""
-        cluster, urls, stays_learner = self._service.cluster, _urls(request), request.get("isLearner", False)
+        cluster, urls, stays_learner = self._service.cluster, self._urls(request), request.get("isLearner", False)
         self._access.authorize(Who.ROOT, call)  # after the URLs, as in etcd
         if any(url in member.peer_urls for member in cluster.members for url in urls):
             raise RequestError(PEER_URL_EXISTS)
@@ -61,7 +61,7 @@ class Members:
         return self._answer()
 
     async def update(self, request: Fields, call: Call) -> Fields:
-        await self._changed(self._service.cluster.update_member(request.get("ID", 0), _urls(request)))
+        await self._changed(self._service.cluster.update_member(request.get("ID", 0), self._urls(request)))
         return self._answer()
 
     async def promote(self, request: Fields, call: Call) -> Fields:
@@ -74,6 +74,13 @@ class Members:
             raise RequestError(LEARNER_NOT_READY)
         await self._changed(self._service.cluster.promote_member(member))
         return self._answer()
+
+    def _urls(self, request: Fields) -> list[str]:
+        present = [url for member in self._service.cluster.members for url in member.peer_urls]
+        try:
+            return sorted(map(str, parse_urls(request.get("peerURLs", []), beside=present)))
+        except UrlError:
+            raise RequestError(INVALID_MEMBER_URLS) from None
 
     async def list(self, request: Fields, call: Call) -> Fields:
         return self._answer()
@@ -89,14 +96,6 @@ class Members:
             raise RequestError(_REFUSALS[type(refusal)]) from None
         except ClusterError as failure:
             raise as_request_error(failure) from None
-
-
-def _urls(request: Fields) -> list[str]:
-    urls = request.get("peerURLs", [])
-    try:
-        return sorted(map(str, parse_urls(urls)))
-    except UrlError:
-        raise RequestError(INVALID_MEMBER_URLS) from None
 
 
 def _fields(member: Member) -> Fields:

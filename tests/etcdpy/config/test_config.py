@@ -234,8 +234,7 @@ def test_bad_urls_to_listen_on(urls: str) -> None:
         ),
         (
             "--listen-metrics-urls http://127.0.0.1:1,https://127.0.0.1:3 --peer-cert-file c --peer-key-file k",
-            "TLS key/cert (--cert-file, --key-file) must be provided for metrics url https://127.0.0.1:3"
-            " with HTTPS scheme",
+            "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url https://127.0.0.1:3",
         ),
         (
             " ".join([*CLIENT, "--listen-client-urls=http://[::1]:1,http://[::1]:2 --listen-peer-urls=http://[::1]:2"]),

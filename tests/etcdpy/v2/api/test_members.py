@@ -212,3 +212,10 @@ def test_a_new_member_is_shown_with_the_id_of_its_cluster() -> None:
         assert (answer.status, own_headers(answer)) == (201, [JSON, CLUSTER])
 
     run(scenario)
+
+
+def test_only_a_cluster_on_unix_sockets_takes_another_one() -> None:
+    body = b'{"peerURLs":["unix://b:1"]}'
+    assert parse_peer_urls(body, ["unix://a:1"]) == ["unix://b:1"]
+    with pytest.raises(UrlError, match="unix sockets are not supported"):
+        parse_peer_urls(body, ["http://a:1"])
