@@ -98,18 +98,20 @@ def test_a_rebuild_tells_its_steps_and_leaves_the_files_to_their_owner(
     os.chown(data, os.getuid() or 1, -1)
     owners: dict[str, int] = {}
     monkeypatch.setattr("os.geteuid", lambda: 0)
-    monkeypatch.setattr("os.chown", lambda path, user, _: owners.update({path: user}))
+    monkeypatch.setattr("os.chown", lambda name, user, _, **__: owners.update({name: user}))
     other, old, new = ({"id": f"a{n}", "name": f"m{n}", "peerURLs": [f"http://m:{min(n, 2)}"]} for n in (1, 2, 3))
     before, after = (Reply({"members": [other, one]}) for one in (old, new))
-    with canned(before, before, Reply(status=204), Reply(new, 201), after) as member:
+    is_etcdpy, no_gateway = Reply(b"", 405), Reply(b"404 page not found", 404)
+    with canned(is_etcdpy, before, no_gateway, before, Reply(status=204), Reply(new, 201), after) as member:
         line = f"member rebuild --data-dir {data} --endpoints {member.url} --name m2"
         assert invoke(f"{line} --wal-dir {log}" if has_wal_dir else line).stdout.splitlines() == [
+            "the cluster has no v3 gateway to tell whether the member is a learner, so it becomes a voter",
             "member a2 m2 removed from the cluster",
             f"old files moved to {data}/member.aside-1",
             *([f"old files moved to {log}/aside-1"] if has_wal_dir else []),
             "added as new member a3; start it as usual, and it copies the data from the other members",
         ]
-    assert [owners[str(file)] for file in log.glob("*.wal")] == [data.stat().st_uid]
+    assert [owners[file.name] for file in log.glob("*.wal")] == [data.stat().st_uid]
     DataDir.open(str(data), str(log)).close()  # it is not locked any more
 
 
