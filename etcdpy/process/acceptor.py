@@ -21,10 +21,13 @@ from etcdpy.process.descriptors import limit
 from etcdpy.process.listening import BACKLOG as BACKLOG
 from etcdpy.process.listening import KEEP_ALIVE_SECONDS as KEEP_ALIVE_SECONDS
 from etcdpy.process.listening import Address, Listening, address_of, bind, other_wildcard
+from etcdpy.process.scheduler import Share
 from etcdpy.process.silent import FirstByte, SilentConnections
+from etcdpy.process.work import Work
 
 ACCEPTED_PER_TURN = 64
 RETRY_SECONDS = 0.1
+HANDSHAKE_CPU_SECONDS = 0.001
 TLS_HANDSHAKE = b"\x16"
 """The first byte of a TLS connection: the type of its first record."""
 
@@ -175,7 +178,9 @@ class _Port:
         loop, task = asyncio.get_running_loop(), asyncio.current_task()
         try:
             refuse = partial(tls.refusals.add, client.getpeername(), client.getsockname())
-        except OSError:
+            share = Share()
+            await Work(share).in_turn(partial(share.charge, HANDSHAKE_CPU_SECONDS))
+        except (OSError, asyncio.CancelledError):
             client.close()
             raise
 

@@ -8,6 +8,10 @@ take, the later is its deadline. For example, 300 connections read large ranges 
 1 ms = 2.4 s after its last step, and gets the next one after 0.3 s. Another client's puts take 0.05 ms, so each is due
 after 120 ms, and overtakes them all. Nobody starves, because every deadline comes. A proxy has many clients behind one
 connection, so a share takes its small jobs, its large jobs and its socket in turns.
+
+Two rules cover steps that take longer than expected. While deadlines are missed, every other step belongs to the client
+that came last. And a long step, such as decoding a transaction of 2,000 operations, is followed by a pause in which only
+new arrivals are served: a small request needs several iterations, and would otherwise wait for a long step in each.
 """
 
 from __future__ import annotations
@@ -31,6 +35,8 @@ STEP_SECONDS: Final = 0.001
 STRETCH: Final = 8
 """A client is due after this many rounds of all waiting clients, if their steps were as long as its own."""
 REMEMBERED_STEPS: Final = 8
+LONG_STEP_SECONDS: Final = 0.008
+MAX_PAUSE_SECONDS: Final = 0.02
 TASK_SECONDS: Final = 0.0002
 """About what a small call costs in a task of its own."""
 
@@ -116,6 +122,7 @@ class _Jobs:
         self.seconds = STEP_SECONDS / 8
         self.count = 0
         self.is_in_lane = False
+        self.ticket = 0  # of its place in the lane, or 0 during its step
         self._lane = lane
         self._queues: list[deque[Job]] = [deque() for _ in range(kinds)]
         self._last = 0
@@ -127,7 +134,7 @@ class _Jobs:
         self.count += 1
         if not self.is_in_lane:
             self.is_in_lane = True
-            self._lane.push(self, monotonic())
+            self._lane.enter(self, monotonic())
 
     def served(self, seconds: float, now: float) -> None:
         """One long step among many short ones doesn't count: the process may have waited for a core."""
@@ -149,18 +156,55 @@ class _Jobs:
 
 
 class _Lane:
-    """The clients that have jobs, by their deadlines."""
+    """The `count` clients that have jobs: by their deadlines, and the last arrivals with short steps by their time. A
+    place whose ticket is no longer that of its client is skipped."""
 
     def __init__(self) -> None:
-        self.heap: list[tuple[float, int, _Jobs]] = []
-        self._pushes = 0
+        self.count = 0
+        self._by_deadline: list[tuple[float, int, _Jobs]] = []
+        self._arrivals: deque[tuple[float, int, _Jobs]] = deque(maxlen=1000)
+        self._tickets = 0
+        self._takes_last = False
+
+    def enter(self, jobs: _Jobs, now: float) -> None:
+        self.push(jobs, now)
+        if jobs.seconds < STEP_SECONDS / 2:
+            self._arrivals.append((now, jobs.ticket, jobs))
 
     def push(self, jobs: _Jobs, now: float) -> None:
         """If deadlines have passed, time counts from the first of them, or nobody could overtake."""
-        heap = self.heap
-        self._pushes += 1
+        heap = self._by_deadline
+        self.count += 1
+        self._tickets += 1
+        jobs.ticket = self._tickets
         begin = min(now, heap[0][0]) if heap else now
-        heappush(heap, (begin + STRETCH * (len(heap) + 1) * jobs.seconds, self._pushes, jobs))
+        heappush(heap, (begin + STRETCH * self.count * jobs.seconds, jobs.ticket, jobs))
+
+    def take(self, now: float) -> _Jobs | None:
+        heap = self._by_deadline
+        self._takes_last = not self._takes_last and self.count > 0 and heap[0][0] < now
+        jobs = self.take_last(0.0) if self._takes_last else None
+        while jobs is None and self.count:
+            _, ticket, first = heappop(heap)
+            jobs = self._remove(first, ticket)
+        return jobs
+
+    def take_last(self, arrived_since: float) -> _Jobs | None:
+        jobs = None
+        while jobs is None and self._arrivals and self._arrivals[-1][0] >= arrived_since:
+            _, ticket, last = self._arrivals.pop()
+            jobs = self._remove(last, ticket)
+        return jobs
+
+    def _remove(self, jobs: _Jobs, ticket: int) -> _Jobs | None:
+        if jobs.ticket != ticket:
+            return None
+        jobs.ticket = 0
+        self.count -= 1
+        if not self.count:
+            self._by_deadline.clear()
+            self._arrivals.clear()
+        return jobs
 
 
 class _Scheduler:
@@ -173,6 +217,8 @@ class _Scheduler:
         self._budget_ends = 0.0
         self._turn_ends = 0.0  # work that is no job may begin until then
         self._charged = 0.0
+        self._pause_begins = 0.0
+        self._pause_ends = 0.0
 
     def has_time(self) -> bool:
         now: float = monotonic()
@@ -196,35 +242,42 @@ class _Scheduler:
             self._turn_ends = 0.0
 
     def _next_iteration(self) -> None:
-        if not self.live.heap and not self.other.heap:
+        if not self.live.count and not self.other.count:
             self._has_budget = False
             return
         self._budget_ends = monotonic() + BUDGET_SECONDS
         self._is_in_step = True
-        self._serve(self.live, BUDGET_SECONDS / 2)
-        self._serve(self.other, 0.0)
+        steps = self._serve(self.live, BUDGET_SECONDS / 2) + self._serve(self.other, 0.0)
         if monotonic() < self._budget_ends:
             self._serve(self.live, 0.0)
         self._is_in_step = False
         loop = asyncio.get_running_loop()
-        if self.live.heap or self.other.heap:
-            self._turn_ends = 0.0
+        is_done = not self.live.count and not self.other.count
+        self._turn_ends = self._budget_ends if is_done else 0.0
+        if is_done:
+            loop.call_soon(self._next_iteration)
+        elif steps:
             loop.call_soon(loop.call_soon, self._next_iteration)  # first the tasks that messages of peers will wake
         else:
-            self._turn_ends = self._budget_ends
-            loop.call_soon(self._next_iteration)
+            loop.call_later(STEP_SECONDS, self._next_iteration)
 
-    def _serve(self, lane: _Lane, spared_seconds: float) -> None:
-        """Takes at least one step, so that no lane starves."""
+    def _serve(self, lane: _Lane, spared_seconds: float) -> int:
+        """Outside a pause, it takes at least one step, so that no lane starves. Returns their number."""
         now: float = monotonic()
-        while lane.heap:
-            jobs = heappop(lane.heap)[2]
+        steps = 0
+        while True:
+            is_paused = now < self._pause_ends and lane is self.other
+            jobs = lane.take_last(self._pause_begins) if is_paused else lane.take(now)
+            if jobs is None:
+                return steps
             self._turn_ends, self._charged = now + STEP_SECONDS, 0.0
             _step(jobs.take())
-            begun, now = now, monotonic()
+            begun, now, steps = now, monotonic(), steps + 1
             jobs.served(now - begun + self._charged, now)
+            if now - begun > LONG_STEP_SECONDS and not is_paused and lane is self.other:
+                self._pause_begins, self._pause_ends = now, now + min((now - begun) / 3, MAX_PAUSE_SECONDS)
             if now >= self._budget_ends - spared_seconds:
-                return
+                return steps
 
 
 def _step(job: Job) -> None:

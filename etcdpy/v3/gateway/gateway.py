@@ -130,7 +130,7 @@ class Gateway:
     async def _unary(self, method: Method, request: Fields, call: Call) -> Any:
         """The response, or a RequestError."""
         finished: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        self._dispatch.unary(method, request, call, partial(resolve, finished))
+        await call.work.in_turn(partial(self._dispatch.unary, method, request, call, partial(resolve, finished)))
         return await finished
 
     def _parts(self, method: Method, result: Any) -> Iterator[str]:

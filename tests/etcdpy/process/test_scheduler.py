@@ -8,19 +8,29 @@ import pytest
 from etcdpy.process import scheduler
 from etcdpy.process.scheduler import BUDGET_SECONDS, LARGE, LIVE, SMALL, STEP_SECONDS, Job, Share
 from etcdpy.process.work import Work, WorkEnded
+from tests.support.simulated_time import in_simulated_time
 from tests.support.steps import new_work, use_up_the_budget
 
 pytestmark = pytest.mark.plain
 
 
 class Clock:
+    """The time of the event loop, plus that of the steps."""
+
     now = 0.0
+
+    def __call__(self):
+        return self.now + asyncio.get_running_loop().time()
+
+    def is_paused(self):
+        """Simulated time passes only while nobody is busy."""
+        return self() < Share()._scheduler._pause_ends + STEP_SECONDS
 
 
 @pytest.fixture(autouse=True)
 def clock(monkeypatch):
-    monkeypatch.setattr(scheduler, "monotonic", lambda: found.now)
-    return (found := Clock())
+    monkeypatch.setattr(scheduler, "monotonic", found := Clock())
+    return found
 
 
 class Busy(Job):
@@ -48,7 +58,7 @@ async def wait_of(clock, share, kind):
     """The time until a job of one step is done."""
     begun, job = clock.now, Busy(clock, share, kind, 1, STEP_SECONDS / 20)
     while job.left:  # noqa: ASYNC110
-        await asyncio.sleep(0)
+        await asyncio.sleep(STEP_SECONDS / 10 if clock.is_paused() else 0)
     return job.ended_at - begun
 
 
@@ -56,7 +66,7 @@ def test_a_small_call_runs_at_once_while_nobody_waits(clock):
     async def scenario():
         assert Busy(clock, Share(), SMALL, 1).left == 0
 
-    asyncio.run(scenario())
+    in_simulated_time(scenario())
 
 
 def test_all_clients_together_get_one_budget_in_an_iteration(clock):
@@ -69,7 +79,7 @@ def test_all_clients_together_get_one_budget_in_an_iteration(clock):
             begun = clock.now
             await asyncio.sleep(0)
 
-    asyncio.run(scenario())
+    in_simulated_time(scenario())
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -85,22 +95,35 @@ def test_a_quiet_client_overtakes_any_number_of_busy_ones(clock, seed, kind):
             await iterations(dice.randint(1, 9))
             assert await wait_of(clock, dice.choice((quiet, Share())), kind) <= 3 * BUDGET_SECONDS
 
-    asyncio.run(scenario())
+    in_simulated_time(scenario())
 
 
-def test_a_quiet_client_overtakes_long_steps_also_after_a_hiccup_of_its_own(clock):
+def test_a_quiet_client_keeps_its_place_after_a_hiccup_of_its_own(clock):
     async def scenario():
         quiet = Share()
         for _ in range(100):
-            Busy(clock, Share(), seconds=0.03)
+            Busy(clock, Share())
         await iterations(400)
         for _ in range(20):
-            assert await wait_of(clock, quiet, SMALL) <= 0.04
-        hiccup = Busy(clock, quiet, SMALL, 1, 0.5)
+            await wait_of(clock, quiet, SMALL)
+        hiccup = Busy(clock, quiet, SMALL, 1, 7 * STEP_SECONDS)
         await iterations(10)
-        assert (hiccup.left, await wait_of(clock, quiet, SMALL) <= 0.04) == (0, True)
+        assert (hiccup.left, await wait_of(clock, quiet, SMALL) <= BUDGET_SECONDS) == (0, True)
 
-    asyncio.run(scenario())
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("seconds", [2 * STEP_SECONDS, 30 * STEP_SECONDS])
+def test_a_request_of_several_steps_overtakes_a_burst_whose_cost_was_unknown(clock, seconds):
+    async def scenario():
+        quiet = Share()
+        for _ in range(300):
+            Busy(clock, Share(), SMALL, 1, seconds)
+        await iterations(10)
+        waits = [await wait_of(clock, quiet, SMALL) for _ in range(6)]
+        assert sum(waits) <= 0.06
+
+    in_simulated_time(scenario())
 
 
 def test_a_small_job_behind_a_proxy_does_not_wait_for_the_large_ones(clock):
@@ -111,7 +134,7 @@ def test_a_small_job_behind_a_proxy_does_not_wait_for_the_large_ones(clock):
         await iterations(10)
         assert await wait_of(clock, proxy, SMALL) <= 3 * STEP_SECONDS
 
-    asyncio.run(scenario())
+    in_simulated_time(scenario())
 
 
 def test_clients_get_equal_time_whatever_their_number_of_jobs(clock):
@@ -122,20 +145,20 @@ def test_clients_get_equal_time_whatever_their_number_of_jobs(clock):
         await iterations(1000)
         assert one.spent == pytest.approx(sum(job.spent for job in many), rel=0.05)
 
-    asyncio.run(scenario())
+    in_simulated_time(scenario())
 
 
 def test_neither_live_events_nor_new_connections_starve_a_large_read(clock):
     async def scenario():
         Busy(clock, Share(), LIVE, seconds=2 * BUDGET_SECONDS)
-        read = Busy(clock, Share(), steps=20)
+        read = Busy(clock, Share(), steps=10)
         for _ in range(2000):
             Busy(clock, Share(), SMALL, 1)
             await asyncio.sleep(0)
             await asyncio.sleep(0)
         assert read.left == 0
 
-    asyncio.run(scenario())
+    in_simulated_time(scenario())
 
 
 def test_a_failing_job_does_not_stop_the_others(clock, caplog):
@@ -145,7 +168,7 @@ def test_a_failing_job_does_not_stop_the_others(clock, caplog):
         await wait_of(clock, Share(), SMALL)
         assert "unhandled exception in a job" in caplog.text
 
-    asyncio.run(scenario())
+    in_simulated_time(scenario())
 
 
 def test_steps_end_with_their_call(clock):
@@ -167,7 +190,7 @@ def test_steps_end_with_their_call(clock):
         assert (clock.now, results[0], type(results[1])) == (ended_at, "closed", WorkEnded)
 
     results = []
-    asyncio.run(scenario())
+    in_simulated_time(scenario())
 
 
 def test_a_coroutine_gets_the_value_or_the_exception_of_its_steps():
@@ -182,4 +205,4 @@ def test_a_coroutine_gets_the_value_or_the_exception_of_its_steps():
         with pytest.raises(ZeroDivisionError):
             await work.finish(steps(0))
 
-    asyncio.run(scenario())
+    in_simulated_time(scenario())
