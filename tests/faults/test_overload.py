@@ -192,19 +192,19 @@ def test_a_watch_that_pauses_across_a_compaction_gets_all_events(member):
 
 def test_a_transaction_keeps_the_revision_of_its_range_across_a_compaction(member):
     async def scenario():
-        client, others = await connect(member), [await connect(member) for _ in range(300)]
+        client, other = await connect(member), await connect(member)
         await fill(client, 30_000)
         by_value = {**KEYS, "sort_target": 4, "sort_order": 1, "limit": 1}
-        for other in others:
-            for _ in range(2):
-                begin(other, methods.RANGE, by_value)
-        txn = begin(client, methods.TXN, {"success": [{"request_put": {"key": b"a"}}, {"request_range": by_value}]})
+        operations = [{"request_put": {"key": b"a"}}, *[{"request_range": by_value}] * 60]
+        txn = begin(client, methods.TXN, {"success": operations})
         await until(lambda: call(member, "kv/range", {"key": "a"}).get("count"), "the put", 100)
         revision = int(call(member, "kv/put", {"key": "k000000", "value": "new"})["header"]["revision"])
+        for _ in range(600):
+            begin(other, methods.RANGE, by_value)
         call(member, "kv/compaction", {"revision": revision})
         assert await statuses(client, [txn]) == {(0, "")}
         (data,) = client.responses[txn].messages
-        found = codec.class_of(methods.TXN.response).FromString(data).responses[1].response_range
+        found = codec.class_of(methods.TXN.response).FromString(data).responses[-1].response_range
         assert (found.count, found.kvs[0].key) == (30_000, b"k000000")
 
     run(scenario())
