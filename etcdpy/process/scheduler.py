@@ -10,8 +10,8 @@ after 120 ms, and overtakes them all. Nobody starves, because every deadline com
 connection, so a share takes its small jobs, its large jobs and its socket in turns.
 
 Two rules cover steps that take longer than expected. While deadlines are missed, every other step belongs to the client
-that came last. And a long step, such as decoding a transaction of 2,000 operations, is followed by a pause in which only
-new arrivals are served: a small request needs several iterations, and would otherwise wait for a long step in each.
+that came last. And a long step, such as decoding a transaction of 2,000 operations, is followed by a pause in which
+only new arrivals are served: a small request needs several iterations, and would wait for a long step in each.
 """
 
 from __future__ import annotations
