@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any, Protocol, TypeVar
 
+from etcdpy.process.errors import WorkEnded as WorkEnded
 from etcdpy.process.memory import UNCOUNTED_BYTES, Pool, Reservation
 from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
 
@@ -16,10 +17,6 @@ T = TypeVar("T")
 
 class Cancellable(Protocol):
     def cancel(self) -> object: ...
-
-
-class WorkEnded(ConnectionError):
-    """The result of steps whose call has ended."""
 
 
 class Work:
