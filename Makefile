@@ -17,10 +17,11 @@ SUITE ?= trixie
 FAULT_TESTS := tests/faults tests/security tests/jepsen/faults
 BIN := .venv/bin
 PYTEST := $(BIN)/python -m pytest -rsfE --durations=10
-USUAL_TESTS := -n $(JOBS) --dist loadfile $(addprefix --ignore=,$(FAULT_TESTS) tests/docker tests/programs)
+USUAL_TESTS := -n $(JOBS) --dist loadfile $(addprefix --ignore=,$(FAULT_TESTS) tests/docker tests/programs tests/etcd)
 MEMBERS := infra1 infra2 infra3
 HAS_GO := $(shell command -v go)
 ETCD_PROGRAMS := $(addprefix build/etcd-,3.5.36/etcdctl 3.5.36/etcdutl 3.6.5/etcd 3.6.5/etcdutl)
+ETCD_SUITES := $(addprefix build/etcd-tests-,3.5.36/e2e.test 3.6.5/e2e.test 3.6.5/common.test 3.6.5/robustness.test)
 COMPILE := $(BIN)/python -m etcdpy.compile
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
@@ -29,7 +30,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry kube test test-unit test-programs test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
+.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
@@ -47,6 +48,7 @@ help:
 	@echo 'More tests:'
 	@echo 'make test-programs       test with etcdctl, Kubernetes, Traefik and other real programs'
 	@echo 'make programs            get these programs into build/, with Go and micromamba'
+	@echo "make test-etcd           run etcd's own test suites against etcdpy, with Go; ONLY='3.5.36 and Auth' JOBS=4"
 	@echo 'make test-compiled       run the tests with compiled modules'
 	@echo 'make test-faults         test power cuts, broken disks, wrong clocks and attacks on the ports'
 	@echo 'make test-docker         test with real Docker daemons on simulated hosts (as root)'
@@ -101,6 +103,9 @@ test-unit: .venv/ready-dev
 test-programs: .venv/ready-dev programs
 	$(PYTEST) -n 2 --dist loadfile tests/programs
 
+test-etcd: .venv/ready-dev $(ETCD_PROGRAMS) build/etcd-3.6.5/etcdctl $(ETCD_SUITES)
+	$(PYTEST) -n $(JOBS) tests/etcd $(if $(ONLY),-k '$(ONLY)')
+
 # Only tests that run the code in pytest's own process. The others start members as processes, and these always use
 # compiled modules if there are any.
 test-compiled: .venv/ready-dev compiled
@@ -124,7 +129,7 @@ test-platform: .venv/ready-dev
 test-debian:
 	.ci/debian $(SUITE) bash -c '.ci/packages && make test-compiled test'
 
-test-all: check test test-compiled test-programs test-faults test-docker test-debian sim jepsen
+test-all: check test test-compiled test-programs test-etcd test-faults test-docker test-debian sim jepsen
 	.ci/debian $(SUITE) bash -c '.ci/packages && make test-faults test-docker'
 
 sim: SEEDS = 500
@@ -175,6 +180,22 @@ build/etcd-%/etcdctl:
 
 build/etcd-%/etcdutl:
 	$(call go_build,etcdutl)
+
+# One Go module for each version of etcd's tests. They expect a copy of their certificates in ../fixtures.
+TESTS_MODULE := go.etcd.io/etcd/tests/v3
+.PRECIOUS: build/etcd-tests-%/fixtures
+build/etcd-tests-%/fixtures:
+	mkdir -p $(@D) && cd $(@D) && echo 'module suites' >go.mod && go get -t $(TESTS_MODULE)/e2e@v$* && \
+		cp -r --no-preserve=mode "$$(go list -m -f '{{.Dir}}' $(TESTS_MODULE))/fixtures" .
+
+build/etcd-tests-%/e2e.test: | build/etcd-tests-%/fixtures
+	cd $(@D) && go test -c -vet=off -o $(@F) $(TESTS_MODULE)/e2e
+
+build/etcd-tests-%/common.test: | build/etcd-tests-%/fixtures
+	cd $(@D) && go test -mod=mod -c -vet=off -tags e2e -o $(@F) $(TESTS_MODULE)/common
+
+build/etcd-tests-%/robustness.test: $(wildcard tests/etcd/robustness/*.go) | build/etcd-tests-%/fixtures
+	rm -f $(@D)/*.go && cp $^ $(@D) && cd $(@D) && go test -mod=mod -c -o $(@F) .
 
 build/conda/bin/traefik:
 	micromamba create --quiet --yes --prefix $(CURDIR)/build/conda --override-channels --channel conda-forge \
