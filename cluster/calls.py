@@ -27,6 +27,10 @@ Handler = Callable[[Any, Respond], None]
 """Gets a request, and responds at most once. Raises ValueError, TypeError or LookupError for a malformed request."""
 
 
+def _unknown(request: Any, respond: Respond) -> None:
+    respond(None)
+
+
 class Calls:
     def __init__(
         self, member_id: int, transport: TransportPort, monotonic: Callable[[], float], first_number: int
@@ -43,12 +47,13 @@ class Calls:
         self._handlers[topic] = handler
 
     def call(self, to: int, topic: str, request: Any, done: Respond) -> None:
-        """`done` gets the response, or a `ClusterError` after the request timeout. A member may call itself."""
+        """`done` gets the response, or a `ClusterError` after the request timeout. A member may call itself. The
+        response is None if the member doesn't serve the topic."""
         self._number += 1
         number = self._number
         self._open[number] = to, self._monotonic(), done
         if to == self._member_id:
-            self._handlers[topic](request, lambda response: self._finish(to, number, response))
+            self._handlers.get(topic, _unknown)(request, lambda response: self._finish(to, number, response))
         else:
             self._send(MessageType.CALL, to, number, [topic, request])
 
@@ -67,7 +72,7 @@ class Calls:
                 self._finish(sender, number, content)
             else:
                 topic, request = content
-                self._handlers[topic](
+                self._handlers.get(topic, _unknown)(
                     request, lambda response: self._send(MessageType.CALL_RESP, sender, number, response)
                 )
         except (ValueError, TypeError, LookupError):

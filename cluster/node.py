@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from cluster.applier import Applier, decode_conf_change, is_readable
-from cluster.calls import Calls
+from cluster.calls import CALLS_SINCE, Calls
 from cluster.clock import ClusterClock, pack_reading, unpack_reading
 from cluster.codec import PREFIX_SIZE, Kind, Payload, pack_payload, pack_value, prefix_of, with_prefix
 from cluster.command_queue import Asked, Done
@@ -189,6 +189,15 @@ class ClusterNode:
             return None
         self._wake()
         return self._proposals.ask(command, done, self._monotonic(), client)
+
+    @property
+    def request_timeout(self) -> float:
+        return self._config.request_timeout
+
+    @property
+    def can_call(self) -> bool:
+        """Whether all members know `calls`."""
+        return self._version.current >= CALLS_SINCE
 
     @property
     def newest_lead(self) -> int:

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
+from cluster.calls import Calls
 from cluster.errors import NotEnoughStartedMembers, RequestTimeout
 from cluster.members.membership import Member, Membership, compute_member_id
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES
@@ -90,6 +91,34 @@ class Node(Protocol):
     def read_index(self, done: Callable[[Any], None]) -> Cancellable | None:
         """`done` gets None as soon as this member has applied everything that was committed before this call, or a
         `ClusterError`."""
+
+    def as_leader(self, done: Callable[[Any], None]) -> None:
+        """Like `read_index` without messages, but valid only together with `propose_as_leader`."""
+
+    def propose_as_leader(self, command: Any, done: Callable[[Any], None]) -> None:
+        """Proposes a small command before all waiting ones, and only in this term."""
+
+    @property
+    def calls(self) -> Calls: ...
+    @property
+    def can_call(self) -> bool:
+        """Whether all members know calls. A member can always call itself."""
+
+    @property
+    def newest_lead(self) -> int:
+        """The leader, even while this member's disk hangs."""
+
+    @property
+    def request_timeout(self) -> float: ...
+    @property
+    def postponements(self) -> int:
+        """Rises at each tick while other members may be applying a slow command."""
+
+    def reachable(self) -> set[int]:
+        """The connected members, including this one."""
+
+    def silent_seconds(self, member_id: int) -> float:
+        """The time since the member's last raft message."""
 
     def transfer_leadership(self, to: int) -> bool:
         """If this member leads, asks the voter `to` to take over."""

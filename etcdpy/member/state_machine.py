@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Any, Final
 
+from cluster.members.cluster_version import Version
 from cluster.state_machine import Position, UnknownCommand
 from etcdpy.member.commands import Stores, expected_seconds, is_quick, named
 from etcdpy.snapshot_rows import SnapshotFormatError
@@ -85,6 +86,9 @@ class StateMachine:
 
     def membership_changed(self, position: Position) -> None:
         self.v2.membership_changed(position)
+
+    def term_began(self, version: Version) -> None:
+        self.v3.term_began(version)
 
     def dump(self) -> Iterator[bytes]:
         return self._dump(self.v3.dump())

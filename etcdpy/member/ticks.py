@@ -11,6 +11,7 @@ from etcdpy.config.config import Config
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2.expiry import Expiry
 from etcdpy.v3.auth.secret_renewal import SecretRenewal
+from etcdpy.v3.lease_expiry import LeaseExpiry
 from etcdpy.v3.trimming import StartSteps, Trimming
 from etcdpy.v3.upkeep import PERIODIC, Upkeep
 
@@ -20,8 +21,12 @@ def add_regular_work(
 ) -> None:
     mode, (revisions, seconds) = config.auto_compaction_mode, config.auto_compaction_retention
     retention = int(seconds * 1e9) if mode == PERIODIC else revisions
-    upkeep = Upkeep(replica.node, state.v3.store, config.election_timeout_ms, mode, retention, runtime.call_later)
+    upkeep = Upkeep(replica.node, state.v3.store, mode, retention)
     replica.at_each_tick(Expiry(replica.node, state.v2.store).check)
     replica.at_each_tick(upkeep.check)
     replica.at_each_tick(Trimming(state.v3.store, replica.node.now_ns, start_steps).check)
+    election_seconds, tick_seconds = config.election_timeout_ms / 1000, config.heartbeat_interval_ms / 1000
+    replica.at_each_tick(
+        LeaseExpiry(replica.node, state.v3.store, election_seconds, tick_seconds, runtime.call_later).check
+    )
     replica.at_each_tick(SecretRenewal(replica.node, state.v3.auth).check)

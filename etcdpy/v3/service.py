@@ -1,4 +1,4 @@
-"""What all services of the v3 API need of the cluster: headers, the ReadIndex, its version, and renewals of leases.
+"""What all services of the v3 API need of the cluster: headers, the ReadIndex, and its version.
 
 All functions raise RequestError. Its text is that of etcd, because clients recognise errors by it.
 """
@@ -23,7 +23,7 @@ from etcdpy.cluster_service import ClusterService, awaited
 from etcdpy.process.scheduler import LARGE
 from etcdpy.process.work import Work, WorkEnded
 from etcdpy.quota import Quota
-from etcdpy.v3.commands import Alarm, AlarmKind, LeaseRenew
+from etcdpy.v3.commands import Alarm, AlarmKind
 from etcdpy.v3.errors import (
     CANCELED,
     LEARNER_NOT_READY,
@@ -44,9 +44,6 @@ FIRST_VERSION: Final = Version(0, 2)
 START_SECONDS: Final = 3.0
 POLL_SECONDS: Final = 0.02
 
-RENEWAL_SECONDS: Final = 0.01
-"""Renewals of leases wait for others, because thousands of clients may send them."""
-
 
 class Service:
     def __init__(self, cluster: ClusterService, machine: VersionedStateMachine, quota: Quota) -> None:
@@ -56,7 +53,6 @@ class Service:
         self._member_id = cluster.node.status.member_id
         self._is_capable = False
         self._first_refusal_at = 0.0
-        self._renewals: dict[int, list[asyncio.Future[int]]] = {}
 
     def header(self, revision: int = 0) -> Fields:
         """The header of an answer. Revision 0 means the present one."""
@@ -122,29 +118,6 @@ class Service:
         """Returns when `Upkeep` has freed the memory of a compaction at this revision."""
         while not self.machine.store.is_trimmed(revision):  # noqa: ASYNC110
             await asyncio.sleep(POLL_SECONDS)
-
-    async def renew_lease(self, id: int) -> int:
-        """Returns its TTL, or 0 if there is no such lease."""
-        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        if not self._renewals:
-            asyncio.get_running_loop().call_later(RENEWAL_SECONDS, self._renew)
-        self._renewals.setdefault(id, []).append(future)
-        return await future
-
-    def _renew(self) -> None:
-        waiting, self._renewals = self._renewals, {}
-
-        def done(result: Any) -> None:
-            for place, futures in enumerate(waiting.values()):
-                for future in futures:
-                    if future.done():
-                        continue
-                    if isinstance(result, Exception):
-                        future.set_exception(as_request_error(result))
-                    else:
-                        future.set_result(result[place])
-
-        self.cluster.node.propose(LeaseRenew(list(waiting)), done)
 
 
 def result_of(result: Any) -> Any:

@@ -11,15 +11,20 @@ from typing import Any, Final, NamedTuple, TypeAlias, get_args
 
 import msgpack
 
+from cluster.members.cluster_version import Version
 from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.commands import Alarm, AlarmKind, AuthChange, Caller, DeleteRange, Op, PermissionKind, Put, Txn
 from etcdpy.v3.errors import CORRUPT, EMPTY_USER, NO_SPACE, RequestError
 from etcdpy.v3.store import snapshot
 from etcdpy.v3.store.keyspace import Keyspace
+from etcdpy.v3.store.leases import Lease
 from etcdpy.v3.store.store import Store
 
 Result: TypeAlias = Any
 """The store's result for keys and renewals, `Applied` for other commands, or a RequestError."""
+
+PROLONGS_SINCE: Final = Version(0, 4)
+"""From this version of the cluster on, a new term prolongs the leases."""
 
 # Plain numbers, because each use of an enum's member needs a lookup.
 _ADMITTED: Final = int(Op.ADMITTED)
@@ -70,11 +75,22 @@ class VersionedStateMachine:
     def alarm_names(self) -> list[str]:
         return [alarm_name(kind) for _, kind in sorted(self.alarms)]
 
+    def term_began(self, version: Version) -> None:
+        if version >= PROLONGS_SINCE and not self.is_stopped:
+            self.store.keys.leases.begin_term()
+
+    def remaining_seconds(self, lease: Lease, now_ns: int) -> int:
+        if self.store.keys.leases.await_time and not lease.is_prolonged:
+            return lease.ttl
+        return lease.remaining_seconds(0 if self.is_stopped else now_ns)
+
     def apply_one(self, command: Any, now_ns: int) -> Result:
         """`now_ns` is the cluster's time."""
         if self.is_stopped:
             self.is_stopped = False
             self.store.keys.leases.shift(now_ns)
+        elif self.store.keys.leases.await_time:
+            self.store.keys.leases.prolong(now_ns)
         op: int = command.op
         caller, is_admitted = None, op == _ADMITTED
         if is_admitted:  # `etcdpy/member/state_machine.py` has checked its login

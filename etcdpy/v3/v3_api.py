@@ -23,6 +23,7 @@ from etcdpy.v3.rpc.auth import Auth
 from etcdpy.v3.rpc.cluster import Members
 from etcdpy.v3.rpc.dispatch import Dispatch, Handler
 from etcdpy.v3.rpc.election import Elections
+from etcdpy.v3.rpc.keep_alive import KeepAlive
 from etcdpy.v3.rpc.kv import Keys
 from etcdpy.v3.rpc.lease import Leases
 from etcdpy.v3.rpc.lock import Locks
@@ -74,7 +75,7 @@ class V3Api:
         }
         openers: dict[Method, Opener] = {
             methods.WATCH: watches.open,
-            methods.LEASE_KEEP_ALIVE: leases.keep_alive,
+            methods.LEASE_KEEP_ALIVE: KeepAlive(service, access, config.election_timeout_ms / 1000).open,
             methods.OBSERVE: partial(ServerStream, elections.observe),
             methods.SNAPSHOT: partial(ServerStream, Snapshots(snapshot, access).send),
         }

@@ -98,12 +98,14 @@ class Network:
 class Cluster:
     def __init__(self, size: int, request_timeout: float = DEADLINE_SECONDS, tick: float = TICK_SECONDS) -> None:
         self._tick = tick
+        self.at_each_tick: list[Callable[[], object]] = []
         self.ids = tuple(range(1, size + 1))
         self.network = Network()
         self.disks = {id_: Disk(self.ids) for id_ in self.ids}
         self.ledgers = {id_: Ledger() for id_ in self.ids}
         self.nodes = self.network.nodes
         self.wall_ns = 0
+        self.program = "0.1.0"
         self._request_timeout = request_timeout
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -131,7 +133,7 @@ class Cluster:
         config = Config(id=id_, random=random.Random(id_), read_ticks=int(self._request_timeout / self._tick))
         raw = RawNode(config, self.disks[id_].stored)
         membership = Membership(7, [Member(i, "", (f"http://m{i}:1",)) for i in self.ids])
-        loop, ledger, version = asyncio.get_running_loop(), self.ledgers[id_], ClusterVersion()
+        loop, ledger, version = asyncio.get_running_loop(), self.ledgers[id_], ClusterVersion(self.program)
 
         def now_ns() -> int:
             return int(loop.time() * 1e9)
@@ -162,6 +164,8 @@ class Cluster:
             await asyncio.sleep(self._tick)
             for node in self.nodes.values():
                 node.tick()
+            for check in self.at_each_tick:
+                check()
 
     @property
     def leader(self) -> ClusterNode | None:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from cluster.applier import Applier, is_readable
+from cluster.applier import TURN_NS, Applier, is_readable
 from cluster.codec import Kind, Payload, pack_commands, pack_payload, pack_value, unpack_value, with_prefix
 from cluster.members.cluster_version import ClusterVersion, ProgramTooOld
 from cluster.members.membership import Member, MemberExists, Membership
@@ -227,3 +227,20 @@ def test_a_change_of_a_known_member_is_an_event_of_the_state_machine(type_: Conf
 def test_valid_entries_of_all_kinds_are_readable() -> None:
     valid = [entry(3, Kind.ATTRIBUTES, [A.id, "new", []]), entry(3, Kind.VERSION, "0.2.0")]
     assert all(map(is_readable, [*valid, commands(3, 500, "x"), conf_change(3, ConfChangeType.REMOVE, A)]))
+
+
+def test_it_pauses_between_commands_but_not_in_the_log_from_before_the_start() -> None:
+    bench = Bench()
+    machine, answers = bench.machine, []
+    bench.proposals.wait(Proposal(9, b"", [answers.append] * 2, begun=0.0), term=1)
+    machine.is_divisible = True
+    parts = bench.membership, bench.proposals, bench._configure, None, bench.version
+    applier = Applier(machine, *parts, lambda: len(machine.applied) * TURN_NS, pauses_after=1)
+    applier.apply([commands(1, 5, "a", "b")])
+    assert applier.applied_index == 1
+    for expected in [(3, 1, True), (4, 2, False)]:
+        assert not answers
+        applier.begin_turn()
+        applier.apply([commands(2, 5, "c", "d", proposal_id=9)])
+        assert (len(machine.applied), applier.applied_index, applier.is_within_entry) == expected
+    assert answers == ["did c", "did d"]

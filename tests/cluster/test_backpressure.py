@@ -33,8 +33,8 @@ class Links(Network):
             asyncio.get_running_loop().call_at(self._free_at[link] + self.delay_seconds, self._deliver, message)
 
 
-def linked(rate, delay=0.0005):
-    cluster = Cluster(3, tick=TICK)
+def linked(rate, delay=0.0005, **options):
+    cluster = Cluster(3, tick=TICK, **options)
     cluster.network = Links(cluster.nodes, rate, delay)
     return cluster
 

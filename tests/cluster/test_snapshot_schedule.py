@@ -104,8 +104,10 @@ def test_a_snapshot_begins_after_enough_entries() -> None:
     async def test(state: State, children: Children, clock: list[float], schedule: SnapshotSchedule) -> None:
         state.applied_commands = 9
         schedule.check()
+        state.applied_commands, state.is_within_entry = 10, True
+        schedule.check()
         assert children.asked == 0
-        state.applied_commands = 10
+        state.is_within_entry = False
         schedule.check()
         await children.end()
         assert state.created == [Snapshot(7, 2, ConfState((1,)))]

@@ -144,9 +144,32 @@ def test_a_member_of_the_previous_release_joins_by_a_snapshot_of_this_one(cluste
     check_writes(cluster)
 
 
+def grant_leases(member: Member) -> range:
+    """Returns those with a key. Nobody renews lease 100."""
+    leases = range(1, 10)
+    for lease in leases:
+        call(member, "lease/grant", {"ID": lease, "TTL": 3})
+        call(member, "kv/put", {"key": f"held{lease}", "lease": lease})
+    call(member, "lease/grant", {"ID": 100, "TTL": 3})
+    return leases
+
+
+def keep_alive(cluster: Cluster, lease: int, ended: threading.Event) -> None:
+    """Like etcd's client: at a third of the TTL, and at the next member after a failure."""
+    for member in itertools.islice(itertools.cycle(cluster.members), lease, None):
+        with contextlib.suppress(OSError, HTTPException, Refused, KeyError):
+            while not ended.is_set():
+                assert "TTL" in call(member, "lease/keepalive", {"ID": lease})["result"], f"lease {lease} has ended"
+                ended.wait(1)
+        if ended.wait(0.05):
+            return
+
+
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
-def test_a_rolling_upgrade_under_writes_loses_nothing(cluster: Cluster, previous: Path, release: str) -> None:
+def test_a_rolling_upgrade_under_load_loses_no_write_and_no_lease(
+    cluster: Cluster, previous: Path, release: str
+) -> None:
     for member in cluster.members:
         use(member, previous)
     cluster.start()
@@ -162,12 +185,15 @@ def test_a_rolling_upgrade_under_writes_loses_nothing(cluster: Cluster, previous
                 call(member, "kv/put", {"key": key, "value": key})
                 v3.add(key)
 
+    leases = grant_leases(cluster.leader)
+
     def wait_for_writes_on_all_members() -> None:
         before = v3.copy()
         eventually(lambda: len({key.partition("-")[0] for key in v3.copy() - before}) == 3, "writes on all members")
 
-    with ThreadPoolExecutor() as pool:
+    with ThreadPoolExecutor(3 + len(leases)) as pool:
         writers = [pool.submit(keep_writing, member) for member in cluster.members]
+        writers += [pool.submit(keep_alive, cluster, lease, ended) for lease in leases]
         try:
             for member in [cluster.leader, *cluster.followers]:
                 wait_for_writes_on_all_members()
@@ -177,6 +203,8 @@ def test_a_rolling_upgrade_under_writes_loses_nothing(cluster: Cluster, previous
             for member in cluster.members:
                 eventually(partial(has_cluster_version, member, __version__), "new version of the cluster")
             wait_for_writes_on_all_members()
+            eventually(lambda: call(cluster.leader, "lease/timetolive", {"ID": 100})["TTL"] == "-1", "end of a lease")
+            assert call(member, "kv/range", {"key": "held", "range_end": "hele"})["count"] == str(len(leases))
         finally:
             ended.set()
     for writer in writers:

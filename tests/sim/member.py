@@ -32,6 +32,7 @@ from etcdpy.member.ticks import add_regular_work
 from etcdpy.v2.service import Service
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store.store import Store
+from etcdpy.v3.renewals import Renewals
 from etcdpy.v3.state_machine import VersionedStateMachine
 from raft.messages import Entry, Message, Role
 from tests.support.disk import PowerCut, SimDisk
@@ -43,6 +44,7 @@ from .watched import (
     WatchedApplier,
     WatchedClock,
     WatchedClockFile,
+    WatchedNode,
     WatchedPromotion,
     WatchedRawNode,
     WatchedStateMachine,
@@ -148,6 +150,7 @@ class SimMember:
     store: Store
     v3: VersionedStateMachine
     service: Service
+    renewals: Renewals
     transport: SimTransport
     # Set by the watched parts of the replica
     raw: WatchedRawNode
@@ -283,7 +286,7 @@ class SimMember:
         self.state = RUNNING
         self.program = OLD if self.life < self.old_lives else NEW
         self.life += 1
-        self._ticks = 0
+        self.ticks = 0
         runs = files.directory_file.saved.runs
         machine = WatchedStateMachine(self, self.store)
         self.v3 = machine.v3
@@ -298,6 +301,8 @@ class SimMember:
         self.has_stored_run = files.directory_file.saved.runs != runs
         add_regular_work(self.replica, machine, plan.config, self._runtime(), self._start_steps)
         self.service = Service(self.node, self.store)
+        election_seconds = plan.config.election_timeout_ms / 1000
+        self.renewals = Renewals(self.node, self.v3.store, lambda login, id: None, self._call_later, election_seconds)
         self.replica.connect()
 
     def _start_steps(self, steps: Iterator[None], done: Callable[[None], object]) -> None:
@@ -313,6 +318,7 @@ class SimMember:
             "cluster.replica",
             RawNode=partial(WatchedRawNode, self),
             Applier=partial(WatchedApplier, self),
+            ClusterNode=partial(WatchedNode, self),
             ClusterClock=partial(WatchedClock, self),
             Promotion=partial(WatchedPromotion, self),
         )
@@ -414,18 +420,19 @@ class SimMember:
         return later
 
     def _called(self, later: _Later, life: int) -> None:
-        if self.life == life and later.action is not None:
+        if self.life == life and self.state == RUNNING and later.action is not None:
             later.action()
             self.wake()
 
     def receive(self, message: Message) -> None:
+        self.world.watch.receiving(self, message)
         self.replica.receive(message)
         self.wake()
 
     def tick(self) -> None:
-        self._ticks += 1
+        self.ticks += 1
         self.guarded(self.replica.tick)
-        if self.state == RUNNING and self._ticks % DIAL_TICKS == 0:
+        if self.state == RUNNING and self.ticks % DIAL_TICKS == 0:
             self.world.network.dial(self)
         self.wake()
 

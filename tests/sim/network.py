@@ -32,7 +32,8 @@ LATER: dict[int, int] = {PROP: 12, MessageType.HEARTBEAT_RESP: 3, MessageType.VO
 
 
 class Network:
-    """`cut` has the interrupted links (from, to), each with the number of its present faults."""
+    """`cut` has the interrupted links (from, to), each with the number of its present faults. `loses_calls_until`
+    has a time for each member whose renewals are held up."""
 
     def __init__(self, world: World) -> None:
         plan = world.plan
@@ -41,6 +42,7 @@ class Network:
         self._sending: set[tuple[int, int, int]] = set()
         self.handshakes = Handshakes(world)
         self.cut: dict[tuple[int, int], int] = {}
+        self.loses_calls_until: dict[int, int] = {}
         self.loss = plan.loss
         self.duplication = plan.duplication
         self.stragglers = plan.stragglers
@@ -68,6 +70,8 @@ class Network:
     def send(self, sender: SimMember, message: Message) -> None:
         if message.type == SNAP:
             self._send_snapshot(sender, message)
+            return
+        if message.type == MessageType.CALL and self._world.now < self.loses_calls_until.get(sender.id, 0):
             return
         random = self._random.random
         if self.loss and random() < self.loss:

@@ -27,6 +27,7 @@ QUICK = {
     "lost_data_is_ignored": "lost data",
     "v3_watches_see_one_key_of_a_transaction": "v3 watches",
     "v3_renewed_leases_expire": "v3 leases",
+    "v3_renewals_are_confirmed_early": "lease deadlines",
     "v3_compacted_revisions_are_read": "v3 compaction",
 }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
@@ -20,7 +21,11 @@ LEASES = 3
 COMMANDS_AT_ONCE = 5
 """Compared with one client of v2."""
 
+CONNECTIONS = 3
+
 TTL_SECONDS = 1
+LAST_MOMENT_NS = 60_000_000
+"""Some clients renew this shortly before the deadline, and then their member's call often gets lost."""
 KEPT = 8
 """Revisions that a compaction leaves."""
 
@@ -47,14 +52,34 @@ class V3Clients:
             if self._random.random() < 0.2:
                 member.v3.store.trim(self._random.randrange(5))
             command = self._draw(member, b"%d" % self._count)
-            member.node.propose(command, partial(world.watch.v3_answered, command, world.now))
+            answered = partial(world.watch.v3_answered, command, world.now)
+            if isinstance(command, LeaseRenew):
+                self._renew(member, command.ids[0], answered)
+            else:
+                member.node.propose(command, answered, self._random.randrange(CONNECTIONS))
             member.wake()
         self.begin()
+
+    def _renew(self, member: SimMember, lease: int, answered: Callable[[Any], None]) -> None:
+        watch, renewal = self._world.watch, object()
+
+        def done(result: Any) -> None:
+            watch.renewal_ended(renewal)
+            answered(result if isinstance(result, Exception) else [result.ttl])
+
+        watch.renewal_arrived(renewal, member, lease)
+        member.renewals.renew(lease, None, self._random.randrange(CONNECTIONS), done)
 
     def _draw(self, member: SimMember, value: bytes) -> Any:
         random, store = self._random, member.v3.store
         key, other = random.sample(KEYS, 2)
         choice, lease = random.randrange(22), self._newest_lease - random.randrange(LEASES)
+        last_moment_ns = member.node.now_ns() + LAST_MOMENT_NS
+        ending = [one.id for one in store.keys.leases if 0 < last_moment_ns - one.deadline_ns < LAST_MOMENT_NS]
+        if ending and random.random() < 0.3:
+            if not member.is_leader:
+                self._world.network.loses_calls_until[member.id] = self._world.now + random.randrange(LAST_MOMENT_NS)
+            return LeaseRenew([ending[0]])
         if choice < 9:
             return Put(key, value, random.choice((0, lease)))
         if choice < 12:

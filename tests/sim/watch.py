@@ -59,6 +59,10 @@ class Watch:
         self._answered = self._hooks("answered")
         self._v3_applied = self._hooks("v3_applied")
         self._v3_answered = self._hooks("v3_answered")
+        self._renewal_arrived = self._hooks("renewal_arrived")
+        self._renewal_ended = self._hooks("renewal_ended")
+        self._expiring = self._hooks("expiring")
+        self._receiving = self._hooks("receiving")
         self._at_end = self._hooks("at_end")
 
         self._stepping = self._hooks("stepping")
@@ -219,6 +223,23 @@ class Watch:
     def v3_answered(self, command: Any, asked_ns: int, result: Any) -> None:
         for look in self._v3_answered:
             look(command, asked_ns, result)
+
+    def renewal_arrived(self, renewal: object, member: SimMember, lease: int) -> None:
+        for look in self._renewal_arrived:
+            look(renewal, member, lease)
+
+    def renewal_ended(self, renewal: object) -> None:
+        for look in self._renewal_ended:
+            look(renewal)
+
+    def expiring(self, leader: SimMember, ids: Sequence[int]) -> None:
+        """Called before a leader proposes the end of leases."""
+        for look in self._expiring:
+            look(leader, ids)
+
+    def receiving(self, member: SimMember, message: Message) -> None:
+        for look in self._receiving:
+            look(member, message)
 
     def at_end(self) -> None:
         for look in self._at_end:

@@ -17,7 +17,7 @@ from cluster.storage.clock_file import ClockFile
 from cluster.storage.syncer import InlineSyncer
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2.store.store import Store
-from etcdpy.v3.commands import FIRST_OP
+from etcdpy.v3.commands import FIRST_OP, LeaseExpire
 from raft.config import Config
 from raft.errors import InvalidMessage
 from raft.messages import ConfChange, ConfState, Entry, Message, Ready, Snapshot
@@ -142,6 +142,17 @@ class WatchedApplier(Applier):
         super().restore(snapshot)
         if snapshot is not None:
             self._member.world.watch.restored(self._member, snapshot)
+
+
+class WatchedNode(ClusterNode):
+    def __init__(self, member: SimMember, *args: Any, **parts: Any) -> None:
+        super().__init__(*args, **parts)
+        self._member = member
+
+    def propose_as_leader(self, command: Any, done: Any) -> None:
+        if isinstance(command, LeaseExpire):
+            self._member.world.watch.expiring(self._member, command.ids)
+        super().propose_as_leader(command, done)
 
 
 class WatchedClock(ClusterClock):

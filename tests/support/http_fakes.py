@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import Any, NoReturn
 from unittest.mock import AsyncMock
 
+from cluster.calls import Calls
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member, Membership, MembershipError
 from cluster.node import NodeStatus
@@ -44,6 +45,8 @@ class FakeNode:
         self.lead_elected_at = 0.0
         self.failure: Exception | None = None
         self.held: list[Callable[[], None]] | None = None
+        self.calls = Calls(member.id, None, lambda: 0.0, 0)
+        self.can_call, self.newest_lead, self.request_timeout, self.postponements = True, member.id, 7.0, 0
 
     @property
     def is_leader(self) -> bool:
@@ -82,6 +85,15 @@ class FakeNode:
 
     def read_index(self, done: Callable[[Any], None]) -> None:
         self._finish(done, self.failure)
+
+    def as_leader(self, done):
+        self.read_index(done)
+
+    def propose_as_leader(self, command, done):
+        self.propose(command, done)
+
+    def reachable(self):
+        return {self.status.member_id}
 
     def transfer_leadership(self, to: int) -> bool:
         self.status = self.status._replace(lead=to)

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
 import secrets
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import Generator
 from typing import Final
 
 from etcdpy.cluster_service import awaited
@@ -13,11 +12,9 @@ from etcdpy.process.scheduler import SMALL
 from etcdpy.sorting import sorted_in_steps
 from etcdpy.v3.checks import check
 from etcdpy.v3.commands import LeaseGrant, LeaseRevoke, PermissionKind
-from etcdpy.v3.errors import RequestError
 from etcdpy.v3.rpc.access import Access
-from etcdpy.v3.rpc.call import Call, Session, Sink
+from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.methods import Who
-from etcdpy.v3.rpc.streams import run_for
 from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 from etcdpy.v3.state_machine import check_lease
@@ -30,9 +27,6 @@ LEASE_BYTES: Final = 64
 
 LISTED_BYTES: Final = 300
 """The memory for a lease in a list, and at most for a key."""
-
-MAX_WAITING_RENEWALS: Final = 1000
-"""A stream with more must wait."""
 
 
 class Leases:
@@ -57,28 +51,6 @@ class Leases:
         applied = await self._access.write(LeaseRevoke(request.get("ID", 0)), call)
         return {"header": self._service.header(applied.revision)}
 
-    def keep_alive(self, call: Call, sink: Sink) -> Session:
-        return _KeepAliveSession(lambda ids: self._renew(ids, call, sink), sink)
-
-    async def _renew(self, ids: list[int], call: Call, sink: Sink) -> None:
-        """An unknown lease gets the TTL 0. As in etcd, the revision is that before the renewal. The log has renewals
-        without their users, so these are checked here, after a ReadIndex."""
-        await self._service.confirm()
-        call = await self._access.verified(call)
-        header, allowed, refusal = self._service.header(), [], None
-        try:
-            self._access.authorize(Who.USERS, call)
-            for id in ids:
-                self._check_keys(id, call, PermissionKind.WRITE)
-                allowed.append(id)
-        except RequestError as error:
-            refusal = error
-        ttls = await asyncio.gather(*map(self._service.renew_lease, allowed))
-        for id, ttl in zip(allowed, ttls, strict=True):
-            sink.send({"header": header, "ID": id, "TTL": ttl})
-        if refusal is not None:
-            raise refusal
-
     async def time_to_live(self, request: Fields, call: Call) -> Fields:
         """An unknown lease gets the TTL -1."""
         id, with_keys = request.get("ID", 0), request.get("keys", False)
@@ -97,9 +69,7 @@ class Leases:
         return {
             "header": self._service.header(),
             "ID": id,
-            "TTL": lease.remaining_seconds(
-                0 if self._service.machine.is_stopped else self._service.cluster.node.now_ns()
-            ),
+            "TTL": self._service.machine.remaining_seconds(lease, self._service.cluster.node.now_ns()),
             "grantedTTL": lease.ttl,
             "keys": (yield from sorted_in_steps(list(lease.keys), bytes)) if with_keys else (),
         }
@@ -121,42 +91,3 @@ class Leases:
     def _check_keys(self, id: int, call: Call, kind: int) -> None:
         """Raises RequestError unless the client may use all keys of the lease."""
         check_lease(self._service.machine, id, self._access.caller(call), kind)
-
-
-class _KeepAliveSession:
-    """Renews all leases that were asked for during the last renewal together."""
-
-    def __init__(self, renew: Callable[[list[int]], Awaitable[None]], sink: Sink) -> None:
-        self._renew = renew
-        self._sink = sink
-        self._ids: list[int] = []
-        self._has_all_requests = False
-        self._task: asyncio.Task[None] | None = None
-
-    def receive(self, request: Fields) -> None:
-        self._ids.append(request.get("ID", 0))
-        if len(self._ids) >= MAX_WAITING_RENEWALS:
-            self._sink.pause_requests()
-        self._work()
-
-    def end_of_requests(self) -> None:
-        self._has_all_requests = True
-        self._work()
-
-    def close(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-
-    def _work(self) -> None:
-        if self._task is None:
-            self._task = run_for(self._sink, self._renew_all())
-
-    async def _renew_all(self) -> None:
-        while self._ids:
-            ids, self._ids = self._ids, []
-            self._sink.resume_requests()
-            await self._renew(ids)
-            await self._sink.drained()
-        self._task = None
-        if self._has_all_requests:
-            self._sink.finish(None)

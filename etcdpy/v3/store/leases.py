@@ -1,8 +1,12 @@
 """Leases, with the keys that are deleted when they end.
 
-A lease ends at a time of the cluster's clock, which all members agree on. So a new leader changes no deadline. But
-clients can't renew their leases while there is no leader. So a new leader waits a while before it proposes that a lease
-has expired (`due`). This needs no agreement: a lease lives until its end is applied.
+A lease ends at a time of the cluster's clock, which all members agree on. Clients can't renew their leases while there
+is no leader. So a new leader's term *prolongs* each lease to its whole TTL, as in etcd, but only once between two
+renewals. Otherwise, elections could keep the lease of a dead client forever. The first entry of a term has no time, so
+the leases `await_time` until the next command.
+
+For example, a lease of 10 s is granted at 0. An election at 8 moves its deadline to 18. One at 15 changes nothing,
+unless the lease was renewed in between.
 
 `_queue` has an entry for each lease, in the order in which `due` must look at them. It keeps the old deadline of a
 renewed lease until that time comes, so a renewal doesn't touch it.
@@ -32,10 +36,11 @@ _FEW_KEYS: Final = 16
 class Lease:
     """`ttl` is in seconds, and `deadline_ns` in the cluster's time."""
 
-    __slots__ = ("_in_order", "deadline_ns", "id", "keys", "look_at_ns", "ttl")
+    __slots__ = ("_in_order", "deadline_ns", "id", "is_prolonged", "keys", "look_at_ns", "ttl")
 
-    def __init__(self, id: int, ttl: int, deadline_ns: int) -> None:
+    def __init__(self, id: int, ttl: int, deadline_ns: int, is_prolonged: bool = False) -> None:
         self.id = id
+        self.is_prolonged = is_prolonged
         self.ttl = ttl
         self.deadline_ns = deadline_ns
         self.look_at_ns = deadline_ns
@@ -74,6 +79,7 @@ class Lease:
 
 class Leases:
     def __init__(self, leases: Iterable[Lease] = ()) -> None:
+        self.await_time = False
         self._leases = {lease.id: lease for lease in leases}
         self._queue = SortedList((lease.look_at_ns, lease.id) for lease in self._leases.values())
 
@@ -125,8 +131,19 @@ class Leases:
             lease = self._leases.get(id)
             if lease is not None:
                 lease.deadline_ns = now_ns + lease.ttl * _SECOND
+                lease.is_prolonged = False
             ttls.append(0 if lease is None else lease.ttl)
         return ttls
+
+    def begin_term(self) -> None:
+        self.await_time = bool(self._leases)
+
+    def prolong(self, now_ns: int) -> None:
+        """Call this with the time of the first command after `begin_term`."""
+        self.await_time = False
+        for lease in self._leases.values():
+            if not lease.is_prolonged:
+                lease.deadline_ns, lease.is_prolonged = now_ns + lease.ttl * _SECOND, True
 
     def move(self, key: bytes, old_id: int, new_id: int) -> int:
         """Attaches a key to another lease, or to none (0). Returns the lease's own object for its id, because each
@@ -140,8 +157,10 @@ class Leases:
         return lease.id
 
     def shift(self, later_ns: int) -> None:
-        """Moves all deadlines."""
+        """Moves all deadlines, for a new cluster. The terms of the old one no longer count."""
+        self.await_time = False
         for lease in self._leases.values():
+            lease.is_prolonged = False
             lease.deadline_ns += later_ns
             lease.look_at_ns = lease.deadline_ns
         self._queue = SortedList((lease.look_at_ns, lease.id) for lease in self._leases.values())
@@ -159,8 +178,8 @@ class Leases:
         """The ids of expired leases whose end the leader should propose now. It does one slice of work, and
         `has_due` says whether there may be more.
 
-        Clients renew a lease three times in its TTL. So after a change of the leader, each client gets the time to find
-        the new leader, and to renew once. A lease with a short TTL gets its TTL.
+        Terms prolong no lease while the cluster has members of version 0.3, or just after a restore. Then the leader
+        waits by itself: each client gets the time to find it, and a third of the TTL to renew once.
         """
         ids: list[int] = []
         looked = keys = 0
@@ -168,7 +187,7 @@ class Leases:
             looked += 1
             lease = self._leases[self._queue.pop(0)[1]]
             ttl_ns = lease.ttl * _SECOND
-            grace_end_ns = leader_since_ns + min(ttl_ns, election_timeout_ns + ttl_ns // 3)
+            grace_end_ns = 0 if lease.is_prolonged else leader_since_ns + min(ttl_ns, election_timeout_ns + ttl_ns // 3)
             lease.look_at_ns = max(lease.deadline_ns, grace_end_ns)
             if lease.look_at_ns <= now_ns:
                 ids.append(lease.id)

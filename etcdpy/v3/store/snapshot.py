@@ -3,7 +3,7 @@
 The format, version 1, is a stream of msgpack values:
 
     {"format": "etcdpy versioned store", "version": 1, "revision": r, "compacted": c}
-    "leases"     [id, TTL, deadline] ...
+    "leases"     [id, TTL, deadline] or [id, TTL, deadline, is_prolonged] ...
     "keys"       [key, value, create_revision, mod_revision, version, lease] ...
     "compacted"  [key, value, create_revision, mod_revision, version, lease] ...
     "changes"    [[key, value, lease] or [key], ...] ...
@@ -12,7 +12,8 @@ The format, version 1, is a stream of msgpack values:
 `keys` has the keys as they were at the compacted revision, in their order. `compacted` has the changes of this
 revision, for watches that begin there. `changes` has a row for each later revision, and a row has several changes if a
 transaction made them. A change with only a key is a deletion. Loading repeats these changes. Without a compaction,
-`keys` is empty.
+`keys` is empty. A lease has the fourth field if it is prolonged (true), or awaits the time for that (false). Neither
+happens before version 0.4.
 
 Equal stores give equal bytes, no matter how much memory `compaction` has freed already. The snapshot file has
 checksums, so this module checks only for other versions and for incomplete data.
@@ -51,7 +52,7 @@ def _values(keys: Keyspace) -> Iterator[Any]:
     first = keys.compacted if keys.compacted > 1 else 1  # revision 1 has no keys and no changes
     yield {"format": FORMAT, "version": VERSION, "revision": keys.revision, "compacted": keys.compacted}
     yield "leases"
-    leases = yield from counted((lease.id, lease.ttl, lease.deadline_ns) for lease in keys.leases)
+    leases = yield from counted(_lease_row(lease, keys.leases.await_time) for lease in keys.leases)
     yield "keys"
     living = yield from counted(map(_row, ranges.at_revision(keys, b"\0", OPEN_END, first) if first > 1 else ()))
     yield "compacted"
@@ -61,6 +62,11 @@ def _values(keys: Keyspace) -> Iterator[Any]:
     changes = yield from counted([_change(record) for record in keys.history.at(revision)] for revision in revisions)
     yield "end"
     yield leases, living, compacted, changes
+
+
+def _lease_row(lease: Lease, awaits_time: bool) -> Any:
+    row = [lease.id, lease.ttl, lease.deadline_ns]
+    return [*row, lease.is_prolonged] if lease.is_prolonged or awaits_time else row
 
 
 def _row(record: Record) -> Any:
@@ -80,7 +86,9 @@ class _Loading:
         keys.living, keys.deleted = SortedRecords(is_sorted=False), SortedRecords(is_sorted=False)
         self._ended: list[Lease] = []
         expect("leases", values)
-        keys.leases = Leases(Lease(*row) for row in rows_until("keys", values))
+        rows = list(rows_until("keys", values))
+        keys.leases = Leases(Lease(*row) for row in rows)
+        keys.leases.await_time = any(len(row) > 3 and not row[3] for row in rows)
         leases = len(keys.leases)
         living = self._take_keys(rows_until("compacted", values))
         compacted = self._take_compacted(header["compacted"], rows_until("changes", values))

@@ -7,6 +7,7 @@ from typing import Any
 import msgpack
 import pytest
 
+from cluster.members.cluster_version import Version
 from cluster.state_machine import Position, UnknownCommand
 from etcdpy.member.state_machine import SEVERAL, StateMachine, summarize
 from etcdpy.snapshot_rows import SnapshotFormatError
@@ -139,3 +140,14 @@ def test_a_summary_reads_a_snapshot_of_v2_to_its_end() -> None:
 def test_a_command_of_an_unknown_form_is_an_unknown_command(command: Any) -> None:
     with pytest.raises(UnknownCommand):
         apply(machine_with(), command)
+
+
+@pytest.mark.parametrize(("version", "deadline"), [(Version(0, 3), 60), (Version(0, 4), 70)])
+def test_a_snapshot_keeps_whether_a_term_has_prolonged_a_lease_or_is_about_to(version, deadline):
+    machine = machine_with(LeaseGrant(7, 60))
+    for seconds in (10, 20):
+        machine.term_began(version)
+        pieces, machine = [saved(machine)], StateMachine(Store())
+        machine.load(pieces)
+        apply(machine, LeaseRenew([]), now=NOW + seconds * SECOND)
+        assert machine.v3.store.keys.leases.get(7).deadline_ns == NOW + deadline * SECOND

@@ -51,23 +51,9 @@ def test_a_failure_of_the_cluster_reaches_each_waiting_client(failure: Exception
     async def scenario() -> None:
         service = service_of(node := FakeNode(Store()))
         node.failure = failure
-        for request in (service.confirm(), service.renew_lease(7), service.renew_lease(7)):
-            with pytest.raises(RequestError) as refusal:
-                await request
-            assert refusal.value.kind == kind
-
-    in_simulated_time(scenario())
-
-
-def test_each_shared_renewal_gets_its_own_ttl_even_if_another_client_has_left() -> None:
-    async def scenario() -> None:
-        service = service_of(node := FakeNode(Store()))
-        for id in (7, 8):
-            node.state.v3.store.grant_lease(id, 10 * id, node.time_ns)
-        leaving, *staying = (asyncio.create_task(service.renew_lease(id)) for id in (8, 8, 9, 7, 8))
-        await asyncio.sleep(0)
-        leaving.cancel()
-        assert await asyncio.gather(*staying) == [80, 0, 70, 80]
+        with pytest.raises(RequestError) as refusal:
+            await service.confirm()
+        assert refusal.value.kind == kind
 
     in_simulated_time(scenario())
 

@@ -1,17 +1,14 @@
-"""Automatic compaction and the end of leases, with a clock that the test moves."""
+"""Automatic compaction, with a clock that the test moves."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from unittest.mock import Mock
 
 import pytest
 
-from cluster.errors import RequestTimeout
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Compact, Put
-from etcdpy.v3.store.leases import KEYS_AT_ONCE, LEASES_AT_ONCE
-from etcdpy.v3.upkeep import COMPACTION_TICKS, EXPIRED_AT_ONCE, Upkeep
+from etcdpy.v3.upkeep import COMPACTION_TICKS, Upkeep
 from raft.messages import Role
 from tests.support.http_fakes import FakeNode
 
@@ -20,13 +17,12 @@ TICKS_PER_SECOND = 10
 
 
 class Member:
-    """It is the leader at first. Its election timeout is one second."""
+    """It is the leader at first."""
 
     def __init__(self, mode: str = "periodic", retention: int = 0) -> None:
         self.node = FakeNode(Store())
         self.store = self.node.state.v3.store
-        self.later: list[Callable[[], None]] = []
-        self.upkeep = Upkeep(self.node, self.store, 1000, mode, retention, lambda _, work: self.later.append(work))
+        self.upkeep = Upkeep(self.node, self.store, mode, retention)
 
     def become(self, role: Role) -> None:
         status = self.node.status
@@ -61,48 +57,6 @@ def test_nothing_is_compacted_without_a_retention(mode: str) -> None:
     assert member.store.keys.compacted <= 0
 
 
-@pytest.mark.parametrize(("seconds_without_leader", "seconds_left"), [(0, 30), (5, 25), (100, 11)])
-def test_a_lease_ends_on_time_unless_its_client_could_not_renew_it(
-    seconds_without_leader: int, seconds_left: int
-) -> None:
-    """Then the client gets an election timeout and a third of the TTL."""
-    member = Member()
-    member.run(1)
-    member.store.grant_lease(7, 30, member.node.time_ns)
-    member.become(Role.FOLLOWER)
-    member.run(seconds_without_leader)
-    member.become(Role.LEADER)
-    member.run(seconds_left - 1)
-    member.node.time_ns += SECOND // 2
-    member.upkeep.check()
-    assert member.store.keys.leases.get(7)
-    member.run(1)
-    assert not member.store.keys.leases.get(7)
-
-
-def test_the_end_of_a_lease_is_proposed_again_after_a_pause_if_it_fails() -> None:
-    member = Member()
-    member.store.grant_lease(7, 1, member.node.time_ns)
-    member.node.failure = RequestTimeout()
-    member.node.propose = propose = Mock(wraps=member.node.propose)  # type: ignore[method-assign]
-    member.run(4)
-    assert 2 <= propose.call_count <= 4
-    member.node.failure = None
-    member.run(2)
-    assert not member.store.keys.leases.get(7)
-
-
-def test_many_leases_end_in_portions_without_a_pause() -> None:
-    member = Member()
-    member.run(2)
-    for id in range(1, EXPIRED_AT_ONCE + 2):
-        member.store.grant_lease(id, 1, member.node.time_ns)
-    member.node.time_ns += SECOND
-    for left in (1, 0):
-        member.upkeep.check()
-        assert len(member.store.keys.leases) == left
-
-
 def test_an_idle_leader_proposes_one_compaction_and_nothing_else() -> None:
     member = Member("revision", 1)
     member.node.propose = propose = Mock(wraps=member.node.propose)  # type: ignore[method-assign]
@@ -119,37 +73,3 @@ def test_a_busy_leader_does_not_compact_at_each_write() -> None:
     member.node.propose = propose = Mock(wraps=member.node.propose)  # type: ignore[method-assign]
     member.run(3 * COMPACTION_TICKS // TICKS_PER_SECOND)
     assert propose.call_count == 3
-
-
-def test_a_follower_ends_no_lease() -> None:
-    member = Member()
-    member.become(Role.FOLLOWER)
-    member.store.grant_lease(7, 0, member.node.time_ns)
-    member.run(5)
-    assert member.store.keys.leases.get(7)
-
-
-def test_an_expired_lease_behind_many_renewed_ones_waits_for_no_further_tick() -> None:
-    member, last = Member(), 3 * LEASES_AT_ONCE
-    member.run(2)
-    for id in range(1, last + 1):
-        member.store.grant_lease(id, 1, member.node.time_ns)
-    member.node.time_ns += SECOND
-    member.store.renew_leases(range(1, last), member.node.time_ns)
-    member.upkeep.check()
-    assert member.store.keys.leases.get(last)
-    while member.later:
-        member.later.pop()()
-    assert len(member.store.keys.leases) == last - 1
-
-
-def test_leases_with_many_keys_end_in_separate_commands() -> None:
-    member = Member()
-    member.run(2)
-    for id in (1, 2):
-        member.store.grant_lease(id, 1, member.node.time_ns)
-        for number in range(KEYS_AT_ONCE):
-            member.store.put(Put(b"%d %d" % (id, number), b"", id))
-    member.node.time_ns += SECOND
-    member.upkeep.check()
-    assert len(member.store.keys.leases) == 1

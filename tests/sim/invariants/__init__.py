@@ -17,8 +17,10 @@ from .committed_immutable import CommittedImmutable
 from .elected_by_majority import ElectedByMajority
 from .election_safety import ElectionSafety
 from .election_timeouts import ElectionTimeouts
+from .held_renewals import HeldRenewals
 from .leader_append_only import LeaderAppendOnly
 from .leader_completeness import LeaderCompleteness
+from .lease_deadlines import LeaseDeadlines
 from .leaving import Leaving
 from .linearizability import Linearizability
 from .log_matching import LogMatching
@@ -76,6 +78,8 @@ ALL: list[type[Any]] = [
     WatchContract,
     V3Watches,
     V3Leases,
+    LeaseDeadlines,
+    HeldRenewals,
     V3Compaction,
     Linearizability,
 ]

@@ -62,18 +62,6 @@ def test_a_renewal_starts_the_time_again() -> None:
     run(scenario)
 
 
-def test_renewals_at_the_same_time_share_a_command() -> None:
-    async def scenario(api: Api) -> None:
-        for id in range(1, 21):
-            await result(api, "lease/grant", {"TTL": 60, "ID": id})
-        before = api.node.raft_index
-        ttls = await asyncio.gather(*(keep_alive(api, id) for id in range(1, 21)))
-        assert ttls == [["60"]] * 20
-        assert api.node.raft_index < before + 10
-
-    run(scenario)
-
-
 def test_a_revoked_lease_takes_its_keys_with_it() -> None:
     async def scenario(api: Api) -> None:
         await result(api, "lease/grant", {"TTL": 60, "ID": 7})
