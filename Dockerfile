@@ -48,7 +48,7 @@ FROM installed AS etcdpy
 COPY --from=compiled /compiled /opt/etcdpy/compiled
 ENV PYTHONPATH=/opt/etcdpy/compiled
 # Manifests call `etcd`, with or without this folder.
-RUN ln -s /opt/etcdpy/bin/etcdpy /usr/local/bin/etcd
+RUN mkdir -p /usr/local/bin && ln -s /opt/etcdpy/bin/etcdpy /usr/local/bin/etcd
 # As in a checkout, `etcdpyctl` finds the member by the file pki/ca.pem, unless the member uses plain HTTP.
 WORKDIR /etcdpy
 RUN mkdir -m 700 data && chown 2379:2379 data && mkdir pki && ln -s ../data/fixtures/client/cert.pem pki/ca.pem
