@@ -81,7 +81,7 @@ class Keys:
         answered: asyncio.Future[Response | LargeResponse | Watch] = asyncio.get_running_loop().create_future()
         await request.work.in_turn(partial(handle, partial(resolve, answered)))
         answer = await answered
-        return self._begin_watch(answer)
+        return self._begin_watch(answer, request.work)
 
     def handle(
         self,
@@ -120,7 +120,7 @@ class Keys:
         if operation.stream:
             return None
         return lambda body, credentials, work, reply: self.perform(
-            method, request, lambda answer: reply(self._begin_watch(answer)), credentials, work
+            method, request, lambda answer: reply(self._begin_watch(answer, work)), credentials, work
         )
 
     def perform(self, method: str, request: KeysRequest, reply: Reply, credentials: Credentials, work: Work) -> None:
@@ -275,7 +275,7 @@ class Keys:
         refusal = self.refusal(EtcdError(INVALID_FORM, body_too_large(self._max_request_bytes)))
         return Response(413, refusal.headers, refusal.body, close=True)
 
-    def _begin_watch(self, watch: Response | LargeResponse | Watch) -> Response | Stream:
+    def _begin_watch(self, watch: Response | LargeResponse | Watch, work: Work) -> Response | Stream:
         """Begins a watch, and passes a response on. Checks the permission again, because it may have changed since."""
         if not isinstance(watch, Watch):
             return watch
@@ -285,8 +285,8 @@ class Keys:
         self._counters.watches += 1
         try:
             if watch.stream:
-                return WatchStream(self._service, self._access_control, watch)
-            return WatchPoll(self._service, self._access_control, watch)
+                return WatchStream(self._service, self._access_control, watch, work)
+            return WatchPoll(self._service, self._access_control, watch, work)
         except EtcdError as error:
             return self.refusal(error)
 

@@ -1,16 +1,21 @@
 """Sends the events of a watch to the client, each as an HTTP chunk (etcd 3.4: handleKeyWatch).
 
-Events are written immediately when they are applied, without another task. If the client reads too slowly, the watcher
-is paused until the connection can send again. If its queue is full, the connection is closed.
+Events are written immediately when they are applied, without another task. A large one waits for its client's turn,
+because thousands may watch it. Until then, and while the client reads too slowly, the watcher is paused. If its queue
+is full, the connection is closed.
 """
 
 from __future__ import annotations
 
 import asyncio
+from functools import lru_cache, partial
+from typing import Final
 
 from etcdpy.http.responses import Headers
 from etcdpy.http.stream import Client, Finish, LongPoll
 from etcdpy.http.wire import Framing, chunk, last_chunk
+from etcdpy.process.scheduler import LIVE
+from etcdpy.process.work import Work, one_step
 from etcdpy.v2.api.render import event_body, watch_headers
 from etcdpy.v2.auth.access_control import AccessControl
 from etcdpy.v2.commands import Watch
@@ -18,16 +23,19 @@ from etcdpy.v2.service import Service
 from etcdpy.v2.store.event import Event
 from etcdpy.v2.store.watcher import Watcher
 
+LARGE_EVENT_BYTES: Final = 8 << 10
+
 
 class WatchPoll(LongPoll):
     """A watch for one event. The watcher exists immediately, so the caller must call `wait` or `close` before it awaits
     anything."""
 
-    def __init__(self, service: Service, access_control: AccessControl, watch: Watch) -> None:
+    def __init__(self, service: Service, access_control: AccessControl, watch: Watch, work: Work) -> None:
         """Raises `EtcdError` 401."""
         assert watch.access is not None
         self._framing: Framing
         self._finish: Finish | None = None
+        self._work = work
         self._store = service.store
         self._watcher: Watcher = service.watch(watch, self._on_event, self._on_closed)
         self._forget = access_control.watch_over(watch.access, self._on_closed)
@@ -39,27 +47,35 @@ class WatchPoll(LongPoll):
         self._watcher.resume()
 
     def close(self) -> None:
+        self._finish = None
         self._forget()
         self._store.unwatch(self._watcher)
 
     def _on_event(self, event: Event) -> None:
-        self._end(_chunk(event, self._framing), is_complete=True)
+        data = _chunk(event, self._framing)
+        if len(data) <= LARGE_EVENT_BYTES:
+            self._end(data + last_chunk(self._framing), True)
+        else:
+            self._work.start(
+                one_step(partial(self._end, _joined(data, last_chunk(self._framing)), True)), _ignore, LIVE
+            )
 
     def _on_closed(self) -> None:
         """Events were lost, or the user has lost the permission."""
-        self._end(b"", is_complete=False)
+        if self._finish is not None:
+            self._end(last_chunk(self._framing), False)
 
-    def _end(self, data: bytes, *, is_complete: bool) -> None:
+    def _end(self, rest: bytes, is_complete: bool) -> None:
         finish, self._finish = self._finish, None
         if finish is not None:
-            finish(data + last_chunk(self._framing), is_complete)
+            finish(rest, is_complete)
 
 
 class WatchStream:
     """A watch with `stream=true`. It implements `etcdpy.http.stream.Stream`. The watcher exists immediately, so the
     caller must call `send` before it awaits anything else."""
 
-    def __init__(self, service: Service, access_control: AccessControl, watch: Watch) -> None:
+    def __init__(self, service: Service, access_control: AccessControl, watch: Watch, work: Work) -> None:
         """Raises `EtcdError` 401."""
         assert watch.access is not None
         self._access_control = access_control
@@ -68,6 +84,8 @@ class WatchStream:
         self._framing: Framing
         self._wakeup = asyncio.get_running_loop().create_future()
         self._ended = False
+        self._unsent = b""
+        self._work = work
         self._store = service.store
         self._watcher: Watcher = service.watch(watch, self._on_event, self._on_closed)
         self.headers = _headers(service, self._watcher)
@@ -84,11 +102,21 @@ class WatchStream:
                 self._wakeup = asyncio.get_running_loop().create_future()
                 if not self._ended:
                     await client.drained()
-                    self._watcher.resume()
+                    await self._work.in_turn(self._go_on, LIVE)
         finally:
             forget()
             self._store.unwatch(self._watcher)
         return False
+
+    def _go_on(self) -> None:
+        unsent, self._unsent = self._unsent, b""
+        if not self._ended:
+            if unsent:
+                self._client.write(unsent)
+            if self._client.is_congested:
+                self._wake()
+            else:
+                self._watcher.resume()
 
     def _revoke(self) -> None:
         """Ends the watch immediately, because its user has lost the permission."""
@@ -96,8 +124,12 @@ class WatchStream:
         self._on_closed()
 
     def _on_event(self, event: Event) -> None:
-        self._client.write(_chunk(event, self._framing))
-        if self._client.is_congested:
+        data = _chunk(event, self._framing)
+        if len(data) <= LARGE_EVENT_BYTES or self._work.share.has_turn():
+            self._client.write(data)
+        else:
+            self._unsent = data
+        if self._unsent or self._client.is_congested:
             self._watcher.pause()
             self._wake()
 
@@ -111,8 +143,18 @@ class WatchStream:
             self._wakeup.set_result(None)
 
 
+def _ignore(result: object) -> None:
+    pass
+
+
 def _headers(service: Service, watcher: Watcher) -> Headers:
     return watch_headers(service.cluster_id, watcher.start_index, service.node.raft_index, service.node.term)
+
+
+@lru_cache(maxsize=1)
+def _joined(data: bytes, end: bytes) -> bytes:
+    """All polls share one copy of a large event."""
+    return data + end
 
 
 def _chunk(event: Event, framing: Framing) -> bytes:

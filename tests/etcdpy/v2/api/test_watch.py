@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import gc
 import json
+import select
 from collections.abc import AsyncIterator
 from typing import Any
 from unittest.mock import Mock
@@ -26,6 +27,7 @@ from etcdpy.v2.store.event import Event
 from etcdpy.v2.store.store import Store
 from etcdpy.v2.store.watcher import BACKLOG_BYTES, BACKLOG_LIMIT
 from tests.support.http_fakes import START_NS, Api, FakeNode, Watching, parse_answer, run
+from tests.support.steps import new_work, use_up_the_budget
 from tests.support.waiting import until
 
 END = b"0\r\n\r\n"
@@ -403,7 +405,7 @@ def test_the_access_control_forgets_a_stream_that_has_ended() -> None:
         access_control = make_access_control(node.machine.auth, Mock(), lambda: 0.0)
         asked = Watch("/a", False, True, 0, Access("", "/a", False, False))
         sending = asyncio.create_task(
-            watch.WatchStream(Service(node, store), access_control, asked).send(client, Framing())
+            watch.WatchStream(Service(node, store), access_control, asked, new_work()).send(client, Framing())
         )
         await asyncio.sleep(0)
         sending.cancel()
@@ -422,5 +424,23 @@ def test_watchers_with_different_http_versions_get_the_same_event_in_their_own_f
             await new.head()
             await api.ask("PUT", "/v2/keys/a", "value=1")
             assert json.loads(await old.rest()) == await new.event()
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("query", ["", "&stream=true"])
+def test_large_events_wait_for_their_turn_and_keep_their_order(query: str) -> None:
+    """Writing a megabyte to each of a thousand watchers at once would cause an election."""
+
+    async def scenario(api: Api) -> None:
+        values = ["x" * 100_000, "small", "y" * 100_000]
+        async with watching(api, query) as client:
+            await client.head()
+            use_up_the_budget()
+            for value in values:
+                api.store.set("/a", value, False, None, False, 0)
+            assert select.select([client.writer.get_extra_info("socket")], [], [], 0)[0] == []
+            for value in values if query else values[:1]:
+                assert (await client.event())["node"]["value"] == value
 
     run(scenario)
