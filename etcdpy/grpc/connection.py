@@ -1,20 +1,22 @@
-"""One connection: turns HTTP/2's events into calls, and ends them at their deadlines and at the server's stop."""
+"""One connection: turns HTTP/2's events into calls and plain requests, and ends them at deadlines and at the stop."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 import time
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from etcdpy.grpc.authority import AuthorityRepair
 from etcdpy.grpc.call import Call, Method, Route
-from etcdpy.grpc.head import TIMEOUT, Client, parse_head, parse_timeout
+from etcdpy.grpc.head import TIMEOUT, Client, is_grpc, parse_head, parse_timeout
+from etcdpy.grpc.header_repair import HeaderRepair
 from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, PROTOCOL_ERROR, Http2, Listener
 from etcdpy.grpc.inbox import Inbox
 from etcdpy.grpc.memory import FREE_BYTES, HeldBytes
 from etcdpy.grpc.outbox import Flusher, Outbox, Stream
 from etcdpy.grpc.pings import BANDWIDTH_PROBE, Keepalive, PingPolicy
+from etcdpy.grpc.plain_stream import PlainStream
 from etcdpy.grpc.status import DEADLINE_EXCEEDED, UNAVAILABLE, Headers, StatusError
 from etcdpy.http.client_name import address_of, common_name_of
 from etcdpy.http.two_threads import Output
@@ -33,6 +35,8 @@ MAX_READ_AHEAD_BYTES: Final = 64 << 10
 """So much is read before its turn, or from a client that doesn't read itself. That may be a request to cancel."""
 CALL_BYTES: Final = 512
 """What an open call counts in the limit for memory."""
+PLAIN_BYTES: Final = 4 << 10
+"""The same for a plain request, which has a task."""
 MAX_REMEMBERED: Final = 16
 MAX_REMEMBERED_BYTES: Final = 4096
 MAX_WARNINGS: Final = 256
@@ -49,6 +53,13 @@ class Limits(NamedTuple):
     min_ping_seconds: float
     keepalive_interval: float
     keepalive_timeout: float
+
+
+class Port(NamedTuple):
+    """What a port serves. Without `has_grpc`, all requests are plain ones."""
+
+    serve_plain: Callable[[PlainStream], None]
+    has_grpc: bool
 
 
 class Shared:
@@ -86,14 +97,15 @@ class Connection(Listener):
     """Has the methods of `asyncio.Protocol`, but does not inherit from it: that would make the compiled class
     slower."""
 
-    def __init__(self, shared: Shared, transport: asyncio.Transport) -> None:
+    def __init__(self, shared: Shared, port: Port, transport: asyncio.Transport) -> None:
         limits = shared.limits
         self._shared = shared
+        self._port = port
         self._transport = transport
         common_name = common_name_of(transport) if shared.names_from_certificates else None
         self._client = Client(address_of(transport), common_name)
         self._http2 = Http2(limits.max_streams)
-        self._authority = AuthorityRepair()
+        self._repair = HeaderRepair()
         self._share = Share()
         self._input = Turn(self._share, self._read_input)
         self._outbox = Outbox(self._share, self._http2, Output(transport), shared.flusher, self._flushed)
@@ -101,6 +113,8 @@ class Connection(Listener):
         self._pings = PingPolicy(limits.min_ping_seconds)
         self._keepalive = Keepalive(limits.keepalive_interval, limits.keepalive_timeout, self._ping, self.abort)
         self._calls: dict[int, Call] = {}
+        self._plain: dict[int, PlainStream] = {}
+        self._limits_pings = port.has_grpc and transport.get_extra_info("sslcontext") is None
         self._refused: set[int] = set()
         self._methods: dict[Headers, Method] = {}
         self._last_headers: Headers = ()  # comparing headers is faster than hashing them
@@ -167,7 +181,7 @@ class Connection(Listener):
             else:
                 some = data[at : at + READ_BYTES]
                 at += READ_BYTES
-                http2.receive(self._repaired(some) if self._authority.is_needed else some)
+                http2.receive(self._repair.repair(some))
                 self._needs_flush = self._needs_flush or at < len(data)
                 self._tick_later()
         self._unread = b"" if self._has_ended else data[at:]
@@ -177,13 +191,6 @@ class Connection(Listener):
         self._limit_reading()
         self._limit_memory()
         return bool(self._unread)
-
-    def _repaired(self, data: bytes) -> bytes:
-        repaired = self._authority.repair(data)
-        if self._authority.invalid:
-            value = self._authority.invalid.decode("ascii", "replace")
-            self._shared.warn("invalid :authority of a gRPC client ignored", self._client.address, value, logging.INFO)
-        return repaired
 
     def _flushed(self) -> None:
         if self._http2.has_events and not self._input.is_queued:
@@ -212,7 +219,7 @@ class Connection(Listener):
     # HTTP/2's events.
 
     def request_received(self, stream: int, headers: Headers) -> None:
-        timeout, head_bytes = -1.0, 0
+        given, timeout, head_bytes = headers, -1.0, 0
         try:
             for index in range(len(headers) - 1, 2, -1):
                 if headers[index][0] == TIMEOUT:
@@ -221,13 +228,16 @@ class Connection(Listener):
                     break
             method = self._last_method if headers == self._last_headers else self._methods.get(headers)
             if method is None:  # it may keep a header, such as a token
-                head_bytes = sum([len(name) + len(value) + 32 for name, value in headers])
+                if self._takes_plain(stream, given):
+                    return
+                head_bytes = _size_of(headers)
                 method = self._route(headers, head_bytes)
             else:
                 self._last_headers, self._last_method = headers, method
         except StatusError as error:
-            self._refused.add(stream)
-            Stream(self._outbox, stream).finish(error)
+            if not self._takes_plain(stream, given):
+                self._refused.add(stream)
+                Stream(self._outbox, stream).finish(error)
             return
         deadline = 0.0 if timeout < 0 else self._keepalive.heard_at + timeout
         call = self._calls[stream] = Call(self._outbox, stream, method, deadline, CALL_BYTES + head_bytes)
@@ -237,9 +247,24 @@ class Connection(Listener):
         if method.serve is None:
             self._inbox.open(call)
 
+    def _takes_plain(self, stream: int, headers: Headers) -> bool:
+        """Begins the request, unless it is gRPC. Browsers and proxies don't know gRPC's rule for PINGs."""
+        if self._port.has_grpc and is_grpc(headers):
+            return False
+        headers = self._repair.restore(headers)
+        plain = PlainStream(self._outbox, self._inbox, stream, headers, PLAIN_BYTES + _size_of(headers))
+        self._plain[stream] = plain
+        self._call_bytes += plain.held_bytes
+        self._limits_pings = False
+        self._port.serve_plain(plain)
+        return True
+
     def _route(self, headers: Headers, head_bytes: int) -> Method:
         """Clients repeat their headers, except the timeout. Raises StatusError."""
-        head = parse_head(headers, self._client)
+        head = parse_head(self._repair.restore(headers), self._client)
+        if self._repair.invalid_authority:
+            value = self._repair.invalid_authority.decode("ascii", "replace")
+            self._shared.warn("invalid :authority of a gRPC client ignored", self._client.address, value, logging.INFO)
         method = Method(self._shared.route(head), head.is_gzip)
         if head_bytes <= MAX_REMEMBERED_BYTES:
             if len(self._methods) >= MAX_REMEMBERED:
@@ -249,10 +274,12 @@ class Connection(Listener):
 
     def body_received(self, stream: int, data: bytes, is_last: bool) -> None:
         call = self._calls.get(stream)
-        if call is None:
-            self._http2.acknowledge(stream, len(data))
-        else:
+        if call is not None:
             self._inbox.receive(call, data, is_last)
+        elif stream in self._plain:
+            self._plain[stream].receive(data, is_last)
+        else:
+            self._http2.acknowledge(stream, len(data))
 
     def stream_closed(self, stream: int, error_code: int) -> None:
         call = self._calls.pop(stream, None)
@@ -260,12 +287,16 @@ class Connection(Listener):
             self._call_bytes -= call.held_bytes
             self._inbox.forget(stream)
             call.close()
+        elif stream in self._plain:
+            plain = self._plain.pop(stream)
+            self._call_bytes -= plain.held_bytes
+            plain.close()
         elif stream in self._refused:
             self._refused.remove(stream)
             self._outbox.forget(stream)
         elif error_code == PROTOCOL_ERROR:
-            reason = "a header is missing or invalid in HTTP/2, for example an empty :authority"
-            self._shared.warn("gRPC request refused", self._client.address, reason)
+            reason = "a header is missing or invalid in HTTP/2, for example a name with a capital letter"
+            self._shared.warn("HTTP/2 request refused", self._client.address, reason)
 
     def settings_received(self) -> None:
         self._has_preface = self._needs_flush = True
@@ -284,7 +315,7 @@ class Connection(Listener):
             return
         has_responded, self._outbox.has_responded = self._outbox.has_responded, False
         self._needs_flush = self._needs_flush or not has_responded or payload != BANDWIDTH_PROBE
-        if not self._pings.allows(payload, self._keepalive.heard_at, has_responded):
+        if self._limits_pings and not self._pings.allows(payload, self._keepalive.heard_at, has_responded):
             self._http2.fail(ENHANCE_YOUR_CALM, "too_many_pings")
 
     def connection_ended(self, error_code: int, reason: str) -> None:
@@ -333,6 +364,8 @@ class Connection(Listener):
 
     @property
     def has_finite_calls(self) -> bool:
+        if any(not plain.is_endless for plain in self._plain.values()):
+            return True
         return any(not call.is_endless for call in self._calls.values())
 
     def announce_stop(self) -> None:
@@ -356,6 +389,9 @@ class Connection(Listener):
         for call in list(self._calls.values()):
             if call.is_endless or not only_endless:
                 call.cancel(StatusError(UNAVAILABLE, "the server is stopping"))
+        for plain in list(self._plain.values()):
+            if plain.is_endless or not only_endless:
+                plain.abort()
 
     def force_close(self) -> None:
         """Called by `HeldBytes`."""
@@ -376,6 +412,12 @@ class Connection(Listener):
         for call in calls.values():
             self._inbox.forget(call.id)
             call.close()
+        while self._plain:
+            self._plain.popitem()[1].close()
+
+
+def _size_of(headers: Headers) -> int:
+    return sum([len(name) + len(value) + 32 for name, value in headers])
 
 
 def _start_timer(call: Call) -> None:

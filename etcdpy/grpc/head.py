@@ -31,12 +31,20 @@ class Head(NamedTuple):
     client: Client
 
 
+def is_grpc(headers: Headers) -> bool:
+    """All other requests are plain ones."""
+    for name, value in headers:
+        if name == b"content-type":
+            return value.startswith(b"application/grpc")
+    return False
+
+
 def parse_head(headers: Headers, client: Client) -> Head:
     """Raises StatusError."""
     metadata = dict(reversed(headers))
     content_type = metadata.get(b"content-type", b"")
     if not _CONTENT_TYPE.fullmatch(content_type):
-        text = f"invalid gRPC request content-type {_quoted(content_type)}: use HTTP/1.1 for all other requests"
+        text = f"invalid gRPC request content-type {_quoted(content_type)}"
         raise StatusError(_INVALID_ARGUMENT, text, 415)
     if metadata[b":method"] != b"POST":
         raise StatusError(INTERNAL, f"a gRPC request needs the method POST, not {_quoted(metadata[b':method'])}", 405)

@@ -22,6 +22,8 @@ ENHANCE_YOUR_CALM: Final = 11
 
 MAX_HEADER_BYTES: Final = 64 << 10
 MAX_HEADERS: Final = 256
+TABLE_BYTES: Final = 4096 + 128
+"""For compressed headers: the client's table, and one more byte for each entry that fits in it."""
 RESETS: Final = (50_000, 10_000)
 """A burst, and a rate per second. A client resets each call that it cancels, so honest ones send thousands."""
 
@@ -38,13 +40,7 @@ _CONFIGURATION: Final = ngh2.Configuration(
     max_inbound_header_list_size=MAX_HEADER_BYTES,
     max_inbound_header_count=MAX_HEADERS,
 )
-_PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-_HEADERS: Final = 1
-_SETTINGS: Final = 4
 _GOAWAY: Final = 7
-_END_HEADERS: Final = 4
-_REQUEST_UP_TO_A_VALUE: Final = b"\x82\x86\x84\x01\x01a\x00\x01b"
-"""GET http://a/ with a header "b"."""
 _GO_CLIENT_CLOSES: Final = b"GOAWAY: invalid last_stream_id"
 """Before grpc-go closes a connection, it sends GOAWAY with its own last stream. The library calls that an error."""
 
@@ -98,7 +94,10 @@ class Http2:
         self._data_to_send: Any = engine.data_to_send
         self._last_stream = 0
         self._last_words: bytes | None = None  # the remaining output, after the library has given up
-        engine.initiate_connection(
+        # The client must not learn this setting. `HeaderRepair` acknowledges it in its place.
+        engine.initiate_connection({ngh2.Setting.HEADER_TABLE_SIZE: TABLE_BYTES})
+        engine.data_to_send()
+        engine.update_settings(
             {ngh2.Setting.MAX_CONCURRENT_STREAMS: max_streams, ngh2.Setting.MAX_HEADER_LIST_SIZE: MAX_HEADER_BYTES}
         )
         engine.set_local_window_size(CONNECTION_WINDOW)
@@ -206,6 +205,18 @@ class Http2:
         except ngh2.NGH2Error:
             return
 
+    def send_last_data(self, stream: int, data: bytes) -> None:
+        try:
+            self._send_data(stream, data, end_stream=True)
+        except ngh2.NGH2Error:
+            return
+
+    def send_continue(self, stream: int) -> None:
+        try:
+            self._engine.send_informational_response(stream, ((b":status", b"100"),))
+        except ngh2.NGH2Error:
+            return
+
     def send_trailers(self, stream: int, trailers: Headers) -> None:
         try:
             self._send_trailers(stream, trailers)
@@ -253,22 +264,9 @@ class Http2:
         """Ends the connection at once. The GOAWAY frame is built here, because the library can't after an error."""
         if self._last_words is None:
             payload = struct.pack(">II", self._last_stream, error_code) + reason.encode()
-            self._last_words = _frame(_GOAWAY, 0, 0, payload)
+            self._last_words = frame(_GOAWAY, 0, 0, payload)
             self._events = [ngh2.ConnectionClosed(error_code, reason.encode())]
 
 
-def decode_string(encoded: bytes) -> bytes:
-    """A string of HPACK, or nothing if no header may have this value. The library decodes it only in a request."""
-    engine = ngh2.Connection(ngh2.Role.SERVER)
-    engine.initiate_connection()
-    request = _frame(_HEADERS, _END_HEADERS, 1, _REQUEST_UP_TO_A_VALUE + encoded)
-    try:
-        engine.receive_data(_PREFACE + _frame(_SETTINGS, 0, 0, b"") + request)
-    except ngh2.NGH2Error:
-        return b""
-    requests = [event for event in engine.events() if isinstance(event, ngh2.RequestReceived)]
-    return requests[0].headers[-1][1] if requests else b""
-
-
-def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
     return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload

@@ -191,12 +191,18 @@ class Inbox(Job):
             reservation = call.reservation = pool.reserve(self.share, size, partial(self._read_later, call))
         if reservation.is_granted:
             return True
-        self._without_memory.add(call.id)
+        self.wait_for_memory(call.id)
+        return False
+
+    def wait_for_memory(self, stream: int) -> None:
+        self._without_memory.add(stream)
         if not self._has_narrow_windows:
             self._has_narrow_windows = True
             self._http2.set_windows(NARROW_WINDOW)
             self._outbox.flush_soon()
-        return False
+
+    def stop_waiting(self, stream: int) -> None:
+        self._without_memory.discard(stream)
 
     def _expect_more(self, requests: _Requests) -> None:
         call, reader = requests.call, requests.reader

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Final, cast
 
-from etcdpy.grpc import connection
+from etcdpy.grpc import connection, exchange
 from etcdpy.grpc.call import Route
-from etcdpy.grpc.connection import Connection, Limits, Shared
+from etcdpy.grpc.connection import Connection, Limits, Port, Shared
+from etcdpy.http.app import App
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n"
 """The first line of every HTTP/2 client."""
@@ -26,10 +28,13 @@ class Server:
     def __init__(self, route: Route, limits: Limits, names_from_certificates: bool) -> None:
         self._shared = Shared(route, limits, names_from_certificates)
 
-    def beside(self, http1: Callable[[], asyncio.BaseProtocol]) -> Callable[[], asyncio.BaseProtocol]:
+    def beside(
+        self, http1: Callable[[], asyncio.BaseProtocol], app: App, *, has_grpc: bool = True
+    ) -> Callable[[], asyncio.BaseProtocol]:
         """A protocol factory that leaves all connections without HTTP/2's preface to `http1`. This also holds for TLS:
-        a client that has chosen `h2` by ALPN begins with the preface."""
-        return lambda: _ByPreface(self._shared, http1)
+        a client that has chosen `h2` by ALPN begins with the preface. `app` gets the requests that are not gRPC."""
+        port = Port(partial(exchange.serve, app), has_grpc)
+        return lambda: _ByPreface(self._shared, port, http1)
 
     async def stop(self) -> None:
         """Sends GOAWAY, waits for the open calls, and closes all connections."""
@@ -57,8 +62,9 @@ class Server:
 class _ByPreface(asyncio.Protocol):
     """A connection's protocol until its first bytes show which one it needs."""
 
-    def __init__(self, shared: Shared, http1: Callable[[], asyncio.BaseProtocol]) -> None:
+    def __init__(self, shared: Shared, port: Port, http1: Callable[[], asyncio.BaseProtocol]) -> None:
         self._shared = shared
+        self._port = port
         self._http1 = http1
         self._received = b""
         self._transport: asyncio.Transport
@@ -74,7 +80,8 @@ class _ByPreface(asyncio.Protocol):
                 self._timer = asyncio.get_running_loop().call_later(connection.PREFACE_SECONDS, self._transport.abort)
             return
         self._cancel_timer()
-        chosen = Connection(self._shared, self._transport) if received.startswith(PREFACE) else self._http1()
+        is_http2 = received.startswith(PREFACE)
+        chosen = Connection(self._shared, self._port, self._transport) if is_http2 else self._http1()
         protocol = cast(asyncio.Protocol, chosen)
         self._transport.set_protocol(protocol)
         protocol.connection_made(self._transport)

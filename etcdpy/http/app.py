@@ -1,4 +1,4 @@
-"""Finds the handler of each request and sends its response, on top of aiohttp's low-level server.
+"""Finds the handler of each request and sends its response with aiohttp's low-level server. HTTP/2 uses `App.answer`.
 
 The rules are those of Go's ServeMux and of etcd 3.4's embed/serve.go. All responses have CORS headers, and OPTIONS
 always gets status 200. Paths that are not clean are redirected. A handler is found by the exact path, or by the longest
@@ -7,9 +7,11 @@ prefix that ends with a slash. Then the method must be allowed.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import time
-from typing import NamedTuple
+from collections.abc import Mapping
+from typing import NamedTuple, Protocol
 
 from aiohttp import web
 
@@ -30,6 +32,7 @@ from etcdpy.http.stream import LargeResponse, Stream
 from etcdpy.http.websocket import WebSocketHandler, wants_websocket
 from etcdpy.http.wire import HttpDate, cors_headers, encode, encode_stream_head, ends_with_connection
 from etcdpy.login.passwords import Busy
+from etcdpy.process.work import Work
 
 log = logging.getLogger(__name__)
 
@@ -46,6 +49,30 @@ class Route(NamedTuple):
     any_host: bool = False
     """The route shows no data, so it answers under every host name."""
     websocket: WebSocketHandler | None = None
+
+
+class Incoming(Protocol):
+    """A request in any version of HTTP. The names in `headers` have no case. `Request` explains the functions."""
+
+    method: str
+    target: str
+    work: Work
+
+    @property
+    def headers(self) -> Mapping[str, str]: ...
+
+    @property
+    def content_length(self) -> int | None: ...
+
+    @property
+    def transport(self) -> asyncio.BaseTransport | None: ...
+
+    @property
+    def has_unknown_expectation(self) -> bool: ...
+
+    async def read(self, limit: int) -> bytes: ...
+
+    def stream_begins(self) -> None: ...
 
 
 class Mux:
@@ -93,27 +120,15 @@ class App:
 
     async def _serve(self, request: web.BaseRequest, exchange: Exchange) -> web.StreamResponse:
         exchange.check_head()
-        try:
-            target = parse_target(exchange.target)
-        except BadTarget:
-            raise BadRequest from None
-        if exchange.has_unknown_expectation:
-            return await self._send(exchange, Response(417, "", close=True), "")
-        if target.path == "*" and exchange.method == "OPTIONS":
-            return await self._send(exchange, Response(200, ""), "")
-        route = self._mux.find(target.path)
-        is_secret = route is not None and route.is_secret
-        origin = request.headers.get("Origin", "")
-        cors = ""
-        if not is_secret:
-            cors = self.cors_without_origin or (cors_headers(origin) if origin in self._origins else "")
-        websocket = route.websocket if route is not None and wants_websocket(request) else None
-        method = exchange.method if websocket is None else "POST"  # browsers apply no CORS to websockets
-        if self._guard is not None and (refusal := _refusal(self._guard, request, method, route)):
-            return await self._send(exchange, refusal, cors)
-        if websocket is not None:
-            return await websocket.run(request, self._request(request, target, exchange), exchange)
-        answer = await self._answer(request, target, exchange)
+        if wants_websocket(request):
+            target = _target_of(exchange)
+            route = self._mux.find(target.path)
+            if route is not None and route.websocket is not None:
+                refusal = self._refusal(exchange, "POST", route)  # browsers apply no CORS to websockets
+                if refusal is not None:
+                    return await self._send(exchange, refusal, self._cors(exchange, route))
+                return await route.websocket.run(request, self._request(exchange, target), exchange)
+        answer, cors = await self.answer(exchange)
         if isinstance(answer, Response):
             return await self._send(exchange, answer, cors)
         framing = exchange.framing._replace(cors=cors)
@@ -127,8 +142,41 @@ class App:
     def cors_without_origin(self) -> str:
         return cors_headers("*") if "*" in self._origins else ""
 
-    async def _answer(self, request: web.BaseRequest, target: Target, exchange: Exchange) -> Response | Stream:
-        method, (path, query) = exchange.method, target
+    async def answer(self, incoming: Incoming) -> tuple[Response | Stream, str]:
+        """The response and its CORS headers. Raises `BadRequest`."""
+        target = _target_of(incoming)
+        if incoming.has_unknown_expectation:
+            return Response(417, "", close=True), ""
+        if target.path == "*" and incoming.method == "OPTIONS":
+            return Response(200, ""), ""
+        route = self._mux.find(target.path)
+        answer = self._refusal(incoming, incoming.method, route) or await self._handle(incoming, target, route)
+        return answer, self._cors(incoming, route)
+
+    def _cors(self, incoming: Incoming, route: Route | None) -> str:
+        if route is not None and route.is_secret:
+            return ""
+        origin = incoming.headers.get("Origin", "")
+        return self.cors_without_origin or (cors_headers(origin) if origin in self._origins else "")
+
+    def _refusal(self, incoming: Incoming, method: str, route: Route | None) -> Response | None:
+        """The response to a forbidden request from a web page, or None if the request is allowed."""
+        guard, headers, transport = self._guard, incoming.headers, incoming.transport
+        if guard is None:
+            return None
+        host = headers.get("Host", "")
+        is_plain = transport is not None and transport.get_extra_info("sslcontext") is None
+        checks_host = is_plain and not (route and route.any_host)
+        if checks_host and not guard.is_safe_host(host, on_loopback=is_plain_loopback(transport)):
+            return http_error(403, "this host name is not allowed here (--host-whitelist)").closing()
+        if route and route.is_secret and ("Origin" in headers or "Sec-Fetch-Site" in headers):
+            return http_error(403, "web pages may not use this").closing()
+        if not guard.is_safe_origin(method, headers.get("Origin", ""), headers.get("Sec-Fetch-Site", ""), host):
+            return http_error(403, "web pages of this origin may not write (--cors)").closing()
+        return None
+
+    async def _handle(self, incoming: Incoming, target: Target, route: Route | None) -> Response | Stream:
+        method, (path, query) = incoming.method, target
         if method == "OPTIONS" and self._guard is not None:
             return Response(200, "")
         if path == "*":
@@ -136,30 +184,29 @@ class App:
         if method != "CONNECT" and (clean := clean_path(path)) != path:
             meant = self._mux.find(clean)
             return redirect_response(method, clean, query, meant.redirect_status if meant else 301)
-        route = self._mux.find(path)
         if route is None:
             return NOT_FOUND
         if route.methods and method not in route.methods:
             return method_not_allowed(route.methods)
         try:
-            return await route.handler(self._request(request, target, exchange))
+            return await route.handler(self._request(incoming, target))
         except Busy:
             return too_many_logins()
 
-    def _request(self, request: web.BaseRequest, target: Target, exchange: Exchange) -> Request:
+    def _request(self, incoming: Incoming, target: Target) -> Request:
         return Request(
-            exchange.method,
+            incoming.method,
             target.path,
             target.query,
-            request.headers.get("Content-Type"),
-            request.content_length,
-            request.headers.get("Authorization"),
-            exchange.read,
-            exchange.work,
-            common_name_of(request.transport) if self._names_from_certificates else None,
-            address_of(request.transport),
-            request.headers,
-            exchange.stream_begins,
+            incoming.headers.get("Content-Type"),
+            incoming.content_length,
+            incoming.headers.get("Authorization"),
+            incoming.read,
+            incoming.work,
+            common_name_of(incoming.transport) if self._names_from_certificates else None,
+            address_of(incoming.transport),
+            incoming.headers,
+            incoming.stream_begins,
         )
 
     async def _send(self, exchange: Exchange, response: Response, cors: str) -> web.StreamResponse:
@@ -171,16 +218,8 @@ class App:
         return Sent(framing.keep_alive)
 
 
-def _refusal(guard: Guard, request: web.BaseRequest, method: str, route: Route | None) -> Response | None:
-    """The response to a forbidden request from a web page, or None if the request is allowed."""
-    host = request.headers.get("Host", "")
-    is_plain = request.transport is not None and request.transport.get_extra_info("sslcontext") is None
-    checks_host = is_plain and not (route and route.any_host)
-    if checks_host and not guard.is_safe_host(host, on_loopback=is_plain_loopback(request.transport)):
-        return http_error(403, "this host name is not allowed here (--host-whitelist)").closing()
-    if route and route.is_secret and ("Origin" in request.headers or "Sec-Fetch-Site" in request.headers):
-        return http_error(403, "web pages may not use this").closing()
-    origin, site = request.headers.get("Origin", ""), request.headers.get("Sec-Fetch-Site", "")
-    if not guard.is_safe_origin(method, origin, site, host):
-        return http_error(403, "web pages of this origin may not write (--cors)").closing()
-    return None
+def _target_of(incoming: Incoming) -> Target:
+    try:
+        return parse_target(incoming.target)
+    except BadTarget:
+        raise BadRequest from None

@@ -42,6 +42,23 @@ _VALID_HOST = re.compile(r"[A-Za-z0-9!$%&()*+,\-.:;=\[\]'_~]*")
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
+def validate_hosts(hosts: list[str]) -> None:
+    """The values of the header `Host`. Raises `BadRequest`."""
+    if len(hosts) > 1:
+        raise BadRequest()
+    if hosts and not _VALID_HOST.fullmatch(hosts[0]):
+        raise BadRequest("400 Bad Request: malformed Host header")
+
+
+def expects_continue(expectation: str) -> bool:
+    return "100-continue" in expectation.lower().replace(" ", "").split(",")
+
+
+def body_deadline(begun: float, size: int) -> float:
+    """When more than `size` bytes of a body must be there."""
+    return begun + BODY_GRACE_SECONDS + size / BODY_BYTES_PER_SECOND
+
+
 class Sent(web.StreamResponse):
     """Tells aiohttp that the handler has already written its response."""
 
@@ -69,11 +86,12 @@ def connection_of(request: web.BaseRequest) -> Connection:
 
 
 class Exchange:
-    """One request, and methods to read its body and write the response."""
+    """One request (`etcdpy.http.app.Incoming`), and methods to write the response."""
 
     def __init__(self, request: web.BaseRequest) -> None:
         self._request = request
-        self._transport = request.transport
+        self.transport = request.transport
+        self.headers = request.headers
         self.method, self.target = connection_of(request).line or (request.method, request.raw_path)
         self.work = Work(connection_of(request).share)
         self._stall_deadline: asyncio.TimerHandle
@@ -85,19 +103,20 @@ class Exchange:
         if self._request.version not in ((1, 0), (1, 1)):
             raise BadRequest("505 HTTP Version Not Supported")
         hosts = self._request.headers.getall("Host", [])
-        if len(hosts) > 1:
-            raise BadRequest()
+        validate_hosts(hosts)
         if not hosts and self._is_http_1_1:
             raise BadRequest("400 Bad Request: missing required Host header")
-        if hosts and not _VALID_HOST.fullmatch(hosts[0]):
-            raise BadRequest("400 Bad Request: malformed Host header")
         expectation = self._request.headers.get("Expect", "")
         if expectation and self._is_http_1_1:
-            self._continue_is_due = "100-continue" in expectation.lower().replace(" ", "").split(",")
+            self._continue_is_due = expects_continue(expectation)
 
     @property
     def _is_http_1_1(self) -> bool:
         return self._request.version >= (1, 1)
+
+    @property
+    def content_length(self) -> int | None:
+        return self._request.content_length
 
     @property
     def has_unknown_expectation(self) -> bool:
@@ -131,7 +150,7 @@ class Exchange:
                 progress_bytes = size + PROGRESS_BYTES
                 self.work.wait_for_client(self.abort)
             try:
-                async with asyncio.timeout_at(begun + BODY_GRACE_SECONDS + size / BODY_BYTES_PER_SECOND):
+                async with asyncio.timeout_at(body_deadline(begun, size)):
                     piece = await request.content.readany()
             except TimeoutError:
                 raise BadRequest("408 Request Timeout") from None
@@ -145,13 +164,13 @@ class Exchange:
         return b"".join(pieces)
 
     def write(self, data: bytes) -> None:
-        transport = self._transport  # an attribute, to be fast: one event may go to thousands of clients
+        transport = self.transport  # an attribute, to be fast: one event may go to thousands of clients
         if transport is not None and not transport.is_closing():
             transport.write(data)
 
     @property
     def _unsent_bytes(self) -> int:
-        return 0 if self._transport is None else self._transport.get_write_buffer_size()
+        return 0 if self.transport is None else self.transport.get_write_buffer_size()
 
     @property
     def is_congested(self) -> bool:
@@ -185,8 +204,8 @@ class Exchange:
 
     def abort(self) -> None:
         """Closes the connection immediately. Unsent data is lost."""
-        if self._transport is not None:
-            self._transport.abort()
+        if self.transport is not None:
+            self.transport.abort()
 
 
 class Connection(web.RequestHandler):

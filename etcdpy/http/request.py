@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from types import MappingProxyType
 from typing import NamedTuple
 
-from etcdpy.http.responses import Response
+from etcdpy.http.responses import Response, text_response
 from etcdpy.http.stream import Stream
 from etcdpy.http.wire import bare_error
 from etcdpy.login.credentials import Credentials
@@ -19,6 +19,8 @@ class BadRequest(Exception):
     def __init__(self, status: str = "400 Bad Request", text: str = "") -> None:
         super().__init__(status)
         self.answer = bare_error(status, text)
+        self.response = text_response(text or status, status=int(status[:3]))
+        """The same for HTTP/2."""
 
 
 class BodyTooLarge(Exception):

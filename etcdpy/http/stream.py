@@ -36,8 +36,9 @@ class Stream(Protocol):
     def headers(self) -> Headers: ...
 
     async def send(self, client: Client, framing: Framing) -> bool:
-        """Writes the body in chunks (`wire.chunk`, `wire.last_chunk`). Returns False if the body is incomplete, and the
-        connection must be closed. Cancelled when the client disconnects."""
+        """Writes the body in chunks (`wire.chunk`, `wire.last_chunk`). Returns False if the connection of HTTP/1.x
+        must be closed afterwards. Raises ConnectionError if the client must not take the body for complete. Cancelled
+        when the client disconnects."""
 
 
 async def write_in_turns(work: Work, client: Client, pieces: Iterator[bytes]) -> None:

@@ -75,14 +75,20 @@ def encode(response: Response, date: str, framing: Framing = Framing()) -> bytes
     if len(body) > BUFFER_BYTES:  # Go sends the head before it knows the length, and then chunks
         head = encode_stream_head(status, headers, date, framing)
         return head if framing.head_only else head + chunk(body, framing) + last_chunk(framing)
-    has_length = status not in _NO_BODY and (body or not framing.head_only)
-    length = f"Content-Length: {len(body)}\r\n" if has_length else ""
-    guessed = _GUESSED_TYPE if body and not headers else ""
+    content = content_headers(response, framing.head_only)
     head = (
         f"HTTP/1.{framing.version} {_STATUS[status]}\r\n{framing.cors}{headers}"
-        f"Date: {date}\r\n{length}{guessed}{framing.connection}\r\n"
+        f"Date: {date}\r\n{content}{framing.connection}\r\n"
     ).encode("utf-8", "surrogateescape")
     return head if framing.head_only else head + body
+
+
+def content_headers(response: Response, head_only: bool) -> Headers:
+    """The length and the type, where Go adds them."""
+    body = response.body
+    has_length = response.status not in _NO_BODY and (body or not head_only)
+    length = f"Content-Length: {len(body)}\r\n" if has_length else ""
+    return length + _GUESSED_TYPE if body and not response.headers else length
 
 
 def ends_with_connection(body_bytes: int, framing: Framing) -> bool:

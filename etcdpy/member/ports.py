@@ -140,7 +140,8 @@ def _client_port(
 
     grpc = grpc_server(config, v3.dispatch)
     without_data = {path: route for path, route in routes.items() if route.any_host or path == "/version"}
-    probes = Server(App({**without_data, "/": Route((), _only_grpc)}, guard).serve, waiting)
+    probes_app = App({**without_data, "/": Route((), _only_grpc)}, guard)
+    probes = Server(probes_app.serve, waiting)
 
     catching_up = asyncio.create_task(policy.catch_up_after_start())
 
@@ -160,8 +161,8 @@ def _client_port(
 
     http = lane if config.fast_lane else server
     if config.listen_client_http_urls:
-        return Listener(grpc.beside(probes), close, drain, http)
-    return Listener(grpc.beside(http), close, drain)
+        return Listener(grpc.beside(probes, probes_app), close, drain, grpc.beside(http, app, has_grpc=False))
+    return Listener(grpc.beside(http, app), close, drain)
 
 
 async def _only_grpc(request: Request) -> Response:

@@ -116,7 +116,7 @@ class SnapshotStream:
             client.write(chunk(piece, framing))
             await client.drained()
 
-        is_complete = await self._sender.send(self._encode, deliver, self._is_allowed, self._address)
-        if is_complete:
-            client.write(last_chunk(framing))
-        return is_complete
+        if not await self._sender.send(self._encode, deliver, self._is_allowed, self._address):
+            raise ConnectionAbortedError("the snapshot is incomplete")
+        client.write(last_chunk(framing))
+        return True

@@ -33,8 +33,8 @@ AUTO_TLS_DAYS = 3650
 AUTO_TLS_DAYS_LEFT = 30
 """At the start, a generated certificate is replaced if it expires within this time."""
 
-CLIENT_PROTOCOLS = ("http/1.1", "h2")
-"""For ALPN. A client that offers both gets HTTP/1.1, because only gRPC is served over HTTP/2."""
+CLIENT_PROTOCOLS = ("h2", "http/1.1")
+"""For ALPN. As in etcd, a client that offers both gets HTTP/2."""
 
 LIKE_GO = Loader(openssl.trust, openssl.show, pem.cleaned, openssl.describe)
 """Members read files and trust certificates as etcd and the Python client do."""

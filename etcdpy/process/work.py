@@ -100,8 +100,8 @@ class Work:
     async def room_for_response(self, size: int) -> None:
         await self._room(self.share.memory.for_response(size), size)
 
-    async def room_for_request(self, size: int) -> None:
-        await self._room(self.share.memory.for_request(size), size)
+    async def room_for_request(self, size: int, on_waiting: Callable[[], object] | None = None) -> None:
+        await self._room(self.share.memory.for_request(size), size, on_waiting)
 
     def wait_for_client(self, on_stalled: Callable[[], object] | None) -> None:
         """See `Reservation.wait_for_client`."""
@@ -109,9 +109,11 @@ class Work:
             for reservation in self._reservations:
                 reservation.wait_for_client(on_stalled)
 
-    async def _room(self, pool: Pool, size: int) -> None:
+    async def _room(self, pool: Pool, size: int, on_waiting: Callable[[], object] | None = None) -> None:
         granted = asyncio.Event()
         if not self._reserve(pool, size, granted.set):
+            if on_waiting is not None:
+                on_waiting()
             await granted.wait()
         if self.has_ended:
             raise WorkEnded

@@ -6,9 +6,12 @@ import logging.handlers
 import random
 import struct
 
-from etcdpy.grpc.connection import Connection, Shared
+from etcdpy.grpc import exchange
+from etcdpy.grpc.connection import Connection, Port, Shared
 from etcdpy.grpc.framing import MessageReader
 from etcdpy.grpc.status import StatusError
+from etcdpy.http.app import App, Route
+from etcdpy.http.responses import Response
 from etcdpy.v3.commands import Op
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.grpc import codec
@@ -45,7 +48,8 @@ def http2(data):
 async def _serve(data):
     toy, errors = Toy(LIMITS), []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
-    connection = Connection(Shared(toy.route, LIMITS, False), _Discarding())
+    port = Port(lambda stream: exchange.serve(App({"/": Route((), _echo)}), stream), has_grpc=True)
+    connection = Connection(Shared(toy.route, LIMITS, False), port, _Discarding())
     for piece in (wire.PREFACE + wire.frame(wire.SETTINGS, 0, 0), data[: len(data) // 2], data[len(data) // 2 :]):
         connection.data_received(piece)
         await asyncio.sleep(0)
@@ -54,6 +58,10 @@ async def _serve(data):
     assert errors == []
     assert not any(call.is_open for call in toy.held)
     return toy.served > 0
+
+
+async def _echo(request):
+    return Response(200, "", await request.read(1 << 62))
 
 
 class _Discarding(asyncio.Transport):
@@ -128,6 +136,8 @@ def _http2_seeds():
     )
     return [
         wire.request_frames(1, "/echo", b"abc") + wire.frame(wire.PING, 0, 0, bytes(8)),
+        wire.frame(wire.HEADERS, wire.END_HEADERS, 1, wire.literal(wire.head("/a", {"content-type": "a/b"})))
+        + wire.frame(wire.DATA, wire.END_STREAM, 1, b"abc"),
         chat + wire.frame(wire.DATA, 0, 3, wire.message(b"a") * 3) + wire.frame(wire.RST_STREAM, 0, 3, bytes(4)),
         wire.frame(wire.SETTINGS, 0, 0, struct.pack(">HI", 4, 9))
         + wire.request_frames(5, "/large", b"3")

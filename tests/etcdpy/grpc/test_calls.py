@@ -8,12 +8,11 @@ import ngh2
 import pytest
 
 from etcdpy.grpc import server
-from etcdpy.grpc.authority import AuthorityRepair
 from etcdpy.grpc.connection import Connection
 from etcdpy.grpc.pings import BANDWIDTH_PROBE
 from etcdpy.grpc.status import StatusError
 from tests.etcdpy.grpc.toy_server import PIECE, with_toy
-from tests.support.http2 import DATA, END_HEADERS, HEADERS, PING, PREFACE, SETTINGS, frame, head, literal, message
+from tests.support.http2 import END_HEADERS, HEADERS, PING, PREFACE, SETTINGS, frame, head, literal, message
 from tests.support.waiting import until
 
 OK = (0, "")
@@ -285,38 +284,10 @@ async def test_the_preface_may_come_in_pieces(toy):
     await until(lambda: client.payloads(SETTINGS))
 
 
-@pytest.mark.parametrize(
-    "authority", ["http://127.0.0.1:2379", "#initially=[%s]" % ("http://127.0.0.1:2379;" * 9), "/^"]
-)
-@with_toy()
-async def test_the_invalid_authority_of_old_go_clients_is_accepted(toy, caplog, authority):
-    caplog.set_level("INFO")
-    client = await toy.connect()
-    for number in range(40):  # the other header pushes it out of the table, again and again
-        response = await client.call("/echo", bytes(1000 * number), {":authority": authority, "a": f"{number:0500}"})
-        assert response.messages == [bytes(1000 * number)]
-    (record,) = caplog.records
-    assert ":authority" in record.message
-    assert record.fields == {"remote": "127.0.0.1", "reason": authority[:200]}
-
-
-@pytest.mark.parametrize("size", [1, 7, 1000])
-def test_the_repair_changes_only_the_authority_however_the_bytes_arrive(size):
-    def sent(authority):
-        request = literal(head("/echo", {":authority": authority}))
-        calls = [frame(HEADERS, END_HEADERS, one, request) + frame(DATA, 1, one, request) for one in (1, 3)]
-        return PREFACE + frame(SETTINGS, 0, 0) + b"".join(calls)
-
-    data, repair = sent("http://a"), AuthorityRepair()
-    repaired = b"".join(repair.repair(data[at : at + size]) for at in range(0, len(data), size))
-    assert repaired.count(b"xxxxxxxx") == repaired.count(b"http://a") == 2
-    assert repaired.replace(b"xxxxxxxx", b"http://a") == data
-
-
 @with_toy()
 async def test_the_log_explains_an_invalid_header_once(toy, caplog):
     client = await toy.connect_raw()
-    headers = head("/echo", {":authority": ""})
+    headers = head("/echo", {"Capital": "a"})
     client.begin(b"".join(frame(HEADERS, END_HEADERS, stream, literal(headers)) for stream in (1, 3)))
     await until(lambda: caplog.records)
     assert await toy.still_serves()

@@ -13,6 +13,7 @@ from etcdpy.grpc.connection import Limits
 from etcdpy.grpc.framing import prefix
 from etcdpy.grpc.server import Server
 from etcdpy.grpc.status import UNIMPLEMENTED, StatusError
+from etcdpy.http.app import App
 from tests.support.http2 import Client, RawClient
 
 LIMITS = Limits(2 << 20, max_streams=10_000, min_ping_seconds=5, keepalive_interval=7200, keepalive_timeout=20)
@@ -97,7 +98,7 @@ def with_toy(**limits):
         async def run(arguments):
             toy, loop, errors = Toy(LIMITS._replace(**limits)), asyncio.get_running_loop(), []
             loop.set_exception_handler(lambda _, context: errors.append(context))
-            listening = await loop.create_server(toy.server.beside(Http1), "127.0.0.1", 0)
+            listening = await loop.create_server(toy.server.beside(Http1, App({})), "127.0.0.1", 0)
             toy.port = listening.sockets[0].getsockname()[1]
             try:
                 await test(toy, **arguments)

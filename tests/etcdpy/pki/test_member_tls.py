@@ -189,7 +189,8 @@ def test_only_the_client_port_offers_http_2_also_after_new_certificates(tmp_path
         return handshake(client, port.listening).client.selected_alpn_protocol()
 
     for _ in range(2):
-        assert (chosen(tls.clients, "h2"), chosen(tls.clients, "h2", "http/1.1")) == ("h2", "http/1.1")
+        assert (chosen(tls.clients, "h2"), chosen(tls.clients, "http/1.1", "h2")) == ("h2", "h2")
+        assert chosen(tls.clients, "http/1.1") == "http/1.1"
         assert (chosen(tls.peers, "h2"), chosen(tls.metrics, "h2")) == (None, None)
         authority.issue("member")
 
