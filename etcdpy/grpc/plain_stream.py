@@ -40,6 +40,7 @@ class PlainStream(Stream):
         self.has_all_requests = is_last
         if not self.is_open:
             self._outbox.http2.acknowledge(self.id, len(data))
+            self._outbox.flush_soon()
             return
         self._body += data
         self.received_bytes += len(data)

@@ -30,7 +30,8 @@ def begin(client, method, target, body=None, headers=(), *, is_last=True, host="
 
 
 async def closed(client, stream):
-    await until(lambda: client.responses[stream].is_closed)
+    """If the client sends the last frame, it has an event without any input."""
+    await until(lambda: client.data_received(b"") or client.responses[stream].is_closed)
     return client.responses[stream]
 
 

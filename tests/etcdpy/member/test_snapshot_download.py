@@ -39,7 +39,8 @@ def stream_of(encode, sender=None, is_allowed=True):
 
 def test_a_client_that_lost_its_permission_while_it_waited_gets_nothing():
     client = Mock()
-    assert not asyncio.run(stream_of(lambda: [b"state"], is_allowed=False).send(client, Framing()))
+    with pytest.raises(ConnectionAbortedError):
+        asyncio.run(stream_of(lambda: [b"state"], is_allowed=False).send(client, Framing()))
     client.write.assert_not_called()
 
 
@@ -75,7 +76,8 @@ def test_a_snapshot_whose_child_process_fails_does_not_look_complete() -> None:
         raise MemoryError
 
     client = Mock(drained=lambda: asyncio.sleep(0))
-    assert not asyncio.run(stream_of(encode).send(client, Framing()))
+    with pytest.raises(ConnectionAbortedError):
+        asyncio.run(stream_of(encode).send(client, Framing()))
     assert call(last_chunk(Framing())) not in client.write.call_args_list
 
 
@@ -110,7 +112,8 @@ def test_a_failed_fork_ends_the_download_with_its_reason(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(os, "fork", Mock(side_effect=OSError(errno.ENOMEM, "no memory")))
-    assert not asyncio.run(stream_of(lambda: [b"state"]).send(Mock(), Framing()))
+    with pytest.raises(ConnectionAbortedError):
+        asyncio.run(stream_of(lambda: [b"state"]).send(Mock(), Framing()))
     assert os.strerror(errno.ENOMEM) in vars(caplog.records[-1])["fields"]["reason"]
 
 
