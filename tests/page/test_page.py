@@ -27,6 +27,18 @@ def test_the_members_with_their_roles(visit: Visit, cluster: Cluster) -> None:
         expect(members.get_by_role("row", name=member.name)).to_contain_text(role)
 
 
+def test_the_browser_uses_http_2_and_still_opens_websockets(visit: Visit) -> None:
+    page = visit()
+    assert page.evaluate("performance.getEntriesByType('navigation')[0].nextHopProtocol") == "h2"
+    first_response = """() => new Promise((resolve, reject) => {
+        const socket = new WebSocket(`wss://${location.host}/v3/watch`);
+        socket.onopen = () => socket.send(JSON.stringify({create_request: {key: "YQ=="}}));
+        socket.onmessage = (message) => { socket.close(); resolve(JSON.parse(message.data)); };
+        socket.onerror = reject;
+    })"""
+    assert page.evaluate(first_response)["result"]["created"]
+
+
 def test_a_key_appears_changes_and_disappears(visit: Visit, client: Client) -> None:
     page = visit()
     page.get_by_role("link", name="Keys").click()

@@ -2,6 +2,8 @@
 
 import asyncio
 import json
+import ssl
+from unittest.mock import Mock
 
 import pytest
 
@@ -12,6 +14,7 @@ from etcdpy.http.responses import Response
 from etcdpy.http.stream import LargeResponse
 from etcdpy.process import memory
 from tests.etcdpy.grpc.toy_server import PIECE, with_toy
+from tests.support.certificates import Authority
 from tests.support.http2 import PING, Client
 from tests.support.http_fakes import FORM, running_api
 from tests.support.waiting import until
@@ -125,6 +128,14 @@ def test_watches_and_calls_share_a_connection_and_a_reset_ends_only_its_own():
     with_api(scenario)
 
 
+def test_a_snapshot_that_fails_does_not_look_complete(monkeypatch):
+    async def scenario(api, client):
+        assert (await ask(client, "POST", "/snapshot")).reset == CANCEL
+
+    monkeypatch.setattr("os.fork", Mock(side_effect=OSError("no memory")))
+    with_api(scenario)
+
+
 class Pages:
     """/large has so many pieces, /upload takes 1 MB, /hold waits for the test, and /endless waits for ever."""
 
@@ -132,12 +143,13 @@ class Pages:
         self.requests, self.pieces_made, self.released = [], 0, asyncio.Event()
 
     @classmethod
-    async def of(cls, toy):
+    async def of(cls, toy, server_tls=None, client_tls=None):
         pages = cls()
-        app = App({"/": Route((), pages.handle)})
-        listening = await asyncio.get_running_loop().create_server(toy.server.beside(None, app), "127.0.0.1", 0)
-        toy.port = listening.sockets[0].getsockname()[1]
-        client = await toy.connect()
+        app = App({"/": Route((), pages.handle)}, names_from_certificates=True)
+        protocol = toy.server.beside(None, app)
+        listening = await asyncio.get_running_loop().create_server(protocol, "127.0.0.1", 0, ssl=server_tls)
+        client = await Client.connect(listening.sockets[0].getsockname()[1], ssl=client_tls)
+        toy.clients.append(client)
         await client.call("/echo")
         listening.close()
         return pages, client
@@ -225,6 +237,17 @@ async def test_a_handler_sees_one_cookie_and_values_without_blanks(toy):
     pages, client = await Pages.of(toy)
     await ask(client, "GET", "/", None, [("cookie", "a=1"), ("authorization", " b "), ("cookie", "c=2")])
     assert (pages.requests[0].headers["Cookie"], pages.requests[0].authorization) == ("a=1; c=2", "b")
+
+
+@with_toy()
+async def test_a_handler_sees_the_name_in_the_certificate_and_the_address(toy, tmp_path):
+    authority = Authority(tmp_path)
+    server_tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=authority.path)
+    server_tls.load_cert_chain(*authority.issue("member").files)
+    server_tls.verify_mode = ssl.CERT_REQUIRED
+    pages, client = await Pages.of(toy, server_tls, authority.client(authority.issue("ann")))
+    await ask(client, "GET", "/")
+    assert (pages.requests[0].common_name, pages.requests[0].address) == ("ann", "127.0.0.1")
 
 
 @with_toy()
