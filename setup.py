@@ -27,7 +27,7 @@ HOT = {
     "cluster/transport": "frame inbound outbound stats transport",
     "etcdpy": "cluster_service histogram quota snapshot_rows sorting",
     "etcdpy/golang": "form json_string path quote",
-    "etcdpy/grpc": "call connection framing head http2 inbox outbox pings",
+    "etcdpy/grpc": "call connection framing head header_repair hpack http2 inbox outbox pings plain_stream",
     "etcdpy/http": "boundaries client_name fast_lane guard request request_line responses stream two_threads wire",
     "etcdpy/login": "credentials policy rate_limit verifier",
     "etcdpy/member": "commands state_machine",

@@ -57,6 +57,7 @@ class HeaderRepair:
         self._passing = _PREFACE_BYTES  # these next bytes stay as they are
         self._incomplete = b""
         self._has_settings = False
+        self._has_edited = False
         self._has_blanks = False
         self._has_named_host = False  # then a field from the table may be the host
         self._last_stream = 0
@@ -91,6 +92,8 @@ class HeaderRepair:
         return repaired + data[done:at]
 
     def restore(self, headers: Headers) -> Headers:
+        if not self._has_edited:
+            return headers
         return tuple([(name, self._restored(name, value)) for name, value in headers])
 
     def _restored(self, name: bytes, value: bytes) -> bytes:
@@ -114,6 +117,7 @@ class HeaderRepair:
             self._edits = []
         if not self._edits:
             return None
+        self._has_edited = True
         edits, self._edits, parts = self._edits, [], [_LARGER_TABLE]
         for begin, stop, replacement in edits:
             parts += [data[start:begin], replacement]
