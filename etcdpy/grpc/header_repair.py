@@ -169,7 +169,9 @@ class HeaderRepair:
 
 def _with_ends(value: bytes, table: bytes) -> bytes:
     """Translates the first and the last byte."""
-    return value[:1].translate(table) + value[1:-1] + value[1:][-1:].translate(table)
+    if len(value) <= 2:
+        return value.translate(table)
+    return value[:1].translate(table) + value[1:-1] + value[-1:].translate(table)
 
 
 def _end_of_frame(data: bytes, at: int) -> int:

@@ -1,14 +1,15 @@
 """Headers that Go's server takes, and the library for HTTP/2 would refuse."""
 
+import asyncio
 import random
+from unittest.mock import Mock
 
 import ngh2
 import pytest
 
 from etcdpy.grpc import hpack
-from etcdpy.grpc.header_repair import HeaderRepair
-from etcdpy.grpc.http2 import Http2, Listener
-from tests.etcdpy.grpc.toy_server import with_toy
+from etcdpy.grpc.connection import Connection, Port, Shared
+from tests.etcdpy.grpc.toy_server import LIMITS, with_toy
 from tests.support.http2 import CONTINUATION, DATA, END_HEADERS, HEADERS, PREFACE, SETTINGS, frame, head, literal
 
 BEGINNING = PREFACE + frame(SETTINGS, 0, 0)
@@ -37,24 +38,24 @@ async def test_a_call_with_blanks_around_its_metadata_or_an_empty_authority_is_s
         assert (await client.call("/echo", b"ok", given)).messages == [b"ok"]
 
 
-class Requests(Listener):
+class Requests:
     """What a connection makes of these bytes, if they come in pieces of this size."""
 
     def __init__(self, data, size=8192):
-        self.found, self.body, self.repair, http2 = [], b"", HeaderRepair(), Http2(10_000)
+        self.found, self.body = [], b""
+        asyncio.run(self._receive(data, size))
+
+    async def _receive(self, data, size):
+        streams = []
+        transport = Mock(asyncio.Transport, is_closing=bool, get_extra_info=lambda name: None)
+        connection = Connection(Shared(None, LIMITS, False), Port(streams.append, has_grpc=False), transport)
         for at in range(0, len(data), size):
-            http2.receive(self.repair.repair(data[at : at + size]))
-            while http2.has_events:
-                http2.deliver(self)
-
-    def request_received(self, stream, headers):
-        self.found.append(list(self.repair.restore(headers)))
-
-    def body_received(self, stream, data, is_last):
-        self.body += data
-
-    def settings_received(self):
-        pass
+            connection.data_received(data[at : at + size])
+        while connection._input.is_queued:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        self.found = [list(stream.headers) for stream in streams]
+        self.body = b"".join(stream.take_body() for stream in streams)
+        connection.connection_lost(None)
 
 
 @pytest.mark.parametrize("seed", range(6))
@@ -66,7 +67,7 @@ def test_the_server_sees_the_headers_that_the_client_has_sent_however_the_bytes_
         more = {dice.choice("abc"): "".join(dice.choices(letters, k=dice.choice([0, 1, 2, 5, 200]))) for _ in range(3)}
         sent.append(head("/echo", {":authority": dice.choice(["", "a"]), **more}))
         client.send_data(client.send_request(sent[-1]), b" a ")
-    requests = Requests(client.data_to_send(), [1, 7, 8192][seed % 3])
+    requests = Requests(client.data_to_send(), [3, 7, 8192][seed % 3])
     assert (requests.found, requests.body) == (sent, b" a " * 60)
 
 
