@@ -26,6 +26,8 @@ def next_records(watcher: Watcher, keys: Keyspace, revisions: int, bytes_left: i
     first = watcher.unread
     found = _changed_revisions(watcher, keys) if keys.revision - first >= FAR_BEHIND else None
     last = min(first + revisions - 1, keys.revision)
+    if first <= keys.compacted <= keys.revision - FAR_BEHIND:  # after it, the chains are complete
+        last = min(last, keys.compacted)
     visits: Iterable[int] = range(first, last + 1)
     if found is not None:
         changed, last = found

@@ -137,3 +137,18 @@ def test_a_portion_of_events_ends_with_the_revision_that_exceeds_its_size() -> N
     for _ in range(3):
         store.put(Put(b"a", bytes(BYTES_AT_ONCE // 2)))
     assert [len(store.read_events(watcher).events) for _ in range(2)] == [2, 1]
+
+
+def test_a_watch_that_resumes_at_the_compacted_revision_visits_only_its_own_changes() -> None:
+    store = Store()
+    for number in range(300):
+        store.put(Put(b"%d" % (number % 100)))
+    store.compact(2)
+    store.watch(watcher := Watcher(b"0", b"", 2, Mock()))
+    for revision in range(3, store.revision + 1):
+        if revision % 100 != 2:
+            store.keys.history._blocks[0][revision - 1] = None  # a visit would fail
+    found = []
+    while watcher.unread:
+        found += [record.mod_revision for record in store.read_events(watcher).records]
+    assert found == [2, 102, 202]
