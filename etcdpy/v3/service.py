@@ -21,7 +21,7 @@ from cluster.errors import (
 from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import ClusterService, awaited
 from etcdpy.process.scheduler import LARGE
-from etcdpy.process.work import Work, WorkEnded
+from etcdpy.process.work import Cancellable, Work, WorkEnded
 from etcdpy.quota import Quota
 from etcdpy.v3.commands import Alarm, AlarmKind
 from etcdpy.v3.errors import (
@@ -89,9 +89,9 @@ class Service:
                 raise RequestError(NOT_CAPABLE)
             await asyncio.sleep(POLL_SECONDS)
 
-    def read_index(self, done: Callable[[RequestError | None], None]) -> None:
+    def read_index(self, done: Callable[[RequestError | None], None]) -> Cancellable | None:
         """Calls `done` when this member has applied everything that was committed before this call."""
-        self.cluster.node.read_index(lambda failure: done(result_of(failure)))
+        return self.cluster.node.read_index(lambda failure: done(result_of(failure)))
 
     async def confirm(self) -> None:
         await awaited(self.read_index)

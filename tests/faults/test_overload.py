@@ -110,13 +110,27 @@ def test_ranges_that_are_given_up_end_and_free_their_memory(member):
     run(scenario())
 
 
-def test_puts_that_are_given_up_without_a_leader_need_bounded_memory():
+LARGE = bytes(1 << 20)
+
+
+@pytest.mark.parametrize(
+    ("method", "fields"),
+    [
+        (methods.PUT, {"key": b"a", "value": LARGE}),
+        (methods.RANGE, {"key": LARGE}),
+        (methods.PROCLAIM, {"leader": {"key": b"a"}, "value": LARGE}),
+        (methods.CAMPAIGN, {"name": b"a", "lease": 1, "value": LARGE}),
+        (methods.USER_ADD, {"name": "a" * len(LARGE), "options": {"no_password": True}}),
+    ],
+    ids=["put", "range", "proclaim", "campaign", "user"],
+)
+def test_requests_that_are_given_up_without_a_leader_need_bounded_memory(method, fields):
     async def scenario(alone):
         before = memory_of(alone)
         for _ in range(50):
             client = await connect(alone)
             for _ in range(8):
-                begin(client, methods.PUT, {"key": b"a", "value": bytes(1 << 20)})
+                begin(client, method, fields)
             await until(lambda client=client: not client.engine.queued_body_size())
             await client.call(methods.STATUS.path)
             client.transport.abort()

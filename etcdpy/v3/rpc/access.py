@@ -160,7 +160,7 @@ class Access:
             else:
                 self._propose(command, work, done)
 
-        self._node.read_index(decide)
+        work.cancel_at_end(self._node.read_index(decide))
 
     def _knows_admitted(self) -> bool:
         if not self._has_admitted:

@@ -78,8 +78,8 @@ class Dispatch:
 
     def unary(self, method: Method, request: Fields, call: Call, done: Done) -> None:
         """Calls `done` once, with the response or a RequestError. For the `KEY_METHODS`, the response is the store's
-        result. If the call's work ends before, `done` may not be called. Only a change goes on then, for the audit
-        log."""
+        result. If the call's work ends before, `done` may not be called. Only an admitted change goes on then,
+        for the audit log."""
         if method in KEY_METHODS:
             try:
                 command, serializable = command_of(method, request)
@@ -103,10 +103,10 @@ class Dispatch:
                 self.counters.add_slow(seconds, method, request, result)
             done(result)
 
-        task = self._start(self._unary_in_task(method, request, call), call, method.waits)
+        ending = _Ending()
+        task = ending.task = self._start(self._unary_in_task(method, request, call, ending), call, method.waits)
         task.add_done_callback(finish)
-        if method.waits or not method.changes:
-            call.work.cancel_at_end(task)
+        call.work.cancel_at_end(ending)
 
     def open(self, method: Method, call: Call, sink: Sink) -> Session:
         """Begins a stream. The transport must close the session in the end."""
@@ -163,11 +163,15 @@ class Dispatch:
 
         self._keys.execute(command, serializable, call, finish)
 
-    async def _unary_in_task(self, method: Method, request: Fields, call: Call) -> Fields | RequestError:
+    async def _unary_in_task(
+        self, method: Method, request: Fields, call: Call, ending: _Ending
+    ) -> Fields | RequestError:
         user = ""
         result: Fields | RequestError
         try:
             verified = await self._admission.prepare(method, call, bool(request.get("linearizable")))
+            if method.changes and not method.waits:
+                ending.task = None
             user = self._access.name_of(verified)  # first, because the change may end the token
             self._access.authorize(method.who, verified)
             result = await self._handlers[method](request, verified)
@@ -187,6 +191,18 @@ class Dispatch:
             self._audit.failed(method, request, result, user, call.address)
         else:
             self._audit.changed(method, request, result, user, call.address)
+
+
+class _Ending:
+    """Cancels the `task` of a call at its end, unless that is None by then."""
+
+    def __init__(self) -> None:
+        self.task: asyncio.Task[Any] | None = None
+
+    def cancel(self) -> None:
+        task, self.task = self.task, None
+        if task is not None:
+            task.cancel()
 
 
 class _KeyCall:

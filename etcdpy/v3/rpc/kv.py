@@ -95,7 +95,7 @@ class Keys:
                 if request.serializable and self._access.policy.has_caught_up:
                     request.confirmed(None)
                 else:
-                    service.read_index(request.confirmed)
+                    request.call.work.cancel_at_end(service.read_index(request.confirmed))
             elif (new_bytes := _new_bytes(command)) and not service.quota.has_space(new_bytes):
                 self._refuse_without_space(request)
             else:
@@ -141,23 +141,25 @@ class Keys:
             return refusal
 
     def attempt_later(self, request: _Request) -> None:
-        task = asyncio.get_running_loop().create_task(self._attempt_again(request))
+        task = asyncio.get_running_loop().create_task(self._verify(request))
         self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(partial(self._attempt_again, request))
+        request.call.work.cancel_at_end(task)
 
-    async def _attempt_again(self, request: _Request) -> None:
+    async def _verify(self, request: _Request) -> None:
         """This member may have been behind, and not have known the login yet. Or it is v2's root, whose password must
         be verified first. A read has just waited for all earlier changes, and now waits for nothing else."""
-        is_reading = request.reads
-        try:
-            if not is_reading:
-                await self._service.confirm()
-            request.call = await self._access.verified(request.call)
-            self._access.caller(request.call)
-        except RequestError as refusal:
-            request.done(refusal)
-            return
-        if is_reading:
+        if not request.reads:
+            await self._service.confirm()
+        request.call = await self._access.verified(request.call)
+        self._access.caller(request.call)
+
+    def _attempt_again(self, request: _Request, verified: asyncio.Task[None]) -> None:
+        self._tasks.discard(verified)
+        failure = RequestError(CANCELED) if verified.cancelled() else verified.exception()
+        if isinstance(failure, Exception):
+            request.done(as_request_error(failure))
+        elif request.reads:
             request.confirmed(None)
         else:
             self._attempt(request)
