@@ -135,8 +135,8 @@ class Exchange:
         request = self._request
         if (request.content_length or 0) > limit:
             raise BodyTooLarge
-        if request.body_exists:
-            await self.work.room_for_request(request.content_length or limit)
+        has_room = request.content_length is not None
+        await self.work.room_for_request(request.content_length or 0)
         if self._continue_is_due:
             self._continue_is_due = False
             self.write(_CONTINUE)
@@ -144,6 +144,9 @@ class Exchange:
         size = progress_bytes = 0
         begun = asyncio.get_running_loop().time()
         while not request.content.at_eof():
+            if not has_room and size > MAX_READ_AHEAD_BYTES:  # most chunked bodies are small
+                await self.work.room_for_request(limit)
+                has_room, progress_bytes, begun = True, size, asyncio.get_running_loop().time()
             if request.transport is None:  # aiohttp raises a RuntimeError if the client left before the handler ran
                 raise ConnectionResetError("client disconnected")
             if size >= progress_bytes:

@@ -4,6 +4,7 @@ A call that finds no room waits. Requests and responses have separate pools, so 
 small and large sizes: slow uploads of megabytes delay no put of 100 KB, even on the same connection.
 
 A reservation may wait for its client, who reads or sends too slowly. If others need its room, its call is ended.
+Watches and locks may last for ever, so nothing may wait for them: they have a pool of their own, which refuses.
 """
 
 from __future__ import annotations
@@ -82,6 +83,14 @@ class Pool:
             reservation.on_granted = on_granted
             self._waiting.setdefault(owner, OrderedDict())[reservation] = None
             self._grant_soon()
+        return reservation
+
+    def reserve_now(self, owner: object, size: int) -> Reservation | None:
+        """None if there is no room."""
+        reservation = Reservation(self, owner, size)
+        if not self._fits(reservation):
+            return None
+        self._grant(reservation)
         return reservation
 
     def shrink(self, reservation: Reservation, size: int) -> None:
@@ -164,6 +173,7 @@ class Memory:
     def __init__(self) -> None:
         self._requests = Pool(), Pool()
         self._responses = Pool(), Pool()
+        self.lasting = Pool()
 
     def for_request(self, size: int) -> Pool:
         return self._requests[0] if size <= SMALL_BYTES else self._requests[1]

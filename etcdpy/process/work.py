@@ -32,12 +32,7 @@ class Work:
         """May be called twice."""
         self.has_ended = True
         if self._reservations is not None:
-            reservations, self._reservations = self._reservations, None
-            for reservation in reservations:
-                on_granted = reservation.on_granted
-                reservation.release()
-                if on_granted is not None:
-                    on_granted()
+            self._release_all()
         if self._pending is not None:
             pending, self._pending = self._pending, None
             for one in pending:
@@ -102,6 +97,25 @@ class Work:
 
     async def room_for_request(self, size: int, on_waiting: Callable[[], object] | None = None) -> None:
         await self._room(self.share.memory.for_request(size), size, on_waiting)
+
+    def make_lasting(self, size: int) -> bool:
+        """Before a wait without a limit: gives up the room for the request, which has this size, and counts it among
+        the lasting calls. Returns False if these have no room."""
+        self._release_all()
+        if size <= UNCOUNTED_BYTES or self.has_ended:
+            return True
+        reservation = self.share.memory.lasting.reserve_now(self.share, size)
+        if reservation is not None:
+            self._reservations = [reservation]
+        return reservation is not None
+
+    def _release_all(self) -> None:
+        reservations, self._reservations = self._reservations, None
+        for reservation in reservations or ():
+            on_granted = reservation.on_granted
+            reservation.release()
+            if on_granted is not None:
+                on_granted()
 
     def wait_for_client(self, on_stalled: Callable[[], object] | None) -> None:
         """See `Reservation.wait_for_client`."""

@@ -18,7 +18,7 @@ from etcdpy.http.websocket import WebSocket, WebSocketHandler
 from etcdpy.login.credentials import Credentials
 from etcdpy.process.work import Work, resolve
 from etcdpy.v3.commands import Operation
-from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, UNKNOWN, ErrorKind, RequestError
+from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, TOO_MANY_REQUESTS, UNKNOWN, ErrorKind, RequestError
 from etcdpy.v3.gateway import responses
 from etcdpy.v3.gateway.json_codec import codec_of
 from etcdpy.v3.gateway.key_values import result_parts, result_text
@@ -110,12 +110,12 @@ class Gateway:
             self._dispatch.refuse_early(method, call)
             seconds = _timeout_of(request)
             body = await request.read(self._limits.body_bytes)
-            requests = await requests_in(method, body, self._limits, call.work)
+            requests = await self._requests_in(method, body, call.work)
         except BodyTooLarge:
             return self._refuse(method, RequestError(REQUEST_TOO_LARGE))
         except RequestError as refusal:
             return self._refuse(method, refusal)
-        if method.waits or (method.streams_responses and method is not methods.LEASE_KEEP_ALIVE):
+        if _may_last(method):
             request.may_wait()
         if method.streams_responses:
             return await self._stream(method, requests, call)
@@ -126,6 +126,13 @@ class Gateway:
         if isinstance(result, RequestError):
             return responses.error(result.kind)
         return await call.work.in_turn(partial(responses.sliced, self._parts(method, result), call.work))
+
+    async def _requests_in(self, method: Method, body: bytes, work: Work) -> list[Fields]:
+        """Raises RequestError."""
+        requests = await requests_in(method, body, self._limits, work)
+        if _may_last(method) and not work.make_lasting(len(body)):
+            raise RequestError(TOO_MANY_REQUESTS)
+        return requests
 
     async def _unary(self, method: Method, request: Fields, call: Call) -> Any:
         """The response, or a RequestError."""
@@ -164,7 +171,7 @@ class Gateway:
         if message is None:
             return
         try:
-            (fields,) = await requests_in(method, message, self._limits, call.work)
+            (fields,) = await self._requests_in(method, message, call.work)
         except RequestError as refusal:
             self._dispatch.refused(method, refusal.kind.code)
             result: Any = refusal
@@ -174,6 +181,10 @@ class Gateway:
             await socket.send([responses.error(result.kind).body])
         elif result is not None:
             await socket.send(responses.slices_of(self._parts(method, result)))
+
+
+def _may_last(method: Method) -> bool:
+    return method.waits or (method.streams_responses and method is not methods.LEASE_KEEP_ALIVE)
 
 
 def _timeout_of(request: Request) -> float | None:

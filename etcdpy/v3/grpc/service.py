@@ -18,7 +18,7 @@ from etcdpy.grpc.server import Server
 from etcdpy.grpc.status import UNIMPLEMENTED, StatusError
 from etcdpy.v3.checks import MAX_NESTED_OPERATIONS
 from etcdpy.v3.commands import Op
-from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, ErrorKind, RequestError
+from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, TOO_MANY_REQUESTS, ErrorKind, RequestError
 from etcdpy.v3.grpc import codec
 from etcdpy.v3.grpc.events import send_events
 from etcdpy.v3.grpc.kv_requests import KvReader
@@ -133,6 +133,8 @@ class _Endpoint:
         self.dispatch.kv(self.method, command, reader.all_serializable, caller, _Reply(self, call))
 
     def serve(self, call: Call, data: bytes) -> None:
+        if self.method.waits:
+            self._make_lasting(call, data)
         self.dispatch.unary(self.method, self.decode(data), self._caller.with_work(call.work), _Reply(self, call))
 
     def open(self, call: Call) -> _Stream:
@@ -141,9 +143,17 @@ class _Endpoint:
         return stream
 
     def serve_stream(self, call: Call, data: bytes) -> None:
+        self._make_lasting(call, data)
         stream = self.open(call)
         stream.receive(data)
         stream.end_of_requests()
+
+    def _make_lasting(self, call: Call, data: bytes) -> None:
+        """Raises StatusError."""
+        call.release_request()
+        if not call.work.make_lasting(len(data)):
+            self.dispatch.refused(self.method, TOO_MANY_REQUESTS.code)
+            raise _to_status(TOO_MANY_REQUESTS)
 
     def decode(self, data: bytes) -> Fields:
         """Raises StatusError."""

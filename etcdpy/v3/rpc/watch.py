@@ -16,7 +16,8 @@ from collections import deque
 from collections.abc import Generator, Iterator
 from typing import Any, Final
 
-from etcdpy.process.scheduler import LARGE, LIVE, Job
+from etcdpy.process.memory import UNCOUNTED_BYTES, Reservation
+from etcdpy.process.scheduler import LARGE, LIVE, Job, Share
 from etcdpy.process.work import Work
 from etcdpy.v3.commands import PermissionKind
 from etcdpy.v3.errors import COMPACTED, DENIED, TOO_MANY_REQUESTS, RequestError
@@ -76,6 +77,7 @@ class _Watch:
         self.wants_progress = False
         self.active_at = 0.0
         self.timer: asyncio.TimerHandle | None = None
+        self.reservation: Reservation | None = None
         self.watcher = Watcher(
             request.get("key") or b"\0",
             request.get("range_end", b""),
@@ -85,6 +87,19 @@ class _Watch:
             NO_PUT in filters,
             NO_DELETE in filters,
         )
+
+    def reserve(self, share: Share) -> bool:
+        """Returns False if there is no room for its keys."""
+        size = len(self.watcher.key) + len(self.watcher.end)
+        if size > UNCOUNTED_BYTES:
+            self.reservation = share.memory.lasting.reserve_now(share, size)
+        return size <= UNCOUNTED_BYTES or self.reservation is not None
+
+    def release(self) -> None:
+        if self.reservation is not None:
+            self.reservation.release()
+        if self.timer is not None:
+            self.timer.cancel()
 
     def wake(self) -> None:
         self.session.live.add(self)
@@ -194,10 +209,10 @@ class WatchSession:
             self._refuse(f"rpc error: code = {CODES[refusal.kind.code]} desc = {refusal}")
             return
         watch = _Watch(self, request)
-        if not self._watches.has_room(self._work.share):
-            self._refuse(TOO_MANY_REQUESTS.message)
-        elif watch.id and watch.id in self._by_id:
+        if watch.id and watch.id in self._by_id:
             self._refuse("mvcc: duplicate watch ID provided on the WatchStream")
+        elif not self._watches.has_room(self._work.share) or not watch.reserve(self._work.share):
+            self._refuse(TOO_MANY_REQUESTS.message)
         else:
             self._begin(watch, request.get("progress_notify", False))
 
@@ -205,6 +220,7 @@ class WatchSession:
         try:
             self._store.watch(watch.watcher)
         except RequestError as refusal:
+            watch.release()
             self._refuse(str(refusal))
             return
         if not watch.id:
@@ -233,8 +249,7 @@ class WatchSession:
     def _end(self, watch: _Watch) -> None:
         self._store.unwatch(watch.watcher)
         self._watches.count(self._work.share, -1)
-        if watch.timer is not None:
-            watch.timer.cancel()
+        watch.release()
 
     # Events
 
