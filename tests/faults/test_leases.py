@@ -4,7 +4,6 @@ restart. And slow commands don't keep a leader whose disk hangs."""
 import contextlib
 import time
 from concurrent.futures import ThreadPoolExecutor
-from http.client import HTTPException
 
 import pytest
 
@@ -12,7 +11,7 @@ from etcdpy.testing.network import find_server
 from tests.support import hanging_disk
 from tests.support.cluster import Cluster, catch_up, eventually
 from tests.support.grpc_client import GrpcClient, GrpcError
-from tests.support.v3 import ADMINISTRATOR, Refused, call
+from tests.support.v3 import ADMINISTRATOR, call
 
 LEASE = 7
 
@@ -112,11 +111,7 @@ def test_a_lease_has_its_whole_ttl_after_a_restart_but_only_once():
 
 
 def test_a_leader_whose_disk_hangs_is_replaced_although_many_clients_delete_the_same_keys():
-    def delete():
-        with contextlib.suppress(OSError, HTTPException, Refused):
-            call(leader, "kv/deleterange", {"key": "k", "range_end": "l"})
-
-    with Cluster(start=False) as cluster, ThreadPoolExecutor(40) as pool:
+    with Cluster(start=False) as cluster, contextlib.ExitStack() as stack:
         hanging_disk.prepare(cluster)
         cluster.start()
         leader, followers = cluster.leader, cluster.followers
@@ -124,10 +119,13 @@ def test_a_leader_whose_disk_hangs_is_replaced_although_many_clients_delete_the_
             for first in range(0, 100_000, 125):
                 puts = [{"request_put": {"key": b"k%d" % number}} for number in range(first, first + 125)]
                 client.call("Txn", {"success": puts})
+        connections = [stack.enter_context(contextlib.closing(leader.connection())) for _ in range(40)]
+        for connection in connections:
+            connection.request("POST", "/v3/kv/range", '{"key": "YQ=="}')
+            connection.getresponse().read()
         with hanging_disk.hanging(cluster, leader):
             leader.pause()  # so that it gets all requests at once
-            deletions = [pool.submit(delete) for _ in range(40)]
-            eventually(lambda: all(deletion.running() for deletion in deletions), "requests")
-            time.sleep(0.1)
+            for connection in connections:
+                connection.request("POST", "/v3/kv/deleterange", '{"key": "aw==", "range_end": "bA=="}')
             leader.resume()
             eventually(lambda: any(follower.leads() for follower in followers), "a new leader", seconds=7)
