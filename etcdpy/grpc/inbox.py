@@ -152,6 +152,7 @@ class Inbox(Job):
         call, requests.progress_bytes = requests.call, 0
         if requests.receiver is not None:
             call.release_request()
+            self.share.count_request()
             requests.receiver.receive(message)
             return
         requests.only_message = message

@@ -25,7 +25,7 @@ from etcdpy.grpc.status import (
 )
 from etcdpy.http.two_threads import Output, Write, write_all
 from etcdpy.process.memory import PROGRESS_BYTES
-from etcdpy.process.scheduler import SOCKET, Job, Share
+from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
 from etcdpy.process.work import Work
 
 log = logging.getLogger(__name__)
@@ -81,7 +81,7 @@ class Outbox(Job):
     def __init__(
         self, share: Share, http2: Http2, output: Output, flusher: Flusher, flushed: Callable[[], None]
     ) -> None:
-        super().__init__(share, SOCKET)
+        super().__init__(share, SMALL, True)
         self.http2 = http2
         self.output = output
         self.flushed: Callable[[], None] | None = flushed
@@ -180,6 +180,7 @@ class Outbox(Job):
             if not self.share.has_turn():
                 break
         self._ready.update(flushing)
+        self.kind = LARGE if self._ready or self.queued_bytes - before >= PIECE_BYTES // 2 else SMALL
         self.share.charge((self.queued_bytes - before) * SECONDS_PER_BYTE)
         self.flush_soon()
         return False

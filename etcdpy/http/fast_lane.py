@@ -30,7 +30,7 @@ from etcdpy.http.two_threads import Output, Write, write_all
 from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.http.wire import Framing, encode, encode_stream_head
 from etcdpy.login.credentials import NO_CREDENTIALS, Credentials
-from etcdpy.process.scheduler import Share, Turn
+from etcdpy.process.scheduler import LARGE, SMALL, Share, Turn
 from etcdpy.process.work import Work
 
 Reply: TypeAlias = Callable[[object], None]
@@ -427,7 +427,7 @@ class FastLane:
         elif isinstance(answer, LargeResponse) and not self._transport.is_closing():
             lane = self._lane
             lane.write(self._output, encode_stream_head(200, answer.headers, lane.date(), lane.framing))
-            self._chunks = answer.chunks(lane.framing)
+            self._chunks, self._turn.kind = answer.chunks(lane.framing), LARGE
             self._turn.schedule()
 
     def _begin_poll(self, poll: LongPoll) -> None:
@@ -492,7 +492,7 @@ class FastLane:
         if data is not None:
             self._transport.write(data)
             return False
-        self._chunks = None
+        self._chunks, self._turn.kind = None, SMALL
         self._work.end()
         return True
 

@@ -3,15 +3,16 @@
 Each iteration of the event loop has one budget of time. While some is left and nobody waits, work runs at once, so a
 small call needs no task and no queue. Otherwise it becomes a `Job`. Raft is no job: it runs between two budgets.
 
-A client is a connection, and has a `Share`. Clients take turns by deadlines, and the longer a client's steps usually
-take, the later is its deadline. For example, 300 connections read large ranges in steps of 1 ms. Each is due 8 x 300 x
-1 ms = 2.4 s after its last step, and gets the next one after 0.3 s. Another client's puts take 0.05 ms, so each is due
-after 120 ms, and overtakes them all. Nobody starves, because every deadline comes. A proxy has many clients behind one
-connection, so a share takes its small jobs, its large jobs and its socket in turns.
+Live events, small jobs and large jobs each have a lane with a part of the budget. So a small request never waits for
+more than one step of a large read, however many there are.
 
-Two rules cover steps that take longer than expected. While deadlines are missed, every other step belongs to the client
-that came last. And a long step, such as decoding a transaction of 2,000 operations, is followed by a pause in which
-only new arrivals are served: a small request needs several iterations, and would wait for a long step in each.
+A client is a connection, and has a `Share`. In a lane, three clients get a step in turns:
+- the one whose requests have been cheapest. So a quiet client overtakes 300 that send transactions without a pause;
+- the one that has waited longest. So nobody starves;
+- in a crowd, the one that came last. So a new connection, whose cost nobody knows, overtakes a burst.
+
+A long step, such as decoding a transaction of 2,000 operations, is followed by a pause in which only new arrivals are
+served. A small request needs several iterations, and would otherwise wait for a long step in each.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable
-from heapq import heappop, heappush
-from time import monotonic
+from heapq import heapify, heappop, heappush
+from time import monotonic, thread_time
 from typing import Final
 from weakref import WeakKeyDictionary
 
@@ -32,28 +33,32 @@ log = logging.getLogger(__name__)
 BUDGET_SECONDS = 0.003
 STEP_SECONDS: Final = 0.001
 """A step should end after this time."""
-STRETCH: Final = 8
-"""A client is due after this many rounds of all waiting clients, if their steps were as long as its own."""
 REMEMBERED_STEPS: Final = 8
+CROWD: Final = 32
+UNKNOWN_SECONDS: Final = 0.0007
+"""What the first request of a connection is expected to cost."""
 LONG_STEP_SECONDS: Final = 0.008
 MAX_PAUSE_SECONDS: Final = 0.02
 TASK_SECONDS: Final = 0.0002
 """About what a small call costs in a task of its own."""
 
-# The kinds of jobs.
-SOCKET: Final = 0
+# The lanes, in their order.
+LIVE: Final = 0
+"""Events for watches that are up to date."""
 SMALL: Final = 1
 LARGE: Final = 2
-LIVE: Final = 3
-"""Events for watches that are up to date. They come first, for up to half of the budget."""
 
 
 class Job:
-    """Work in steps. It may be started again after its last one."""
+    """Work in steps. It may be started again after its last one. `kind` is its lane.
 
-    def __init__(self, share: Share, kind: int) -> None:
+    A proxy has many clients behind one connection. So the jobs of its socket take turns with all other jobs together.
+    """
+
+    def __init__(self, share: Share, kind: int, is_of_socket: bool = False) -> None:
         self.share = share
         self.kind = kind
+        self.is_of_socket = is_of_socket
         self.is_queued = False
 
     def step(self) -> bool:
@@ -76,7 +81,7 @@ class Turn(Job):
     """The job of a socket. Its steps call a function, which returns True if it wants another."""
 
     def __init__(self, share: Share, work: Callable[[], bool | None]) -> None:
-        super().__init__(share, SOCKET)
+        super().__init__(share, SMALL, True)
         self._work: Callable[[], bool | None] | None = work
 
     def step(self) -> bool:
@@ -92,9 +97,15 @@ class Share:
 
     def __init__(self) -> None:
         self._scheduler = _scheduler_of(asyncio.get_running_loop())
-        self._live: _Jobs | None = None
-        self._other: _Jobs | None = None
+        self._jobs: list[_Jobs | None] = [None, None, None]
         self.memory = self._scheduler.memory
+        self.requests = 0  # the recent ones
+        self.request_seconds = UNKNOWN_SECONDS  # their time in the lane for small jobs
+
+    def count_request(self) -> None:
+        self.requests += 1
+        if self.requests == 2 * REMEMBERED_STEPS:
+            self.requests, self.request_seconds = REMEMBERED_STEPS, self.request_seconds / 2
 
     def has_turn(self) -> bool:
         """Whether to work now. Otherwise the work must become a job, or return from its step."""
@@ -105,87 +116,86 @@ class Share:
         self._scheduler.charge(seconds)
 
     def add(self, job: Job) -> None:
-        scheduler = self._scheduler
-        if job.kind == LIVE:
-            self._live = self._live or _Jobs(scheduler.live, 1)
-            self._live.add(job, 0)
-        else:
-            self._other = self._other or _Jobs(scheduler.other, 3)
-            self._other.add(job, job.kind)
-        scheduler.wake()
+        jobs = self._jobs[job.kind]
+        if jobs is None:
+            jobs = self._jobs[job.kind] = _Jobs(self._scheduler.lanes[job.kind])
+        jobs.add(job)
+        self._scheduler.wake()
 
 
 class _Jobs:
-    """The jobs of one client in one lane, with a queue for each kind. `seconds` is the usual time of its steps."""
+    """The jobs of one client in one lane. `seconds` is the usual CPU time of its steps."""
 
-    def __init__(self, lane: _Lane, kinds: int) -> None:
+    def __init__(self, lane: _Lane) -> None:
         self.seconds = STEP_SECONDS / 8
-        self.count = 0
-        self.is_in_lane = False
         self.ticket = 0  # of its place in the lane, or 0 during its step
         self._lane = lane
-        self._queues: list[deque[Job]] = [deque() for _ in range(kinds)]
-        self._last = 0
+        self._is_in_lane = False
+        self._of_socket: deque[Job] = deque()
+        self._others: deque[Job] = deque()
+        self._has_served_socket = False
         self._steps = 0
-        self._usual_steps = 0  # in a row
 
-    def add(self, job: Job, kind: int) -> None:
-        self._queues[kind].append(job)
-        self.count += 1
-        if not self.is_in_lane:
-            self.is_in_lane = True
-            self._lane.enter(self, monotonic())
-
-    def served(self, seconds: float, now: float) -> None:
-        """One long step among many short ones doesn't count: the process may have waited for a core."""
-        is_long = seconds > 4 * self.seconds
-        if not is_long or self._usual_steps < REMEMBERED_STEPS:
-            self._steps = min(self._steps + 1, REMEMBERED_STEPS)
-            self.seconds += (seconds - self.seconds) / self._steps
-        self._usual_steps = 0 if is_long else self._usual_steps + 1
-        self.is_in_lane = self.count > 0
-        if self.is_in_lane:
-            self._lane.push(self, now)
+    def add(self, job: Job) -> None:
+        (self._of_socket if job.is_of_socket else self._others).append(job)
+        if not self._is_in_lane:
+            self._is_in_lane = True
+            self._lane.enter(self, self._expected_seconds(job), monotonic())
 
     def take(self) -> Job:
-        while True:
-            self._last = (self._last + 1) % len(self._queues)
-            if self._queues[self._last]:
-                self.count -= 1
-                return self._queues[self._last].popleft()
+        self._has_served_socket = bool(self._of_socket) and not (self._has_served_socket and self._others)
+        return (self._of_socket if self._has_served_socket else self._others).popleft()
+
+    def served(self, job: Job, seconds: float) -> None:
+        if self._lane.kind == SMALL:
+            job.share.request_seconds += seconds
+        self._steps = min(self._steps + 1, REMEMBERED_STEPS)
+        self.seconds += (seconds - self.seconds) / self._steps
+        self._is_in_lane = bool(self._of_socket or self._others)
+        if self._is_in_lane:
+            self._lane.push(self, self._expected_seconds(job))
+
+    def _expected_seconds(self, job: Job) -> float:
+        """Large jobs simply take turns."""
+        if self._lane.kind == SMALL:
+            return max(self.seconds, job.share.request_seconds / max(job.share.requests, 1))
+        return self.seconds if self._lane.kind == LIVE else 0.0
 
 
 class _Lane:
-    """The `count` clients that have jobs: by their deadlines, and the last arrivals with short steps by their time. A
-    place whose ticket is no longer that of its client is skipped."""
+    """The `count` clients that have jobs, in three orders. A place whose ticket is no longer that of its client is
+    skipped."""
 
-    def __init__(self) -> None:
+    def __init__(self, kind: int) -> None:
+        self.kind = kind
         self.count = 0
-        self._by_deadline: list[tuple[float, int, _Jobs]] = []
-        self._arrivals: deque[tuple[float, int, _Jobs]] = deque(maxlen=1000)
+        self._by_cost: list[tuple[float, int, _Jobs]] = []
+        self._by_age: deque[tuple[float, int, _Jobs]] = deque()
+        self._arrivals: deque[tuple[float, int, _Jobs]] = deque(maxlen=1000)  # with short steps, and their times
         self._tickets = 0
-        self._takes_last = False
+        self._steps = 0
 
-    def enter(self, jobs: _Jobs, now: float) -> None:
-        self.push(jobs, now)
-        if jobs.seconds < STEP_SECONDS / 2:
+    def enter(self, jobs: _Jobs, seconds: float, now: float) -> None:
+        self.push(jobs, seconds)
+        if jobs.seconds < STEP_SECONDS:
             self._arrivals.append((now, jobs.ticket, jobs))
 
-    def push(self, jobs: _Jobs, now: float) -> None:
-        """If deadlines have passed, time counts from the first of them, or nobody could overtake."""
-        heap = self._by_deadline
+    def push(self, jobs: _Jobs, seconds: float) -> None:
+        if len(self._by_cost) > 4 * self.count + CROWD:
+            self._by_cost = [place for place in self._by_cost if place[1] == place[2].ticket]
+            heapify(self._by_cost)
         self.count += 1
         self._tickets += 1
         jobs.ticket = self._tickets
-        begin = min(now, heap[0][0]) if heap else now
-        heappush(heap, (begin + STRETCH * self.count * jobs.seconds, jobs.ticket, jobs))
+        place = seconds, jobs.ticket, jobs
+        heappush(self._by_cost, place)
+        self._by_age.append(place)
 
-    def take(self, now: float) -> _Jobs | None:
-        heap = self._by_deadline
-        self._takes_last = not self._takes_last and self.count > 0 and heap[0][0] < now
-        jobs = self.take_last(0.0) if self._takes_last else None
+    def take(self) -> _Jobs | None:
+        self._steps = (self._steps + 1) % 3
+        jobs = self.take_last(0.0) if self._steps == 1 and self.count > CROWD else None
         while jobs is None and self.count:
-            _, ticket, first = heappop(heap)
+            _, ticket, first = self._by_age.popleft() if self._steps == 2 else heappop(self._by_cost)
             jobs = self._remove(first, ticket)
         return jobs
 
@@ -202,15 +212,15 @@ class _Lane:
         jobs.ticket = 0
         self.count -= 1
         if not self.count:
-            self._by_deadline.clear()
+            self._by_cost.clear()
+            self._by_age.clear()
             self._arrivals.clear()
         return jobs
 
 
 class _Scheduler:
     def __init__(self) -> None:
-        self.live = _Lane()
-        self.other = _Lane()
+        self.lanes = [_Lane(LIVE), _Lane(SMALL), _Lane(LARGE)]
         self.memory = Memory()
         self._has_budget = False  # then `_next_iteration` is due
         self._is_in_step = False
@@ -241,41 +251,52 @@ class _Scheduler:
         if not self._is_in_step:
             self._turn_ends = 0.0
 
+    @property
+    def _has_jobs(self) -> bool:
+        return bool(self.lanes[LIVE].count or self.lanes[SMALL].count or self.lanes[LARGE].count)
+
     def _next_iteration(self) -> None:
-        if not self.live.count and not self.other.count:
+        """Each lane may use half of the budget that is left. What is left in the end goes round again."""
+        if not self._has_jobs:
             self._has_budget = False
             return
         self._budget_ends = monotonic() + BUDGET_SECONDS
         self._is_in_step = True
-        steps = self._serve(self.live, BUDGET_SECONDS / 2) + self._serve(self.other, 0.0)
-        if monotonic() < self._budget_ends:
-            self._serve(self.live, 0.0)
+        steps = 0
+        for kind in (LIVE, SMALL, LARGE):
+            steps += self._serve(kind, 0.0 if kind == LARGE else (self._budget_ends - monotonic()) / 2)
+        for kind in (SMALL, LIVE):
+            if monotonic() < self._budget_ends:
+                self._serve(kind, 0.0)
         self._is_in_step = False
         loop = asyncio.get_running_loop()
-        is_done = not self.live.count and not self.other.count
-        self._turn_ends = self._budget_ends if is_done else 0.0
-        if is_done:
+        self._turn_ends = 0.0 if self._has_jobs else self._budget_ends
+        if not self._has_jobs:
             loop.call_soon(self._next_iteration)
         elif steps:
             loop.call_soon(loop.call_soon, self._next_iteration)  # first the tasks that messages of peers will wake
         else:
             loop.call_later(STEP_SECONDS, self._next_iteration)
 
-    def _serve(self, lane: _Lane, spared_seconds: float) -> int:
+    def _serve(self, kind: int, spared_seconds: float) -> int:
         """Outside a pause, it takes at least one step, so that no lane starves. Returns their number."""
+        lane, steps = self.lanes[kind], 0
+        if not lane.count:
+            return 0
         now: float = monotonic()
-        steps = 0
+        used: float = thread_time()  # the process may wait for a core, and that is no client's fault
         while True:
-            is_paused = now < self._pause_ends and lane is self.other
-            jobs = lane.take_last(self._pause_begins) if is_paused else lane.take(now)
+            is_paused = now < self._pause_ends and kind != LIVE
+            jobs = lane.take_last(self._pause_begins) if is_paused else lane.take()
             if jobs is None:
                 return steps
             self._turn_ends, self._charged = now + STEP_SECONDS, 0.0
-            _step(jobs.take())
-            begun, now, steps = now, monotonic(), steps + 1
-            jobs.served(now - begun + self._charged, now)
-            if now - begun > LONG_STEP_SECONDS and not is_paused and lane is self.other:
-                self._pause_begins, self._pause_ends = now, now + min((now - begun) / 3, MAX_PAUSE_SECONDS)
+            job = jobs.take()
+            _step(job)
+            before, used, now, steps = used, thread_time(), monotonic(), steps + 1
+            jobs.served(job, used - before + self._charged)
+            if used - before > LONG_STEP_SECONDS and not is_paused and kind != LIVE:
+                self._pause_begins, self._pause_ends = now, now + min((used - before) / 3, MAX_PAUSE_SECONDS)
             if now >= self._budget_ends - spared_seconds:
                 return steps
 

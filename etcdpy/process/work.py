@@ -23,6 +23,7 @@ class Work:
     """The transport creates it for a call, and calls `end` when the response is sent or the client has left."""
 
     def __init__(self, share: Share) -> None:
+        share.count_request()
         self.share = share
         self.has_ended = False
         self._pending: list[Cancellable] | None = None

@@ -59,6 +59,7 @@ async def _read(method: Method, socket: WebSocket, session: Session, outbox: Out
     error = None
     try:
         while (message := await socket.receive()) is not None:
+            socket.client.work.share.count_request()
             for request in await requests_in(method, message, limits, socket.client.work):
                 await socket.client.work.in_turn(partial(session.receive, request))
             await outbox.wants_requests.wait()

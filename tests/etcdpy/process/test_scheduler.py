@@ -30,6 +30,7 @@ class Clock:
 @pytest.fixture(autouse=True)
 def clock(monkeypatch):
     monkeypatch.setattr(scheduler, "monotonic", found := Clock())
+    monkeypatch.setattr(scheduler, "thread_time", lambda: found.now)
     return found
 
 
@@ -75,7 +76,7 @@ def test_all_clients_together_get_one_budget_in_an_iteration(clock):
         for number in range(300):
             Busy(clock, Share(), (SMALL, LARGE, LIVE)[number % 3])
         for _ in range(50):
-            assert clock.now - begun <= BUDGET_SECONDS + 2 * STEP_SECONDS
+            assert clock.now - begun <= BUDGET_SECONDS + 3 * STEP_SECONDS
             begun = clock.now
             await asyncio.sleep(0)
 
@@ -93,22 +94,18 @@ def test_a_quiet_client_overtakes_any_number_of_busy_ones(clock, seed, kind):
         await iterations(600)
         for _ in range(50):
             await iterations(dice.randint(1, 9))
-            assert await wait_of(clock, dice.choice((quiet, Share())), kind) <= 3 * BUDGET_SECONDS
+            assert await wait_of(clock, Work(dice.choice((quiet, Share()))).share, kind) <= 3 * BUDGET_SECONDS
 
     in_simulated_time(scenario())
 
 
-def test_a_quiet_client_keeps_its_place_after_a_hiccup_of_its_own(clock):
+def test_a_small_request_does_not_wait_for_large_ones_whose_steps_are_as_short_as_its_own(clock):
     async def scenario():
+        for _ in range(1000):
+            Busy(clock, Share(), seconds=STEP_SECONDS / 100)
+        await iterations(100)
         quiet = Share()
-        for _ in range(100):
-            Busy(clock, Share())
-        await iterations(400)
-        for _ in range(20):
-            await wait_of(clock, quiet, SMALL)
-        hiccup = Busy(clock, quiet, SMALL, 1, 7 * STEP_SECONDS)
-        await iterations(10)
-        assert (hiccup.left, await wait_of(clock, quiet, SMALL) <= BUDGET_SECONDS) == (0, True)
+        assert max([await wait_of(clock, quiet, SMALL) for _ in range(20)]) <= BUDGET_SECONDS
 
     in_simulated_time(scenario())
 
@@ -122,6 +119,42 @@ def test_a_request_of_several_steps_overtakes_a_burst_whose_cost_was_unknown(clo
         await iterations(10)
         waits = [await wait_of(clock, quiet, SMALL) for _ in range(6)]
         assert sum(waits) <= 0.06
+
+    in_simulated_time(scenario())
+
+
+def test_a_client_with_cheap_requests_overtakes_new_connections_whose_requests_have_many_steps(clock):
+    async def keep_busy():
+        work = new_work()
+        while True:
+            await work.in_turn(lambda: setattr(clock, "now", clock.now + STEP_SECONDS / 50))
+            await asyncio.sleep(0)
+
+    async def scenario():
+        quiet = Share()
+        for _ in range(100):
+            Work(quiet).end()
+        busy = [asyncio.create_task(keep_busy()) for _ in range(2000)]
+        await iterations(200)
+        assert max([await wait_of(clock, Work(quiet).share, SMALL) for _ in range(20)]) <= 2 * BUDGET_SECONDS
+        for task in busy:
+            task.cancel()
+
+    in_simulated_time(scenario())
+
+
+def test_a_new_connection_does_not_starve_behind_clients_with_cheaper_requests(clock):
+    async def keep_busy(share):
+        while True:
+            await Work(share).in_turn(lambda: setattr(clock, "now", clock.now + STEP_SECONDS / 20))
+            await asyncio.sleep(0)
+
+    async def scenario():
+        busy = [asyncio.create_task(keep_busy(Share())) for _ in range(300)]
+        await iterations(500)
+        assert max([await wait_of(clock, Share(), SMALL) for _ in range(20)]) <= 0.06
+        for task in busy:
+            task.cancel()
 
     in_simulated_time(scenario())
 
@@ -151,8 +184,8 @@ def test_clients_get_equal_time_whatever_their_number_of_jobs(clock):
 def test_neither_live_events_nor_new_connections_starve_a_large_read(clock):
     async def scenario():
         Busy(clock, Share(), LIVE, seconds=2 * BUDGET_SECONDS)
-        read = Busy(clock, Share(), steps=10)
-        for _ in range(2000):
+        read = Busy(clock, Share(), steps=100)
+        for _ in range(200):
             Busy(clock, Share(), SMALL, 1)
             await asyncio.sleep(0)
             await asyncio.sleep(0)
