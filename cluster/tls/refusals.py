@@ -38,9 +38,11 @@ class AlertingConnection(ssl.SSLObject):
 
 
 class RefusalLog:
-    """In `REPEAT_SECONDS`, it logs each reason once for each address, and at most `most` lines."""
+    """In `REPEAT_SECONDS`, it logs each reason once for each address, and at most `most` lines. With an `endpoint`,
+    `client` or `peer`, the lines also have the words that operators know from etcd."""
 
     def __init__(self, most: int, clock: Callable[[], float] = time.monotonic) -> None:
+        self.endpoint = ""
         self._most = most
         self._clock = clock
         self._since = clock()
@@ -57,6 +59,8 @@ class RefusalLog:
             return
         self._logged.add((host, reason))
         fields = {"remote": host, "port": local[1] if isinstance(local, tuple) else local, "reason": reason}
+        if self.endpoint:
+            fields["event"] = f"rejected connection on {self.endpoint} endpoint"
         if self._skipped:
             fields["more_since_last_line"], self._skipped = self._skipped, 0
         log.warning("TLS connection rejected", extra={"fields": fields})

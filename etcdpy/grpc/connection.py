@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from etcdpy.grpc.call import Call, Method, Route
+from etcdpy.grpc.framing import TRAFFIC
 from etcdpy.grpc.head import TIMEOUT, Client, is_grpc, parse_head, parse_timeout
 from etcdpy.grpc.header_repair import HeaderRepair
 from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, PROTOCOL_ERROR, Http2, Listener
@@ -275,6 +276,7 @@ class Connection(Listener):
     def body_received(self, stream: int, data: bytes, is_last: bool) -> None:
         call = self._calls.get(stream)
         if call is not None:
+            TRAFFIC.received_bytes += len(data)
             self._inbox.receive(call, data, is_last)
         elif stream in self._plain:
             self._plain[stream].receive(data, is_last)

@@ -19,6 +19,18 @@ _GZIP: Final = 16 + zlib.MAX_WBITS
 _MAX_COMPRESSION: Final = 1032
 
 
+class Traffic:
+    """The bytes of all messages, with their prefixes."""
+
+    def __init__(self) -> None:
+        self.received_bytes = 0
+        self.sent_bytes = 0
+
+
+TRAFFIC: Final = Traffic()
+"""Of this process."""
+
+
 def prefix(size: int) -> bytes:
     """What comes before a message of this size. Raises StatusError."""
     if size > MAX_SENT_BYTES:

@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from etcdpy.grpc.framing import PREFIX_BYTES, prefix
+from etcdpy.grpc.framing import PREFIX_BYTES, TRAFFIC, prefix
 from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, Http2
 from etcdpy.grpc.status import (
     OK_TRAILERS,
@@ -339,6 +339,7 @@ class Stream:
     def _queue(self, data: bytes) -> None:
         self._send_headers()
         self._outbox.queue(self.id, data)
+        TRAFFIC.sent_bytes += len(data)
 
     def _send_headers(self) -> None:
         if not self._has_headers:

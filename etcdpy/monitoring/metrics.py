@@ -17,6 +17,7 @@ from prometheus_client.registry import Collector
 
 from etcdpy.cluster_service import ClusterService
 from etcdpy.etcd_version import CLUSTER_VERSION, ETCD_VERSION
+from etcdpy.grpc.framing import TRAFFIC
 from etcdpy.histogram import Histogram, SharedHistogram
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response
@@ -87,6 +88,8 @@ class MemberMetrics(Collector):
         yield GaugeMetricFamily("etcdpy_disk_free_bytes", "Free space on the disk of the log.", usage.free_bytes)
 
     def _of_process(self) -> Iterator[Family]:
+        for way, count in (("received", TRAFFIC.received_bytes), ("sent", TRAFFIC.sent_bytes)):
+            yield CounterMetricFamily(f"etcd_network_client_grpc_{way}_bytes", f"Bytes of gRPC messages {way}.", count)
         yield GaugeMetricFamily(
             "etcdpy_event_loop_lag_seconds",
             "Longest time in the last 30 to 60 seconds that the member was too busy to react.",

@@ -147,9 +147,11 @@ def is_loopback(host: str) -> bool:
 
 def _checked(config: TlsConfig, port: str) -> Tls:
     try:
-        return Tls(config)
+        tls = Tls(config)
     except TlsError as error:
         raise ConfigError(f"TLS for {port}: {error}") from None
+    tls.refusals.endpoint = "peer" if port == "peers" else "client"
+    return tls
 
 
 def _base(config: Config, files: tuple[str, str]) -> TlsConfig:
