@@ -212,6 +212,8 @@ class Inbox(Job):
                 self._http2.widen_window(call.id, reader.needed_bytes)
             requests.progress_bytes = reader.size + PROGRESS_BYTES
             call.reservation.wait_for_client(partial(call.cancel, _TOO_SLOW))
+        elif call.reservation is not None:
+            call.reservation.some_data_moved()
         self._acknowledge(requests)
 
     def _acknowledge(self, requests: _Requests) -> None:

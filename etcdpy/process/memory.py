@@ -29,6 +29,8 @@ MEMBER_BYTES = 48 << 20
 STALL_SECONDS = 10.0
 PROGRESS_BYTES: Final = 64 << 10
 """A client that doesn't send or read so much in `STALL_SECONDS` is stalled."""
+SLOW_LINK_BYTES_PER_SECOND: Final = 100_000
+"""The calls of a connection share its link. While some data moves, they have the time that all need at this rate."""
 
 
 class Reservation:
@@ -39,7 +41,7 @@ class Reservation:
         self.size = size
         self.on_granted: Callable[[], object] | None = None
         self.on_stalled: Callable[[], object] | None = None
-        self.progress_at = 0.0
+        self.progress_at = self.moved_at = 0.0
         self._pool = pool
 
     @property
@@ -49,7 +51,11 @@ class Reservation:
     def wait_for_client(self, on_stalled: Callable[[], object] | None) -> None:
         """Call it again after each `PROGRESS_BYTES`, and with None when it is the member's turn. `on_stalled` must
         release the reservation."""
-        self.on_stalled, self.progress_at = on_stalled, monotonic()
+        self.on_stalled = on_stalled
+        self.progress_at = self.moved_at = monotonic()
+
+    def some_data_moved(self) -> None:
+        self.moved_at = monotonic()
 
     def shrink(self, size: int) -> None:
         if size < self.size:
@@ -159,12 +165,23 @@ class Pool:
 
     def _end_stalled(self) -> None:
         self._is_watching = False
-        stalled_at = monotonic() - STALL_SECONDS
-        for reservation in list(self._granted):
-            is_in_the_way = self._is_full or reservation.owner in self._waiting
-            if reservation.on_stalled is not None and reservation.progress_at < stalled_at and is_in_the_way:
-                reservation.on_stalled()
+        in_the_way: dict[object, list[Reservation]] = {}
+        for reservation in self._granted:
+            if reservation.on_stalled is not None and (self._is_full or reservation.owner in self._waiting):
+                in_the_way.setdefault(reservation.owner, []).append(reservation)
+        for reservations in in_the_way.values():
+            stalled_at = monotonic() - _patience(reservations)
+            for reservation in reservations:
+                if reservation.on_stalled is not None and reservation.progress_at < stalled_at:
+                    reservation.on_stalled()
         self._grant_soon()
+
+
+def _patience(of_one_connection: list[Reservation]) -> float:
+    if max([one.moved_at for one in of_one_connection]) < monotonic() - STALL_SECONDS:
+        return STALL_SECONDS
+    needed_bytes = sum([min(one.size, PROGRESS_BYTES) for one in of_one_connection])
+    return max(STALL_SECONDS, needed_bytes / SLOW_LINK_BYTES_PER_SECOND)
 
 
 class Memory:

@@ -1,5 +1,7 @@
 """A client that sends too fast is slowed down, and a slow one holds only its own share."""
 
+import asyncio
+
 import ngh2
 import pytest
 
@@ -72,3 +74,21 @@ async def test_a_stalled_download_gives_way_without_ending_its_connection(toy, m
         call.work.reserve_response(memory.CONNECTION_BYTES, lambda call=call, pieces=pieces: toy.large(call, pieces))
     assert (await proxy.ended(second)).status == (0, "")
     assert proxy.responses[stalled].reset == ENHANCE_YOUR_CALM
+
+
+@pytest.mark.plain
+@with_toy()
+async def test_uploads_that_share_a_slow_link_have_not_stalled(toy, monkeypatch):
+    monkeypatch.setattr(memory, "CONNECTION_BYTES", 8 * 70_000)
+    monkeypatch.setattr(memory, "STALL_SECONDS", 0.05)
+    monkeypatch.setattr(memory, "monotonic", lambda: now)
+    client, data, now = await toy.connect(), message(bytes(70_000)), 0.0
+    streams = [client.open("/echo", data[:5], is_last=False) for _ in range(9)]
+    for first in range(5, len(data), 5000):
+        await client.call("/echo")
+        now += 0.02
+        await asyncio.sleep(0.01)  # the pool looks for stalled calls meanwhile
+        for stream in streams:
+            assert client.responses[stream].status is None
+            client.send(stream, data[first : first + 5000], is_last=first + 5000 >= len(data))
+    assert {(await client.ended(stream)).status for stream in streams} == {(0, "")}
