@@ -325,6 +325,7 @@ class Connection(web.RequestHandler):
         """The client has closed its sending side, but may wait for responses. Then the connection stays open until the
         last one. (This is impossible with asyncio's TLS.)"""
         self._has_ended = True
+        self.share.hang_up()
         is_waiting = self._turn.is_queued or (self._is_answering and not self._is_stream)
         return is_waiting and self.ssl_context is None
 

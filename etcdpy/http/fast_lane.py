@@ -361,6 +361,7 @@ class FastLane:
         one. (asyncio's TLS does not support half-closed connections.) A long poll may never end, so its client counts
         as disconnected."""
         self._has_ended = True
+        self._share.hang_up()
         self._lane.flush()
         is_waiting = (self._busy or not self._is_writable) and self._poll is None
         return is_waiting and self._transport.get_extra_info("sslcontext") is None

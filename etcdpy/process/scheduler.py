@@ -41,6 +41,7 @@ LONG_STEP_SECONDS: Final = 0.008
 MAX_PAUSE_SECONDS: Final = 0.02
 TASK_SECONDS: Final = 0.0002
 """About what a small call costs in a task of its own."""
+HALF_CLOSED_SECONDS = 1.0
 
 # The lanes, in their order.
 LIVE: Final = 0
@@ -101,6 +102,15 @@ class Share:
         self.memory = self._scheduler.memory
         self.requests = 0  # the recent ones
         self.request_seconds = UNKNOWN_SECONDS  # their time in the lane for small jobs
+        self._hung_up_at = 0.0
+
+    def hang_up(self) -> None:
+        """The client has closed its sending side. Only a write would show whether it still waits for a response."""
+        self._hung_up_at = monotonic()
+
+    @property
+    def seems_gone(self) -> bool:
+        return self._hung_up_at > 0.0 and monotonic() - self._hung_up_at >= HALF_CLOSED_SECONDS
 
     def count_request(self) -> None:
         self.requests += 1

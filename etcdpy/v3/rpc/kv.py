@@ -14,7 +14,7 @@ from typing import Any, Final, TypeAlias
 
 from etcdpy.cluster_service import awaited
 from etcdpy.process.memory import UNCOUNTED_BYTES
-from etcdpy.process.scheduler import LARGE, SMALL, Job
+from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
 from etcdpy.v3.checks import check
 from etcdpy.v3.commands import Compact, DeleteRange, Operation, Put, Range, Txn
 from etcdpy.v3.errors import CANCELED, EMPTY_USER, INVALID_TOKEN, OLD_AUTH_REVISION, ONLY_V2_ROOT, RequestError
@@ -125,6 +125,8 @@ class Keys:
             result.rest = None
             request.done(result if failure is None else as_request_error(failure))
 
+        if request.reads and request.kind == LARGE:
+            steps = _while_wanted(steps, request.share)
         self._service.read_in_steps(request.call.work, self._machine.store.keys.compacted, steps, done, request.kind)
 
     def read_now(self, read: Operation, call: Call) -> Any:
@@ -216,6 +218,15 @@ class _Request(Job):
         if refusal.kind == EMPTY_USER:
             return self.call.token is not None or (self.call.common_name is not None and not self.call.is_gateway)
         return refusal.kind in (ONLY_V2_ROOT, INVALID_TOKEN, OLD_AUTH_REVISION)
+
+
+def _while_wanted(steps: Iterator[None], share: Share) -> Iterator[None]:
+    """A client of HTTP/1.1 gives up a read by closing its connection. In etcd, too, that cancels it."""
+    while not share.seems_gone:
+        if next(steps, True):
+            return
+        yield None
+    raise RequestError(CANCELED)
 
 
 def is_read(command: Operation) -> bool:

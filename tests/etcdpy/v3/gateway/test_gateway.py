@@ -8,7 +8,9 @@ import json
 import pytest
 
 from cluster.members.membership import Membership
+from etcdpy.process import scheduler
 from etcdpy.v3 import service
+from etcdpy.v3.commands import Put
 from tests.support.http_fakes import Api, parse_answer, request_bytes, run
 from tests.support.passwords import basic
 from tests.support.v3 import ADMINISTRATOR, ask, enable_users, refusal, result
@@ -221,3 +223,29 @@ def test_a_call_ends_at_its_deadline_and_leaves_the_queue_of_the_lock() -> None:
         await until(lambda: len(api.node.state.v3.store.keys.living) == 1)
 
     run(scenario)
+
+
+@pytest.mark.plain
+@pytest.mark.parametrize(("patience", "status"), [(0.0, 408), (60.0, 200)])
+def test_a_large_read_ends_soon_after_its_client_has_hung_up(monkeypatch, patience, status) -> None:
+    monkeypatch.setattr(scheduler, "HALF_CLOSED_SECONDS", patience)
+    hang_ups = []
+    monkeypatch.setattr(scheduler.Share, "hang_up", _counting(scheduler.Share.hang_up, hang_ups))
+
+    async def scenario(api: Api) -> None:
+        for number in range(1500):
+            api.node.state.v3.store.put(Put(b"a%d" % number))
+        api.node.held = held = []
+        hang_ups.clear()
+        async with api.connected() as (reader, writer):
+            writer.write(request_bytes("POST", "/v3/kv/range", '{"key":"YQ==","range_end":"Yg=="}', closes=False))
+            writer.write_eof()
+            await until(lambda: held and hang_ups)
+            held.pop()()
+            assert parse_answer(await reader.read()).status == status
+
+    run(scenario)
+
+
+def _counting(function, calls):
+    return lambda *arguments: calls.append(function(*arguments))
