@@ -31,6 +31,7 @@ class History:
 
     def __init__(self, found: Log) -> None:
         self.snapshot = found.snapshot
+        self.last_index = found.snapshot.last_index + len(found.entries)
         self.v2 = V2Store(found.snapshot.v2_store)
         self.membership: Membership = saved_members(found.cluster_id, self.v2)
         self.v3_entries: list[Any] = []
@@ -53,10 +54,19 @@ def load(
     the errors of `History`."""
     with _database(layout, history.snapshot if history else Snapshot()).open("rb") as opened:
         file = SnapshotFile(opened, progress)
+        if history is None and file.has_hash:  # a saved snapshot; once etcd runs on it, the hash is outdated
+            file.verify_hash()
         reading.load(file, v2, v3)
         applied, has_old_v2 = _applied_index(file), file.has_old_v2
-    if history is None:
-        return
+    if history is not None:
+        _replay(history, applied, v2, v3, has_old_v2)
+    # No secret has leaked, so the first one need not raise the revision of users and roles, which would end all JWTs.
+    v3.auth.restore(v3.auth.without_secret().as_value())
+
+
+def _replay(history: History, applied: int, v2: EtcdStateMachine, v3: VersionedStateMachine, has_old_v2: bool) -> None:
+    if applied > history.last_index:
+        log.warning("etcd's WAL ends before its database: later changes of v2 keys and of members may be missing")
     apply_writes(v3, (entry for entry in history.v3_entries if entry.index > applied))
     if history.v2.is_used:
         history.v2.move_to(v2)

@@ -29,7 +29,9 @@ log = logging.getLogger(__name__)
 
 KEPT: Final = "etcd-before-import"
 _WORK: Final = "importing"
-_LOG_SUFFIXES: Final = (".wal", ".tmp", ".broken")
+_LOG_SUFFIXES: Final = (".wal", ".broken")
+_RESERVED: Final = "[01].tmp"
+"""The next file of etcd's log, which is still empty."""
 
 
 def is_committed(layout: Layout) -> bool:
@@ -68,7 +70,7 @@ def _finish(layout: Layout) -> None:
     new, old = _places(layout)
     if old.data.exists():
         _sync(layout)  # the commit
-        for _, original in _pairs(old, layout):
+        for original in [*(place for _, place in _pairs(old, layout)), *layout.wal.glob(_RESERVED)]:
             if original != layout.database:
                 original.unlink(missing_ok=True)
         _sync(layout)

@@ -15,7 +15,7 @@ import bcrypt
 
 from etcdpy.etcd_directory.files import CannotImport
 from etcdpy.v3 import commands
-from etcdpy.v3.errors import DENIED, EMPTY_USER, OLD_AUTH_REVISION, RequestError
+from etcdpy.v3.errors import DENIED, EMPTY_USER, INVALID_AUTH_MANAGEMENT, OLD_AUTH_REVISION, RequestError
 from etcdpy.v3.grpc.codec import decode
 from etcdpy.v3.rpc.kv_requests import delete_range_of, put_of, txn_of
 from etcdpy.v3.schema import messages
@@ -134,7 +134,10 @@ def _has_no_password(machine: VersionedStateMachine, name: str) -> bool:
 
 
 def _depends_on_version(command: Any, refusal: RequestError) -> bool:
-    """Older releases of etcd check fewer permissions for leases and in transactions, and count changes otherwise."""
+    """Older releases of etcd check fewer permissions for leases and in transactions, grant any range of keys, and
+    count changes otherwise."""
+    if refusal.kind == INVALID_AUTH_MANAGEMENT:
+        return isinstance(command, commands.RoleGrantPermission)
     if refusal.kind in (DENIED, EMPTY_USER):
         return isinstance(command, (commands.Txn, commands.LeaseRevoke))
     return refusal.kind == OLD_AUTH_REVISION

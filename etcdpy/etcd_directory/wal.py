@@ -113,12 +113,14 @@ def _records(segments: Sequence[Path], progress: Progress) -> Iterator[Any]:
 
 
 def _frames(data: bytes) -> Iterator[tuple[int, int]]:
-    """The start and the size of each record. Zeros follow the last one."""
+    """The start and the size of each record. Only zeros follow the last one: etcd would drop anything else."""
     start = _LENGTH.size
     while start <= len(data) and (length := _LENGTH.unpack_from(data, start - _LENGTH.size)[0]):
         size, padding = length & ((1 << 56) - 1), length >> 56 & 7
         yield start, size
         start += size + padding + _LENGTH.size
+    if data.count(0, start) < len(data) - start:
+        raise DamagedFile(f"a WAL file has zeros at byte {start - _LENGTH.size}, and records after them")
 
 
 def _record(data: bytes) -> Any:

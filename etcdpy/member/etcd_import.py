@@ -19,6 +19,7 @@ from cluster.bootstrap import create_imported_member
 from cluster.members.membership import Member, Membership, compute_cluster_id
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
+from cluster.storage.failures import DiskFull
 from etcdpy.config.config import Config
 from etcdpy.etcd_directory import takeover
 from etcdpy.etcd_directory.files import CannotImport, Layout, is_etcds, locked
@@ -58,9 +59,15 @@ def open_data_dir(config: Config) -> DataDir:
             make_tls(config, str(layout.data))  # a member that can't start leaves the directory to etcd
         directory = DataDir.open(config.data_dir, config.wal_dir)
         on_failure.callback(directory.close)
-        takeover.recover(layout)
-        if found is not None:
-            _write(layout, found)
+        try:
+            takeover.recover(layout)
+            if found is not None:
+                _write(layout, found)
+        except (OSError, DiskFull) as error:
+            raise OSError(
+                f"the import in {layout.data} was interrupted: {error}. No data is lost: correct this, and start etcdpy"
+                " again"
+            ) from None
         on_failure.pop_all()
         return directory
 
@@ -73,7 +80,9 @@ def _read(config: Config, layout: Layout) -> _Import:
         )
     for directory in (layout.data, layout.member, layout.snap, layout.wal):
         if directory.exists() and not os.access(directory, os.R_OK | os.W_OK | os.X_OK):
-            raise CannotImport(f"uid {os.geteuid()} can't read and write {directory}. Run etcdpy as etcd's user")
+            raise CannotImport(
+                f"uid {os.geteuid()} can't read and write {directory}. Run etcdpy as etcd's user, on a writable volume"
+            )
     try:
         if not layout.segments:
             membership, own = _members_from_flags(config, layout)

@@ -10,6 +10,7 @@ import pytest
 from etcdpy.testing.cluster import PROGRAM
 from tests.support.cluster import Cluster, clean_environment, eventually
 from tests.support.etcd_data import VERSIONS, Api, etcd, everything, fill, run, tool, tree
+from tests.support.jwt_keys import write_keys
 
 each_version = pytest.mark.parametrize("version", VERSIONS)
 
@@ -115,6 +116,59 @@ def test_a_killed_member_keeps_the_writes_that_only_its_wal_has(version):
         database.write_bytes(old)  # as if etcd had saved none of it
         start_etcdpy(member)
         assert everything(Api(member), compacted) == expected
+
+
+@pytest.mark.parametrize(
+    ("user", "path", "request_"),
+    [
+        ("ann", "kv/txn", {"success": [{"request_txn": {"success": [{"request_put": {"key": b"a"}}]}}]}),
+        ("root", "auth/role/grant", {"name": "app", "perm": {"key": b"", "range_end": b"\0"}}),
+    ],
+)
+def test_a_write_that_only_an_older_etcd_accepts_is_not_lost(user, path, request_):
+    with etcd("3.4") as cluster:
+        [member] = cluster.members
+        (api := Api(member)).do("auth/role/add", name="app")
+        for name, role in (("root", "root"), ("ann", "app")):
+            api.do("auth/user/add", name=name, password="x")
+            api.do("auth/user/grant", user=name, role=role)
+        api.do("auth/enable")
+        member.stop()
+        database = member.data_dir / "member/snap/db"
+        old = database.read_bytes()
+        start(member)
+        api.log_in(user, "x")
+        api.do(path, **request_)
+        api.log_in("root", "x")
+        expected = api.ask("kv/range", key=b"a"), api.ask("auth/role/get", role="app")
+        member.kill()
+        database.write_bytes(old)
+        assert "Start etcd once more, write any key, and stop it with SIGTERM" in refusal(member)
+        start(member)
+        api.log_in("root", "x")
+        api.do("kv/put", key=b"any")
+        member.stop()
+        start_etcdpy(member)
+        api.log_in("root", "x")
+        assert (api.ask("kv/range", key=b"a"), api.ask("auth/role/get", role="app")) == expected
+
+
+def test_the_jwts_of_etcd_stay_valid(tmp_path):
+    """With only pub-key, clients can't log in again."""
+    private, public = write_keys(tmp_path, "ES256")
+    with etcd("3.5.36", start=False) as cluster:
+        [member] = cluster.members
+        member.command.append(f"--auth-token=jwt,sign-method=ES256,priv-key={private}")
+        start(member)
+        (api := Api(member)).do("auth/user/add", name="root", password="x")
+        api.do("auth/user/grant", user="root", role="root")
+        api.do("auth/enable")
+        api.log_in("root", "x")
+        member.stop()
+        member.command.append(f"--auth-token=jwt,sign-method=ES256,pub-key={public}")
+        start_etcdpy(member)
+        Api(member).ask("auth/authenticate", name="root", password="x")  # waits for the cluster's new secret
+        api.do("kv/put", key=b"a")
 
 
 @each_version

@@ -1,11 +1,13 @@
 """An import is interrupted at each of its system calls, and meets damaged files. The directory is one of real etcd."""
 
 import errno
+import hashlib
 import itertools
 import os
 import shutil
 import signal
 from contextlib import closing, suppress
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,8 +15,9 @@ from cluster.storage.disk import RealDisk
 from cluster.storage.durable import open_storage
 from cluster.storage.failures import DiskFull, StorageFailed
 from cluster.storage.syncer import InlineSyncer
-from etcdpy.config.config import Config
+from etcdpy.config.config import Config, parse
 from etcdpy.etcd_directory.files import CannotImport, Layout
+from etcdpy.etcd_directory.wal import _frames
 from etcdpy.member.etcd_import import open_data_dir
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2.store.store import Store
@@ -127,7 +130,12 @@ def end_of_log(layout):
     return -(-len(layout.segments[0].read_bytes().rstrip(b"\0")) // 8) * 8
 
 
+def start_of_frame(layout, number):
+    return [start - 8 for start, _ in _frames(layout.segments[0].read_bytes())][number]
+
+
 DAMAGE = {
+    "a length of zero": lambda layout: overwrite(layout.segments[0], start_of_frame(layout, -4), bytes(8)),
     "a byte in the log": lambda layout: overwrite(layout.segments[0], 20_000, b"?"),
     "a sector of the log": lambda layout: overwrite(layout.segments[0], 20_480, bytes(512)),
     "zeros in the middle of the log": lambda layout: overwrite(layout.segments[0], 16_384, bytes(8192)),
@@ -159,3 +167,47 @@ def test_what_etcd_repairs_is_imported(original, tmp_path, damage):
     config, layout = copy_of(original, tmp_path)
     HARMLESS[damage](layout)
     assert imported_keys(config) == KEYS
+
+
+def test_a_log_that_ends_before_the_database_is_reported(original, tmp_path, caplog):
+    config, layout = copy_of(original, tmp_path)
+    os.truncate(layout.segments[0], start_of_frame(layout, -4))
+    assert imported_keys(config) == KEYS
+    assert "WAL ends before its database" in caplog.text
+
+
+def test_the_hash_of_a_saved_snapshot_is_checked(original, tmp_path):
+    config, layout = parse([f"--data-dir={tmp_path}"], {}), Layout.of(str(tmp_path))
+    pages = Layout.of(str(original)).database.read_bytes()
+    layout.snap.mkdir(parents=True)
+    layout.database.write_bytes(pages.replace(b"v" * 2000, b"w" * 2000) + hashlib.sha256(pages).digest())
+    with pytest.raises(CannotImport, match="checksum mismatch"):
+        open_data_dir(config)
+    layout.database.write_bytes(pages + hashlib.sha256(pages).digest())
+    assert imported_keys(config) == KEYS
+
+
+def test_a_follower_that_has_not_yet_renamed_the_database_it_received(original, tmp_path):
+    config, layout = copy_of(original, tmp_path)
+    index = max(layout.snap.glob("*.snap")).stem.partition("-")[2]
+    pages = layout.database.read_bytes()
+    layout.database.write_bytes(pages.replace(b"consistent_index", b"consistent_indey"))  # so it is at index 0
+    with pytest.raises(CannotImport, match="the database ends at index 0"):
+        open_data_dir(config)
+    (layout.snap / f"{index}.snap.db").write_bytes(pages)
+    assert imported_keys(config) == KEYS
+
+
+def test_the_file_that_etcd_has_reserved_for_its_log_is_not_kept(original, tmp_path):
+    """It has 64 MB of zeros, which a --wal-dir on another file system would need in the data directory."""
+    config, layout = copy_of(original, tmp_path, has_wal_dir=True)
+    (layout.wal / "1.tmp").write_bytes(bytes(100))
+    assert imported_keys(config) == KEYS
+    assert not list(tmp_path.rglob("*.tmp"))
+
+
+def test_a_full_disk_is_explained(original, tmp_path, monkeypatch):
+    config, layout = copy_of(original, tmp_path)
+    monkeypatch.setattr(os, "pwrite", Mock(side_effect=OSError(errno.ENOSPC, "No space left on device")))
+    with pytest.raises(OSError, match=f"import in {layout.data} .*No space left.* start etcdpy again"):
+        open_data_dir(config)
