@@ -38,6 +38,7 @@ class DataDir:
         self.path = path
         self.wal_dir = wal_dir
         self.snap_dir = snap_dir
+        self.lock_path = os.path.join(path, _LOCK)
         self._locks = locks
 
     @classmethod

@@ -61,8 +61,8 @@ def rebuild_command(
         directory = DataDir.open(*places)
         try:
             added = rebuild(RealDisk(), directory, api, name, click.echo)
-            give_to_owner(directory)
         finally:
+            give_to_owner(directory)
             directory.close()
         click.echo(
             f"added as new member {added.id:x}; start it as usual, and it copies the data from the other members"

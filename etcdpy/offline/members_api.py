@@ -59,8 +59,16 @@ class MembersApi:
         return ClusterMembers(found.cluster_id, read_members(found.members))
 
     def is_etcd(self) -> bool:
-        """Only etcdpy has a path for snapshots."""
-        return self._run("reach the cluster", self._session.ask(Request("GET", SNAPSHOT_PATH))).status == 404
+        """etcdpy has a path for snapshots. Version 0.1 hasn't, but unlike Go's, its variables need a login, and lack
+        the statistics of memory."""
+        if self._get(SNAPSHOT_PATH).status != 404:
+            return False
+        answer = self._get("/debug/vars")
+        shown = answer.json()
+        return answer.status != 401 and not (isinstance(shown, dict) and "cmdline" in shown and "memstats" not in shown)
+
+    def _get(self, path: str) -> Answer:
+        return self._run("reach the cluster", self._session.ask(Request("GET", path)))
 
     def learners(self) -> set[int] | None:
         """The members that vote only after `member promote`. Only v3 shows them: None without its gateway."""

@@ -8,11 +8,14 @@ from pathlib import Path
 
 
 def hand_over(tops: Iterable[Path], place: Path) -> None:
-    """Everything in `tops` gets the owner of `place`. Follows no link in them."""
+    """`tops` are files or folders. Everything in them gets the owner of `place`. Follows no link."""
     owner = place.stat()
     if os.geteuid() != 0 or owner.st_uid == 0:
         return
     for top in tops:
+        if top.is_file():
+            os.chown(top, owner.st_uid, owner.st_gid, follow_symlinks=False)
+            continue
         for _, _, files, folder in os.fwalk(top, topdown=False):
             for file in files:
                 os.chown(file, owner.st_uid, owner.st_gid, dir_fd=folder, follow_symlinks=False)

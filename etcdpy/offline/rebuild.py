@@ -84,9 +84,9 @@ def rebuild(disk: Disk, directory: DataDir, api: MembersApi, name: str | None, t
 
 
 def give_to_owner(directory: DataDir) -> None:
-    """If root has rebuilt the member, gives the new files to the data directory's owner, which the member runs as."""
+    """If root has opened the directory, gives the new files to the data directory's owner, which the member runs as."""
     tops = Path(directory.snap_dir).parent, Path(directory.wal_dir)
-    hand_over(map(Path.resolve, tops), Path(directory.path))
+    hand_over([*map(Path.resolve, tops), Path(directory.lock_path)], Path(directory.path))
 
 
 def _plan(disk: Disk, directory: DataDir, api: MembersApi, name: str | None, tell: Callable[[str], object]) -> Plan:

@@ -160,6 +160,7 @@ def test_the_new_files_belong_to_the_user_of_the_member(data_dir: Path, tmp_path
     give_to_owner(directory)
     directory.close()
     places = [place for top in (data_dir / "member", log) for place in (top, *top.rglob("*"))]
+    places.append(data_dir / "lock")  # on a new disk, root has created it
     assert {(place.stat().st_uid, place.stat().st_gid) for place in places} == {(65534, 65533)}
 
 
