@@ -19,6 +19,7 @@ The verdict is stored, too. Otherwise, the next start could meet a peer that kno
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from typing import Final
 
@@ -30,9 +31,16 @@ from cluster.storage.durable import LAST_FIRST_INDEX, DurableStorage
 from cluster.storage.failures import DataLost
 from cluster.transport.introduction import Introduction
 
+log = logging.getLogger(__name__)
+
 RUNS_KEPT: Final = 100
 SAVE_SECONDS: Final = 5.0
 """While the peers' logs grow, their indexes are saved this often."""
+
+YOUNG_RUNS: Final = 3
+YOUNG_SECONDS: Final = 600.0
+"""An emptied founder hears from its peers soon after one of its first starts. Later, a cluster of one has data of its
+own, and believes no stranger without a certificate: anybody can pose as a member that joined later."""
 
 _RANDOM_BITS: Final = 32
 """A run has the number of the start in its high bits, and this many random ones."""
@@ -65,7 +73,8 @@ class DataLossCheck:
         self._node = node
         self._monotonic = runtime.monotonic
         self._on_lost = on_lost
-        self._saved_at = runtime.monotonic()
+        self._started_at = self._saved_at = runtime.monotonic()
+        self._has_reported_stranger = False
 
     @property
     def is_blank(self) -> bool:
@@ -153,12 +162,25 @@ class DataLossCheck:
         has_met_peers = any(known.directory_id for known in own.peers.values())
         return own.origin == Origin.FOUNDED and not has_met_peers and stranger.your_directory_id not in (0, own.id)
 
-    def hear_stranger(self, peer: int, theirs: Introduction, members: Membership) -> bool:
+    def hear_stranger(self, peer: int, theirs: Introduction, members: Membership, *, is_verified: bool = False) -> bool:
         is_same_cluster = members.cluster_id == self._node.membership.cluster_id
         is_member = is_same_cluster and bool(members.get(peer) and members.get(self._node.status.member_id))
         if is_member and self.is_doubted_by(theirs):
-            self._lose(peer, self._lack(theirs))
+            if is_verified or not self._is_established():
+                self._lose(peer, self._lack(theirs))
+            elif not self._has_reported_stranger:
+                self._has_reported_stranger = True
+                log.error(
+                    "a caller without a certificate knew this member with other data: if this member was part of a"
+                    " larger cluster, stop it, and run `etcdpyctl member rebuild`",
+                    extra={"fields": {"peer": f"{peer:x}"}},
+                )
         return is_member
+
+    def _is_established(self) -> bool:
+        """Whether this is a cluster of one that is no longer young."""
+        is_young = len(self._directory.runs) <= YOUNG_RUNS and self._monotonic() - self._started_at <= YOUNG_SECONDS
+        return len(self._node.membership.members) == 1 and not is_young
 
     def compare(self, peer: int, theirs: Membership, *, is_refused: bool, has_other_token: bool = False) -> None:
         """A member that had joined later computes other ids from its flags, so only its URLs identify it. With another

@@ -47,8 +47,9 @@ class DataCheck(Protocol):
     def is_doubted_by(self, stranger: Introduction) -> bool:
         """Whether this member has lost data, if a caller that it doesn't know is right."""
 
-    def hear_stranger(self, peer: int, theirs: Introduction, members: Membership) -> bool:
-        """`members` come from the URLs of such a caller. Returns whether they make it a member of this cluster."""
+    def hear_stranger(self, peer: int, theirs: Introduction, members: Membership, *, is_verified: bool = False) -> bool:
+        """`members` come from the URLs of such a caller, which `is_verified` if it has a peer certificate. Returns
+        whether they make it a member of this cluster."""
 
     def compare(self, peer: int, theirs: Membership, *, is_refused: bool, has_other_token: bool = False) -> None:
         """Checks the members that a peer knows. `is_refused` if the peer doesn't count this member's ids among them,

@@ -39,20 +39,21 @@ class Strangers:
         if not check.is_doubted_by(theirs) or remote in self._open or len(self._open) >= MAX_OPEN:
             return
         self._open.add(remote)
-        urls = self._trusted(caller.peer_urls, certificate, remote)
-        self._ask_members(caller._replace(peer_urls=urls), partial(self._answered, check, caller.id, theirs, remote))
+        is_verified = False
+        if self._dialler.uses_certificates and certificate:
+            caller, is_verified = caller._replace(peer_urls=self._trusted(caller.peer_urls, certificate, remote)), True
+        is_member = partial(check.hear_stranger, caller.id, theirs, is_verified=is_verified)
+        self._ask_members(caller, partial(self._answered, is_member, caller.id, remote))
 
-    def _trusted(self, urls: Sequence[str], certificate: Certificate | None, remote: str) -> tuple[str, ...]:
-        if not self._dialler.uses_certificates or not certificate:
-            return tuple(urls)
+    def _trusted(self, urls: Sequence[str], certificate: Certificate, remote: str) -> tuple[str, ...]:
         secure = (url for url in urls if url.startswith(("https:", "unixs:")))
         return tuple(url for url in secure if self._dialler.identifies(certificate, [url], remote))
 
     def _answered(
-        self, check: DataCheck, peer: int, theirs: Introduction, remote: str, membership: Membership | None
+        self, is_member: Callable[[Membership], bool], peer: int, remote: str, membership: Membership | None
     ) -> None:
         self._open.discard(remote)
-        if (membership is None or not check.hear_stranger(peer, theirs, membership)) and not self._has_warned:
+        if (membership is None or not is_member(membership)) and not self._has_warned:
             self._has_warned = True
             log.warning(
                 "claim of lost data ignored: the caller is no member of this cluster, or is unreachable",

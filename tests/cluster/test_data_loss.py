@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from cluster import DataDir, InitialCluster, Replica, create_first_member, open_storage, real_runtime
-from cluster.data_loss import RUNS_KEPT
+from cluster.data_loss import RUNS_KEPT, YOUNG_RUNS, YOUNG_SECONDS
 from cluster.members.cluster_version import ClusterVersion
 from cluster.members.membership import Member, Membership
 from cluster.new_cluster import force_new_cluster
@@ -29,9 +29,9 @@ RANDOM = random.Random(1)
 
 
 class Machine:
-    def __init__(self, name: str, *, restored: bool = False) -> None:
+    def __init__(self, name: str, *, restored: bool = False, is_alone: bool = False) -> None:
         self.disk = FakeDisk()
-        initial = InitialCluster(name, URLS, "")
+        initial = InitialCluster(name, {name: URLS[name]} if is_alone else URLS, "")
         create_first_member(
             self.disk, DataDir("/", WAL_DIR, SNAP_DIR, []), initial, Counter().dump(), restored=restored
         )
@@ -190,6 +190,23 @@ async def test_a_stranger_stops_only_a_founder_that_has_met_nobody_and_only_if_i
     for machine in (a, c):
         assert machine.check.hear_stranger(9, claim, Membership(ours.cluster_id, [*ours.members, stranger]))
     assert (bool(a.loss), bool(c.loss)) == (False, True)
+
+
+@scenario
+async def test_an_established_cluster_of_one_believes_only_a_stranger_with_a_certificate() -> None:
+    def stops(machine: Machine, *, is_verified: bool = False) -> bool:
+        ours = machine.replica.membership
+        members = Membership(ours.cluster_id, [*ours.members, Member(9, "d", ("http://d:1",))])
+        machine.check.hear_stranger(9, Introduction(1, 1, 0, 77, 0, 0), members, is_verified=is_verified)
+        return bool(machine.loss)
+
+    young, restarted, old = (Machine("a", is_alone=True) for _ in range(3))
+    of_three = Machine("a")
+    for machine in [young] * (YOUNG_RUNS - 1) + [restarted] * YOUNG_RUNS:
+        machine.start()
+    assert (stops(young), stops(restarted)) == (True, False)
+    await asyncio.sleep(YOUNG_SECONDS + 1)
+    assert (stops(old), stops(old, is_verified=True), stops(of_three)) == (False, True, True)
 
 
 @scenario

@@ -2,6 +2,8 @@
 
 from unittest.mock import Mock
 
+import pytest
+
 from cluster.members.membership import Member
 from cluster.transport.introduction import Introduction
 from cluster.transport.strangers import MAX_OPEN, Strangers
@@ -29,3 +31,11 @@ def test_each_address_has_one_open_question_and_all_have_a_limit():
     hear("0")
     assert ask.call_count == MAX_OPEN + 1
     check.hear_stranger.assert_not_called()
+
+
+@pytest.mark.parametrize(("uses", "certificate"), [(True, {"subject": ()}), (True, None), (False, {"subject": ()})])
+def test_only_a_checked_certificate_verifies_a_caller(uses, certificate):
+    caller = Member(9, "", ("https://own:1",))
+    Strangers(Mock(uses_certificates=uses), ask := Mock()).hear(check := Mock(), caller, CLAIM, certificate, "10.0.0.9")
+    ask.call_args.args[1](Mock())
+    assert check.hear_stranger.call_args.kwargs == {"is_verified": bool(uses and certificate)}
