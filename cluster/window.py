@@ -2,7 +2,7 @@
 or a renewal waits for all of it. Behind the window, in the `CommandQueue`, clients take turns.
 
 **Bytes.** The limit follows the latency of proposals, like a TCP sender that is controlled by delay. If 200 KB were in
-flight and took 60 ms, and 30 ms are allowed, the limit becomes 100 KB. Allowed is `QUEUE_NS` on top of the latency
+flight and took 60 ms, and 30 ms are allowed, then 100 KB fit. Allowed is `QUEUE_NS` on top of the latency
 without load, so a distant cluster or a slow disk keeps its throughput.
 
 **Work.** The expected time to apply the commands is limited, too. A slow command is alone in the window. After it, the
@@ -25,7 +25,10 @@ MAX_BYTES: Final = 8 << 20
 SPARE_BYTES: Final = 8 << 10
 """Small commands may exceed the limit by this much, so that they wait only for what is in flight."""
 
-QUEUE_NS: Final = 15_000_000
+QUEUE_NS: Final = 20_000_000
+
+PERIOD_NS: Final = 500_000_000
+"""The best measurement of this period and the last one counts, because a busy CPU makes single ones too low."""
 
 MAX_WORK_SECONDS: Final = 0.025
 """A command with more is slow."""
@@ -64,7 +67,8 @@ class Window:
         self._work = 0.0
         self._base_ns = 0
         self._base_at_ns = 0
-        self._measured_at_ns = 0
+        self._best = MIN_BYTES
+        self._period_begun_ns = 0
         self._rests_until_ns = 0
 
     @property
@@ -99,8 +103,10 @@ class Window:
         """A proposal may be lost, and must not hold its room until its timeout. An old limit may be wrong."""
         while self._flights and now_ns - self._flights[0].sent_ns > self._election_timeout_ns + self._work * 1e9:
             self._remove_first()
-        if now_ns - self._measured_at_ns > self._election_timeout_ns:
-            self.limit = MIN_BYTES
+        age_ns = now_ns - self._period_begun_ns
+        if age_ns > PERIOD_NS:
+            self.limit = self._best if age_ns < 2 * PERIOD_NS else MIN_BYTES
+            self._best, self._period_begun_ns = MIN_BYTES, now_ns
 
     def add(self, proposal_id: int, size: int, work: float) -> None:
         is_spare = self._bytes >= self.limit
@@ -129,11 +135,6 @@ class Window:
         elif flight.load <= MIN_BYTES:
             risen_ns = self._base_ns + (now_ns - self._base_at_ns) // BASE_RISES if self._base_at_ns else latency_ns
             self._base_ns, self._base_at_ns = min(latency_ns, risen_ns, self._election_timeout_ns // 4), now_ns
-        allowed_ns = self._base_ns + QUEUE_NS
-        fitting = flight.load * allowed_ns // latency_ns
-        if latency_ns > allowed_ns and 2 * flight.load >= self.limit:
-            self.limit = max(min(self.limit, fitting), self.limit // 2, MIN_BYTES)
-        elif latency_ns <= allowed_ns:
-            self.limit = min(max(self.limit, min(fitting, 2 * flight.load)), MAX_BYTES)
-        if 2 * flight.load >= self.limit:
-            self._measured_at_ns = now_ns
+        fitting = min(flight.load * (self._base_ns + QUEUE_NS) // latency_ns, 2 * flight.load, MAX_BYTES)
+        self._best = max(self._best, fitting)
+        self.limit = max(self.limit, fitting)
