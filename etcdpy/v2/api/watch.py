@@ -1,8 +1,8 @@
 """Sends the events of a watch to the client, each as an HTTP chunk (etcd 3.4: handleKeyWatch).
 
-Events are written immediately when they are applied, without another task. A large one waits for its client's turn,
-because thousands may watch it. Until then, and while the client reads too slowly, the watcher is paused. If its queue
-is full, the connection is closed.
+Events are written immediately when they are applied, without another task. But thousands may watch a key. So if the
+event loop has no time left, the events of a stream wait for their client's turn, and so does the large one of a poll.
+If the client reads too slowly, the watcher is paused. If its queue is full, the connection is closed.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Final
 from etcdpy.http.responses import Headers
 from etcdpy.http.stream import Client, Finish, LongPoll
 from etcdpy.http.wire import Framing, chunk, last_chunk
-from etcdpy.process.scheduler import LIVE
+from etcdpy.process.scheduler import LIVE, Job
 from etcdpy.process.work import Work, one_step
 from etcdpy.v2.api.render import event_body, watch_headers
 from etcdpy.v2.auth.access_control import AccessControl
@@ -24,6 +24,9 @@ from etcdpy.v2.store.event import Event
 from etcdpy.v2.store.watcher import Watcher
 
 LARGE_EVENT_BYTES: Final = 8 << 10
+BATCH_BYTES: Final = 64 << 10
+MANY_EVENTS: Final = 100
+"""Writing a batch of so many costs less than making it, and waiting could overflow the watcher's queue."""
 
 
 class WatchPoll(LongPoll):
@@ -71,21 +74,23 @@ class WatchPoll(LongPoll):
             finish(rest, is_complete)
 
 
-class WatchStream:
+class WatchStream(Job):
     """A watch with `stream=true`. It implements `etcdpy.http.stream.Stream`. The watcher exists immediately, so the
     caller must call `send` before it awaits anything else."""
 
     def __init__(self, service: Service, access_control: AccessControl, watch: Watch, work: Work) -> None:
         """Raises `EtcdError` 401."""
         assert watch.access is not None
+        super().__init__(work.share, LIVE)
         self._access_control = access_control
         self._access = watch.access
         self._client: Client
         self._framing: Framing
         self._wakeup = asyncio.get_running_loop().create_future()
         self._ended = False
-        self._unsent = b""
-        self._work = work
+        self._batch: list[bytes] = []
+        self._batch_bytes = 0
+        self._is_collecting = False
         self._store = service.store
         self._watcher: Watcher = service.watch(watch, self._on_event, self._on_closed)
         self.headers = _headers(service, self._watcher)
@@ -102,21 +107,34 @@ class WatchStream:
                 self._wakeup = asyncio.get_running_loop().create_future()
                 if not self._ended:
                     await client.drained()
-                    await self._work.in_turn(self._go_on, LIVE)
+                    self.schedule()
         finally:
+            self._ended = True
             forget()
             self._store.unwatch(self._watcher)
         return False
 
-    def _go_on(self) -> None:
-        unsent, self._unsent = self._unsent, b""
-        if not self._ended:
-            if unsent:
-                self._client.write(unsent)
-            if self._client.is_congested:
-                self._wake()
-            else:
-                self._watcher.resume()
+    def step(self) -> bool:
+        """Writes the waiting events together, up to `BATCH_BYTES`."""
+        if not self._ended and self._batch_bytes < BATCH_BYTES:
+            self._is_collecting = True
+            self._watcher.resume()
+            self._is_collecting = False
+        has_more = self._batch_bytes >= BATCH_BYTES
+        self._write_batch()
+        return not self._ended and not self._waits_for_client() and has_more
+
+    def _write_batch(self) -> None:
+        batch, self._batch, self._batch_bytes = self._batch, [], 0
+        if batch and not self._ended:
+            self._client.write(b"".join(batch))
+
+    def _waits_for_client(self) -> bool:
+        if not self._client.is_congested:
+            return False
+        self._watcher.pause()
+        self._wake()
+        return True
 
     def _revoke(self) -> None:
         """Ends the watch immediately, because its user has lost the permission."""
@@ -125,13 +143,20 @@ class WatchStream:
 
     def _on_event(self, event: Event) -> None:
         data = _chunk(event, self._framing)
-        if len(data) <= LARGE_EVENT_BYTES or self._work.share.has_turn():
+        if not self._is_collecting and not self.is_queued and self.share.has_turn():
             self._client.write(data)
-        else:
-            self._unsent = data
-        if self._unsent or self._client.is_congested:
-            self._watcher.pause()
-            self._wake()
+            self._waits_for_client()
+            return
+        self._batch.append(data)
+        self._batch_bytes += len(data)
+        if self._batch_bytes >= BATCH_BYTES:
+            if self._is_collecting or len(self._batch) < MANY_EVENTS:
+                self._watcher.pause()
+            else:
+                self._write_batch()
+                self._waits_for_client()
+        if not self._is_collecting:
+            self.schedule()
 
     def _on_closed(self) -> None:
         self._client.write(last_chunk(self._framing))

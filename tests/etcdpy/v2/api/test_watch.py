@@ -428,12 +428,12 @@ def test_watchers_with_different_http_versions_get_the_same_event_in_their_own_f
     run(scenario)
 
 
-@pytest.mark.parametrize("query", ["", "&stream=true"])
-def test_large_events_wait_for_their_turn_and_keep_their_order(query: str) -> None:
-    """Writing a megabyte to each of a thousand watchers at once would cause an election."""
+@pytest.mark.parametrize(("query", "size"), [("", 100_000), ("&stream=true", 100_000), ("&stream=true", 1)])
+def test_large_events_and_bursts_wait_for_their_turn_and_keep_their_order(query: str, size: int) -> None:
+    """Writing them to each of a thousand watchers at once would cause an election."""
 
     async def scenario(api: Api) -> None:
-        values = ["x" * 100_000, "small", "y" * 100_000]
+        values = ["x" * size, *map(str, range(300)), "y" * size]
         async with watching(api, query) as client:
             await client.head()
             use_up_the_budget()
@@ -442,5 +442,18 @@ def test_large_events_wait_for_their_turn_and_keep_their_order(query: str) -> No
             assert select.select([client.writer.get_extra_info("socket")], [], [], 0)[0] == []
             for value in values if query else values[:1]:
                 assert (await client.event())["node"]["value"] == value
+
+    run(scenario)
+
+
+def test_a_burst_that_is_longer_than_the_queue_goes_to_the_socket() -> None:
+    async def scenario(api: Api) -> None:
+        count = (BACKLOG_BYTES >> 10) + 1500
+        async with watching(api, "&stream=true&recursive=true") as client:
+            await client.head()
+            use_up_the_budget()
+            for number in range(count):
+                api.store.set(f"/a/{number}", "", False, None, False, 0)
+            assert api.store.hub.count == 1
 
     run(scenario)
