@@ -37,6 +37,7 @@ IDLE_SECONDS = 3600.0
 LINGER_SECONDS = 0.5
 MAX_UNSENT_BYTES = 64 << 10
 MAX_READ_AHEAD_BYTES = 64 << 10
+FRAMES_AT_ONCE_BYTES = 8 << 10
 
 _VALID_HOST = re.compile(r"[A-Za-z0-9!$%&()*+,\-.:;=\[\]'_~]*")
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -252,14 +253,17 @@ class Connection(web.RequestHandler):
         self._is_websocket = False
 
     def data_received(self, data: bytes) -> None:
-        if data and not self._is_websocket:
+        if data:
             self._received += data
             self._feed()
-        else:  # frames, or aiohttp asks to continue with its buffered data
+        else:  # aiohttp asks to continue with its buffered data
             super().data_received(data)
 
     def _feed(self) -> None:
         """Passes received data to aiohttp, as far as possible now."""
+        if self._is_websocket:
+            self._feed_frames()
+            return
         try:
             self._feed_body()
             if self._received and self._body.is_complete and not self._is_answering:
@@ -271,6 +275,19 @@ class Connection(web.RequestHandler):
         self._limit_reading()
         if self._has_ended and not self._is_busy:
             self.close()
+
+    def _feed_frames(self) -> None:
+        """aiohttp pauses and resumes the transport, too, when its messages wait."""
+        while self._received and not self._turn.is_queued and self.share.has_turn():
+            super().data_received(self._take(FRAMES_AT_ONCE_BYTES))
+        if self._received:
+            self._turn.schedule()
+        if self.transport is None or self.transport.is_closing():
+            return
+        if len(self._received) > MAX_READ_AHEAD_BYTES:
+            self.transport.pause_reading()
+        elif not self._reading_paused:
+            self.transport.resume_reading()
 
     @property
     def _is_busy(self) -> bool:
@@ -327,7 +344,7 @@ class Connection(web.RequestHandler):
         self._has_ended = True
         self.share.hang_up()
         is_waiting = self._turn.is_queued or (self._is_answering and not self._is_stream)
-        return is_waiting and self.ssl_context is None
+        return is_waiting and not self._is_websocket and self.ssl_context is None
 
     def force_close(self) -> None:
         self._received.clear()
@@ -346,12 +363,11 @@ class Connection(web.RequestHandler):
             asyncio.get_running_loop().call_soon(self._close_stream)  # after the data that is there already
 
     def websocket_begins(self) -> None:
-        """From now on, aiohttp gets all bytes, and does the flow control."""
+        """From now on, aiohttp gets all bytes."""
         self._is_websocket = True
         self.stream_begins()
-        early = self._take(len(self._received))
-        self._limit_reading()
-        super().data_received(early)
+        self._waiting.update(self, 0)
+        self._feed_frames()
 
     def _close_stream(self) -> None:
         if self._is_stream:

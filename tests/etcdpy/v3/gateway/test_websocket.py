@@ -1,7 +1,10 @@
 """What only websockets have. The tests of the services run on them, too."""
 
+import json
+
 import aiohttp
 import pytest
+from aiohttp import web
 
 from tests.support.http_fakes import run
 from tests.support.v3 import enable_users
@@ -56,5 +59,27 @@ def test_a_message_has_any_number_of_requests():
             for message in ('{"ID": 1}\n{"ID": 2}\n', "", "\n", '{"ID": 3}'):
                 await socket.send_str(message)
             assert [(await socket.receive_json())["result"].get("ID") for _ in range(3)] == ["1", "2", "3"]
+
+    run(scenario)
+
+
+@pytest.mark.plain
+def test_frames_are_parsed_in_turns(monkeypatch):
+    """A message may have any number of empty fragments."""
+    sizes, parse = [], web.RequestHandler.data_received
+    monkeypatch.setattr(
+        web.RequestHandler, "data_received", lambda self, data: (sizes.append(len(data)), parse(self, data))
+    )
+
+    async def scenario(api):
+        upgrade = f"Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Key: {'A' * 22}==\r\n"
+        text, no_mask = json.dumps(CREATE).encode(), bytes(4)
+        async with api.connected() as (reader, writer):
+            writer.write(f"GET /v3/watch HTTP/1.1\r\nHost: x\r\n{upgrade}Sec-WebSocket-Version: 13\r\n\r\n".encode())
+            await reader.readuntil(b"\r\n\r\n")
+            writer.write(b"\x01\x80" + no_mask + (b"\x00\x80" + no_mask) * 100_000)
+            writer.write(bytes([0x80, 0x80 | len(text)]) + no_mask + text)
+            await reader.readuntil(b'"created":true')
+        assert max(sizes) <= 16 << 10
 
     run(scenario)
