@@ -1,7 +1,7 @@
 """Backpressure in bytes: a call reserves memory before it reads a large request, or builds a large response.
 
 A call that finds no room waits. Requests and responses have separate pools, so they can't wait for each other. So have
-small and large sizes: slow uploads of megabytes delay no put of 100 KB, even on the same connection.
+small, medium and large sizes: slow uploads of megabytes delay no put of 100 KB, even on the same connection.
 
 A reservation may wait for its client, who reads or sends too slowly. If others need its room, its call is ended.
 Watches and locks may last for ever, so nothing may wait for them: they have a pool of their own, which refuses.
@@ -17,7 +17,8 @@ from typing import Final
 
 UNCOUNTED_BYTES: Final = 1 << 10
 """So much needs no reservation."""
-SMALL_BYTES: Final = 256 << 10
+SMALL_BYTES: Final = 16 << 10
+MEDIUM_BYTES: Final = 256 << 10
 
 # The limits of each pool.
 FREE_BYTES = 128 << 10
@@ -188,12 +189,16 @@ class Memory:
     """The pools of a member."""
 
     def __init__(self) -> None:
-        self._requests = Pool(), Pool()
-        self._responses = Pool(), Pool()
+        self._requests = [Pool(), Pool(), Pool()]
+        self._responses = [Pool(), Pool(), Pool()]
         self.lasting = Pool()
 
     def for_request(self, size: int) -> Pool:
-        return self._requests[0] if size <= SMALL_BYTES else self._requests[1]
+        return self._requests[_class_of(size)]
 
     def for_response(self, size: int) -> Pool:
-        return self._responses[0] if size <= SMALL_BYTES else self._responses[1]
+        return self._responses[_class_of(size)]
+
+
+def _class_of(size: int) -> int:
+    return 0 if size <= SMALL_BYTES else 1 if size <= MEDIUM_BYTES else 2

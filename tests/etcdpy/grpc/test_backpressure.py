@@ -92,3 +92,12 @@ async def test_uploads_that_share_a_slow_link_have_not_stalled(toy, monkeypatch)
             assert client.responses[stream].status is None
             client.send(stream, data[first : first + 5000], is_last=first + 5000 >= len(data))
     assert {(await client.ended(stream)).status for stream in streams} == {(0, "")}
+
+
+@with_toy()
+async def test_slow_uploads_of_any_larger_size_behind_a_proxy_delay_no_small_one(toy):
+    proxy = await toy.connect()
+    for _ in range(300):
+        proxy.open("/hold", message(bytes(memory.CONNECTION_BYTES // 256))[:10], is_last=False)
+    async with asyncio.timeout(memory.STALL_SECONDS / 2):
+        assert (await proxy.call("/echo", bytes(5000))).messages == [bytes(5000)]
