@@ -5,6 +5,7 @@ import pytest
 from etcdpy.testing.cluster import PROGRAM
 from tests.support import forking
 from tests.support.cluster import Cluster, clean_environment, eventually
+from tests.support.etcd_data import NO_FSYNC
 from tests.support.programs import program
 from tests.support.v3 import call
 
@@ -13,7 +14,7 @@ IS_ETCD = "runs etcd, not etcdpy"
 
 @pytest.fixture(params=[None, "3.5.36", "3.6.5"], ids=["3.4", "3.5", "3.6"])
 def etcd(request):
-    with Cluster(3, program=[program("etcd", request.param)]) as cluster:
+    with Cluster(3, flags=[NO_FSYNC], program=[program("etcd", request.param)]) as cluster:
         yield cluster
 
 
@@ -24,7 +25,7 @@ def etcdpyctl(*words):
 def test_members_and_tools_name_etcd(etcd, tmp_path):
     first, _, last = etcd.members
     members = call(first, "cluster/member/list", {})["members"]
-    last.stop()
+    last.kill()
     last.command[:1] = PROGRAM
     (empty := tmp_path / "empty").mkdir()
     for directory, reason in ((empty, IS_ETCD), (last.data_dir, "files of etcd")):

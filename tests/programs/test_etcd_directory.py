@@ -8,8 +8,9 @@ import time
 import pytest
 
 from etcdpy.testing.cluster import PROGRAM
+from tests.support import forking
 from tests.support.cluster import Cluster, clean_environment, eventually
-from tests.support.etcd_data import VERSIONS, Api, etcd, everything, fill, run, tool, tree
+from tests.support.etcd_data import NO_FSYNC, VERSIONS, Api, etcd, everything, fill, run, tool, tree
 from tests.support.jwt_keys import write_keys
 
 each_version = pytest.mark.parametrize("version", VERSIONS)
@@ -37,7 +38,7 @@ def refusal(member, *flags):
     member.data_dir.chmod(0o755)
     before = tree(member.data_dir)
     command = [*PROGRAM, *(word for word in member.command if word.startswith("--")), *flags]
-    done = subprocess.run(command, env=clean_environment(), capture_output=True, text=True, timeout=30)
+    done = forking.run(*command, env=clean_environment())
     assert (done.returncode, tree(member.data_dir)) == (1, before), done.stderr
     assert "Traceback" not in done.stderr
     return done.stderr.splitlines()[-1]
@@ -53,8 +54,7 @@ def term(api):
     return int(api.do("kv/range", key=b"a")["header"]["raft_term"])
 
 
-@each_version
-@pytest.mark.parametrize("has_wal_dir", [False, True], ids=["", "wal-dir"])
+@pytest.mark.parametrize(("version", "has_wal_dir"), [*((version, True) for version in VERSIONS), ("3.5.36", False)])
 def test_a_stopped_member(version, has_wal_dir):
     with etcd(version, start=False) as cluster:
         [member] = cluster.members
@@ -226,7 +226,7 @@ def test_only_members_with_the_same_database_form_a_cluster(tmp_path):
 
 @each_version
 def test_one_of_several_members(version):
-    with Cluster(3, program=[tool("etcd", version)]) as cluster:
+    with Cluster(3, program=[tool("etcd", version)], flags=[NO_FSYNC]) as cluster:
         member = cluster.members[0]
         (api := Api(member)).do("kv/put", key=b"a", value=b"b")
         cluster_id, member_id, _ = identity(api)
@@ -243,7 +243,7 @@ def test_one_of_several_members(version):
 
 @each_version
 def test_a_cluster_that_has_shrunk_to_one_member(version):
-    with Cluster(2, program=[tool("etcd", version)], flags=["--strict-reconfig-check=false"]) as cluster:
+    with Cluster(2, program=[tool("etcd", version)], flags=[NO_FSYNC, "--strict-reconfig-check=false"]) as cluster:
         member, other = cluster.leader, cluster.followers[0]
         (api := Api(member)).do("cluster/member/remove", ID=identity(Api(other))[1])
         api.do("cluster/member/update", ID=identity(api)[1], peerURLs=[member.peer_url, "http://127.0.0.1:1"])

@@ -27,6 +27,13 @@ KEYS = 25
 NEED_SPACE = ("mkdir", "link", "rename", "pwrite", "fsync", "fdatasync")
 
 
+@pytest.fixture(autouse=True)
+def without_syncs(monkeypatch):
+    """They take most of the time, and matter only for a power cut. Each call is still a step that can fail."""
+    for name in ("fsync", "fdatasync"):
+        monkeypatch.setattr(os, name, lambda handle: None)
+
+
 @pytest.fixture(scope="module")
 def original(tmp_path_factory):
     """The WAL has lost most of its unused space, so that copies are quick."""
@@ -38,6 +45,8 @@ def original(tmp_path_factory):
             Api(member).do("kv/put", key=b"key %d" % number, value=b"v" * 2000)
         member.stop()
         os.truncate(Layout.of(str(member.data_dir)).segments[0], 100_000)
+        for reserved in member.data_dir.glob("member/wal/*.tmp"):
+            reserved.unlink()
         return shutil.copytree(member.data_dir, tmp_path_factory.mktemp("etcd") / "data")
 
 

@@ -13,6 +13,8 @@ from tests.support.programs import program
 
 VERSIONS = ("3.4", "3.5.36", "3.6.5")
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
+NO_FSYNC = "--unsafe-no-fsync"
+"""Saves time, and loses nothing when a process is killed."""
 LEASES = (7, -3, 2**62 + 1)
 
 
@@ -35,7 +37,7 @@ def etcdpyctl(*words):
 
 
 def etcd(version, **options):
-    return Cluster(1, program=[tool("etcd", version)], flags=["--bcrypt-cost=4"], **options)
+    return Cluster(1, program=[tool("etcd", version)], flags=[NO_FSYNC, "--bcrypt-cost=4"], **options)
 
 
 class Api:
