@@ -155,7 +155,7 @@ class Tour:
         if command == "make run":
             self.terminals.append(user.begin(command))
             eventually(lambda: user.output.read_text().count("member started") == 3, "start of the members", 60)
-            eventually(lambda: "The cluster is healthy" in user.output.read_text(), "the end of the start", 60)
+            eventually(lambda: "# Web UI: https://" in user.output.read_text(), "the end of the start", 60)
             assert re.search(r"^ETCDCTL_ENDPOINTS=https://.*^# Web UI: https://", user.output.read_text(), re.M | re.S)
         elif " install " in command or command == "make test":
             pass  # all is installed, and the tests are running
