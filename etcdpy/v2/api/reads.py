@@ -102,7 +102,7 @@ class Reads:
 
     def read(self, get: Get, work: Work, done: Callable[[Any], None]) -> None:
         if get.quorum:
-            self._service.node.read_index(lambda failure: self._confirmed(failure, get, work, done))
+            work.cancel_at_end(self._service.node.read_index(lambda failure: self._confirmed(failure, get, work, done)))
         else:
             self._read_now(get, work, done)
 

@@ -3,6 +3,7 @@
 import asyncio
 import json
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
@@ -116,3 +117,14 @@ def test_a_response_that_is_far_larger_than_the_store_is_refused():
         assert (answer.status, "read fewer keys" in answer.body.decode()) == (500, True)
 
     run(scenario)
+
+
+def test_a_read_that_waits_for_the_cluster_is_cancelled_with_its_call():
+    async def scenario():
+        node, work = FakeNode(store := Store()), new_work()
+        node.read_index = Mock()
+        Reads(Service(node, store)).read(LIST._replace(quorum=True), work, print)
+        work.end()
+        node.read_index.return_value.cancel.assert_called_once()
+
+    asyncio.run(scenario())
