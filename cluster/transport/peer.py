@@ -42,6 +42,9 @@ log = logging.getLogger(__name__)
 CONNECTED = "peer connected: established TCP streaming connection with remote peer"
 """Start scripts wait for these words of etcd."""
 
+_DEFAULT_URL = "http://localhost:2380"
+"""A member states it if the flags `--initial-*` were dropped after its first start. That is no move."""
+
 
 class Peer:
     """Another member. The task `run` keeps the connection for `outbound` open.
@@ -86,7 +89,7 @@ class Peer:
         """The member states these URLs. If it has moved, it needs our messages there to change its URLs in the
         cluster. A URL with another scheme is ignored, so that TLS is never given up."""
         schemes = tuple(f"{url.partition(':')[0]}:" for url in self._known_urls)
-        others = tuple(url for url in urls if url not in self._known_urls and url.startswith(schemes))
+        others = tuple(url for url in urls if url not in (*self._known_urls, _DEFAULT_URL) and url.startswith(schemes))
         if others and others != self._stated_urls:
             log.warning(
                 "peer advertises other URLs than the cluster has for it: if it has moved, run `etcdctl member update`",
