@@ -38,7 +38,7 @@ time out among thousands of clients with small ones."""
 _SWEPT_FROM: Final = 1000
 
 
-def _ignore(result: Any) -> None:
+def ignore(result: Any) -> None:
     pass
 
 
@@ -197,7 +197,7 @@ class CommandQueue:
 
     def _empty(self, asked: Asked) -> Done:
         self._leave(asked)
-        done, asked.done, asked.packed, asked.work = asked.done, _ignore, b"", 0.0
+        done, asked.done, asked.packed, asked.work = asked.done, ignore, b"", 0.0
         self._withdrawn += 1
         return done
 

@@ -21,7 +21,7 @@ from math import inf
 from typing import Any, Final
 
 from cluster.codec import pack_commands, pack_value
-from cluster.command_queue import Asked, CommandQueue, Done
+from cluster.command_queue import Asked, CommandQueue, Done, ignore
 from cluster.errors import ClusterError, RequestTooLarge
 from cluster.window import Window
 from raft.messages import ConfChange
@@ -42,18 +42,32 @@ _NEVER_LOST: Final = 1 << 64
 
 
 class Proposal:
-    """One entry for the log, with the callbacks for its results. `term` is the term of the last attempt. `begun` is the
-    time of its first request. `only_term` is the only term in which it may be proposed, or 0."""
+    """One entry for the log, with the callbacks for its results. `term` is the term of the last attempt. `only_term` is
+    the only term in which it may be proposed, or 0.
 
-    __slots__ = ("begun", "id", "only_term", "payload", "term", "waiters")
+    `begun` is the time of the oldest request without a result. With several, `times` has that of each, because one
+    may have waited much longer for its turn. It is infinite for a request that has timed out."""
 
-    def __init__(self, id: int, payload: bytes | ConfChange, waiters: Sequence[Done], begun: float) -> None:
+    __slots__ = ("begun", "id", "only_term", "payload", "term", "times", "waiters")
+
+    def __init__(self, id: int, payload: bytes | ConfChange, waiters: list[Done], begun: float) -> None:
         self.id = id
         self.payload = payload
         self.waiters = waiters
         self.begun = begun
         self.term = 0
         self.only_term = 0
+        self.times = [begun]
+
+    def take_old(self, begun_before: float) -> list[tuple[float, Done]]:
+        """Gives up the requests before this time. Returns their times and callbacks."""
+        old: list[tuple[float, Done]] = []
+        for place, begun in enumerate(self.times):
+            if begun < begun_before:
+                old.append((begun, self.waiters[place]))
+                self.times[place], self.waiters[place] = inf, ignore
+        self.begun = min(self.times)
+        return old
 
 
 class Proposals:
@@ -79,7 +93,7 @@ class Proposals:
     def __len__(self) -> int:
         """The number of writes that wait for their result."""
         proposals = [*self._due, *self._waiting.values()]
-        return self._asked.count + sum([len(proposal.waiters) for proposal in proposals])
+        return self._asked.count + sum([len(one.times) - one.times.count(inf) for one in proposals])
 
     def next_id(self) -> int:
         self.last_id = (self.last_id + 1) % (1 << 64)
@@ -101,13 +115,13 @@ class Proposals:
     def ask_in_term(self, command: Any, done: Done, now: float, term: int) -> None:
         """Adds a command that waits neither for its turn nor for the window, and belongs to this term alone."""
         proposal_id = self.next_id()
-        proposal = Proposal(proposal_id, pack_commands(proposal_id, [pack_value(command)]), (done,), now)
+        proposal = Proposal(proposal_id, pack_commands(proposal_id, [pack_value(command)]), [done], now)
         proposal.only_term = term
         self._due.append(proposal)
 
     def ask_alone(self, proposal_id: int, payload: bytes | ConfChange, done: Done, now: float) -> None:
         """Adds a payload that can't be combined with others. Its id comes from `next_id`."""
-        self._due.append(Proposal(proposal_id, payload, (done,), now))
+        self._due.append(Proposal(proposal_id, payload, [done], now))
 
     # Proposing
 
@@ -126,8 +140,10 @@ class Proposals:
             payload = pack_commands(proposal_id, [asked.packed for asked in batch])
             if self.window is not None:
                 self.window.add(proposal_id, len(payload), sum([asked.work for asked in batch]))
-            begun = min([asked.begun for asked in batch])
-            due.append(Proposal(proposal_id, payload, [asked.done for asked in batch], begun))
+            times = [asked.begun for asked in batch]
+            proposal = Proposal(proposal_id, payload, [asked.done for asked in batch], min(times))
+            proposal.times = times
+            due.append(proposal)
         return due
 
     def _take_batch(self) -> list[Asked]:
@@ -186,23 +202,22 @@ class Proposals:
 
     def expire(self, begun_before: float, error: Callable[[float], ClusterError]) -> None:
         """Ends all writes that were requested before this time. `error` gets the time of a request."""
-        for begun, waiters in self._take_old(begun_before):
-            self._fail(waiters, error(begun))
+        for begun, done in self._take_old(begun_before):
+            self._fail([done], error(begun))
 
     def fail_all(self, error: ClusterError) -> None:
-        for _, waiters in self._take_old(float("inf")):
-            self._fail(waiters, error)
+        self._fail([done for _, done in self._take_old(inf)], error)
 
-    def _take_old(self, begun_before: float) -> list[tuple[float, Sequence[Done]]]:
-        asked = self._asked.take_old(begun_before)
-        due = [proposal for proposal in self._due if proposal.begun < begun_before]
-        waiting = [proposal for proposal in self._waiting.values() if proposal.begun < begun_before]
-        if due:
-            self._due = [proposal for proposal in self._due if proposal.begun >= begun_before]
-        for proposal in waiting:
-            del self._waiting[proposal.id]
-        old: list[tuple[float, Sequence[Done]]] = [(begun, (done,)) for begun, done in asked]
-        return old + [(proposal.begun, proposal.waiters) for proposal in due + waiting]
+    def _take_old(self, begun_before: float) -> list[tuple[float, Done]]:
+        """A proposal ends with its last request."""
+        old = self._asked.take_old(begun_before)
+        for proposal in [*self._due, *self._waiting.values()]:
+            if proposal.begun < begun_before:
+                old += proposal.take_old(begun_before)
+        if old:
+            self._due = [proposal for proposal in self._due if proposal.begun < inf]
+            self._waiting = {id_: proposal for id_, proposal in self._waiting.items() if proposal.begun < inf}
+        return old
 
     def _fail(self, waiters: Sequence[Done], error: ClusterError) -> None:
         self.failed += len(waiters)

@@ -186,3 +186,19 @@ def test_a_command_of_the_leader_is_not_repeated_under_the_next_one():
             assert not any(ledger.commands for ledger in cluster.ledgers.values())
 
     in_simulated_time(scenario())
+
+
+def test_a_small_write_does_not_time_out_with_the_old_commands_of_its_batch():
+    async def scenario():
+        async with linked(3e6, request_timeout=1.0) as cluster:
+            await cluster.elect()
+            follower, bulk, small = cluster.follower(), [], []
+            for _ in range(150):
+                bulk.append(flood(follower, bytes(10_000), 15))
+                follower.propose(bytes(9000), small.append, "other")
+                await asyncio.sleep(0.02)
+            await until(lambda: len(small) == 150)
+            assert any(isinstance(result, Exception) for results in bulk for result in results)
+            assert [result for result in small if isinstance(result, Exception)] == []
+
+    in_simulated_time(scenario())
