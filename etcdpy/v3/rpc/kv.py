@@ -113,13 +113,26 @@ class Keys:
     def propose(self, request: _Request) -> None:
         command = request.command
         assert not isinstance(command, Range)
+        finish = self._pin_until_result(request) if isinstance(command, Txn) else request.finish
         try:
-            self._access.propose(command, request.call, request.finish)
+            self._access.propose(command, request.call, finish)
         except RequestError as refusal:
-            request.finish(refusal)
+            finish(refusal)
+
+    def _pin_until_result(self, request: _Request) -> Done:
+        """A transaction's ranges are read after its whole log entry is applied, and that may have a compaction."""
+        store = self._machine.store
+        oldest = request.oldest = store.keys.compacted
+        store.pin(oldest)
+
+        def finish(result: Any) -> None:
+            request.finish(result)
+            store.unpin(oldest)
+
+        return finish
 
     def complete(self, request: _Request, result: RangeResult | TxnResult, steps: Iterator[None]) -> None:
-        """No revision that it reads is older than the last compaction."""
+        """No revision that it reads is older than the last compaction before it began."""
 
         def done(failure: Exception | None) -> None:
             result.rest = None
@@ -127,7 +140,8 @@ class Keys:
 
         if request.reads and request.kind == LARGE:
             steps = _while_wanted(steps, request.share)
-        self._service.read_in_steps(request.call.work, self._machine.store.keys.compacted, steps, done, request.kind)
+        oldest = self._machine.store.keys.compacted if request.reads else request.oldest
+        self._service.read_in_steps(request.call.work, oldest, steps, done, request.kind)
 
     def read_now(self, read: Operation, call: Call) -> Any:
         machine = self._machine
@@ -180,6 +194,7 @@ class _Request(Job):
         self.call = call
         self.done = done
         self.attempts = 0
+        self.oldest = 0  # the revision that a proposed transaction has pinned
 
     def confirmed(self, failure: RequestError | None) -> None:
         if failure is None:

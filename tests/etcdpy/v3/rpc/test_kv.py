@@ -263,3 +263,25 @@ def test_a_transaction_may_read_the_first_key_of_many_large_ranges():
             }
 
     run(scenario, ALL[::2])
+
+
+def test_a_transaction_keeps_its_revision_if_its_log_entry_has_a_compaction() -> None:
+    """The results come after the whole entry. If the applier pauses within it, trimming may begin before that."""
+
+    async def scenario(api: Api) -> None:
+        store, api.node.held = api.node.state.v3.store, []
+        keys = [b"k%04d" % number for number in range(2500)]
+        store.txn(Txn([], [Put(key, b"old") for key in keys], []))
+        operations = [{"request_put": {"key": "a"}}, {"request_range": {"key": "k", "range_end": "l"}}]
+        response = asyncio.create_task(result(api, "kv/txn", {"success": operations}))
+        await until(lambda: api.node.held)
+        store.txn(Txn([], [Put(key, b"new") for key in keys], []))
+        store.compact(store.revision)
+        while store.may_trim(store.revision) and store.trim(TRIMMED_AT_ONCE):
+            pass
+        api.node.held.pop()()
+        found = (await response)["responses"][1]["response_range"].get("kvs", [])
+        assert [one["value"] for one in found] == ["old"] * len(keys)
+        assert store.may_trim(store.revision)
+
+    run(scenario)
