@@ -2,10 +2,12 @@
 package robustness
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"testing"
 
+	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/require"
 
 	"go.etcd.io/etcd/tests/v3/robustness/model"
@@ -13,8 +15,10 @@ import (
 )
 
 type write struct {
-	request  model.EtcdRequest
-	response model.MaybeEtcdResponse
+	request      model.EtcdRequest
+	response     model.MaybeEtcdResponse
+	client, call int64
+	isUsed       bool
 }
 
 // The events of one revision.
@@ -28,25 +32,73 @@ func persisted(t *testing.T, reports []report.ClientReport) []model.EtcdRequest 
 	for _, grant := range grants {
 		state, _ = state.Step(grant)
 	}
-	found, effects := grants, watchedEffects(reports)
-	for last := newestRevision(reports); state.Revision < last; {
-		revision := state.Revision + 1
-		place := slices.IndexFunc(writes, func(one write) bool { return explains(one, state, effects[revision]) })
-		require.NotEqualf(t, -1, place, "no request explains revision %d, with the events %v", revision, effects[revision])
-		found = append(found, writes[place].request)
-		state, _ = state.Step(writes[place].request)
-		writes = slices.Delete(writes, place, place+1)
+	search := inference{writes: writes, effects: watchedEffects(reports), last: newestRevision(reports)}
+	found, ok := search.from(state)
+	require.Truef(t, ok, "no request explains revision %d, with the events %v", search.furthest, search.effects[search.furthest])
+	dropWithoutEffect(reports, writes)
+	return append(grants, found...)
+}
+
+type inference struct {
+	writes         []*write
+	effects        map[int64]effect
+	last, furthest int64
+}
+
+// from backtracks, because a deletion and a revocation without responses can have the same events. Of each kind, it
+// tries only the earliest request.
+func (search *inference) from(state model.EtcdState) ([]model.EtcdRequest, bool) {
+	if state.Revision >= search.last {
+		return nil, true
 	}
-	return found
+	search.furthest = max(search.furthest, state.Revision+1)
+	tried := map[model.RequestType]bool{}
+	for _, one := range search.writes {
+		if one.isUsed || tried[one.request.Type] || !explains(one, state, search.effects[state.Revision+1]) {
+			continue
+		}
+		tried[one.request.Type], one.isUsed = true, true
+		next, _ := state.Step(one.request)
+		if rest, ok := search.from(next); ok {
+			return append([]model.EtcdRequest{one.request}, rest...), true
+		}
+		one.isUsed = false
+		if one.response.Error == "" {
+			break
+		}
+	}
+	return nil, false
+}
+
+// dropWithoutEffect removes the writes and grants without a response that made no revision. Such a request may always count
+// as lost, and each one that stays multiplies the orders that the model must try.
+func dropWithoutEffect(reports []report.ClientReport, writes []*write) {
+	lost := map[[2]int64]bool{}
+	for _, one := range writes {
+		if !one.isUsed && one.response.Error != "" {
+			lost[[2]int64{one.client, one.call}] = true
+		}
+	}
+	for place := range reports {
+		reports[place].KeyValue = slices.DeleteFunc(reports[place].KeyValue, func(one porcupine.Operation) bool {
+			isGrant := one.Input.(model.EtcdRequest).Type == model.LeaseGrant
+			return (isGrant && one.Output.(model.MaybeEtcdResponse).Error != "") || lost[[2]int64{int64(one.ClientId), one.Call}]
+		})
+	}
 }
 
 // sent returns the acknowledged writes first. A revocation without a response comes last: if a deletion explains the
 // same events, the lease must stay for later puts.
-func sent(reports []report.ClientReport) (grants []model.EtcdRequest, writes []write) {
-	var transactions, revocations []write
+func sent(reports []report.ClientReport) (grants []model.EtcdRequest, writes []*write) {
+	var transactions, revocations []*write
 	for _, one := range reports {
 		for _, operation := range one.KeyValue {
-			next := write{operation.Input.(model.EtcdRequest), operation.Output.(model.MaybeEtcdResponse)}
+			next := &write{
+				request:  operation.Input.(model.EtcdRequest),
+				response: operation.Output.(model.MaybeEtcdResponse),
+				client:   int64(operation.ClientId),
+				call:     operation.Call,
+			}
 			kind, isAcknowledged := next.request.Type, next.response.Error == ""
 			switch {
 			case kind == model.LeaseGrant && isAcknowledged:
@@ -61,10 +113,11 @@ func sent(reports []report.ClientReport) (grants []model.EtcdRequest, writes []w
 			}
 		}
 	}
+	slices.SortFunc(transactions, func(a, b *write) int { return cmp.Compare(a.call, b.call) })
 	return grants, slices.Concat(writes, transactions, revocations)
 }
 
-func explains(one write, before model.EtcdState, watched effect) bool {
+func explains(one *write, before model.EtcdState, watched effect) bool {
 	isAcknowledged := one.response.Error == ""
 	if isAcknowledged && one.response.Revision != before.Revision+1 {
 		return false
