@@ -181,8 +181,10 @@ class Applier:
             self._membership.publish(body.id, body.name, body.client_urls)
             self._state_machine.membership_changed(position)
         elif kind == Kind.VERSION:
+            before = self._version.current
             self._version.change(body)
-            self._begin_term()
+            if self._version.current != before:
+                self._begin_term()
         else:
             raise self._version.explain(UnknownCommand(f"unknown entry {kind}"))
         self._proposals.answer(proposal_id, results)

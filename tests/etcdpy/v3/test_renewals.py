@@ -213,3 +213,15 @@ def test_many_leases_or_keys_end_in_several_commands_without_a_pause(leases, key
         assert leader.raft_index == before + 3
 
     run(scenario)
+
+
+def test_a_repeated_entry_with_the_same_version_prolongs_no_lease():
+    """A new leader may propose the version before it has applied the entry of the previous leader."""
+
+    async def scenario(members, cluster):
+        deadline_ns = members.leases.get(LEASE).deadline_ns
+        await awaited(lambda done: members.leader.raise_version(Version(0, 4), done))
+        await members.write(Put(b"a"))
+        assert members.leases.get(LEASE).deadline_ns == deadline_ns
+
+    run(scenario)
