@@ -597,6 +597,13 @@ EDITS = [
     ),
     # Time.
     Edit(
+        "keys_never_expire",
+        "the leader doesn't propose the end of expired keys",
+        "etcdpy.v2.expiry:Expiry.check",
+        "deadline <= self._node.now_ns()",
+        "False",
+    ),
+    Edit(
         "the_time_of_leaders_is_ignored",
         "followers ignore the leader's time (etcd 9768)",
         "cluster.node:ClusterNode._step",

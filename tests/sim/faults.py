@@ -161,6 +161,8 @@ class Faults:
             self._world.after(1 + delay, "strand", None, self._strand, leader, random)
 
     def _strand(self, leader: SimMember, random: Random) -> None:
+        if self._world.healing_since is not None:
+            return
         network = self._world.network
         for link in self._stranded:
             network.restore_link(*link)

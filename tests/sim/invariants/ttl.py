@@ -64,8 +64,5 @@ class Ttl:
     def at_end(self) -> None:
         for leader in self._world.leaders():
             deadline = leader.store.next_deadline_ns()
-            has_had_time = (
-                leader.clock.monotonic_ns(self._world.now) - leader.node.lead_elected_at * SECOND > OVERDUE_NS / 2
-            )
-            if has_had_time and deadline is not None and deadline + OVERDUE_NS < leader.node.now_ns():
+            if deadline is not None and deadline + OVERDUE_NS < leader.node.now_ns():
                 self._world.fail("ttl", f"a key is {(leader.node.now_ns() - deadline) / 1e9:.3f} s overdue at {leader}")
