@@ -30,7 +30,7 @@ from etcdpy.process.memory import Memory
 
 log = logging.getLogger(__name__)
 
-BUDGET_SECONDS = 0.003
+BUDGET_SECONDS = 0.005
 STEP_SECONDS: Final = 0.001
 """A step should end after this time."""
 REMEMBERED_STEPS: Final = 8
@@ -294,7 +294,7 @@ class _Scheduler:
         if not lane.count:
             return 0
         now: float = monotonic()
-        used: float = thread_time()  # the process may wait for a core, and that is no client's fault
+        used: float = thread_time()
         while True:
             is_paused = now < self._pause_ends and kind != LIVE
             jobs = lane.take_last(self._pause_begins) if is_paused else lane.take()
@@ -303,10 +303,14 @@ class _Scheduler:
             self._turn_ends, self._charged = now + STEP_SECONDS, 0.0
             job = jobs.take()
             _step(job)
-            before, used, now, steps = used, thread_time(), monotonic(), steps + 1
-            jobs.served(job, used - before + self._charged)
-            if used - before > LONG_STEP_SECONDS and not is_paused and kind != LIVE:
-                self._pause_begins, self._pause_ends = now, now + min((used - before) / 3, MAX_PAUSE_SECONDS)
+            begun, now, steps = now, monotonic(), steps + 1
+            seconds = now - begun
+            if seconds > STEP_SECONDS / 4:  # the process may have waited for a core, and that is no client's fault
+                seconds = min(seconds, max(thread_time() - used, 0.0))
+            used += seconds
+            jobs.served(job, seconds + self._charged)
+            if seconds > LONG_STEP_SECONDS and not is_paused and kind != LIVE:
+                self._pause_begins, self._pause_ends = now, now + min(seconds / 3, MAX_PAUSE_SECONDS)
             if now >= self._budget_ends - spared_seconds:
                 return steps
 
