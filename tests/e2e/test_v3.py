@@ -100,22 +100,22 @@ def test_watches_are_complete_and_in_order_while_members_die() -> None:
         assert {revision: seen[revision] for revision in acknowledged} == acknowledged
 
 
-def test_a_lease_ends_on_time_though_the_leader_dies() -> None:
-    """In etcd, the new leader would give it its whole TTL again."""
+def test_a_new_leader_gives_a_lease_its_whole_ttl_and_then_ends_it() -> None:
     with Cluster(3) as cluster:
         one, other = cluster.followers
-        granted = time.monotonic()
-        lease = call(one, "lease/grant", {"TTL": TTL})["ID"]
-        call(one, "kv/put", {"key": "a", "value": "1", "lease": lease})
         long_lease = call(one, "lease/grant", {"TTL": 600})["ID"]
 
         def seconds_left() -> int:
             return int(call(one, "lease/timetolive", {"ID": long_lease})["TTL"])
 
-        eventually(lambda: seconds_left() <= 597, "used part of the TTL")
+        eventually(lambda: seconds_left() <= 596, "used part of the TTL")
+        granted = time.monotonic()
+        lease = call(one, "lease/grant", {"TTL": TTL})["ID"]
+        call(one, "kv/put", {"key": "a", "value": "1", "lease": lease})
         cluster.leader.kill()
+        killed = time.monotonic()
         put([one, other], "b", "for the new leader")
-        assert seconds_left() <= 597
+        assert seconds_left() >= int(600 - (time.monotonic() - killed)) - 1
         eventually(lambda: value_of_any([one, other], "a") is None, "end of the lease")
         assert time.monotonic() - granted >= TTL - 0.1
 
