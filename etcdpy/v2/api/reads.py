@@ -24,7 +24,8 @@ HUGE_BYTES: Final = 2 << 20
 PIECE_BYTES: Final = 64 << 10
 PARTS_AT_ONCE: Final = 100
 MAX_GROWTH: Final = 8
-"""A response may be this many times as large as the store. Each key repeats the path of its directory."""
+MAX_EXTRA_BYTES = 256 << 20
+"""A response may be this many times as large as the store, plus so much. Each key repeats the path of its directory."""
 
 
 class Rendered:
@@ -156,7 +157,7 @@ class _Line:
         store = self._service.store
         listing = store.begin_listing(get.path, get.recursive, get.sorted, self._service.now_ns())
         try:
-            yield from response.render(listing, HUGE_BYTES + MAX_GROWTH * store.bytes)
+            yield from response.render(listing, MAX_EXTRA_BYTES + MAX_GROWTH * store.bytes)
         finally:
             store.end_listing(listing)
 

@@ -109,7 +109,9 @@ def test_a_large_directory_and_a_large_value_arrive_whole(query):
     run(scenario)
 
 
-def test_a_response_that_is_far_larger_than_the_store_is_refused():
+def test_a_response_that_is_far_larger_than_the_store_is_refused(monkeypatch):
+    monkeypatch.setattr("etcdpy.v2.api.reads.MAX_EXTRA_BYTES", 1 << 20)
+
     async def scenario(api):
         for number in range(1000):
             api.store.set(f"/{'d' * 50_000}/{number}", "", False, None, False, 0)
