@@ -7,6 +7,8 @@ import random
 from contextlib import suppress
 from typing import Any, ClassVar
 
+from cluster.storage.directory_file import read_directory
+from cluster.storage.disk import RealDisk
 from tests.jepsen.cluster import Cluster, ends
 from tests.jepsen.fault import value_of
 from tests.jepsen.faults.member import JOINS, Membership, delete_data, remove
@@ -14,7 +16,7 @@ from tests.jepsen.faults.member import JOINS, Membership, delete_data, remove
 
 class WipedDisk(Membership):
     name: ClassVar[str] = "wiped-disk"
-    effect: ClassVar[str] = "a wiped member that ended with the advice to rebuild it"
+    effect: ClassVar[str] = "a wiped member that found that it has lost its data, and ended"
 
     async def start(self, cluster: Cluster, draw: random.Random) -> dict[str, Any]:
         """Half of the time, the leader is killed, too. Then only a follower can stop the member."""
@@ -32,9 +34,11 @@ class WipedDisk(Membership):
         return value
 
     async def observe(self, cluster: Cluster) -> None:
+        """Its log may be blocked meanwhile."""
         wiped = self._removed
-        if await ends(wiped):
-            self.had_effect |= wiped.exit_status == 1 and "member rebuild" in wiped.log_text.splitlines()[-1]
+        if await ends(wiped) and wiped.exit_status == 1:
+            stored = read_directory(RealDisk(), str(wiped.data_dir / "member" / "identity"))
+            self.had_effect |= stored.loss is not None or "member rebuild" in wiped.log_text.splitlines()[-1]
 
     async def stop(self, cluster: Cluster) -> None:
         for member in self._killed[1:]:
