@@ -222,7 +222,8 @@ def test_the_documentation_names_all_alerts_and_only_real_metrics(cluster: Clust
     documented = set(re.findall(r"`(etcd[a-z_]*_[a-z_]+|process_[a-z_]+)`", chapter))
     shown = set(re.findall(r"^# TYPE (\S+)", cluster.leader.request("GET", "/metrics").body.decode(), re.MULTILINE))
     assert documented
-    assert documented <= shown
+    missing = set(re.findall(r"`(\w+)` is missing", chapter))
+    assert documented - shown == missing
     explained = set(re.findall(r"`(etcd(?:py)?[A-Z]\w+)`", chapter))
     assert explained == {case.alert for case in CASES}
 

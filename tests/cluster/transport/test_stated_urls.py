@@ -6,6 +6,8 @@ import pytest
 
 from cluster.transport.peer import Peer
 
+pytestmark = pytest.mark.plain  # compiled code takes no mock for its statistics
+
 KNOWN = "http://10.0.0.2:2380"
 
 
