@@ -130,3 +130,19 @@ def test_a_read_that_waits_for_the_cluster_is_cancelled_with_its_call():
         node.read_index.return_value.cancel.assert_called_once()
 
     asyncio.run(scenario())
+
+
+@pytest.mark.plain
+@pytest.mark.parametrize("query", ["", "?quorum=true"])
+def test_a_listing_that_waits_while_authentication_begins_releases_nothing(monkeypatch, query):
+    async def scenario(api):
+        def enable_first(*arguments):
+            api.node.machine.auth.put_user("root", "hash", None, None, None, True)
+            api.node.machine.auth.enable(guest_is_open=False)
+            return begin_listing(*arguments)
+
+        begin_listing = filled(api.store).begin_listing
+        monkeypatch.setattr(api.store, "begin_listing", enable_first)
+        assert (await api.ask("GET", f"/v2/keys/d{query}")).status == 401
+
+    run(scenario)

@@ -22,6 +22,7 @@ from tests.support.http_fakes import Api, FakeNode, policy_of, running_api
 from tests.support.passwords import basic
 from tests.support.simulated_time import in_simulated_time
 from tests.support.v3 import ALL, DUPLEX, enable_users, enable_v2_users, result, run, streaming
+from tests.support.waiting import until
 
 
 def watching(api, *requests, token=""):
@@ -565,3 +566,24 @@ def test_a_watch_of_the_root_of_v2_ends_when_its_password_changes():
             assert (await stream.next())["cancel_reason"] == "etcdserver: permission denied"
 
     run(scenario)
+
+
+def test_no_other_response_comes_between_fragments() -> None:
+    """Go's client would drop the fragments that it has."""
+
+    async def scenario() -> None:
+        client = Client(0)
+        client.pause_requests = client.resume_requests = lambda: None
+        client.session.receive({"create_request": {"key": b"a", "range_end": b"b", "fragment": True}})
+        client.reads.clear()
+        client.store.txn(Txn([], [Put(b"a%d" % number, bytes(600_000)) for number in range(3)], []))
+        await until(lambda: client.count("fragment"))
+        client.session.receive({"create_request": {"key": b"other"}})
+        client.reads.set()
+        await until(lambda: len(client.received) == 5)
+        kinds = [
+            next(name for name in ("created", "fragment", "events") if name in response) for response in client.received
+        ]
+        assert kinds == ["created", "fragment", "fragment", "events", "created"]
+
+    asyncio.run(scenario())
