@@ -37,8 +37,9 @@ class Reading:
 
     def cancel(self) -> None:
         """Frees what the callback holds, and ends the read with `Cancelled`. The next tick removes the rest."""
-        self.begun = float("-inf")
-        self.done(Cancelled())
+        if self._done is not _ignore:
+            self.begun = float("-inf")
+            self.done(Cancelled())
 
 
 class _Round(NamedTuple):

@@ -147,7 +147,8 @@ class Connection(Listener):
             self._read_ahead += len(data)
         self._unread = self._unread + data if self._unread else data
         self._input.run()
-        self._limit_reading()
+        if self._input.is_queued:
+            self._limit_reading()
 
     def pause_writing(self) -> None:
         self._outbox.is_writable = False

@@ -11,6 +11,8 @@ A client is a connection, and has a `Share`. In a lane, three clients get a step
 - the one that has waited longest. So nobody starves;
 - in a crowd, the one that came last. So a new connection, whose cost nobody knows, overtakes a burst.
 
+One write can wake thousands of watches. So in the lane for live events, clients with short steps only stand in line.
+
 A long step, such as decoding a transaction of 2,000 operations, is followed by a pause in which only new arrivals are
 served. A small request needs several iterations, and would otherwise wait for a long step in each.
 """
@@ -141,18 +143,26 @@ class _Jobs:
         self.ticket = 0  # of its place in the lane, or 0 during its step
         self._lane = lane
         self._is_in_lane = False
+        self._next: Job | None = None  # most clients have one job, and need no queue
+        self._queued = 0
         self._of_socket: deque[Job] = deque()
         self._others: deque[Job] = deque()
         self._has_served_socket = False
         self._steps = 0
 
     def add(self, job: Job) -> None:
-        (self._of_socket if job.is_of_socket else self._others).append(job)
-        if not self._is_in_lane:
-            self._is_in_lane = True
-            self._lane.enter(self, self._expected_seconds(job), monotonic())
+        if self._is_in_lane:
+            (self._of_socket if job.is_of_socket else self._others).append(job)
+            self._queued += 1
+        else:
+            self._next, self._is_in_lane = job, True
+            self._lane.enter(self, self._expected_seconds(job))
 
     def take(self) -> Job:
+        if self._next is not None:
+            job, self._next = self._next, None
+            return job
+        self._queued -= 1
         self._has_served_socket = bool(self._of_socket) and not (self._has_served_socket and self._others)
         return (self._of_socket if self._has_served_socket else self._others).popleft()
 
@@ -161,7 +171,7 @@ class _Jobs:
             job.share.request_seconds += seconds
         self._steps = min(self._steps + 1, REMEMBERED_STEPS)
         self.seconds += (seconds - self.seconds) / self._steps
-        self._is_in_lane = bool(self._of_socket or self._others)
+        self._is_in_lane = self._queued > 0
         if self._is_in_lane:
             self._lane.push(self, self._expected_seconds(job))
 
@@ -182,13 +192,19 @@ class _Lane:
         self._by_cost: list[tuple[float, int, _Jobs]] = []
         self._by_age: deque[tuple[float, int, _Jobs]] = deque()
         self._arrivals: deque[tuple[float, int, _Jobs]] = deque(maxlen=1000)  # with short steps, and their times
+        self._line: deque[_Jobs] = deque()  # these have no other place
+        self._taken_from_line = 0
         self._tickets = 0
         self._steps = 0
 
-    def enter(self, jobs: _Jobs, seconds: float, now: float) -> None:
+    def enter(self, jobs: _Jobs, seconds: float) -> None:
+        if self.kind == LIVE and seconds < STEP_SECONDS / 4:
+            self.count += 1
+            self._line.append(jobs)
+            return
         self.push(jobs, seconds)
         if jobs.seconds < STEP_SECONDS:
-            self._arrivals.append((now, jobs.ticket, jobs))
+            self._arrivals.append((monotonic(), jobs.ticket, jobs))
 
     def push(self, jobs: _Jobs, seconds: float) -> None:
         if len(self._by_cost) > 4 * self.count + CROWD:
@@ -202,6 +218,12 @@ class _Lane:
         self._by_age.append(place)
 
     def take(self) -> _Jobs | None:
+        if self._line and (self._taken_from_line < CROWD or len(self._line) == self.count):
+            self._taken_from_line += 1
+            self.count -= 1
+            first_in_line: _Jobs = self._line.popleft()
+            return first_in_line
+        self._taken_from_line = 0
         self._steps = (self._steps + 1) % 3
         jobs = self.take_last(0.0) if self._steps == 1 and self.count > CROWD else None
         while jobs is None and self.count:
@@ -221,7 +243,7 @@ class _Lane:
             return None
         jobs.ticket = 0
         self.count -= 1
-        if not self.count:
+        if self.count == len(self._line):
             self._by_cost.clear()
             self._by_age.clear()
             self._arrivals.clear()

@@ -26,7 +26,8 @@ class Work:
         share.count_request()
         self.share = share
         self.has_ended = False
-        self._pending: list[Cancellable] | None = None
+        self._pending: Cancellable | None = None  # most calls have one, and so need no list
+        self._more_pending: list[Cancellable] | None = None
         self._reservations: list[Reservation] | None = None
 
     def end(self) -> None:
@@ -35,9 +36,12 @@ class Work:
         if self._reservations is not None:
             self._release_all()
         if self._pending is not None:
-            pending, self._pending = self._pending, None
-            for one in pending:
-                one.cancel()
+            first, more = self._pending, self._more_pending
+            self._pending = self._more_pending = None
+            first.cancel()
+            if more is not None:
+                for one in more:
+                    one.cancel()
 
     @contextmanager
     def part(self) -> Iterator[Work]:
@@ -54,9 +58,11 @@ class Work:
         if self.has_ended:
             pending.cancel()
         elif self._pending is None:
-            self._pending = [pending]
+            self._pending = pending
+        elif self._more_pending is None:
+            self._more_pending = [pending]
         else:
-            self._pending.append(pending)
+            self._more_pending.append(pending)
 
     # Time
 

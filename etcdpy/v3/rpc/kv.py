@@ -187,7 +187,7 @@ class _Request(Job):
     def __init__(self, keys: Keys, command: Operation, serializable: bool, call: Call, done: Done) -> None:
         super().__init__(call.work.share, SMALL)
         self.reads = is_read(command)
-        self.has_memory = False
+        self.has_memory = isinstance(command, Put) or (isinstance(command, Range) and not command.end)
         self.keys = keys
         self.command = command
         self.serializable = serializable

@@ -159,6 +159,21 @@ def test_a_new_connection_does_not_starve_behind_clients_with_cheaper_requests(c
     in_simulated_time(scenario())
 
 
+def test_thousands_of_short_live_jobs_neither_wait_for_long_ones_nor_starve_them(clock):
+    async def scenario():
+        use_up_the_budget()
+        long_ones = [Busy(clock, Share(), LIVE) for _ in range(50)]
+        await iterations(100)
+        begun, spent = clock.now, sum(job.spent for job in long_ones)
+        short_ones = [Busy(clock, Share(), LIVE, 1, STEP_SECONDS / 100) for _ in range(1000)]
+        await iterations(100)
+        assert max(job.ended_at for job in short_ones if not job.left) - begun <= 0.06
+        assert not any(job.left for job in short_ones)
+        assert sum(job.spent for job in long_ones) > spent
+
+    in_simulated_time(scenario())
+
+
 def test_a_small_job_behind_a_proxy_does_not_wait_for_the_large_ones(clock):
     async def scenario():
         proxy = Share()
