@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from functools import partial
 from typing import Final
 
 from multidict import CIMultiDict
@@ -107,7 +108,7 @@ class Exchange:
             body += stream.take_body()
             if stream.has_all_requests:
                 self.work.wait_for_client(None)
-                return bytes(body)
+                return await self.work.in_turn(partial(bytes, body))
             if len(body) >= progress_bytes:
                 progress_bytes = len(body) + PROGRESS_BYTES
                 self.work.wait_for_client(stream.abort)

@@ -13,6 +13,7 @@ import asyncio
 import logging
 import re
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 from aiohttp import web
@@ -165,7 +166,7 @@ class Exchange:
             if size > limit:
                 raise BodyTooLarge
         self.work.wait_for_client(None)
-        return b"".join(pieces)
+        return await self.work.in_turn(partial(b"".join, pieces))
 
     def write(self, data: bytes) -> None:
         transport = self.transport  # an attribute, to be fast: one event may go to thousands of clients

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import gc
 import gzip
+import itertools
 import weakref
 from collections.abc import Callable, Iterator
 from typing import cast
@@ -32,6 +33,7 @@ from etcdpy.http.responses import Response
 from etcdpy.http.stream import Client
 from etcdpy.http.wire import Framing
 from etcdpy.member.ports import AiohttpHandler
+from etcdpy.process import scheduler
 from tests.support.http_fakes import Api, request_bytes, run
 from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
@@ -60,6 +62,34 @@ def test_a_client_that_disconnects_before_its_body_is_no_error(turns: int, caplo
 
     asyncio.run(scenario())
     assert not caplog.records
+
+
+@pytest.mark.plain
+def test_bodies_that_end_together_are_joined_in_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each one may have megabytes."""
+    bodies = []
+
+    async def keep_body(request: web.BaseRequest) -> web.StreamResponse:
+        bodies.append(await Exchange(request).read(limit=100))
+        return Sent(keep_alive=True)
+
+    async def scenario() -> None:
+        server = Server(keep_body, waiting_bytes.WaitingBytes())
+        connections = [server() for _ in range(100)]
+        for connection in connections:
+            connection.connection_made(Mock(spec=asyncio.Transport))
+            connection.data_received(HEAD + b"value=")
+        await asyncio.sleep(1)
+        monkeypatch.setattr(scheduler, "monotonic", itertools.count(1, scheduler.BUDGET_SECONDS / 10).__next__)
+        for connection in connections:
+            connection.data_received(b"abc")
+        await asyncio.sleep(0)
+        assert len(bodies) < 20
+        await until(lambda: bodies == [b"value=abc"] * 100)
+        for connection in connections:
+            connection.connection_lost(None)
+
+    in_simulated_time(scenario())
 
 
 def test_the_unfinished_heads_of_all_ports_have_one_limit(monkeypatch: pytest.MonkeyPatch) -> None:
