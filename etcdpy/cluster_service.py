@@ -14,6 +14,7 @@ from cluster.calls import Calls
 from cluster.errors import NotEnoughStartedMembers, RequestTimeout
 from cluster.members.membership import Member, Membership, compute_member_id
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES
+from etcdpy.process.work import Cancellable
 from raft.messages import ConfChangeType
 
 TRANSFER_SECONDS: Final = 5.0
@@ -35,14 +36,9 @@ class NodeStatus(Protocol):
     def applied_index(self) -> int: ...
 
 
-class Cancellable(Protocol):
-    def cancel(self) -> None:
-        """Frees a read, or a command that raft has not been given yet, and ends it with `Cancelled`. Otherwise, does
-        nothing."""
-
-
 class Node(Protocol):
-    """The running member (`cluster.node.ClusterNode`)."""
+    """The running member (`cluster.node.ClusterNode`). `cancel` frees a read, or a command that raft has not been given
+    yet, and ends it with `Cancelled`. Otherwise, it does nothing."""
 
     @property
     def status(self) -> NodeStatus: ...

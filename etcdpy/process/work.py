@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any, Protocol, TypeVar
 
-from etcdpy.process.errors import WorkEnded as WorkEnded
+from etcdpy.process.errors import WorkEnded
 from etcdpy.process.memory import UNCOUNTED_BYTES, Pool, Reservation
 from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
 

@@ -11,7 +11,8 @@ import sys
 from collections.abc import Callable, Hashable
 from typing import Any
 
-from etcdpy.cluster_service import Cancellable, Node
+from etcdpy.cluster_service import Node
+from etcdpy.process.work import Cancellable
 from etcdpy.quota import Quota
 from etcdpy.v2.commands import Command, Get, Watch
 from etcdpy.v2.errors import EtcdError

@@ -20,8 +20,9 @@ from cluster.errors import (
 )
 from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import ClusterService, awaited
+from etcdpy.process.errors import WorkEnded
 from etcdpy.process.scheduler import LARGE
-from etcdpy.process.work import Cancellable, Work, WorkEnded
+from etcdpy.process.work import Cancellable, Work
 from etcdpy.quota import Quota
 from etcdpy.v3.commands import Alarm, AlarmKind
 from etcdpy.v3.errors import (

@@ -6,8 +6,9 @@ from random import Random
 import pytest
 
 from etcdpy.process import scheduler
+from etcdpy.process.errors import WorkEnded
 from etcdpy.process.scheduler import BUDGET_SECONDS, LARGE, LIVE, SMALL, STEP_SECONDS, Job, Share
-from etcdpy.process.work import Work, WorkEnded
+from etcdpy.process.work import Work
 from tests.support.simulated_time import in_simulated_time
 from tests.support.steps import new_work, use_up_the_budget
 
