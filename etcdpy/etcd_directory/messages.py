@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from etcdpy.protocol.kinds import BOOL, BYTES, INT64, UINT32, UINT64, Field, Message
 from etcdpy.v3.grpc.codec import class_of
-from etcdpy.v3.schema.kinds import BOOL, BYTES, INT64, UINT32, UINT64, Field, Message
 
 
 def _class(name: str, /, **fields: tuple[int, str]) -> Any:

@@ -14,12 +14,12 @@ from typing import Any, Final
 import bcrypt
 
 from etcdpy.etcd_directory.files import CannotImport
+from etcdpy.protocol import messages
+from etcdpy.protocol.kinds import BYTES, STRING, UINT64, Field, Fields, Message
 from etcdpy.v3 import commands
 from etcdpy.v3.errors import DENIED, EMPTY_USER, INVALID_AUTH_MANAGEMENT, OLD_AUTH_REVISION, RequestError
 from etcdpy.v3.grpc.codec import decode
 from etcdpy.v3.rpc.kv_requests import delete_range_of, put_of, txn_of
-from etcdpy.v3.schema import messages
-from etcdpy.v3.schema.kinds import BYTES, STRING, UINT64, Field, Fields, Message
 from etcdpy.v3.state_machine import VersionedStateMachine
 
 START_ETCD: Final = "Start etcd once more, write any key, and stop it with SIGTERM"

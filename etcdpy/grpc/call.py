@@ -9,8 +9,8 @@ from typing import NamedTuple, Protocol, TypeAlias
 
 from etcdpy.grpc.head import Head
 from etcdpy.grpc.outbox import Outbox, Stream
-from etcdpy.grpc.status import INTERNAL, StatusError
 from etcdpy.process.memory import Reservation
+from etcdpy.protocol.status import INTERNAL, StatusError
 
 log = logging.getLogger(__name__)
 

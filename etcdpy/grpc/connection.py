@@ -9,7 +9,6 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from etcdpy.grpc.call import Call, Method, Route
-from etcdpy.grpc.framing import TRAFFIC
 from etcdpy.grpc.head import TIMEOUT, Client, is_grpc, parse_head, parse_timeout
 from etcdpy.grpc.header_repair import HeaderRepair
 from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, PROTOCOL_ERROR, Http2, Listener
@@ -18,10 +17,11 @@ from etcdpy.grpc.memory import FREE_BYTES, HeldBytes
 from etcdpy.grpc.outbox import Flusher, Outbox, Stream
 from etcdpy.grpc.pings import BANDWIDTH_PROBE, Keepalive, PingPolicy
 from etcdpy.grpc.plain_stream import PlainStream
-from etcdpy.grpc.status import DEADLINE_EXCEEDED, UNAVAILABLE, Headers, StatusError
 from etcdpy.http.client_name import address_of, common_name_of
 from etcdpy.http.two_threads import Output
 from etcdpy.process.scheduler import Share, Turn
+from etcdpy.protocol.framing import TRAFFIC
+from etcdpy.protocol.status import DEADLINE_EXCEEDED, UNAVAILABLE, Headers, StatusError
 
 log = logging.getLogger(__name__)
 

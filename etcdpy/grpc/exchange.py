@@ -14,7 +14,6 @@ from typing import Final
 from multidict import CIMultiDict
 
 from etcdpy.grpc.plain_stream import PlainStream
-from etcdpy.grpc.status import Headers
 from etcdpy.http import connection
 from etcdpy.http.app import App
 from etcdpy.http.request import BadRequest, BodyTooLarge
@@ -24,6 +23,7 @@ from etcdpy.http.wire import Framing, content_headers
 from etcdpy.process.memory import PROGRESS_BYTES
 from etcdpy.process.scheduler import SMALL, TASK_SECONDS
 from etcdpy.process.work import one_step, resolve
+from etcdpy.protocol.status import Headers
 
 log = logging.getLogger(__name__)
 

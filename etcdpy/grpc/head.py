@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from etcdpy.grpc.status import INTERNAL, UNIMPLEMENTED, Headers, StatusError
+from etcdpy.protocol.status import INTERNAL, UNIMPLEMENTED, Headers, StatusError
 
 TIMEOUT: Final = b"grpc-timeout"
 

@@ -18,7 +18,7 @@ from typing import Final
 
 from etcdpy.grpc import hpack
 from etcdpy.grpc.http2 import TABLE_BYTES, frame
-from etcdpy.grpc.status import Headers
+from etcdpy.protocol.status import Headers
 
 _VALID_AUTHORITY: Final = re.compile(rb"[A-Za-z0-9!$%&'()*+,\-.:;=\[\]_~]+")
 _BLANKS: Final = b" \t"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from etcdpy.grpc.call import Call, OneRequest
-from etcdpy.grpc.status import NOT_FOUND, StatusError
+from etcdpy.protocol.status import NOT_FOUND, StatusError
 
 _NO_SERVICE_NAME: Final = (b"", b"\x0a\x00")
 _SERVING: Final = b"\x08\x01"

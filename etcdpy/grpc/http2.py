@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import ngh2
 
-from etcdpy.grpc.status import Headers
+from etcdpy.protocol.status import Headers
 
 NO_ERROR: Final = 0
 PROTOCOL_ERROR: Final = 1

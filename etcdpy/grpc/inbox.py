@@ -12,12 +12,12 @@ from functools import partial
 from typing import Final
 
 from etcdpy.grpc.call import Call, Receiver, status_of
-from etcdpy.grpc.framing import PREFIX_BYTES, MessageReader, is_one_message
 from etcdpy.grpc.http2 import NARROW_WINDOW, STREAM_WINDOW
 from etcdpy.grpc.outbox import Outbox
-from etcdpy.grpc.status import INTERNAL, RESOURCE_EXHAUSTED, StatusError
 from etcdpy.process.memory import PROGRESS_BYTES, UNCOUNTED_BYTES
 from etcdpy.process.scheduler import SMALL, Job
+from etcdpy.protocol.framing import PREFIX_BYTES, MessageReader, is_one_message
+from etcdpy.protocol.status import INTERNAL, RESOURCE_EXHAUSTED, StatusError
 
 _TOO_SLOW: Final = StatusError(RESOURCE_EXHAUSTED, "the request arrives too slowly, and others wait for its memory")
 

@@ -13,9 +13,13 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from etcdpy.grpc.framing import PREFIX_BYTES, TRAFFIC, prefix
 from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, Http2
-from etcdpy.grpc.status import (
+from etcdpy.http.two_threads import Output, Write, write_all
+from etcdpy.process.memory import PROGRESS_BYTES
+from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
+from etcdpy.process.work import Work
+from etcdpy.protocol.framing import PREFIX_BYTES, TRAFFIC, prefix
+from etcdpy.protocol.status import (
     OK_TRAILERS,
     RESPONSE_HEADERS,
     Headers,
@@ -23,10 +27,6 @@ from etcdpy.grpc.status import (
     only_trailers_of,
     trailers_of,
 )
-from etcdpy.http.two_threads import Output, Write, write_all
-from etcdpy.process.memory import PROGRESS_BYTES
-from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
-from etcdpy.process.work import Work
 
 log = logging.getLogger(__name__)
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from etcdpy.grpc.inbox import Inbox
 from etcdpy.grpc.outbox import PIECE_BYTES, SMALL_BYTES, Outbox, Stream
-from etcdpy.grpc.status import Headers
+from etcdpy.protocol.status import Headers
 
 LINGER_SECONDS = 0.5
 _CANCEL: Final = 8

@@ -20,9 +20,10 @@ from etcdpy.http.stream import Client
 from etcdpy.http.wire import Framing, chunk, last_chunk
 from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import Busy
-from etcdpy.login.policy import ALL_DATA, RECOVERY, Api, Policy
+from etcdpy.login.policy import ALL_DATA, Api, Policy
 from etcdpy.member.snapshot_stream import Deliver, Encode, SnapshotSender
 from etcdpy.member.state_machine import StateMachine
+from etcdpy.protocol.freshness import RECOVERY
 from etcdpy.v2.api.gate import Gate
 from etcdpy.v3.errors import PERMISSION_DENIED, TOO_MANY_LOGINS, ErrorKind, RequestError
 from raft.messages import ConfState, Snapshot

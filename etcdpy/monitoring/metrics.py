@@ -17,11 +17,11 @@ from prometheus_client.registry import Collector
 
 from etcdpy.cluster_service import ClusterService
 from etcdpy.etcd_version import CLUSTER_VERSION, ETCD_VERSION
-from etcdpy.grpc.framing import TRAFFIC
 from etcdpy.histogram import Histogram, SharedHistogram
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response
 from etcdpy.monitoring.sources import Sources
+from etcdpy.protocol.framing import TRAFFIC
 
 Family = CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily
 

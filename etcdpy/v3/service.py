@@ -23,6 +23,7 @@ from etcdpy.cluster_service import ClusterService, awaited
 from etcdpy.process.errors import WorkEnded
 from etcdpy.process.scheduler import LARGE
 from etcdpy.process.work import Cancellable, Work
+from etcdpy.protocol.kinds import Fields
 from etcdpy.quota import Quota
 from etcdpy.v3.commands import Alarm, AlarmKind
 from etcdpy.v3.errors import (
@@ -36,7 +37,6 @@ from etcdpy.v3.errors import (
     ErrorKind,
     RequestError,
 )
-from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.state_machine import VersionedStateMachine
 
 FIRST_VERSION: Final = Version(0, 2)

@@ -11,12 +11,13 @@ from etcdpy.http.fast_lane import Answer
 from etcdpy.login.passwords import Passwords
 from etcdpy.login.policy import Policy
 from etcdpy.process.audit_log import AuditLog
+from etcdpy.protocol import methods
+from etcdpy.protocol.methods import Method
 from etcdpy.quota import Quota
 from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.auth.tokens import Tokens
 from etcdpy.v3.gateway.gateway import Gateway
 from etcdpy.v3.gateway.requests import Limits
-from etcdpy.v3.rpc import methods
 from etcdpy.v3.rpc.access import Access, V2Logins
 from etcdpy.v3.rpc.audit import Audit
 from etcdpy.v3.rpc.auth import Auth
@@ -29,7 +30,6 @@ from etcdpy.v3.rpc.lease import Leases
 from etcdpy.v3.rpc.lock import Locks
 from etcdpy.v3.rpc.logins import Logins
 from etcdpy.v3.rpc.maintenance import Maintenance
-from etcdpy.v3.rpc.methods import Method
 from etcdpy.v3.rpc.metrics import V3Metrics
 from etcdpy.v3.rpc.snapshot import Snapshots, SnapshotSource
 from etcdpy.v3.rpc.streams import Opener, ServerStream

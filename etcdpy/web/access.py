@@ -19,9 +19,10 @@ from etcdpy.golang.form import FormError, parse_query
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import JSON_TYPE, Response, message_response
 from etcdpy.login.credentials import parse_basic
-from etcdpy.login.policy import DISPLAY, OPTIONAL, Policy
+from etcdpy.login.policy import Policy
 from etcdpy.process.scheduler import SMALL
 from etcdpy.process.work import Work
+from etcdpy.protocol.freshness import DISPLAY, OPTIONAL
 from etcdpy.v2.auth.access_control import AccessControl
 from etcdpy.v3.auth.model import AuthState
 

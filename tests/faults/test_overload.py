@@ -8,8 +8,8 @@ from urllib.parse import urlsplit
 import psutil
 import pytest
 
+from etcdpy.protocol import methods
 from etcdpy.v3.grpc import codec
-from etcdpy.v3.rpc import methods
 from tests.support.cluster import Cluster, eventually
 from tests.support.http2 import Client, message
 from tests.support.v3 import call

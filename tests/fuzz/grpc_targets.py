@@ -8,16 +8,16 @@ import struct
 
 from etcdpy.grpc import exchange
 from etcdpy.grpc.connection import Connection, Port, Shared
-from etcdpy.grpc.framing import MessageReader
-from etcdpy.grpc.status import StatusError
 from etcdpy.http.app import App, Route
 from etcdpy.http.responses import Response
+from etcdpy.protocol import methods
+from etcdpy.protocol.framing import MessageReader
+from etcdpy.protocol.status import StatusError
 from etcdpy.v3.commands import Op
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.grpc import codec
 from etcdpy.v3.grpc.kv_requests import KvReader
 from etcdpy.v3.grpc.wire import Unusual
-from etcdpy.v3.rpc import methods
 from etcdpy.v3.rpc.kv import is_read
 from etcdpy.v3.rpc.kv_requests import command_of
 from tests.etcdpy.grpc.toy_server import LIMITS, Toy

@@ -12,17 +12,8 @@ from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response, message_response
 from etcdpy.http.stream import Stream
 from etcdpy.login.credentials import Credentials
-from etcdpy.login.policy import (
-    ALL_DATA,
-    LINEARIZABLE,
-    RECOVERY,
-    STATISTICS,
-    V2_ADMINISTRATION,
-    Api,
-    Freshness,
-    NotRoot,
-    Policy,
-)
+from etcdpy.login.policy import ALL_DATA, V2_ADMINISTRATION, Api, NotRoot, Policy
+from etcdpy.protocol.freshness import LINEARIZABLE, RECOVERY, STATISTICS, Freshness
 from etcdpy.v2.auth.access_control import AccessControl
 
 DENIED: Final = message_response(401, "Insufficient credentials")

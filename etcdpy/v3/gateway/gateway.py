@@ -8,7 +8,6 @@ from functools import partial
 from typing import Any, Final
 
 from etcdpy.grpc.head import parse_timeout
-from etcdpy.grpc.status import StatusError
 from etcdpy.http.app import Route
 from etcdpy.http.fast_lane import Answer, Reply
 from etcdpy.http.request import BodyTooLarge, Request
@@ -17,6 +16,10 @@ from etcdpy.http.stream import LargeResponse, Stream
 from etcdpy.http.websocket import WebSocket, WebSocketHandler
 from etcdpy.login.credentials import Credentials
 from etcdpy.process.work import Work, resolve
+from etcdpy.protocol import methods
+from etcdpy.protocol.kinds import Fields
+from etcdpy.protocol.methods import METHODS, Method
+from etcdpy.protocol.status import StatusError
 from etcdpy.v3.commands import Operation
 from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, TOO_MANY_REQUESTS, UNKNOWN, ErrorKind, RequestError
 from etcdpy.v3.gateway import responses
@@ -26,12 +29,9 @@ from etcdpy.v3.gateway.outbox import ChunkedStream, Outbox
 from etcdpy.v3.gateway.requests import Limits, decode, requests_in
 from etcdpy.v3.gateway.single_keys import simple_put, simple_range
 from etcdpy.v3.gateway.websocket import BEARER, serve_stream, token_of, unless_closed
-from etcdpy.v3.rpc import methods
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.dispatch import Dispatch
 from etcdpy.v3.rpc.kv_requests import KEY_METHODS, command_of
-from etcdpy.v3.rpc.methods import METHODS, Method
-from etcdpy.v3.schema.kinds import Fields
 
 PREFIXES: Final = ("/v3/", "/v3beta/")
 DEADLINE_EXCEEDED: Final = ErrorKind(4, "context deadline exceeded")

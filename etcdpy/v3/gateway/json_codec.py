@@ -15,8 +15,8 @@ from typing import Any, Final, Protocol
 from etcdpy.golang.json_string import quote
 from etcdpy.golang.json_values import JsonError, Number, Object, Parsed, loads, valid_text
 from etcdpy.golang.quote import quote as go_quote
-from etcdpy.v3.schema import kinds, messages
-from etcdpy.v3.schema.kinds import Fields
+from etcdpy.protocol import kinds, messages
+from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.store.record import Record
 
 ITEMS_AT_ONCE: Final = 1000

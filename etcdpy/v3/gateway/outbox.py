@@ -12,13 +12,13 @@ from typing import Final, NamedTuple
 from etcdpy.http.stream import Client, write_in_turns
 from etcdpy.http.wire import Framing, chunk, last_chunk
 from etcdpy.process.work import Work
+from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.gateway import responses
 from etcdpy.v3.gateway.json_codec import Message
 from etcdpy.v3.gateway.key_values import event_parts
 from etcdpy.v3.gateway.responses import slices_of
 from etcdpy.v3.rpc.call import MAX_SHARED_BYTES, Session, SharedEvents
-from etcdpy.v3.schema.kinds import Fields
 
 _ENCODING: Final = "json"
 

@@ -9,6 +9,8 @@ from typing import Any, Final, NamedTuple
 from etcdpy.golang.json_values import JsonError, loads, loads_each
 from etcdpy.process.scheduler import SMALL
 from etcdpy.process.work import Work
+from etcdpy.protocol.kinds import Fields
+from etcdpy.protocol.methods import Method
 from etcdpy.v3.checks import MAX_NESTED_OPERATIONS
 from etcdpy.v3.errors import (
     INVALID_ARGUMENT,
@@ -20,8 +22,6 @@ from etcdpy.v3.errors import (
     RequestError,
 )
 from etcdpy.v3.gateway.json_codec import Message, codec_of
-from etcdpy.v3.rpc.methods import Method
-from etcdpy.v3.schema.kinds import Fields
 
 JSON_OVERHEAD_BYTES: Final = 512 << 10
 """The limit of a request counts only its keys and values. Its JSON may be twice as large, plus this."""

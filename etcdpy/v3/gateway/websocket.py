@@ -9,13 +9,13 @@ from typing import Any, Final
 
 from etcdpy.http.request import Request
 from etcdpy.http.websocket import WebSocket, fragments, text_frame
+from etcdpy.protocol.methods import Method
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.gateway.json_codec import codec_of
 from etcdpy.v3.gateway.outbox import Frames, Outbox
 from etcdpy.v3.gateway.requests import Limits, requests_in
 from etcdpy.v3.rpc.call import Call, Session
 from etcdpy.v3.rpc.dispatch import Dispatch
-from etcdpy.v3.rpc.methods import Method
 
 BEARER: Final = "Bearer"
 

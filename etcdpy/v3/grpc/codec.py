@@ -9,9 +9,9 @@ from typing import Any, Final
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
+from etcdpy.protocol.kinds import BYTES, STRING, Enum, Field, Fields, Message
+from etcdpy.protocol.messages import KEY_VALUE
 from etcdpy.v3.grpc.inspection import by_number, inspect, undecodable
-from etcdpy.v3.schema.kinds import BYTES, STRING, Enum, Field, Fields, Message
-from etcdpy.v3.schema.messages import KEY_VALUE
 from etcdpy.v3.store.record import Record
 
 VALUES_AT_ONCE: Final = 1000

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from etcdpy.grpc.call import Call
-from etcdpy.grpc.framing import prefix
+from etcdpy.protocol.framing import prefix
 from etcdpy.v3.grpc.records import RECORDS_AT_ONCE, append_record, field_size, pieces_of
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, tagged, tagged_size
 from etcdpy.v3.rpc.call import MAX_SHARED_BYTES, SharedEvents

@@ -8,9 +8,9 @@ from __future__ import annotations
 from functools import cache
 from typing import Final
 
+from etcdpy.protocol.kinds import BYTES, STRING, Field, Message
 from etcdpy.v3.errors import INVALID_ARGUMENT, TOO_MANY_OPERATIONS, ErrorKind, RequestError
 from etcdpy.v3.grpc.wire import GROUP, GROUP_END, LENGTH, VARINT, Reader, Unusual
-from etcdpy.v3.schema.kinds import BYTES, STRING, Field, Message
 
 MAX_DEPTH: Final = 100
 """The limit of the `protobuf` package."""

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from etcdpy.grpc.call import Call
-from etcdpy.grpc.framing import prefix
 from etcdpy.grpc.outbox import PIECE_BYTES
+from etcdpy.protocol.framing import prefix
 from etcdpy.v3.grpc.records import RECORDS_AT_ONCE, Records, append_record, pieces_of
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, message_field, number_field, tagged
 from etcdpy.v3.store.ranges import RangeResult

@@ -11,11 +11,13 @@ from etcdpy.config.config import Config
 from etcdpy.grpc import health
 from etcdpy.grpc.call import Call, ManyRequests, OneRequest, status_of
 from etcdpy.grpc.connection import Limits
-from etcdpy.grpc.framing import prefix
 from etcdpy.grpc.head import Head
 from etcdpy.grpc.outbox import PIECE_BYTES
 from etcdpy.grpc.server import Server
-from etcdpy.grpc.status import UNIMPLEMENTED, StatusError
+from etcdpy.protocol.framing import prefix
+from etcdpy.protocol.kinds import Fields, Message
+from etcdpy.protocol.methods import DELETE_RANGE, METHODS, PUT, RANGE, TXN, Method
+from etcdpy.protocol.status import UNIMPLEMENTED, StatusError
 from etcdpy.v3.checks import MAX_NESTED_OPERATIONS
 from etcdpy.v3.commands import Op
 from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, TOO_MANY_REQUESTS, ErrorKind, RequestError
@@ -28,8 +30,6 @@ from etcdpy.v3.grpc.wire import VARINT, Unusual, number_field
 from etcdpy.v3.rpc import call as rpc
 from etcdpy.v3.rpc.dispatch import Dispatch
 from etcdpy.v3.rpc.kv import is_read
-from etcdpy.v3.rpc.methods import DELETE_RANGE, METHODS, PUT, RANGE, TXN, Method
-from etcdpy.v3.schema.kinds import Fields, Message
 
 DEFAULT_MAX_STREAMS: Final = 20_000
 """etcd's default means no limit. But each open call needs memory."""

@@ -19,13 +19,14 @@ from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import awaited
 from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import Busy
-from etcdpy.login.policy import V3_API, Api, Freshness, Policy
+from etcdpy.login.policy import V3_API, Api, Policy
 from etcdpy.process.work import Work
+from etcdpy.protocol.freshness import Freshness
+from etcdpy.protocol.methods import Who
 from etcdpy.v3.auth.tokens import Tokens
 from etcdpy.v3.commands import Admitted, Caller, Command, OnBehalf, Op, from_row
 from etcdpy.v3.errors import EMPTY_USER, ONLY_V2_ROOT, TOO_MANY_LOGINS, UNKNOWN, ErrorKind, RequestError
 from etcdpy.v3.rpc.call import Call, LastingLogin
-from etcdpy.v3.rpc.methods import Who
 from etcdpy.v3.service import Service, as_request_error, result_of
 
 ADMITTED_SINCE: Final = Version(0, 3)

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from etcdpy.login.policy import LINEARIZABLE, OPTIONAL
+from etcdpy.protocol.freshness import LINEARIZABLE, OPTIONAL
+from etcdpy.protocol.methods import Method, Who
 from etcdpy.v3.errors import LEARNER_REFUSES, NO_LEADER, UNAVAILABLE, ErrorKind, RequestError
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
-from etcdpy.v3.rpc.methods import Method, Who
 from etcdpy.v3.service import Service
 
 STOPPED: Final = ErrorKind(UNAVAILABLE, "etcdserver: server stopped")

@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from etcdpy.process.audit_log import REFUSED, AuditLog
+from etcdpy.protocol import methods
+from etcdpy.protocol.methods import Method
 from etcdpy.v3.commands import DeleteRange, Put, Txn
 from etcdpy.v3.errors import (
     EMPTY_USER,
@@ -15,8 +17,6 @@ from etcdpy.v3.errors import (
     UNAVAILABLE,
     RequestError,
 )
-from etcdpy.v3.rpc import methods
-from etcdpy.v3.rpc.methods import Method
 
 _SUBJECTS: Final = ("key", "user", "name", "role", "ID", "targetID")
 """The first of these fields in a request names the thing that it changes."""

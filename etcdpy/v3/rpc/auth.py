@@ -10,7 +10,8 @@ from typing import Final
 from cluster.members.cluster_version import Version
 from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import MAX_PASSWORD_BYTES, BadPassword, Busy, Passwords
-from etcdpy.login.policy import RECOVERY
+from etcdpy.protocol.freshness import RECOVERY
+from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.auth.model import UNUSABLE_HASH, AuthState
 from etcdpy.v3.auth.tokens import new_secret
 from etcdpy.v3.commands import (
@@ -45,7 +46,6 @@ from etcdpy.v3.errors import (
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.logins import Logins
-from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 
 REPLACE_PASSWORD_SINCE: Final = Version(0, 4)

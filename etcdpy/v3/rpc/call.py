@@ -7,8 +7,8 @@ from typing import Final, Protocol, TypeAlias
 
 from etcdpy.process.scheduler import Share
 from etcdpy.process.work import Work
+from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.errors import RequestError
-from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.store.watcher import Events
 
 SharedEvents: TypeAlias = Events

@@ -15,6 +15,8 @@ from cluster.members.membership import (
     PeerUrlExists,
 )
 from etcdpy.golang.url import UrlError, parse_urls
+from etcdpy.protocol.kinds import Fields
+from etcdpy.protocol.methods import Who
 from etcdpy.v3.errors import (
     INVALID_MEMBER_URLS,
     LEARNER_NOT_READY,
@@ -28,8 +30,6 @@ from etcdpy.v3.errors import (
 )
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
-from etcdpy.v3.rpc.methods import Who
-from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service, as_request_error
 
 _REFUSALS: Final[dict[type[MembershipError], ErrorKind]] = {

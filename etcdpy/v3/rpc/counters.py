@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from etcdpy.histogram import REQUEST_BUCKETS, Histogram
 from etcdpy.process.limited_warnings import SlowWarning
+from etcdpy.protocol.methods import METHODS, Method
 from etcdpy.v3.errors import RequestError
-from etcdpy.v3.rpc.methods import METHODS, Method
 from etcdpy.v3.store.ranges import RangeResult
 
 log = logging.getLogger(__name__)

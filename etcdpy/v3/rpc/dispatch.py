@@ -11,9 +11,11 @@ from time import perf_counter
 from typing import Any, TypeAlias
 
 from etcdpy.process.scheduler import TASK_SECONDS
+from etcdpy.protocol import methods
+from etcdpy.protocol.kinds import Fields
+from etcdpy.protocol.methods import Method, Who
 from etcdpy.v3.commands import Operation
 from etcdpy.v3.errors import ONLY_V2_ROOT, RequestError
-from etcdpy.v3.rpc import methods
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.admission import STOPPED, Admission
 from etcdpy.v3.rpc.audit import Audit
@@ -21,9 +23,7 @@ from etcdpy.v3.rpc.call import Call, Session, Sink
 from etcdpy.v3.rpc.counters import CANCELED, OK, SLOW_SECONDS, Counters, MethodCounters
 from etcdpy.v3.rpc.kv import Done, Keys, is_read
 from etcdpy.v3.rpc.kv_requests import KEY_METHODS, command_of
-from etcdpy.v3.rpc.methods import Method, Who
 from etcdpy.v3.rpc.streams import INTERNAL_ERROR, Opener, Streams
-from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 
 log = logging.getLogger(__name__)

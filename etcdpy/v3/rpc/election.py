@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.commands import DeleteRange, Operation, PermissionKind, Put, Range, SortOrder, SortTarget, Txn
 from etcdpy.v3.errors import UNKNOWN, ErrorKind, RequestError
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call, Sink
 from etcdpy.v3.rpc.lock import Changes, Locks, created_at, keys_of
-from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 from etcdpy.v3.store.record import Record
 

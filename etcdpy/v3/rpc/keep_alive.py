@@ -14,14 +14,14 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from etcdpy.protocol.kinds import Fields
+from etcdpy.protocol.methods import Who
 from etcdpy.v3.commands import Caller, PermissionKind
 from etcdpy.v3.errors import EMPTY_USER, INVALID_TOKEN, ONLY_V2_ROOT, RequestError
 from etcdpy.v3.renewals import Renewals, Renewed
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call, Session, Sink
-from etcdpy.v3.rpc.methods import Who
 from etcdpy.v3.rpc.streams import run_for
-from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 from etcdpy.v3.state_machine import check_lease
 

@@ -15,12 +15,12 @@ from typing import Any, Final, TypeAlias
 from etcdpy.cluster_service import awaited
 from etcdpy.process.memory import UNCOUNTED_BYTES
 from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
+from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.checks import check
 from etcdpy.v3.commands import Compact, DeleteRange, Operation, Put, Range, Txn
 from etcdpy.v3.errors import CANCELED, EMPTY_USER, INVALID_TOKEN, OLD_AUTH_REVISION, ONLY_V2_ROOT, RequestError
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
-from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service, as_request_error
 from etcdpy.v3.state_machine import check as check_permission
 from etcdpy.v3.store import ranges

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from etcdpy.protocol import methods
+from etcdpy.protocol.kinds import Fields
+from etcdpy.protocol.methods import Method
 from etcdpy.v3.commands import NO_OPERATION, Compare, CompareTarget, DeleteRange, Operation, Put, Range, Txn
 from etcdpy.v3.errors import TOO_MANY_OPERATIONS, RequestError
-from etcdpy.v3.rpc import methods
-from etcdpy.v3.rpc.methods import Method
-from etcdpy.v3.schema.kinds import Fields
 
 KEY_METHODS: Final = frozenset((methods.RANGE, methods.PUT, methods.DELETE_RANGE, methods.TXN))
 

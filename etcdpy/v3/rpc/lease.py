@@ -9,13 +9,13 @@ from typing import Final
 
 from etcdpy.cluster_service import awaited
 from etcdpy.process.scheduler import SMALL
+from etcdpy.protocol.kinds import Fields
+from etcdpy.protocol.methods import Who
 from etcdpy.sorting import sorted_in_steps
 from etcdpy.v3.checks import check
 from etcdpy.v3.commands import LeaseGrant, LeaseRevoke, PermissionKind
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
-from etcdpy.v3.rpc.methods import Who
-from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 from etcdpy.v3.state_machine import check_lease
 

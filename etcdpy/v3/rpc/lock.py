@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from etcdpy.process.work import Work
+from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.commands import (
     Compare,
     CompareResult,
@@ -29,7 +30,6 @@ from etcdpy.v3.errors import UNAVAILABLE, UNKNOWN, ErrorKind, RequestError
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.kv import Keys
 from etcdpy.v3.rpc.lease import Leases
-from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.store import Store

@@ -9,6 +9,8 @@ from typing import Final
 from cluster.errors import ClusterError
 from etcdpy.cluster_service import awaited
 from etcdpy.etcd_version import ETCD_VERSION
+from etcdpy.protocol.kinds import Fields
+from etcdpy.protocol.methods import Who
 from etcdpy.v3.commands import Alarm
 from etcdpy.v3.errors import (
     BAD_TRANSFEREE,
@@ -21,8 +23,6 @@ from etcdpy.v3.errors import (
 )
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
-from etcdpy.v3.rpc.methods import Who
-from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service, as_request_error
 from etcdpy.v3.state_machine import alarm_name
 

@@ -8,8 +8,8 @@ from typing import Final, TypeAlias
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.registry import Collector
 
+from etcdpy.protocol.methods import Method
 from etcdpy.v3.rpc.counters import CODES, OK, Counters
-from etcdpy.v3.rpc.methods import Method
 from etcdpy.v3.rpc.watch import WatchService
 from etcdpy.v3.state_machine import VersionedStateMachine
 

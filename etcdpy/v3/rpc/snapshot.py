@@ -7,11 +7,11 @@ from typing import Final, TypeAlias
 
 from etcdpy.bbolt.pages import file_size
 from etcdpy.login.credentials import Credentials
+from etcdpy.protocol.kinds import Fields
+from etcdpy.protocol.methods import Who
 from etcdpy.v3.errors import UNAVAILABLE, UNIMPLEMENTED, ErrorKind, RequestError
 from etcdpy.v3.rpc.access import Access, credentials_of
 from etcdpy.v3.rpc.call import Call, Sink
-from etcdpy.v3.rpc.methods import Who
-from etcdpy.v3.schema.kinds import Fields
 
 SnapshotSource: TypeAlias = Callable[
     [Callable[[bytes], Awaitable[None]], Callable[[], Awaitable[bool]], Credentials], Awaitable[bool]

@@ -10,10 +10,10 @@ from time import perf_counter
 from typing import Any, Final, TypeAlias
 
 from etcdpy.process.scheduler import SMALL
+from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.errors import NO_LEADER, ErrorKind, RequestError
 from etcdpy.v3.rpc.call import Call, Session, Sink
 from etcdpy.v3.rpc.counters import CANCELED, CODES, OK, MethodCounters
-from etcdpy.v3.schema.kinds import Fields
 
 log = logging.getLogger(__name__)
 

@@ -19,13 +19,13 @@ from typing import Any, Final
 from etcdpy.process.memory import UNCOUNTED_BYTES, Reservation
 from etcdpy.process.scheduler import LARGE, LIVE, Job, Share
 from etcdpy.process.work import Work
+from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.commands import PermissionKind
 from etcdpy.v3.errors import COMPACTED, DENIED, TOO_MANY_REQUESTS, RequestError
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call, Session, Sink
 from etcdpy.v3.rpc.counters import CODES
 from etcdpy.v3.rpc.streams import run_for
-from etcdpy.v3.schema.kinds import Fields
 from etcdpy.v3.service import Service
 from etcdpy.v3.store.watcher import EVENTS_AT_ONCE, Events, Watcher, event_size
 

@@ -10,7 +10,7 @@ import pytest
 from etcdpy.grpc import server
 from etcdpy.grpc.connection import Connection
 from etcdpy.grpc.pings import BANDWIDTH_PROBE
-from etcdpy.grpc.status import StatusError
+from etcdpy.protocol.status import StatusError
 from tests.etcdpy.grpc.toy_server import PIECE, with_toy
 from tests.support.http2 import END_HEADERS, HEADERS, PING, PREFACE, SETTINGS, frame, head, literal, message
 from tests.support.waiting import until

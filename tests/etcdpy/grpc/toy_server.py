@@ -10,10 +10,10 @@ import uvloop
 from etcdpy.grpc import health
 from etcdpy.grpc.call import ManyRequests
 from etcdpy.grpc.connection import Limits
-from etcdpy.grpc.framing import prefix
 from etcdpy.grpc.server import Server
-from etcdpy.grpc.status import UNIMPLEMENTED, StatusError
 from etcdpy.http.app import App
+from etcdpy.protocol.framing import prefix
+from etcdpy.protocol.status import UNIMPLEMENTED, StatusError
 from tests.support.http2 import Client, RawClient
 
 LIMITS = Limits(2 << 20, max_streams=10_000, min_ping_seconds=5, keepalive_interval=7200, keepalive_timeout=20)

@@ -6,7 +6,7 @@ import pytest
 
 from cluster.errors import ClusterError, RequestTimeout
 from cluster.members.membership import Member, Membership
-from etcdpy.login import policy
+from etcdpy.protocol import freshness
 from etcdpy.v2.store.store import Store
 from tests.support.http_fakes import FakeNode, never_confirms, policy_of
 from tests.support.simulated_time import in_simulated_time
@@ -45,7 +45,7 @@ def test_a_member_that_cannot_catch_up(kind, restarted, survivor, stalled):
         rules, now = member(situation), asyncio.get_running_loop().time
         begun = now()
         try:
-            assert not await rules.catch_up(getattr(policy, kind))
+            assert not await rules.catch_up(getattr(freshness, kind))
         except ClusterError:
             return f"refused at {now() - begun:.0f}"
         return f"served at {now() - begun:.0f}"

@@ -7,10 +7,10 @@ from enum import IntEnum
 import pytest
 
 from etcdpy.golang.json_values import loads
+from etcdpy.protocol import messages
+from etcdpy.protocol.kinds import Message
 from etcdpy.v3.commands import AlarmKind, CompareResult, CompareTarget, PermissionKind, SortOrder, SortTarget
 from etcdpy.v3.gateway.json_codec import codec_of
-from etcdpy.v3.schema import messages
-from etcdpy.v3.schema.kinds import Message
 
 
 @pytest.mark.parametrize(

@@ -4,16 +4,16 @@ import random
 
 import pytest
 
-from etcdpy.grpc.framing import prefix
 from etcdpy.grpc.outbox import PIECE_BYTES
+from etcdpy.protocol import messages
+from etcdpy.protocol.framing import prefix
+from etcdpy.protocol.methods import METHODS
 from etcdpy.v3.commands import Op
 from etcdpy.v3.errors import TOO_MANY_OPERATIONS, RequestError
 from etcdpy.v3.grpc import codec
 from etcdpy.v3.grpc.events import events_in_pieces
 from etcdpy.v3.grpc.kv_requests import KvReader
 from etcdpy.v3.grpc.kv_responses import Headers, encode_result, result_in_pieces
-from etcdpy.v3.rpc.methods import METHODS
-from etcdpy.v3.schema import messages
 from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.transaction import DeleteResult, PutResult, TxnResult

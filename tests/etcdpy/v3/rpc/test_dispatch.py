@@ -12,14 +12,14 @@ from prometheus_client.parser import text_string_to_metric_families
 from cluster.members.membership import Membership
 from etcdpy.cluster_service import ClusterService, awaited
 from etcdpy.config.config import Config
-from etcdpy.login.policy import LINEARIZABLE
 from etcdpy.process import scheduler
+from etcdpy.protocol import methods
+from etcdpy.protocol.freshness import LINEARIZABLE
+from etcdpy.protocol.methods import METHODS, Who
 from etcdpy.quota import Quota
 from etcdpy.v3.commands import Compare, Put, Range, Txn, UserChangePassword, UserRevokeRole
 from etcdpy.v3.errors import RequestError
-from etcdpy.v3.rpc import methods
 from etcdpy.v3.rpc.call import Call
-from etcdpy.v3.rpc.methods import METHODS, Who
 from etcdpy.v3.v3_api import V3Api
 from tests.support.http_fakes import never_confirms, policy_of
 from tests.support.v3 import ALL, DUPLEX, ask, enable_users, enable_v2_users, log_in, refusal, result, run, streaming

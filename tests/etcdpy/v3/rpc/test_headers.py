@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from etcdpy.protocol.methods import METHODS
 from etcdpy.v3.commands import Put
-from etcdpy.v3.rpc.methods import METHODS
 from tests.support.v3 import ALL, ask, result, run
 
 PERMISSION = {"name": "app", "perm": {"key": "a"}}

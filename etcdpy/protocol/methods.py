@@ -1,13 +1,13 @@
-"""One row for each RPC of etcd 3.5: its names, its messages, and the rules that `dispatch.py` applies to it."""
+"""One row for each RPC of etcd 3.5: its names, its messages, and the rules that the server applies to it."""
 
 from __future__ import annotations
 
 from enum import Enum, auto
 from typing import Final
 
-from etcdpy.login.policy import LINEARIZABLE, LOCAL, RECOVERY, SERIALIZABLE, Freshness
-from etcdpy.v3.schema import messages as m
-from etcdpy.v3.schema.kinds import Message
+from etcdpy.protocol import messages as m
+from etcdpy.protocol.freshness import LINEARIZABLE, LOCAL, RECOVERY, SERIALIZABLE, Freshness
+from etcdpy.protocol.kinds import Message
 
 
 class Who(Enum):

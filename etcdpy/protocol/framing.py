@@ -9,7 +9,7 @@ import struct
 import zlib
 from typing import Final
 
-from etcdpy.grpc.status import INTERNAL, RESOURCE_EXHAUSTED, StatusError
+from etcdpy.protocol.status import INTERNAL, RESOURCE_EXHAUSTED, StatusError
 
 PREFIX_BYTES: Final = 5
 MAX_SENT_BYTES: Final = (1 << 31) - 1

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from etcdpy.v3.schema.kinds import BOOL, BYTES, INT64, STRING, UINT32, UINT64, Enum, Field, Message
+from etcdpy.protocol.kinds import BOOL, BYTES, INT64, STRING, UINT32, UINT64, Enum, Field, Message
 
 RESPONSE_HEADER: Final = Message(
     "etcdserverpb.ResponseHeader",
