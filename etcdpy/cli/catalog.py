@@ -13,8 +13,9 @@ from etcdpy.cli.dns import domain, prefix
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.serving import collect_garbage, listening, metrics_listen, monitored, until_stopped
 from etcdpy.process import descriptors
+from etcdpy.registry.catalogue import read_instance
 from etcdpy.registry.consul.api import Api
-from etcdpy.registry.consul.state import State, read_instance
+from etcdpy.registry.consul.state import State
 from etcdpy.registry.formats import skydns_directory
 from etcdpy.registry.loading import Loader
 from etcdpy.registry.monitoring import Listen, Metric, copy_metrics

@@ -1,30 +1,30 @@
-"""A copy of the registered instances in memory, and its changes. `following.py` keeps it up to date."""
+"""The view of `Discovery` on the copy of the registry: the instances by name, and their changes."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from functools import partial
+from collections.abc import Sequence
 from typing import Literal, NamedTuple
 from weakref import WeakSet
 
-from etcdpy.client.values import Event, Node
-from etcdpy.client.watching import REMOVALS
 from etcdpy.registry.formats import read
 from etcdpy.registry.instance import PASSING, Instance
-from etcdpy.registry.maintenance import Marks, marked
+from etcdpy.registry.maintenance import marked
+
+
+def read_instance(
+    path: Sequence[str], value: str, *, key_ttl: int | None = None, maintenance: str | None = None
+) -> Instance | None:
+    """The `Encode` for views of instances. A key directly in the prefix belongs to no service."""
+    found = read("/".join(path[:-1]), path[-1], value) if path[1:] else None
+    return found and marked(found, maintenance)
 
 
 class Catalogue:
-    """The instances below some directories, by the name of their service."""
-
-    def __init__(self, *prefixes: str) -> None:
-        self._prefixes = [f"{prefix.rstrip('/')}/" for prefix in prefixes]
+    def __init__(self) -> None:
         self._services: dict[str, dict[str, Instance]] = {}
         """For each service its instances, by key."""
-        self.marks = {prefix: Marks(prefix, partial(self._mark_changed, prefix)) for prefix in self._prefixes}
-        """For each directory, the marks of its disabled instances."""
-        self._written: dict[str, Instance] = {}
-        """The instances without their marks, by key."""
+        self._names: dict[str, str] = {}
+        """The service of each key."""
         self._readers: WeakSet[Changes] = WeakSet()
 
     @property
@@ -43,66 +43,16 @@ class Catalogue:
         self._readers.add(changes)
         return changes
 
-    def replace(self, key: str, node: Node | None) -> None:
-        """Replaces everything at and below the key by the present state of it, which is None if it doesn't exist."""
-        found = dict(self._read(node)) if node else {}
-        for old in self._keys_below(key):
-            if old not in found:
-                self._remove(old)
-        for new, instance in found.items():
-            self._put(new, instance)
-
-    def apply(self, event: Event) -> None:
-        node = event.node
-        if node.dir and event.action in REMOVALS:
-            self.replace(node.key, None)
-        elif found := dict(self._read(node)).get(node.key):
-            self._put(node.key, found)
-        else:
-            self._remove(node.key)
-
-    def _read(self, node: Node) -> Iterator[tuple[str, Instance]]:
-        for file in node.files():
-            if (place := self._place(file.key)) and (found := read(*place, file.value or "")):
-                yield file.key, found
-
-    def _place(self, key: str) -> tuple[str, str] | None:
-        """The name of the service and the id of the instance."""
-        for prefix in self._prefixes:
-            if key.startswith(prefix):
-                name, _, id = key.removeprefix(prefix).rpartition("/")
-                return (name, id) if name else None
-        return None
-
-    def _keys_below(self, key: str) -> list[str]:
-        place = self._place(key)
-        if place and key in self._services.get(place[0], {}):
-            return [key]
-        directory = f"{key.rstrip('/')}/"
-        return [old for service in self._services.values() for old in service if old.startswith(directory)]
-
-    def _mark_changed(self, prefix: str, name: str) -> None:
-        for key in [key for key in self._services.get(name, ()) if key.startswith(prefix)]:
-            self._put(key, self._written[key])
-
-    def _put(self, key: str, instance: Instance) -> None:
-        self._written[key] = instance
-        marks = next(marks for prefix, marks in self.marks.items() if key.startswith(prefix))
-        instance = marked(instance, marks.reason(instance.name, instance.id))
-        self._services.setdefault(instance.name, {})[key] = instance
+    def put(self, key: str, entry: Instance | None) -> None:
+        if entry:
+            self._names[key] = entry.name
+            self._services.setdefault(entry.name, {})[key] = entry
+        elif name := self._names.pop(key, None):
+            del self._services[name][key]
+            if not self._services[name]:
+                del self._services[name]
         for reader in self._readers:
-            reader.add(key, instance)
-
-    def _remove(self, key: str) -> None:
-        place = self._place(key)
-        service = self._services.get(place[0], {}) if place else {}
-        old = service.pop(key, None)
-        if old and not service:
-            del self._services[old.name]
-        if old:
-            del self._written[key]
-            for reader in self._readers:
-                reader.add(key, None)
+            reader.add(key, entry)
 
 
 class Change(NamedTuple):

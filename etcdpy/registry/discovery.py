@@ -11,15 +11,15 @@ from typing import Final, Self
 from etcdpy.client.aio.client import AsyncClient
 from etcdpy.client.blocking.client import Client
 from etcdpy.client.blocking.connections import BlockingStream, Interrupted
-from etcdpy.client.errors import ClientClosed, EtcdError, NoV2Api, PermissionDenied, Unavailable
-from etcdpy.client.flow import now
+from etcdpy.client.errors import ClientClosed, EtcdError, Unavailable
 from etcdpy.client.session import Session
-from etcdpy.registry.catalogue import Catalogue, Change
+from etcdpy.client.values import Event, Resync
+from etcdpy.registry.catalogue import Catalogue, Change, read_instance
 from etcdpy.registry.choice import Choice, Order
+from etcdpy.registry.copy import Copy
 from etcdpy.registry.following import Following
 from etcdpy.registry.formats import DEFAULT_PREFIXES
 from etcdpy.registry.instance import PASSING, Instance
-from etcdpy.registry.maintenance import UNREADABLE
 
 FIRST_COPY_TIMEOUTS: Final = 1.2
 """The first call waits for this number of the client's timeouts, so that the reason for a failure is known."""
@@ -93,51 +93,28 @@ class Discovery:
             self._latest.close()
 
 
-class _Copy:
+class _Copy(Copy):
     """The common part of both kinds, without I/O. It contains one service, or all services if the name is None."""
 
     def __init__(self, session: Session, name: str | None, prefix: str | None) -> None:
         prefixes = DEFAULT_PREFIXES if prefix is None else (prefix,)
-        self.catalogue = Catalogue(*prefixes)
-        self._of_entries = [
-            Following(session, f"{one.rstrip('/')}/{name}" if name else one, self.catalogue) for one in prefixes
-        ]
-        self._of_marks = [Following(session, one.directory, one) for one in self.catalogue.marks.values()]
-        self.followings = [*self._of_entries, *self._of_marks]
+        super().__init__(dict.fromkeys(prefixes, read_instance), maintained=prefixes)
+        self.connect(session, name)
+        self.catalogue = Catalogue()
         self._name = name
         self._choice = Choice(session)
 
-    @property
-    def age(self) -> float:
-        followed = [one.current_at for one in self._of_entries if not isinstance(one.error, PermissionDenied)]
-        marks = [one.current_at for one in self._of_marks if not isinstance(one.error, UNREADABLE)]
-        return now() - min(followed + marks) if followed and all(followed + marks) else float("inf")
+    def apply(self, following: Following, change: Event | Resync) -> None:
+        following.apply(change)
+        self.followings[following].load_into(self.catalogue)
 
-    @property
-    def has_marks(self) -> bool:
-        """Until the marks are read, a disabled instance looks like a passing one."""
-        return all(one.current_at or isinstance(one.error, UNREADABLE) for one in self._of_marks)
-
-    def is_complete(self) -> bool:
-        """Whether all directories were read. Those for which the user has no permission don't count."""
+    def is_ready(self) -> bool:
         self.raise_refusal()
-        has_entries = all(one.current_at or isinstance(one.error, PermissionDenied) for one in self._of_entries)
-        return has_entries and self.has_marks
-
-    def raise_refusal(self) -> None:
-        """Raises PermissionDenied if the user has no permission for any of the directories, and NoV2Api if there is no
-        copy because of it."""
-        for one in self._of_entries:
-            if isinstance(one.error, NoV2Api) and not one.current_at:
-                raise one.error
-        refusals = [one.error for one in self._of_entries if isinstance(one.error, PermissionDenied)]
-        if len(refusals) == len(self._of_entries):
-            raise refusals[0]
+        return self.is_complete
 
     def reason(self) -> EtcdError:
         """The error for a caller that has waited too long for the copy."""
-        errors = [one.error for one in self.followings if one.error]
-        return errors[0] if errors else Unavailable("the registry did not answer in time", reasons={})
+        return self.error or Unavailable("the registry did not answer in time", reasons={})
 
     def instances(self, *, all: bool) -> list[Instance]:
         names = self.catalogue.names if self._name is None else [self._name]
@@ -162,7 +139,7 @@ class _SharedCopy(_Copy):
 
     def wait_until_complete(self) -> None:
         with self.changed:
-            if not self.changed.wait_for(self.is_complete, FIRST_COPY_TIMEOUTS * self._etcd.session.timeout):
+            if not self.changed.wait_for(self.is_ready, FIRST_COPY_TIMEOUTS * self._etcd.session.timeout):
                 raise self.reason()
 
     def close(self) -> None:
@@ -181,7 +158,7 @@ class _SharedCopy(_Copy):
                 change = self._etcd.run(following.next(), self.closed)
                 with self.changed:
                     if change:
-                        following.apply(change)
+                        self.apply(following, change)
                     self.changed.notify_all()
         except (ClientClosed, Interrupted):
             following.close()
@@ -268,7 +245,7 @@ class _AsyncCopy(_Copy):
     async def wait_until_complete(self) -> None:
         try:
             async with asyncio.timeout(FIRST_COPY_TIMEOUTS * self._etcd.session.timeout):
-                while not self.is_complete():
+                while not self.is_ready():
                     await self.changed.wait()
         except TimeoutError:
             raise self.reason() from None
@@ -283,7 +260,7 @@ class _AsyncCopy(_Copy):
         try:
             while True:
                 if change := await self._etcd.run(following.next()):
-                    following.apply(change)
+                    self.apply(following, change)
                 self._notify()
         except ClientClosed:
             self.close()

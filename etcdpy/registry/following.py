@@ -24,7 +24,7 @@ LONGEST_PAUSE_SECONDS: Final = 30.0
 
 
 class Contents(Protocol):
-    """A copy of a part of the store, such as a `Catalogue`."""
+    """A copy of a part of the store, such as a `Directory`."""
 
     def replace(self, key: str, node: Node | None) -> None:
         """Replaces everything at and below the key by its present state, which is None if the key doesn't exist."""
@@ -39,7 +39,7 @@ class Following:
         self.error: EtcdError | None = None
         """The reason why there is no copy yet, or why it isn't followed any more."""
         self._session = session
-        self._directory = directory
+        self.directory = directory
         self._contents = contents
         self._freshness = Freshness(session, directory)
         self._watching: Watching | None = None
@@ -80,7 +80,7 @@ class Following:
 
     def apply(self, change: Event | Resync) -> None:
         if isinstance(change, Resync):
-            self._contents.replace(self._directory, change.node)
+            self._contents.replace(self.directory, change.node)
         else:
             self._contents.apply(change)
         self._freshness.delivered(change.index)
@@ -92,8 +92,8 @@ class Following:
 
     def _read(self) -> Flow[Resync]:
         self._read_at = asked = now()
-        watching = Watching(self._session, self._directory, recursive=True, after=0)
-        present = yield from watching.restart(read_files(self._session, self._directory))
+        watching = Watching(self._session, self.directory, recursive=True, after=0)
+        present = yield from watching.restart(read_files(self._session, self.directory))
         self._watching = watching
         self._freshness.expects(asked, present.index)
         self.error = None

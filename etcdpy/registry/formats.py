@@ -15,7 +15,7 @@ import json
 from enum import StrEnum
 from typing import Any, Final
 
-from etcdpy.registry.instance import CRITICAL, PASSING, Instance, with_port
+from etcdpy.registry.instance import CRITICAL, PASSING, Instance, split_port, with_port
 
 SERVICES: Final = "/services"
 SKYDNS: Final = "/skydns"
@@ -105,10 +105,8 @@ def entry_value(instance: Instance, format: Format) -> str | None:
 
 
 def _read_plain(name: str, id: str, value: str) -> Instance | None:
-    address, _, port = value.rpartition(":")
-    if not address or not (port.isascii() and port.isdigit() and len(port) <= 5) or not _is_port(int(port)):
-        return None
-    return Instance(name, id, address.removeprefix("[").removesuffix("]"), int(port), _protocol(id), host=_host(id))
+    place = split_port(value, needs_brackets=False)
+    return Instance(name, id, *place, _protocol(id), host=_host(id)) if place and place[0] else None
 
 
 def _read_json(name: str, id: str, fields: dict[str, Any]) -> Instance | None:

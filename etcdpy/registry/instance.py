@@ -49,3 +49,13 @@ def fields_of(instance: Instance) -> dict[str, Any]:
 def with_port(host: str, port: int) -> str:
     """`10.0.0.1:80`, or `[::1]:80`."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def split_port(text: str, *, needs_brackets: bool = True) -> tuple[str, int] | None:
+    """The reverse of `with_port`. Returns None if the text isn't HOST:PORT. The host may be empty, and the port 0."""
+    host, colon, port = text.rpartition(":")
+    if not (colon and port.isascii() and port.isdigit() and len(port) <= 5 and int(port) <= 65_535):
+        return None
+    if host.startswith("[") and host.endswith("]"):
+        return host[1:-1], int(port)
+    return None if needs_brackets and ":" in host else (host, int(port))

@@ -11,7 +11,7 @@ from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, CollectorRegistry, Proce
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from etcdpy.registry.instance import with_port
+from etcdpy.registry.instance import split_port, with_port
 from etcdpy.registry.loading import Loader
 
 BACKLOG: Final = 4096
@@ -30,11 +30,10 @@ class Listen(NamedTuple):
     @classmethod
     def parse(cls, text: str) -> Self:
         """Reads `127.0.0.1:8500`, `[::1]:8500`, `localhost:8500` or `:8500`. Raises ValueError."""
-        host, colon, port = text.rpartition(":")
-        is_port = port.isascii() and port.isdigit() and len(port) <= 5 and int(port) <= 65_535
-        if not colon or not is_port or "/" in host or (":" in host and not host.endswith("]")):
+        place = split_port(text)
+        if place is None or "/" in text:
             raise ValueError(f"{text!r}: expected HOST:PORT, such as 127.0.0.1:8500")
-        return cls(host.removeprefix("[").removesuffix("]"), int(port))
+        return cls(*place)
 
     def __str__(self) -> str:
         return with_port(self.host, self.port)
@@ -50,7 +49,8 @@ class Metric(NamedTuple):
 
 def copy_metrics(prefix: str, loader: Loader) -> list[Metric]:
     """The metrics of each server with a copy of the registry."""
-    return [Metric(f"{prefix}_copy_age_seconds", "Time since the copy was last known to be current.", loader.age)]
+    age = loader.copy.age
+    return [Metric(f"{prefix}_copy_age_seconds", "Time since the copy was last known to be current.", age)]
 
 
 def monitoring(metrics: Callable[[], Iterable[Metric]], why_not_ready: Callable[[], str | None]) -> web.Application:

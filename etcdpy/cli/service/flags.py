@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import click
 
 from etcdpy.registry.formats import Format
+from etcdpy.registry.instance import split_port
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
@@ -48,11 +49,12 @@ def read_address(text: str) -> str:
 
 def read_place(text: str) -> Place:
     """Reads `10.0.0.1:80`, `[::1]:80` or `10.0.0.1:53/udp`."""
-    host, _, end = text.rpartition(":")
-    if not host or (":" in host and not re.fullmatch(r"\[.*\]", host)):
-        raise click.BadParameter(f"{text!r}: expected ADDRESS:PORT, or [ADDRESS]:PORT for IPv6.")
-    number, protocol = read_port(end)
-    return Place(read_address(host.strip("[]")), number, protocol or "tcp")
+    place, slash, protocol = text.partition("/")
+    host, number = split_port(place) or ("", 0)
+    if not host:
+        raise click.BadParameter(f"{text!r}: expected ADDRESS:PORT, or [ADDRESS]:PORT for IPv6. A port is 1 to 65535.")
+    port = read_port(f"{number}{slash}{protocol}")
+    return Place(read_address(host), port.number, port.protocol or "tcp")
 
 
 prefix = click.option("--prefix", metavar="KEY", help="The directory of the services, if it isn't a usual one.")

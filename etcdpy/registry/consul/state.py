@@ -5,27 +5,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from typing import Final
 
 from etcdpy.registry.consul.documents import Listing
-from etcdpy.registry.formats import read
 from etcdpy.registry.instance import Instance
-from etcdpy.registry.maintenance import marked
 
 EVERYTHING: Final = ""
 """In the place of a service's name, it stands for the whole catalog."""
 
 REMEMBERED: Final = 10_000
 """The number of services without instances that keep an index of their own."""
-
-
-def read_instance(
-    path: Sequence[str], value: str, *, key_ttl: int | None = None, maintenance: str | None = None
-) -> Instance | None:
-    """The `Encode` of the catalog. A key directly in the prefix belongs to no service."""
-    found = read("/".join(path[:-1]), path[-1], value) if path[1:] else None
-    return found and marked(found, maintenance)
 
 
 class State:

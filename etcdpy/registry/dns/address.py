@@ -6,7 +6,7 @@ import socket
 from ipaddress import ip_address
 from typing import Final, NamedTuple, Self
 
-from etcdpy.registry.instance import with_port
+from etcdpy.registry.instance import split_port, with_port
 
 PORT: Final = 53
 
@@ -19,16 +19,11 @@ class Address(NamedTuple):
     @classmethod
     def parse(cls, text: str) -> Self:
         """Reads `127.0.0.1:8600`, `[::1]:8600`, or an address without a port. Raises ValueError."""
-        host, colon, port = text.rpartition(":")
-        if not colon or (":" in host and not host.endswith("]")):
-            host, port = text, str(PORT)
+        host, port = split_port(text) or (text.removeprefix("[").removesuffix("]"), PORT)
         try:
-            found = ip_address(host.removeprefix("[").removesuffix("]"))
-            if not (port.isascii() and port.isdigit() and int(port) <= 65_535):
-                raise ValueError
+            return cls(str(ip_address(host)), port)
         except ValueError:
             raise ValueError(f"{text!r}: expected an IP address and a port, such as 127.0.0.1:8600") from None
-        return cls(str(found), int(port))
 
     @property
     def family(self) -> socket.AddressFamily:

@@ -12,10 +12,11 @@ from typing import Final
 from etcdpy.client.aio.client import AsyncClient
 from etcdpy.client.errors import EtcdError, KeyNotFound, NotADirectory, PermissionDenied
 from etcdpy.client.values import Node
+from etcdpy.registry.copy import Directory, Encode
 from etcdpy.registry.dns.wire import encode_name, labels_of
 from etcdpy.registry.dns.zone import WILDCARDS, Zone
 from etcdpy.registry.formats import skydns_directory
-from etcdpy.registry.loading import Directory, Encode
+from etcdpy.registry.loading import load
 from etcdpy.registry.reading import read_files
 
 FRESH_SECONDS: Final = 1.0
@@ -81,7 +82,7 @@ class HiddenRecords:
             directory.replace(key, node)
             if node and node.nodes:
                 self._found[key] = directory
-            await directory.load_into(self._zone)
+            await load(directory, self._zone)
         finally:
             seconds = REGISTERED_SECONDS if is_known and key not in self._found else FRESH_SECONDS
             asyncio.get_running_loop().call_later(seconds, self._expire, key)

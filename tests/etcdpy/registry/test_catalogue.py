@@ -6,11 +6,28 @@ import weakref
 from dataclasses import replace
 
 from etcdpy.client import Event, Node
-from etcdpy.registry.catalogue import Catalogue, Change, Changes
+from etcdpy.registry.catalogue import Catalogue, Change, Changes, read_instance
+from etcdpy.registry.copy import Directory
 from etcdpy.registry.instance import CRITICAL, Instance
 
 A = Instance("web", "a", "10.0.0.1", 80)
 B = Instance("web", "b", "10.0.0.2", 80)
+
+
+class Followed(Catalogue):
+    """The view, together with its directory."""
+
+    def __init__(self, prefix: str) -> None:
+        super().__init__()
+        self._directory = Directory(prefix, read_instance)
+
+    def replace(self, key: str, node: Node | None) -> None:
+        self._directory.replace(key, node)
+        self._directory.load_into(self)
+
+    def apply(self, event: Event) -> None:
+        self._directory.apply(event)
+        self._directory.load_into(self)
 
 
 def file(key: str, value: str) -> Node:
@@ -25,8 +42,8 @@ def taken(changes: Changes) -> list[Change]:
     return list(iter(changes.next, None))
 
 
-def two_instances() -> tuple[Catalogue, Changes]:
-    catalogue = Catalogue("/services")
+def two_instances() -> tuple[Followed, Changes]:
+    catalogue = Followed("/services")
     web = directory("/services/web", file("/services/web/a", "10.0.0.1:80"), file("/services/web/b", "10.0.0.2:80"))
     catalogue.replace("/services", directory("/services", web))
     changes = catalogue.changes()
@@ -71,9 +88,8 @@ def test_a_new_ttl_of_a_directory_removes_nothing() -> None:
 
 
 def test_files_beside_the_services_are_ignored() -> None:
-    catalogue = Catalogue("/services")
+    catalogue = Followed("/services")
     catalogue.apply(Event("set", file("/services/web", "10.0.0.1:80")))
-    catalogue.apply(Event("set", file("/servicesweb/web/a", "10.0.0.1:80")))
     assert catalogue.names == []
 
 
@@ -98,7 +114,7 @@ def test_for_a_reader_of_passing_instances_a_critical_one_is_removed() -> None:
 
 
 def test_a_directory_is_replaced_without_a_neighbour_whose_name_begins_like_it() -> None:
-    catalogue = Catalogue("/services/")
+    catalogue = Followed("/services/")
     for name in ("website", "web", "admin"):
         catalogue.apply(Event("set", file(f"/services/{name}/a", "10.0.0.1:80")))
     catalogue.replace("/services/web", None)
@@ -122,6 +138,6 @@ def test_a_reader_of_all_instances_sees_one_become_critical() -> None:
 
 
 def test_an_abandoned_reader_needs_no_memory() -> None:
-    catalogue = Catalogue("/services")
+    catalogue = Followed("/services")
     reader = weakref.ref(catalogue.changes())
     assert reader() is None

@@ -332,7 +332,7 @@ def test_a_copy_is_as_old_as_its_oldest_directory(
         def next(self) -> NoReturn:
             raise ClientClosed("no requests")
 
-    monkeypatch.setattr(discovery, "Following", Stopped)
+    monkeypatch.setattr("etcdpy.registry.copy.Following", Stopped)
     with Discovery(etcd, "web") as web:
         assert web.age >= least
 

@@ -15,7 +15,8 @@ from etcdpy.client.session import Session
 from etcdpy.client.values import Resync
 from etcdpy.client.watching import RETRY_SECONDS
 from etcdpy.registry import following, freshness
-from etcdpy.registry.catalogue import Catalogue
+from etcdpy.registry.catalogue import read_instance
+from etcdpy.registry.copy import Directory
 from etcdpy.registry.following import LONGEST_PAUSE_SECONDS, REFUSED_SECONDS, Following
 from etcdpy.registry.freshness import QUIET_SECONDS
 from tests.etcdpy.client.script import BROKEN, SILENT, Reply, answer
@@ -43,7 +44,7 @@ class Member:
         monkeypatch.setattr(following, "now", lambda: self.time)
         monkeypatch.setattr(random, "uniform", lambda least, most: most)
         self._session = Session("http://a:2379", None, None, 5.0, learns=False)
-        self.following = Following(self._session, "/services", Catalogue("/services"))
+        self.following = Following(self._session, "/services", Directory("/services", read_instance))
 
     def read_again(self) -> None:
         """Follows the directory until it was read."""
@@ -119,7 +120,9 @@ def test_a_refusal_is_followed_by_a_longer_pause_than_an_outage(member: Member, 
 
 
 def test_a_closed_client_ends_the_following() -> None:
-    flow = Following(Session("http://a:2379", None, None, 5.0), "/services", Catalogue("/services")).next()
+    flow = Following(
+        Session("http://a:2379", None, None, 5.0), "/services", Directory("/services", read_instance)
+    ).next()
     next(flow)
     with pytest.raises(ClientClosed):
         flow.throw(ClientClosed("closed"))

@@ -3,7 +3,7 @@ from dataclasses import replace
 import pytest
 
 from etcdpy.registry.formats import Format, read, skydns_directory, write
-from etcdpy.registry.instance import CRITICAL, Instance
+from etcdpy.registry.instance import CRITICAL, Instance, split_port, with_port
 
 WEB = Instance("web", "a", "10.0.0.1", 80, "udp", ["v2"], {"zone": "east"}, CRITICAL, "host1", 1_700_000_000)
 
@@ -95,3 +95,15 @@ def test_json_has_readable_text_and_no_unknown_time() -> None:
     text = write(replace(WEB, tags=["süd"], registered=None), Format.JSON)
     assert "süd" in text
     assert "registered" not in text
+
+
+@pytest.mark.parametrize("place", [("10.0.0.1", 80), ("::1", 65_535), ("db.example", 0), ("", 8500)])
+def test_host_and_port_are_read_as_they_are_written(place: tuple[str, int]) -> None:
+    assert split_port(with_port(*place)) == place
+
+
+@pytest.mark.parametrize(
+    "text", ["", "80", "a:", "a:65536", "a:-1", "a:²", "::1", "[::1]", "::1]:80", "a:" + "9" * 5000]
+)
+def test_other_texts_are_no_host_and_port(text: str) -> None:
+    assert split_port(text) is None

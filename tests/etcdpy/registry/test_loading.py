@@ -61,25 +61,27 @@ def test_a_file_instead_of_the_directory_is_ignored(member: Cluster, etcd: Clien
     follow(member, loader, check)
 
 
-def test_the_zone_is_complete_when_all_directories_are_loaded() -> None:
-    zone, loader = make("/services", "/skydns/internal/services")
-    large, small = loader.directories
-    files = tuple(Node(f"/services/web/{number}", f"10.0.0.{number}:80") for number in range(100))
+@pytest.mark.plain
+def test_the_zone_is_complete_when_all_directories_are_loaded(monkeypatch: pytest.MonkeyPatch) -> None:
+    zone, loader = make("/a", "/b")
+    large, _ = loader.copy.directories
+    files = tuple(Node(f"/a/web/{number}", f"10.0.0.{number}:80") for number in range(100))
     large.replace(large.path, Node(large.path, dir=True, nodes=files))
 
     async def load() -> None:
-        loading = asyncio.create_task(loader.load(large))
-        await asyncio.sleep(0)
-        assert 0 < len(large.news) < 100, "queries have a turn"
+        following = asyncio.create_task(loader.follow(scripted(monkeypatch, a=[None], b=[None])))
+        for _ in range(3):
+            await asyncio.sleep(0)
         assert files[0].key not in large.news, "the oldest change comes first"
-        await loader.load(small)
+        assert large.news, "queries have a turn"
+        assert loader.copy.is_complete
         assert not zone.is_complete
-        assert not loader.completed.is_set()
-        await loading
+        await loader.completed.wait()
+        assert not large.news
+        following.cancel()
 
-    asyncio.run(load())
+    in_simulated_time(load())
     assert zone.is_complete
-    assert loader.completed.is_set()
     assert len(answers(zone, WEB, limit=4096)) == 100
 
 
@@ -89,15 +91,16 @@ def tree(files: dict[str, int]) -> Node:
 
 
 def loaded(zone: Zone, loader: Loader, name: str = "*") -> set[int]:
-    for directory in loader.directories:
-        asyncio.run(loader.load(directory))
+    for directory in loader.copy.directories:
+        directory.load_into(zone)
+    zone.is_complete = True
     return {int(one.to_text().split(".")[3]) for found in ask(zone, f"{name}.{DOMAIN}").answer for one in found}
 
 
 @pytest.mark.parametrize(("path", "prefix"), [("/s", "/s"), ("s/", "/s"), ("/", "")])
 def test_a_new_copy_replaces_the_old_one_and_only_its_differences_are_loaded(path: str, prefix: str) -> None:
     zone, loader = make(path)
-    (directory,) = loader.directories
+    (directory,) = loader.copy.directories
     same, changed, removed, new = (f"{prefix}/shop/{id}" for id in "abcd")
     directory.replace(directory.path, tree({same: 1, changed: 2, removed: 3}))
     assert loaded(zone, loader, "shop") == {1, 2, 3}
@@ -113,7 +116,7 @@ def test_a_new_copy_replaces_the_old_one_and_only_its_differences_are_loaded(pat
 @pytest.mark.parametrize("action", ["delete", "expire", "compareAndDelete"])
 def test_a_removal_takes_away_exactly_its_file_or_directory(action: str) -> None:
     zone, loader = make("/s")
-    (directory,) = loader.directories
+    (directory,) = loader.copy.directories
     directory.replace("/s", tree({"/s/web/1": 1, "/s/web2/1": 2, "/s/db/1": 3, "/s/db/2": 4}))
     directory.apply(Event("update", Node("/s/db", dir=True, ttl=60)))
     directory.apply(Event(action, Node("/s/web", dir=True)))
@@ -125,30 +128,35 @@ def test_a_removal_takes_away_exactly_its_file_or_directory(action: str) -> None
 
 def test_two_directories_may_have_the_same_names() -> None:
     zone, loader = make("/a", "/b")
-    for number, directory in enumerate(loader.directories):
+    for number, directory in enumerate(loader.copy.directories):
         directory.replace(directory.path, tree({f"{directory.path}/web/1": number}))
     assert loaded(zone, loader, "web") == {0, 1}
 
 
-def play(monkeypatch: pytest.MonkeyPatch, **scripts: list[EtcdError | None]) -> Zone:
-    """Follows directories in simulated time. Each attempt ends with the next error, or with a change for None."""
+def scripted(monkeypatch: pytest.MonkeyPatch, **scripts: list[EtcdError | None]) -> Mock:
+    """A client. Each attempt to follow a directory ends with the next error, or with a change for None."""
 
     def following(session: object, path: str, contents: object) -> Mock:
-        made = Mock(error=None, script=iter(scripts[path.strip("/")]))
+        made = Mock(error=None, current_at=0, directory=path, script=iter(scripts[path.strip("/")]))
         made.next.return_value = made
         return made
 
     async def run(made: Any) -> bool:
         for error in made.script:
             made.error = error
+            made.current_at += error is None
             return error is None
         return await asyncio.Event().wait()
 
+    monkeypatch.setattr("etcdpy.registry.copy.Following", following)
+    return Mock(run=run)
+
+
+def play(monkeypatch: pytest.MonkeyPatch, **scripts: list[EtcdError | None]) -> Zone:
     async def scenario() -> None:
         with pytest.raises(TimeoutError):
-            await asyncio.wait_for(loader.follow(Mock(run=run)), 1)
+            await asyncio.wait_for(loader.follow(scripted(monkeypatch, **scripts)), 1)
 
-    monkeypatch.setattr("etcdpy.registry.loading.Following", following)
     zone, loader = make(*scripts)
     in_simulated_time(scenario())
     return zone
