@@ -15,7 +15,7 @@ from pathlib import Path
 
 import click
 
-from . import plots
+from . import large, plots
 from .errors import BenchError
 from .files import DATA, ETCD_V3, NO_ETCD_V3, allow_open_files, result_path
 from .generators import limits
@@ -44,10 +44,20 @@ from .wrk import check_installed
     help="Compare with this checkout of etcdpy instead of etcd, and only print the result.",
 )
 @click.option("--rounds", type=click.IntRange(1), help="The number of rounds.  [default: 3, or 1 with --quick]")
+@click.option("--only", type=click.Choice([ETCD, ETCDPY, BASELINE]), help="Measure only this server.")
 def main(
-    quick: bool, parts: tuple[str, ...], etcd: str, etcdpy: str, baseline: Path | None, rounds: int | None
+    *,
+    quick: bool,
+    parts: tuple[str, ...],
+    etcd: str,
+    etcdpy: str,
+    baseline: Path | None,
+    rounds: int | None,
+    only: str | None,
 ) -> None:
     """Compare the performance of etcdpy and etcd, and write the results to bench/results/."""
+    if only == (ETCD if baseline else BASELINE):
+        raise click.UsageError(f"--only {only} can't be used {'with' if baseline else 'without'} --baseline")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # runs every `finally`, so no server is left running
     DATA.mkdir(exist_ok=True)
     scale = QUICK if quick else FULL
@@ -56,15 +66,15 @@ def main(
     try:
         allow_open_files()
         if baseline:
-            click.echo(comparison(_measure_versions(baseline, etcdpy, scale, chosen)))
+            click.echo(comparison(_measure_versions(baseline, etcdpy, scale, chosen, only)))
             return
         products = _products(etcd, etcdpy)
         with plain_etcdpy() as plain:
-            result = _measure(products, None if quick else plain, scale, chosen)
+            result = _measure(products, None if quick else plain, scale, chosen, only)
     except BenchError as error:
         raise click.ClickException(str(error)) from error
     click.echo(markdown(result))
-    _write(result, "part" if parts else result.scale.name)
+    _write(result, "part" if parts or only else result.scale.name)
 
 
 def _products(etcd: str, etcdpy: str) -> tuple[Product, Product]:
@@ -76,7 +86,9 @@ def _products(etcd: str, etcdpy: str) -> tuple[Product, Product]:
     return Product(ETCD, etcd), Product(ETCDPY, etcdpy)
 
 
-def _measure(products: tuple[Product, Product], plain: Product | None, scale: Scale, parts: tuple[str, ...]) -> Result:
+def _measure(
+    products: tuple[Product, Product], plain: Product | None, scale: Scale, parts: tuple[str, ...], only: str | None
+) -> Result:
     versions = {product.name: product.version() for product in products}
     for_v3 = (Product(ETCD, str(ETCD_V3)), products[1]) if ETCD_V3.exists() else products
     if AGAINST_ETCD_V3.intersection(parts):
@@ -85,18 +97,20 @@ def _measure(products: tuple[Product, Product], plain: Product | None, scale: Sc
             _say(f"{NO_ETCD_V3}. The v3 API is compared with etcd {versions[ETCD]}.")
     also = (plain,) if plain else ()
     result = Result(_now(), scale, describe(DATA), versions, {}, {product.name: [] for product in products + also}, [])
-    _collect(limits(scale), result.limits, "generators")
+    if not large.PARTS.keys() >= set(parts):  # these use none of the generators
+        _collect(limits(scale), result.limits, "generators")
     for number in range(1, scale.rounds + 1):
         for rounds in result.rounds.values():
             rounds.append({})
         for part in parts if number == 1 else (part for part in parts if part not in ONCE):
             compared = for_v3 if part in AGAINST_ETCD_V3 else products
             for product in compared + also if part in HEADLINES else compared:
-                _measure_part(result, product, part, f"round {number}/{scale.rounds} {product.name} {part}")
+                if only in (None, product.name):
+                    _measure_part(result, product, part, f"round {number}/{scale.rounds} {product.name} {part}")
     return result
 
 
-def _measure_versions(baseline: Path, etcdpy: str, scale: Scale, parts: tuple[str, ...]) -> Result:
+def _measure_versions(baseline: Path, etcdpy: str, scale: Scale, parts: tuple[str, ...], only: str | None) -> Result:
     """Each part runs in each round, and the versions take turns to go first."""
     check_installed()
     if not (baseline / "etcdpy" / "__main__.py").exists():
@@ -109,7 +123,8 @@ def _measure_versions(baseline: Path, etcdpy: str, scale: Scale, parts: tuple[st
             for rounds in result.rounds.values():
                 rounds.append({})
             for part, product in itertools.product(parts, products):
-                _measure_part(result, product, part, f"round {number}/{scale.rounds} {product.name} {part}")
+                if only in (None, product.name):
+                    _measure_part(result, product, part, f"round {number}/{scale.rounds} {product.name} {part}")
             products.reverse()
     return result
 

@@ -38,6 +38,15 @@ class Address(NamedTuple):
         finally:
             connection.close()
 
+    def post_json(self, path: str, value: object, timeout_seconds: float = 5.0) -> Any:
+        """The JSON that a POST answers, whatever its status. Raises what `get_json` raises."""
+        connection = self._connection(timeout_seconds)
+        try:
+            connection.request("POST", path, json.dumps(value))
+            return json.loads(connection.getresponse().read())
+        finally:
+            connection.close()
+
     def put_json(self, path: str, value: object = None, timeout_seconds: float = 5.0) -> int:
         """Return the status of a PUT. Raises OSError or http.client.HTTPException without a response."""
         connection = self._connection(timeout_seconds)

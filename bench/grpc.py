@@ -5,11 +5,8 @@ The load goes to the leader. Beside each rate, a figure has the CPU time that al
 
 from __future__ import annotations
 
-import functools
 import http.client
 import json
-import os
-import shutil
 import ssl
 import subprocess
 import time
@@ -18,11 +15,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from . import tls
+from . import go, tls
 from .address import HOST, Address
 from .errors import BenchError
 from .scale import KEYS, VALUE_BYTES, WATCHERS, Scale
 from .servers import Cluster, Member, Product, plan, run
+from .usage import cpu_seconds
 
 Figures = Generator[tuple[str, float], None, None]
 
@@ -32,8 +30,6 @@ WORKS = ("put", "txn", "range")
 WATCH_SHAPES = ((WATCHERS, 1), (1, WATCHERS))
 LISTED_VALUE_BYTES = 2048
 
-_SOURCE = Path(__file__).resolve().with_name("grpcload")
-_PROGRAM = _SOURCE.parents[1] / "build" / "grpcload"
 _TIMEOUT_SECONDS = 180
 _SECONDS_BEFORE_KILL = 1
 
@@ -86,7 +82,7 @@ def failover(product: Product, directory: Path, scale: Scale) -> Figures:
         leader = cluster.leader()
         followers = [member for member in cluster.members if member is not leader]
         duration = f"{2 * _SECONDS_BEFORE_KILL}s"
-        _program()
+        go.program("grpcload")
         writes = threads.submit(load, followers, work="put", connections=4, calls=16, duration=duration, retries=True)
         time.sleep(_SECONDS_BEFORE_KILL)
         leader.process.kill()
@@ -104,7 +100,7 @@ def load(members: Sequence[Member], **flags: object) -> Load:
     """Run `grpcload` with these flags. Raise BenchError if a call fails."""
     given = {"addresses": ",".join(member.address.authority for member in members), "keys": KEYS}
     given |= {"value_bytes": VALUE_BYTES, **flags}
-    command = [_program(), *(f"-{name.replace('_', '-')}={value}" for name, value in given.items())]
+    command = [go.program("grpcload"), *(f"-{name.replace('_', '-')}={value}" for name, value in given.items())]
     try:
         ended = subprocess.run(command, capture_output=True, text=True, timeout=_TIMEOUT_SECONDS, check=False)
     except subprocess.TimeoutExpired:
@@ -114,36 +110,18 @@ def load(members: Sequence[Member], **flags: object) -> Load:
     return Load(**json.loads(ended.stdout))
 
 
-@functools.cache
-def _program() -> str:
-    if shutil.which("go") is None:
-        raise BenchError("no `go` on PATH, which builds the load generator for gRPC")
-    command = ["go", "build", "-buildvcs=false", "-o", str(_PROGRAM), "."]
-    built = subprocess.run(command, cwd=_SOURCE, capture_output=True, text=True, check=False)
-    if built.returncode != 0:
-        raise BenchError(f"go build in {_SOURCE}: {built.stderr.strip()}")
-    return str(_PROGRAM)
-
-
 def _calls(name: str, cluster: Cluster, scale: Scale, **flags: object) -> Iterator[tuple[str, float]]:
     leader = cluster.leader()
     load([leader], work="put", calls=16, **flags)
     for work in WORKS:
         for connections, calls in SHAPES:
-            before = _cpu_seconds(cluster)
+            before = cpu_seconds(cluster.members)
             duration = f"{scale.seconds}s"
             found = load([leader], work=work, connections=connections, calls=calls, duration=duration, **flags)
             figure = f"{name}.{work}.{connections}x{calls}"
             yield f"{figure}.rate", found.calls / found.seconds
             yield f"{figure}.p99.ms", found.p99_ms
-            yield f"{figure}.cpu.µs", (_cpu_seconds(cluster) - before) / found.calls * 1e6
-
-
-def _cpu_seconds(cluster: Cluster) -> float:
-    """The sum of utime and stime of proc(5) for all members."""
-    stats = [Path(f"/proc/{member.process.pid}/stat").read_text() for member in cluster.members]
-    ticks = sum(int(field) for stat in stats for field in stat.rpartition(")")[2].split()[11:13])
-    return ticks / os.sysconf("SC_CLK_TCK")
+            yield f"{figure}.cpu.µs", (cpu_seconds(cluster.members) - before) / found.calls * 1e6
 
 
 class _MutualCertificates(tls.Certificates):

@@ -9,14 +9,13 @@ import time
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
-import psutil
-
 from examples.kube.control_plane import ControlPlane
 
 from .errors import BenchError
 from .files import CONDA_PROGRAMS
 from .scale import Scale
-from .servers import Member, Product, free_ports, plan, run
+from .servers import Product, free_ports, plan, run
+from .usage import cpu_seconds
 
 _START_SECONDS = 90.0
 
@@ -33,9 +32,9 @@ def idle(product: Product, directory: Path, scale: Scale) -> Generator[tuple[str
                 time.sleep(0.5)
             with _running(plane.controller_manager()):
                 time.sleep(2 * scale.seconds)  # the controllers create their first objects
-                before, seconds = [_cpu_seconds(member) for member in cluster.members], 4 * scale.seconds
+                before, seconds = [cpu_seconds([member]) for member in cluster.members], 4 * scale.seconds
                 time.sleep(seconds)
-                used = max(_cpu_seconds(member) - old for member, old in zip(cluster.members, before, strict=True))
+                used = max(cpu_seconds([member]) - old for member, old in zip(cluster.members, before, strict=True))
                 yield "kube.cpu.%", 100 * used / seconds
                 yield "kube.resident.MiB", cluster.resident_bytes() / 2**20
 
@@ -45,11 +44,6 @@ def _program(name: str) -> str:
     if found is None:
         raise BenchError(f"no `{name}`: make programs")
     return found
-
-
-def _cpu_seconds(member: Member) -> float:
-    times = psutil.Process(member.process.pid).cpu_times()
-    return times.user + times.system
 
 
 @contextlib.contextmanager

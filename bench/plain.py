@@ -28,10 +28,10 @@ def plain_etcdpy() -> Iterator[Product]:
 def checkout_as(name: str, checkout: Path) -> Iterator[Product]:
     """The server of another checkout, with this Python. It uses that checkout's compiled modules, if it has any."""
     with tempfile.TemporaryDirectory(prefix="etcdpy-program-") as directory:
-        program = Path(directory, "start")
-        program.write_text(
-            f"#!{sys.executable}\nimport sys\nsys.path.insert(0, {str(checkout.resolve())!r})\n"
-            "from etcdpy.__main__ import main\nraise SystemExit(main())\n"
-        )
-        program.chmod(0o700)
-        yield Product(name, str(program))
+        for program, module in (("etcdpy", "etcdpy.__main__"), ("etcdpyctl", "etcdpy.cli.main")):
+            Path(directory, program).write_text(
+                f"#!{sys.executable}\nimport sys\nsys.path.insert(0, {str(checkout.resolve())!r})\n"
+                f"from {module} import main\nraise SystemExit(main())\n"
+            )
+            Path(directory, program).chmod(0o700)
+        yield Product(name, str(Path(directory, "etcdpy")))

@@ -26,7 +26,7 @@ def draw(result: Result, path: Path) -> None:
     _chart(axes[0][1], result, connections, "put.{}.p99.ms", _CONNECTIONS, "p99 of PUT, ms")
     _chart(axes[1][0], result, stored, "stored.{}.rate", "keys stored", "PUT per second, 64 connections")
     _chart(axes[1][1], result, stored, "stored.{}.resident.MiB", "keys stored", "resident memory of a member, MiB")
-    axes[0][0].legend()
+    axes[0][0].legend() if axes[0][0].lines else None
     figure.savefig(path)
     pyplot.close(figure)
 

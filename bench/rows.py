@@ -7,7 +7,7 @@ import statistics
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from . import grpc, noisy, stalls
+from . import grpc, large, noisy, stalls
 from .scale import PACE, WATCHERS, Scale
 from .workloads import Figures
 
@@ -124,6 +124,7 @@ def table(scale: Scale) -> tuple[Row, ...]:
         *_stall_rows(),
         *_noise_rows(),
         *_move_rows(scale),
+        *_large_rows(scale),
     )
 
 
@@ -159,9 +160,10 @@ def _noise_rows() -> Iterator[Row]:
 
 
 def _move_rows(scale: Scale) -> Iterator[Row]:
-    for direction, work in (("out", "etcdctl snapshot save"), ("in", "restore of etcd's snapshot file")):
-        for size, keys in (("tenth", scale.most_stored // 10), ("all", scale.most_stored)):
-            yield Row(f"{work}, {keys:,} keys", f"move.{size}.{direction}.s", "s", at_most(60, against_etcd=False))
+    tenth = scale.most_stored // 10
+    for direction, work, bound in (("out", "etcdctl snapshot save", 3), ("in", "restore of etcd's snapshot file", 4)):
+        yield Row(f"{work}, {tenth:,} keys", f"move.tenth.{direction}.s", "s", at_most(60, against_etcd=False))
+        yield Row(f"{work}, {scale.most_stored:,} keys", f"move.all.{direction}.s", "s", at_most(bound))
         for unit, cost in (("s", "time"), ("MiB", "memory")):
             figure = f"move.{direction}.{unit}.growth.part"
             yield Row(
@@ -169,6 +171,24 @@ def _move_rows(scale: Scale) -> Iterator[Row]:
             )
     work = "another client's maximum latency during that save"
     yield Row(work, "move.all.out.longest.ms", "ms", at_most(100, against_etcd=False))
+
+
+def _large_rows(scale: Scale) -> Iterator[Row]:
+    allowed = f"{large.MEMORY_FOR_EACH_BYTE} x dbSize + {large.MEMORY_BESIDES / 1e6:.0f} MB"
+    rows = (
+        ("a member's peak memory, with its children's copies", "peak.MiB", "MiB", at_most(0.7)),
+        (f"that peak against {allowed}", "peak.allowed.part", "", at_most(1, against_etcd=False)),
+        ("a killed follower answers a linearizable read", "restart.s", "s", at_most(1)),
+        ("etcdctl snapshot save", "backup.s", "s", at_most(1.5)),
+        (f"CPU time of all members for a write, at {large.SLOW}/s", "cpu.ms", "ms", at_most(0.7)),
+        ("highest rate of writes", "highest.rate", "/s", at_least(2)),
+        ("bytes that reach the disk of one member for a write", "disk.KB", "KB", at_most(1)),
+        (f"p99 of a write, at {large.FAST:,}/s", f"{large.FAST}.p99.ms", "ms", at_most(100, against_etcd=False)),
+        ("elections", "elections.count", "", at_most(0, against_etcd=False)),
+    )
+    for part, objects in large.sizes(scale).items():
+        for work, figure, unit, goal in rows:
+            yield Row(f"{objects:,} objects of 6 KB: {work}", f"{part}.{figure}", unit, goal)
 
 
 def at_least(bound: float, *, against_etcd: bool = True) -> Goal:

@@ -32,6 +32,11 @@ class Scale(NamedTuple):
     """The longest time of the paced load."""
     waits: bool
     """Whether each part waits until the disk has finished the work of the last one (`quiet.py`)."""
+    objects: int
+    """The number of large objects."""
+    object_seconds: int
+    """The shortest time of each rate of updates to them."""
+    object_flags: tuple[str, ...]
 
     @property
     def restart_keys(self) -> int:
@@ -51,6 +56,9 @@ FULL = Scale(
     paced_seconds=15,
     paced_seconds_limit=150,
     waits=True,
+    objects=200_000,
+    object_seconds=30,
+    object_flags=(),
 )
 
 QUICK = Scale(
@@ -65,4 +73,7 @@ QUICK = Scale(
     paced_seconds=2,
     paced_seconds_limit=6,
     waits=False,
+    objects=10_000,
+    object_seconds=3,
+    object_flags=("--snapshot-count=2000",),
 )

@@ -69,6 +69,14 @@ class Member(NamedTuple):
             raise BenchError(f"{self.name} has no resident memory: it has ended")
         return int(found.group(1)) * 1024
 
+    @property
+    def log(self) -> Path:
+        return _log(self.data_dir.parent, self.name)
+
+    def check_running(self) -> None:
+        if self.process.poll() is not None:
+            raise BenchError(f"{self.name} ended with {self.process.returncode}:\n{_tail(self)}")
+
     def is_leader(self) -> bool:
         return bool(self.address.get_json("/v2/stats/self")["state"] == "StateLeader")
 
@@ -85,9 +93,12 @@ class Member(NamedTuple):
 
 
 class Cluster(NamedTuple):
-    """A running cluster. All members were healthy `start_seconds` after the start of the first one."""
+    """A running cluster. All members were healthy `start_seconds` after the start of the first one.
 
-    members: tuple[Member, ...]
+    Who starts a member again puts it into `members`, so that it ends with the others.
+    """
+
+    members: list[Member]
     start_seconds: float
 
     def leader(self) -> Member:
@@ -107,10 +118,10 @@ class Cluster(NamedTuple):
         return max(member.resident_bytes() for member in self.members)
 
 
-def plan(product: Product, directory: Path, certificates: Certificates | None = None) -> Plan:
+def plan(product: Product, directory: Path, certificates: Certificates | None = None, members: int = MEMBERS) -> Plan:
     """Plan a cluster on free ports with its data in `directory`, which is created if necessary."""
-    ports = free_ports(2 * MEMBERS)
-    return Plan(product, directory, ports[:MEMBERS], ports[MEMBERS:], certificates)
+    ports = free_ports(2 * members)
+    return Plan(product, directory, ports[:members], ports[members:], certificates)
 
 
 @contextlib.contextmanager
@@ -121,14 +132,14 @@ def run(planned: Plan, *flags: str) -> Iterator[Cluster]:
     members: list[Member] = []
     started = time.monotonic()
     try:
-        members.extend(_start(planned, number, flags) for number in range(MEMBERS))
+        members.extend(start(planned, number, flags) for number in range(len(planned.client_ports)))
         _wait_until_healthy(members, started + limit)
-        yield Cluster(tuple(members), time.monotonic() - started)
+        yield Cluster(members, time.monotonic() - started)
     finally:
-        _stop([member.process for member in members])
+        kill(members)
 
 
-def _start(planned: Plan, number: int, flags: Sequence[str]) -> Member:
+def start(planned: Plan, number: int, flags: Sequence[str]) -> Member:
     name = f"m{number}"
     data_dir = planned.directory / name
     certificates = planned.certificates
@@ -159,21 +170,20 @@ def _wait_until_healthy(members: Sequence[Member], deadline: float) -> None:
     waiting = list(members)
     while waiting:
         for member in members:
-            if member.process.poll() is not None:
-                raise BenchError(f"{member.name} ended with {member.process.returncode}:\n{_tail(member)}")
+            member.check_running()
         if time.monotonic() > deadline:
             raise BenchError(f"{waiting[0].name} is not healthy in time:\n{_tail(waiting[0])}")
         time.sleep(_POLL_SECONDS)
         waiting = [member for member in waiting if not member.is_healthy()]
 
 
-def _stop(processes: Sequence[subprocess.Popen[bytes]]) -> None:
+def kill(members: Sequence[Member]) -> None:
     """Kill the process groups. Acknowledged writes are on disk, so the next start finds them."""
-    for process in processes:
+    for member in members:
         with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
-    for process in processes:
-        process.wait()
+            os.killpg(member.process.pid, signal.SIGKILL)
+    for member in members:
+        member.process.wait()
 
 
 def _log(directory: Path, name: str) -> Path:
@@ -181,7 +191,7 @@ def _log(directory: Path, name: str) -> Path:
 
 
 def _tail(member: Member) -> str:
-    lines = _log(member.data_dir.parent, member.name).read_text(errors="replace").splitlines()
+    lines = member.log.read_text(errors="replace").splitlines()
     return "\n".join(lines[-8:])
 
 

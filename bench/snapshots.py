@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import os
-import re
 import subprocess
 import time
 from collections.abc import Generator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from . import paced
@@ -19,10 +17,9 @@ from .loader import load
 from .requests import V3_KEYS_AT_ONCE, v3_put, v3_put_many
 from .scale import Scale
 from .servers import Member, Product, plan, run
+from .usage import peak_memory
 
 _OTHER_CLIENT_PACE = 200
-_LOOK_SECONDS = 0.5
-_MIB = 2**20
 
 
 def move(product: Product, directory: Path, scale: Scale) -> Generator[tuple[str, float], None, None]:
@@ -50,6 +47,11 @@ def move(product: Product, directory: Path, scale: Scale) -> Generator[tuple[str
         yield f"move.{figure}.growth.part", found[f"move.all.{figure}"] / found[f"move.tenth.{figure}"] / 10
 
 
+def save(member: Member, file: Path) -> float:
+    """The seconds of `etcdctl snapshot save`."""
+    return _measured([ETCD_V3.with_name("etcdctl"), "--endpoints", member.address.url, "snapshot", "save", file])[0]
+
+
 def _restoring_program(product: Product) -> Path:
     ours = Path(product.program).with_name("etcdpyctl")
     return ours if Path(product.program).name.startswith("etcdpy") else ETCD_V3.with_name("etcdutl")
@@ -57,13 +59,11 @@ def _restoring_program(product: Product) -> Path:
 
 def _save(member: Member, file: Path, name: str) -> dict[str, float]:
     """Another client writes meanwhile."""
-    etcdctl = ETCD_V3.with_name("etcdctl")
-    words: list[str | Path] = [etcdctl, "--endpoints", member.address.url, "snapshot", "save", file]
-    with ThreadPoolExecutor() as threads:
-        saving = threads.submit(_measured, words)
-        memory = threads.submit(_peak_mib, member, saving)
+    with ThreadPoolExecutor() as threads, peak_memory([member]) as memory:
+        saving = threads.submit(save, member, file)
         writes = paced.run(member.address, _OTHER_CLIENT_PACE, lambda _: saving.done(), v3_put)
-    return {f"{name}.s": saving.result()[0], f"{name}.MiB": memory.result(), f"{name}.longest.ms": writes.longest_ms}
+        peak = memory.take_mib()
+    return {f"{name}.s": saving.result(), f"{name}.MiB": peak, f"{name}.longest.ms": writes.longest_ms}
 
 
 def _measured(words: Sequence[str | Path]) -> tuple[float, float]:
@@ -76,21 +76,3 @@ def _measured(words: Sequence[str | Path]) -> tuple[float, float]:
     if status:
         raise BenchError(f"{words[0]} failed: {errors[-500:]}")
     return time.monotonic() - begun, usage.ru_maxrss / 1024
-
-
-def _peak_mib(member: Member, until: Future[tuple[float, float]]) -> float:
-    """The memory of the member and its forked children. A shared page counts once."""
-    pid, peak = member.process.pid, 0
-    while True:
-        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-        peak = max(peak, sum(map(_proportional_bytes, (str(pid), *children))))
-        if until.done():
-            return peak / _MIB
-        time.sleep(_LOOK_SECONDS)
-
-
-def _proportional_bytes(pid: str) -> int:
-    with contextlib.suppress(OSError):  # a child has ended
-        if found := re.search(r"^Pss:\s+(\d+) kB", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.MULTILINE):
-            return int(found.group(1)) * 1024
-    return 0

@@ -26,13 +26,14 @@ def _lines(result: Result) -> Iterator[str]:
             [figures[row.figure] for figures in result.rounds[name] if row.figure in figures]
             for name in (BASELINE, ETCDPY)
         )
-        if old and new:
-            ratio = f"{statistics.median(new) / statistics.median(old):.2f}" if statistics.median(old) else "-"
+        if old or new:
+            has_ratio = old and new and statistics.median(old)
+            ratio = f"{statistics.median(new) / statistics.median(old):.2f}" if has_ratio else "-"
             yield f"| {row.work} | {_spread(row, old)} | {_spread(row, new)} | {ratio} | {_change(row, old, new)} |"
 
 
 def _spread(row: Row, values: Sequence[float]) -> str:
-    median = quantity(statistics.median(values), row.unit)
+    median = quantity(statistics.median(values) if values else None, row.unit)
     return f"{median} ({quantity(min(values), '')} to {quantity(max(values), '')})" if len(values) > 1 else median
 
 

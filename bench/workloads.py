@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from . import grpc, kubernetes, noisy, paced, stalls, tls, watchers, wrk
+from . import grpc, kubernetes, large, noisy, paced, stalls, tls, watchers, wrk
 from .address import Address
 from .errors import BenchError
 from .loader import load
@@ -128,11 +128,11 @@ def _enable_auth(address: Address) -> str:
 
 PARTS: dict[str, Part] = {"traffic": traffic, "https": https, "auth": auth, "watch": watch, "store": store, "v3": v3}
 PARTS |= {**grpc.PARTS, "stalls": stalls.stalls, "leases": stalls.lease_stalls, "move": move}
-PARTS |= {"kube": kubernetes.idle, "noisy": noisy.noisy}
-ONCE = frozenset({"store", "v3", "stalls", "leases", "move", "kube", "noisy"})
-"""These parts load a million keys or start Kubernetes or many clusters, and run only in the first round."""
+PARTS |= {"kube": kubernetes.idle, "noisy": noisy.noisy, **large.PARTS}
+ONCE = frozenset({"store", "v3", "stalls", "leases", "move", "kube", "noisy", *large.PARTS})
+"""These parts load much data or start Kubernetes or many clusters, and run only in the first round."""
 QUICK_PARTS = ("traffic", "https", "auth", "watch", "store", "v3", "grpc")
-AGAINST_ETCD_V3 = frozenset({"v3", *grpc.PARTS, "stalls", "leases", "move", "kube", "noisy"})
+AGAINST_ETCD_V3 = frozenset({"v3", *grpc.PARTS, "stalls", "leases", "move", "kube", "noisy", *large.PARTS})
 """These parts compare with etcd 3.5.36."""
 HEADLINES = frozenset({"traffic", "https", "grpc"})
 """These parts also measure plain Python."""
