@@ -79,7 +79,7 @@ class _Trial:
         self._planned, self._flags, self._cluster = planned, flags, cluster
         self._members = cluster.members
         self._load, self._memory, self._seconds = load, memory, seconds
-        self._has_database = any(planned.directory.glob("*/member/snap/db"))
+        self._has_database = (cluster.members[0].data_dir / "member/snap/db").is_file()  # ours is a directory
         self._peak_mib = 0.0
         self._peak_db_bytes = 0
 
