@@ -7,9 +7,11 @@ page don't overlap. So whatever a file contains, reading it ends, in a time that
 from __future__ import annotations
 
 import os
+from array import array
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import IO, Final, NamedTuple
+from itertools import chain
+from typing import IO, Any, Final, NamedTuple
 
 from etcdpy.bbolt.pages import (
     BRANCH,
@@ -28,6 +30,9 @@ from etcdpy.bbolt.pages import (
 )
 
 _FIRST_DATA_PAGE: Final = 2
+_HEADER_BYTES: Final = HEADER.size
+_MOST_ELEMENTS: Final = 1 << 16
+_unpack_leaf_element: Final[Any] = LEAF_ELEMENT.unpack_from
 
 
 class _Link(NamedTuple):
@@ -45,12 +50,41 @@ class _Page(NamedTuple):
     data: bytes
 
 
-class _Element(NamedTuple):
+class _Bucket(NamedTuple):
+    """The element number `place` of the page `page_id`."""
+
     page_id: int
     place: int
-    flags: int
-    key: bytes
     value: bytes
+
+
+class _Leaf:
+    """The checked elements of a page. `buckets` has the places of those that are buckets. All keys must be above
+    `previous`."""
+
+    def __init__(self, page: _Page, previous: bytes) -> None:
+        page_id, data = page
+        self.id = page_id
+        self.items: list[tuple[bytes, bytes]] = []
+        self.buckets: set[int] = set()
+        end = _table_end(page)
+        for place in range((end - _HEADER_BYTES) // ELEMENT_BYTES):
+            element = _HEADER_BYTES + place * ELEMENT_BYTES
+            fields: tuple[int, int, int, int] = _unpack_leaf_element(data, element)
+            flags, distance, key_bytes, value_bytes = fields
+            start = element + distance
+            if start < end:
+                raise DamagedFile(f"element {place} of page {page_id} overlaps another one")
+            end = start + key_bytes + value_bytes
+            if end > len(data):
+                raise DamagedFile(f"element {place} of page {page_id} ends beyond its page")
+            key = data[start : start + key_bytes]
+            if key <= previous:
+                raise DamagedFile(f"the key of element {place} of page {page_id} is out of order")
+            previous = key
+            if flags & IS_BUCKET:
+                self.buckets.add(place)
+            self.items.append((key, data[start + key_bytes : end]))
 
 
 def is_bbolt(file: IO[bytes]) -> bool:
@@ -70,12 +104,13 @@ class Database:
         self.read_bytes = 0
         if (found := file.seek(0, os.SEEK_END)) < self.size:
             raise DamagedFile(f"the file is truncated: it has {found} bytes, but its pages need {self.size}")
-        self._owners: dict[int, _Link] = {}
-        self._buckets: dict[bytes, _Element] = {}
-        for element in map(_Element._make, self._elements(self._follow(_Link(0, 0, meta.root)))):
-            if not element.flags & IS_BUCKET or len(element.value) < BUCKET.size:
-                raise DamagedFile(f"element {element.place} of page {element.page_id} is not a bucket")
-            self._buckets[element.key] = element
+        self._owners = array("Q", [0]) * meta.pages  # for each page, a number for the link to it
+        self._buckets: dict[bytes, _Bucket] = {}
+        for leaf in self._leaves(self._follow(_Link(0, 0, meta.root))):
+            for place, (name, value) in enumerate(leaf.items):
+                if place not in leaf.buckets or len(value) < BUCKET.size:
+                    raise DamagedFile(f"element {place} of page {leaf.id} is not a bucket")
+                self._buckets[name] = _Bucket(leaf.id, place, value)
 
     @property
     def buckets(self) -> list[bytes]:
@@ -85,17 +120,23 @@ class Database:
     def items(self, name: bytes) -> Iterator[tuple[bytes, bytes]]:
         """The keys and values of a bucket, in the order of the keys. A missing bucket is empty. Buckets inside the
         bucket are left out."""
+        return chain.from_iterable(self.batches(name))
+
+    def batches(self, name: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
+        """Like `items`, with a list for each leaf."""
         if name in self._buckets:
-            for _, _, flags, key, value in self._elements(self._root_of(name)):
-                if not flags & IS_BUCKET:
-                    yield key, value
+            for leaf in self._leaves(self._root_of(name)):
+                if leaf.buckets:
+                    yield [item for place, item in enumerate(leaf.items) if place not in leaf.buckets]
+                else:
+                    yield leaf.items
 
     def last_key(self, name: bytes) -> bytes | None:
         """The largest key of an existing bucket. Reads only the pages above it."""
         page = self._root_of(name)
         while HEADER.unpack_from(page.data)[1] == BRANCH:
             page = self._follow(_children(page)[-1])
-        return max((key for _, _, _, key, _ in self._elements(page)), default=None)
+        return max([key for leaf in self._leaves(page) for key, _ in leaf.items], default=None)
 
     def _root_of(self, name: bytes) -> _Page:
         bucket = self._buckets[name]
@@ -103,33 +144,17 @@ class Database:
             return self._follow(_Link(bucket.page_id, bucket.place, root_id))
         return _inline(_Page(bucket.page_id, bucket.value[BUCKET.size :]))
 
-    def _elements(self, root: _Page) -> Iterator[tuple[int, int, int, bytes, bytes]]:
-        """The fields of `_Element` for all leaves of a tree. Plain tuples are faster."""
-        previous = b""
-        for page in self._leaves(root):
-            page_id, data = page
-            table = _table(page)
-            end = HEADER.size + len(table)
-            for place, (flags, distance, key_bytes, value_bytes) in enumerate(LEAF_ELEMENT.iter_unpack(table)):
-                start = HEADER.size + place * ELEMENT_BYTES + distance
-                if start < end:
-                    raise DamagedFile(f"element {place} of page {page_id} overlaps another one")
-                end = start + key_bytes + value_bytes
-                if end > len(data):
-                    raise DamagedFile(f"element {place} of page {page_id} ends beyond its page")
-                key = data[start : start + key_bytes]
-                if key <= previous:
-                    raise DamagedFile(f"the key of element {place} of page {page_id} is out of order")
-                previous = key
-                yield page_id, place, flags, key, data[start + key_bytes : end]
-
-    def _leaves(self, page: _Page) -> Iterator[_Page]:
+    def _leaves(self, page: _Page) -> Iterator[_Leaf]:
         """From left to right. There is no recursion, because a damaged tree can be very deep."""
         waiting: list[_Link] = []
+        previous = b""
         while True:
             kind = HEADER.unpack_from(page.data)[1]
             if kind == LEAF:
-                yield page
+                leaf = _Leaf(page, previous)
+                if leaf.items:
+                    previous = leaf.items[-1][0]
+                yield leaf
             elif kind == BRANCH:
                 waiting += reversed(_children(page))
             else:
@@ -152,12 +177,15 @@ class Database:
         if overflow:
             for following in range(page_id + 1, page_id + 1 + overflow):
                 self._claim(following, link)
-            data += self._pages(page_id + 1, overflow)
+            data = self._pages(page_id, 1 + overflow)
         self.read_bytes += (1 + overflow) * page_size
         return _Page(page_id, data)
 
     def _claim(self, page_id: int, link: _Link) -> None:
-        if self._owners.setdefault(page_id, link) == link:
+        owner: int = self._owners[page_id]
+        number = 1 + link.parent * _MOST_ELEMENTS + link.place
+        if owner in (0, number):
+            self._owners[page_id] = number
             return
         if link.parent == page_id:
             raise DamagedFile(f"page {page_id} points to itself")
@@ -199,20 +227,20 @@ def _inline(page: _Page) -> _Page:
 
 
 def _children(branch: _Page) -> list[_Link]:
-    elements = BRANCH_ELEMENT.iter_unpack(_table(branch))
+    elements = BRANCH_ELEMENT.iter_unpack(branch.data[_HEADER_BYTES : _table_end(branch)])
     links = [_Link(branch.id, place, child) for place, (_, _, child) in enumerate(elements)]
     if not links:
         raise DamagedFile(f"branch page {branch.id} has no children")
     return links
 
 
-def _table(page: _Page) -> bytes:
-    """The elements of a page, without their keys and values."""
-    count = HEADER.unpack_from(page.data)[2]
-    end = HEADER.size + count * ELEMENT_BYTES
+def _table_end(page: _Page) -> int:
+    """Where the elements of a page end, and their keys and values begin."""
+    count: int = HEADER.unpack_from(page.data)[2]
+    end = _HEADER_BYTES + count * ELEMENT_BYTES
     if end > len(page.data):
         raise DamagedFile(f"page {page.id} has a count of {count} elements, which goes beyond its end")
-    return page.data[HEADER.size : end]
+    return end
 
 
 def _read(file: IO[bytes], offset: int, size: int) -> bytes:

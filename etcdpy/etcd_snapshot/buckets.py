@@ -29,6 +29,7 @@ AUTH_REVISION: Final = b"authRevision"
 NUMBER: Final = struct.Struct(">q")
 REVISION: Final = struct.Struct(">qcq")
 """A revision, SEPARATOR, and the number of a change within the revision."""
+REVISION_BYTES: Final = 17
 SEPARATOR: Final = b"_"
 TOMBSTONE: Final = b"t"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Callable, Iterator
+from itertools import chain
 from typing import IO, Any, Final, TypeAlias
 
 from google.protobuf.message import DecodeError
@@ -12,7 +13,9 @@ from google.protobuf.message import DecodeError
 from etcdpy.bbolt.pages import DamagedFile
 from etcdpy.bbolt.reader import Database
 from etcdpy.etcd_snapshot import buckets
-from etcdpy.etcd_snapshot.buckets import REVISION, SEPARATOR, TOMBSTONE
+from etcdpy.etcd_snapshot.buckets import NUMBER, REVISION_BYTES, SEPARATOR, TOMBSTONE
+from etcdpy.v3.grpc.wire import LENGTH, VARINT, Reader, Unusual
+from etcdpy.v3.store.record import Record
 
 Progress: TypeAlias = Callable[[str, int, int], object]
 """Gets the name of a step, and how many of its bytes are done, of how many (0: unknown)."""
@@ -20,6 +23,9 @@ Progress: TypeAlias = Callable[[str, int, int], object]
 HASH_BYTES: Final = 32
 _SECTOR_BYTES: Final = 512
 _STEP_BYTES: Final = 1 << 20
+_SEPARATOR: Final = SEPARATOR[0]
+_TOMBSTONE: Final = TOMBSTONE[0]
+_unpack_number: Final[Any] = NUMBER.unpack_from
 
 
 class SnapshotFile:
@@ -63,13 +69,17 @@ class SnapshotFile:
 
     def items(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Like `Database.items`, and reports the progress."""
+        return chain.from_iterable(self.batches(bucket))
+
+    def batches(self, bucket: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
+        """Like `Database.batches`, and reports the progress."""
         database = self.database
         report_at = database.read_bytes + _STEP_BYTES
-        for item in database.items(bucket):
+        for batch in database.batches(bucket):
             if database.read_bytes >= report_at:
                 report_at = database.read_bytes + _STEP_BYTES
                 self._progress("Reading", min(database.read_bytes, database.size), database.size)
-            yield item
+            yield batch
 
     def compacted(self) -> int:
         """The compacted revision, or -1. etcd completes a scheduled compaction at its start, so that counts too."""
@@ -79,12 +89,29 @@ class SnapshotFile:
 
 def revision_of(data: bytes) -> int:
     """Raises DamagedFile."""
-    if len(data) >= REVISION.size and data[REVISION.size :] in (b"", TOMBSTONE):
-        revision: int
-        revision, separator, _ = REVISION.unpack_from(data)
-        if separator == SEPARATOR and revision >= 0:
-            return revision
+    size = len(data)
+    is_whole = size == REVISION_BYTES or (size == REVISION_BYTES + 1 and data[-1] == _TOMBSTONE)
+    if is_whole and data[8] == _SEPARATOR and data[0] < 0x80:
+        revision: int = _unpack_number(data)[0]
+        return revision
     raise DamagedFile(f"{data[:20].hex()} is not a revision")
+
+
+def record_of(place: bytes, data: bytes) -> Record:
+    """The KeyValue of an entry in the bucket `key`. Raises DamagedFile."""
+    reader = Reader(data)
+    try:
+        key = reader.read_bytes(1 << 3 | LENGTH)
+        created = reader.read_int64(2 << 3 | VARINT)
+        modified = reader.read_int64(3 << 3 | VARINT)
+        version = reader.read_int64(4 << 3 | VARINT)
+        value = reader.read_bytes(5 << 3 | LENGTH)
+        lease = reader.read_int64(6 << 3 | VARINT)
+        reader.leave()
+    except Unusual:
+        one = decoded(buckets.KeyValue, data, buckets.KEYS, place)
+        return Record(one.key, one.value, one.create_revision, one.mod_revision, one.version, one.lease)
+    return Record(key, value, created, modified, version, lease)
 
 
 def decoded(message_class: Any, data: bytes, bucket: bytes, key: bytes) -> Any:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from etcdpy.bbolt.pages import DamagedFile
 from etcdpy.etcd_snapshot import buckets
 from etcdpy.etcd_snapshot.buckets import NUMBER
@@ -12,18 +14,28 @@ from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v3.auth.model import UNUSABLE_HASH, AuthState, Permission, User
 from etcdpy.v3.state_machine import VersionedStateMachine
 from etcdpy.v3.store import snapshot
-from etcdpy.v3.store.keyspace import Keyspace
 
 
 def load(file: SnapshotFile, v2: EtcdStateMachine, v3: VersionedStateMachine) -> None:
     """Fills two new state machines. TTLs and leases stop until the new cluster's first command. The v3 revision is
     that of the file, and the v2 index rises. Raises ValueError and OSError."""
+    v3.store.restore(snapshot.load(store_pieces(file)))
+    load_without_store(file, v2, v3)
+    v3.is_stopped = not v3.is_empty
+
+
+def load_without_store(file: SnapshotFile, v2: EtcdStateMachine, v3: VersionedStateMachine) -> None:
+    """Like `load`, but leaves out the keys and leases of v3."""
     _load_v2(file, v2)
-    v3.store.restore(_keyspace(file))
     _load_auth(file, v3.auth)
     alarms = (decoded(buckets.Alarm, key, buckets.ALARMS, key) for key, _ in file.items(buckets.ALARMS))
     v3.alarms = {(alarm.member_id, alarm.kind) for alarm in alarms if alarm.kind}
-    v3.is_stopped = not v3.is_empty
+    v3.is_stopped = True
+
+
+def store_pieces(file: SnapshotFile) -> Iterator[bytes]:
+    """The keys and leases of v3, as the store dumps them. Raises ValueError and OSError."""
+    return packed(store_rows(file))
 
 
 def _load_v2(file: SnapshotFile, v2: EtcdStateMachine) -> None:
@@ -33,17 +45,6 @@ def _load_v2(file: SnapshotFile, v2: EtcdStateMachine) -> None:
         saved_ns = _number(next(values, b""), "the time in the v2 bucket")
         v2.load(values)
     v2.store.begin_again(saved_ns)
-
-
-def _keyspace(file: SnapshotFile) -> Keyspace:
-    try:
-        keys = snapshot.load(packed(store_rows(file)))
-    except KeyError as missing:
-        raise DamagedFile(f"the history deletes the key {missing}, which doesn't exist then") from None
-    for record in keys.living.values():
-        if record.lease and keys.leases.get(record.lease) is None:
-            record.lease = 0  # etcd logs "failed to attach a lease", and keeps the key for ever
-    return keys
 
 
 def _load_auth(file: SnapshotFile, auth: AuthState) -> None:

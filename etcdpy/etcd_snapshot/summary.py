@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from itertools import islice
+from itertools import chain, islice
 from typing import NamedTuple
 
 from google_crc32c import extend
 
 from etcdpy.etcd_snapshot import buckets
-from etcdpy.etcd_snapshot.buckets import REVISION, KeyValue
-from etcdpy.etcd_snapshot.file import SnapshotFile, decoded, revision_of
+from etcdpy.etcd_snapshot.buckets import REVISION_BYTES
+from etcdpy.etcd_snapshot.file import SnapshotFile, record_of, revision_of
 from etcdpy.v2.store import snapshot
 
 
@@ -28,12 +28,11 @@ def summarize(file: SnapshotFile) -> Summary:
     keys: set[bytes] = set()
     for bucket in file.database.buckets:
         checksum = extend(checksum, bucket)
-        for key, value in file.items(bucket):
-            checksum = extend(checksum, key + value)
-            if bucket == buckets.KEYS:
-                revision = revision_of(key)
-                name = decoded(KeyValue, value, bucket, key).key
-                if len(key) > REVISION.size:
+        for batch in file.batches(bucket):
+            checksum = extend(checksum, b"".join(chain.from_iterable(batch)))
+            for place, value in batch if bucket == buckets.KEYS else ():
+                revision, name = revision_of(place), record_of(place, value).key
+                if len(place) > REVISION_BYTES:
                     keys.discard(name)
                 elif name:
                     keys.add(name)

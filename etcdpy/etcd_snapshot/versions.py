@@ -1,21 +1,22 @@
 """Turns etcd's buckets of keys and leases into the rows of the v3 store's own snapshot (`v3/store/snapshot.py`).
 
 etcd has all versions of all keys in one bucket, sorted by revision. The versions up to the compacted revision become
-the rows "keys" and "compacted". Each later revision becomes a row of "changes".
+the rows "keys" and "compacted". Each later revision becomes a row of "changes". The rows are those that the store would
+write, and have all checks behind them. So a restore can write them without loading a store.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from itertools import chain, groupby
-from operator import itemgetter
+from collections.abc import Iterator
+from itertools import chain
 from typing import Any, Final, TypeAlias
 
 from etcdpy.bbolt.pages import DamagedFile
 from etcdpy.etcd_snapshot import buckets
-from etcdpy.etcd_snapshot.buckets import REVISION, KeyValue
-from etcdpy.etcd_snapshot.file import SnapshotFile, decoded, revision_of
+from etcdpy.etcd_snapshot.buckets import REVISION_BYTES
+from etcdpy.etcd_snapshot.file import SnapshotFile, decoded, record_of, revision_of
 from etcdpy.snapshot_rows import counted
+from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.snapshot import FORMAT
 
 Row: TypeAlias = tuple[bytes, bytes, int, int, int, int]
@@ -24,27 +25,34 @@ Row: TypeAlias = tuple[bytes, bytes, int, int, int, int]
 _ROW_FORMAT: Final = 1
 _SECOND: Final = 1_000_000_000
 _LONGEST_TTL: Final = 9_000_000_000
-_REVISION_OF: Final = itemgetter(3)
+
+
+def store_revision(file: SnapshotFile) -> int:
+    """Raises DamagedFile and OSError."""
+    last_key = file.database.last_key(buckets.KEYS)
+    return max(1, file.compacted(), revision_of(last_key) if last_key else 0)
 
 
 def store_rows(file: SnapshotFile) -> Iterator[Any]:
-    """Raises DamagedFile and OSError."""
-    compacted = file.compacted()
+    """Keeps the values of the compacted revision in memory, because it must sort them. Of later revisions, it keeps
+    only the keys. Raises DamagedFile and OSError."""
+    compacted, revision = file.compacted(), store_revision(file)
     first = max(compacted, 1)
-    last_key = file.database.last_key(buckets.KEYS)
-    revision = max(first, revision_of(last_key) if last_key else 0)
     yield {"format": FORMAT, "version": _ROW_FORMAT, "revision": revision, "compacted": compacted}
+    leases = sorted(_leases(file))
     yield "leases"
-    leases = yield from counted(_leases(file))
-    existing, at_compaction, later = _split(_versions(file), first)
+    yield from leases
+    existing, at_compaction, later = _split(_versions(file, {lease[0] for lease in leases}), first)
+    living, keys = set(existing), len(existing)
     yield "keys"
-    keys = yield from counted(existing.pop(key) for key in sorted(existing))
+    for key in sorted(existing):
+        yield _row(existing.pop(key))
     yield "compacted"
-    yield from at_compaction
+    yield from map(_row, at_compaction)
     yield "changes"
-    changes = yield from counted(_changes(later, first, revision))
+    changes = yield from counted(_changes(later, living, first, revision))
     yield "end"
-    yield leases, keys, len(at_compaction), changes
+    yield len(leases), keys, len(at_compaction), changes
 
 
 def _leases(file: SnapshotFile) -> Iterator[tuple[int, int, int]]:
@@ -57,44 +65,84 @@ def _leases(file: SnapshotFile) -> Iterator[tuple[int, int, int]]:
         yield lease.id, lease.ttl, remaining * _SECOND
 
 
-def _versions(file: SnapshotFile) -> Iterator[Row]:
-    for place, value in file.items(buckets.KEYS):
-        revision, found = revision_of(place), decoded(KeyValue, value, buckets.KEYS, place)
-        key = found.key
-        if not key:
-            continue  # only marks a revision, for example that of `--bump-revision`
-        if len(place) > REVISION.size:
-            yield key, b"", 0, revision, 0, 0
-        elif found.mod_revision == revision > 1 and found.version > 0 and 0 < found.create_revision <= revision:
-            yield key, found.value, found.create_revision, revision, found.version, found.lease
-        else:
-            raise DamagedFile(f"the key {key[:100]!r} has numbers that don't fit its revision {revision}")
+def _row(record: Record) -> Row:
+    return record.key, record.value, record.create_revision, record.mod_revision, record.version, record.lease
 
 
-def _split(versions: Iterator[Row], first: int) -> tuple[dict[bytes, Row], list[Row], Iterable[Row]]:
+def _versions(file: SnapshotFile, leases: set[int]) -> Iterator[Record]:
+    orphans: set[bytes] | None = None
+    for batch in file.batches(buckets.KEYS):
+        for place, value in batch:
+            revision, found = revision_of(place), record_of(place, value)
+            if not found.key:
+                continue  # only marks a revision, for example that of `--bump-revision`
+            if len(place) > REVISION_BYTES:
+                yield Record(found.key, b"", 0, revision, 0, 0)
+                continue
+            if not (found.mod_revision == revision > 1 and found.version > 0 and 0 < found.create_revision <= revision):
+                raise DamagedFile(f"the key {found.key[:100]!r} has numbers that don't fit its revision {revision}")
+            if found.lease and found.lease not in leases:
+                if orphans is None:
+                    orphans = _orphans(file, leases)
+                if place in orphans:
+                    found.lease = 0  # etcd logs "failed to attach a lease", and keeps the key for ever
+            yield found
+
+
+def _orphans(file: SnapshotFile, leases: set[int]) -> set[bytes]:
+    """The places of the living versions whose lease is missing. For older versions, that is normal."""
+    places: dict[bytes, bytes] = {}
+    read_bytes = file.database.read_bytes
+    for batch in file.database.batches(buckets.KEYS):
+        for place, value in batch:
+            found = record_of(place, value)
+            if found.lease and found.lease not in leases and len(place) == REVISION_BYTES:
+                places[found.key] = place
+            elif found.key in places:
+                del places[found.key]
+    file.database.read_bytes = read_bytes  # the progress is that of the caller's pass
+    return set(places.values())
+
+
+def _split(versions: Iterator[Record], first: int) -> tuple[dict[bytes, Record], list[Record], Iterator[Record]]:
     """The keys at the revision `first`, the changes of that revision, and the later versions, which are not read yet.
     The file may have older versions that compaction has not removed yet."""
-    existing: dict[bytes, Row] = {}
-    at_first: list[Row] = []
-    for row in versions:
-        key, _, _, revision, version, _ = row
-        if revision > first:
-            return existing, at_first, chain([row], versions)
-        if version:
-            existing[key] = row
+    existing: dict[bytes, Record] = {}
+    at_first: list[Record] = []
+    for record in versions:
+        if record.mod_revision > first:
+            return existing, at_first, chain([record], versions)
+        if record.version:
+            existing[record.key] = record
         else:
-            existing.pop(key, None)
-        if revision == first:
-            at_first.append(row)
-    return existing, at_first, ()
+            existing.pop(record.key, None)
+        if record.mod_revision == first:
+            at_first.append(record)
+    return existing, at_first, versions
 
 
-def _changes(versions: Iterable[Row], first: int, last: int) -> Iterator[list[Any]]:
-    expected = first + 1
-    for revision, rows in groupby(versions, _REVISION_OF):
-        if revision != expected:
-            break
-        yield [(key, value, lease) if version else (key,) for key, value, _, _, version, lease in rows]
-        expected += 1
-    if expected <= last:
-        raise DamagedFile(f"revision {expected} is missing, although it is not compacted")
+def _changes(versions: Iterator[Record], living: set[bytes], first: int, last: int) -> Iterator[list[Any]]:
+    """`living` has the keys at the revision `first`."""
+    revision = first
+    row: list[Any] = []
+    for record in versions:
+        if record.mod_revision != revision:
+            if record.mod_revision > last:
+                raise DamagedFile(f"revision {record.mod_revision} is beyond the file's last one, {last}")
+            if record.mod_revision != revision + 1:
+                break
+            if row:
+                yield row
+            revision, row = revision + 1, []
+        if record.version:
+            living.add(record.key)
+            row.append((record.key, record.value, record.lease))
+        elif record.key in living:
+            living.remove(record.key)
+            row.append((record.key,))
+        else:
+            raise DamagedFile(f"the history deletes the key {record.key[:100]!r}, which doesn't exist then")
+    if revision < last:
+        raise DamagedFile(f"revision {revision + 1} is missing, although it is not compacted")
+    if row:
+        yield row

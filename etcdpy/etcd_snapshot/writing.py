@@ -1,93 +1,133 @@
-"""Encodes the state of a member as a snapshot file that etcd's tools restore."""
+"""Encodes the state of a member as a snapshot file that etcd's tools restore, in small steps."""
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from itertools import chain, groupby
+from itertools import chain
 from operator import attrgetter
+from typing import Final, TypeAlias
 
 from etcdpy.bbolt import writer
 from etcdpy.bbolt.writer import Item
 from etcdpy.etcd_snapshot import buckets
-from etcdpy.etcd_snapshot.buckets import NUMBER, REVISION, SEPARATOR, TOMBSTONE, KeyValue
+from etcdpy.etcd_snapshot.buckets import NUMBER, REVISION, REVISION_BYTES, SEPARATOR, TOMBSTONE
+from etcdpy.sorting import sorted_in_steps
 from etcdpy.v2.state_machine import EtcdStateMachine
-from etcdpy.v3.auth.model import UNUSABLE_HASH, AuthState
+from etcdpy.v3.auth.model import UNUSABLE_HASH, AuthState, Permission, User
 from etcdpy.v3.commands import OPEN_END
+from etcdpy.v3.grpc.records import append_key_value, record_size
+from etcdpy.v3.grpc.wire import LENGTH, VARINT, message_field, number_field
 from etcdpy.v3.state_machine import VersionedStateMachine
 from etcdpy.v3.store import ranges
 from etcdpy.v3.store.keyspace import Keyspace
+from etcdpy.v3.store.leases import Lease
 from etcdpy.v3.store.record import Record
 
-_REVISION_OF = attrgetter("mod_revision")
+Versions: TypeAlias = Callable[[], Iterable[Record | None]]
+"""Returns the same records each time, in the order of their revisions: those that existed at the compacted revision,
+and all changes from it on. None only lets other work run."""
+
+Pieces: TypeAlias = Callable[[], Iterable[bytes]]
+"""Returns the same dump of v2 each time. An empty piece only lets other work run."""
+
+_pack_revision: Final[Callable[..., bytes]] = REVISION.pack
 
 
 def encoded(v2: EtcdStateMachine, v3: VersionedStateMachine, now_ns: int) -> Iterator[bytes]:
-    """Yields the database, and its SHA-256 as the last piece. The first pieces are empty (see `writer.encoded`). The
-    state must not change until the end. `now_ns` is the cluster's time."""
-    keys = v3.store.keys
-    checksum = hashlib.sha256()
+    """Like `encoded_from`, for a state that doesn't change until the last piece."""
+    return encoded_from(v2.dump, partial(_all_versions, v3.store.keys), v3, now_ns)
+
+
+def encoded_from(v2: Pieces, versions: Versions, v3: VersionedStateMachine, now_ns: int) -> Iterator[bytes]:
+    """Yields the database, and its SHA-256 as the last piece. Each piece takes little time, and many are empty. `v3`
+    may change as soon as this function returns. `now_ns` is the cluster's time."""
+    keys, auth = v3.store.keys, v3.auth
     content: writer.Buckets = {
         **dict.fromkeys(buckets.MEMBERSHIP, tuple),
-        buckets.KEYS: partial(_versions, keys, _before_compaction(keys)),
-        buckets.META: partial(_compaction, keys),
-        buckets.LEASES: partial(_leases, keys),
-        buckets.ALARMS: partial(_alarms, v3),
-        buckets.AUTH: partial(_auth, v3.auth),
-        buckets.USERS: partial(_users, v3.auth),
-        buckets.ROLES: partial(_roles, v3.auth),
+        buckets.KEYS: partial(_entries, versions, keys.revision),
+        buckets.META: _compaction(keys.compacted).copy,
+        buckets.LEASES: partial(_leases, keys.leases.unordered()),
+        buckets.ALARMS: _alarms(v3).copy,
+        buckets.AUTH: _auth(auth).copy,
+        buckets.USERS: partial(_users, auth.users.copy()),
+        buckets.ROLES: partial(_roles, auth.roles.copy()),
         buckets.V2: partial(_v2, v2, now_ns),
     }
-    for piece in writer.encoded(content):
-        checksum.update(piece)
+    return _with_hash(writer.encoded(content, lengths={buckets.KEYS: partial(_lengths, versions, keys.revision)}))
+
+
+def _with_hash(pieces: Iterator[bytes]) -> Iterator[bytes]:
+    checksum = hashlib.sha256()
+    for piece in pieces:
+        if piece:
+            checksum.update(piece)
         yield piece
     yield checksum.digest()
 
 
-def _before_compaction(keys: Keyspace) -> list[Record]:
-    """The versions that are older than the compacted revision, and still existed at it."""
+def _all_versions(keys: Keyspace) -> Iterator[Record]:
     existing = ranges.at_revision(keys, b"\0", OPEN_END, keys.compacted) if keys.compacted > 1 else ()
-    return sorted((record for record in existing if record.mod_revision < keys.compacted), key=_REVISION_OF)
+    older = sorted([one for one in existing if one.mod_revision < keys.compacted], key=attrgetter("mod_revision"))
+    return chain(older, chain.from_iterable(map(keys.history.at, range(max(keys.compacted, 1), keys.revision + 1))))
 
 
-def _versions(keys: Keyspace, before_compaction: list[Record]) -> Iterator[Item]:
-    history = chain.from_iterable(map(keys.history.at, range(max(keys.compacted, 1), keys.revision + 1)))
-    revision = 1
-    for revision, changes in groupby(chain(before_compaction, history), _REVISION_OF):
-        for number, record in enumerate(changes):
-            place = REVISION.pack(revision, SEPARATOR, number)
-            if record.version:
-                yield place, _key_value(record)
-            else:
-                yield place + TOMBSTONE, KeyValue(key=record.key).SerializeToString()
-    if revision < keys.revision:
+def _entries(versions: Versions, last: int) -> Iterator[Item | None]:
+    revision, number = 1, 0
+    for record in versions():
+        if record is None:
+            yield None
+            continue
+        number = number + 1 if record.mod_revision == revision else 0
+        revision = record.mod_revision
+        place = _pack_revision(revision, SEPARATOR, number)
+        if record.version:
+            parts: list[bytes] = []
+            append_key_value(parts, record, True)
+            yield place, b"".join(parts)
+        else:
+            yield place + TOMBSTONE, _tombstone(record)
+    if revision < last:
         # A restore has raised the revision. `etcdutl` takes the revision from the last entry, and no key is empty.
-        yield REVISION.pack(keys.revision, SEPARATOR, 0) + TOMBSTONE, b""
+        yield _pack_revision(last, SEPARATOR, 0) + TOMBSTONE, b""
 
 
-def _key_value(record: Record) -> bytes:
-    data: bytes = KeyValue(
-        key=record.key,
-        create_revision=record.create_revision,
-        mod_revision=record.mod_revision,
-        version=record.version,
-        value=record.value,
-        lease=record.lease,
-    ).SerializeToString()
-    return data
+def _lengths(versions: Versions, last: int) -> Iterator[tuple[int, int] | None]:
+    """Those of `_entries`, without copying a value."""
+    revision = 1
+    for record in versions():
+        if record is None:
+            yield None
+            continue
+        revision = record.mod_revision
+        if record.version:
+            yield REVISION_BYTES, record_size(record, True)
+        else:
+            yield REVISION_BYTES + len(TOMBSTONE), len(_tombstone(record))
+    if revision < last:
+        yield REVISION_BYTES + len(TOMBSTONE), 0
 
 
-def _compaction(keys: Keyspace) -> list[Item]:
-    names = (buckets.FINISHED_COMPACTION, buckets.SCHEDULED_COMPACTION) if keys.compacted >= 0 else ()
-    return [(name, REVISION.pack(keys.compacted, SEPARATOR, 0)) for name in names]
+def _tombstone(record: Record) -> bytes:
+    return message_field(1 << 3 | LENGTH, record.key)
 
 
-def _leases(keys: Keyspace) -> list[Item]:
-    """Without `remaining_ttl`: an etcd without lease checkpoints would renew the lease only for that time, for ever."""
-    return sorted(
-        (NUMBER.pack(lease.id), buckets.Lease(id=lease.id, ttl=lease.ttl).SerializeToString()) for lease in keys.leases
-    )
+def _compaction(compacted: int) -> list[Item]:
+    names = [buckets.FINISHED_COMPACTION, buckets.SCHEDULED_COMPACTION] if compacted >= 0 else []
+    return [(name, REVISION.pack(compacted, SEPARATOR, 0)) for name in names]
+
+
+def _leases(leases: list[Lease]) -> Iterator[Item | None]:
+    """Without `remaining_ttl`: an etcd without lease checkpoints would renew the lease only for that time, for ever.
+    The id and the TTL of a lease never change."""
+    in_order = yield from sorted_in_steps(leases, _lease_key)
+    for lease in in_order:
+        yield _lease_key(lease), number_field(1 << 3 | VARINT, lease.id) + number_field(2 << 3 | VARINT, lease.ttl)
+
+
+def _lease_key(lease: Lease) -> bytes:
+    return NUMBER.pack(lease.id)
 
 
 def _alarms(v3: VersionedStateMachine) -> list[Item]:
@@ -98,9 +138,10 @@ def _auth(auth: AuthState) -> list[Item]:
     return [(buckets.AUTH_ENABLED, bytes([auth.enabled])), (buckets.AUTH_REVISION, NUMBER.pack(auth.revision))]
 
 
-def _users(auth: AuthState) -> Iterator[Item]:
-    for name in sorted(auth.users, key=_bytes):
-        user = auth.users[name]
+def _users(users: dict[str, User]) -> Iterator[Item | None]:
+    names = yield from sorted_in_steps(list(users), _bytes)
+    for name in names:
+        user = users[name]
         message = buckets.User(
             name=_bytes(name),
             password=b"" if user.password_hash == UNUSABLE_HASH else _bytes(user.password_hash),
@@ -110,15 +151,21 @@ def _users(auth: AuthState) -> Iterator[Item]:
         yield _bytes(name), message.SerializeToString()
 
 
-def _roles(auth: AuthState) -> Iterator[Item]:
-    for name in sorted(auth.roles, key=_bytes):
-        permissions = [{"kind": one.kind, "key": one.key, "range_end": one.end} for one in auth.roles[name]]
+def _roles(roles: dict[str, tuple[Permission, ...]]) -> Iterator[Item | None]:
+    names = yield from sorted_in_steps(list(roles), _bytes)
+    for name in names:
+        permissions = [{"kind": one.kind, "key": one.key, "range_end": one.end} for one in roles[name]]
         yield _bytes(name), buckets.Role(name=_bytes(name), permissions=permissions).SerializeToString()
+        yield None
 
 
-def _v2(v2: EtcdStateMachine, now_ns: int) -> Iterator[Item]:
-    for number, piece in enumerate(chain([NUMBER.pack(now_ns)], v2.dump())):
-        yield NUMBER.pack(number), piece
+def _v2(pieces: Pieces, now_ns: int) -> Iterator[Item | None]:
+    number = 0
+    for piece in chain([NUMBER.pack(now_ns)], pieces()):
+        if piece:
+            yield NUMBER.pack(number), piece
+            number += 1
+        yield None
 
 
 def _bytes(text: str) -> bytes:

@@ -29,6 +29,11 @@ def record_size(record: Record, has_value: bool) -> int:
 def append_record(parts: list[bytes], tag: int, record: Record, has_value: bool) -> None:
     """Appends a field with a KeyValue."""
     parts.append(tagged(tag, record_size(record, has_value)))
+    append_key_value(parts, record, has_value)
+
+
+def append_key_value(parts: list[bytes], record: Record, has_value: bool) -> None:
+    """Appends the fields of a KeyValue."""
     if record.key:
         parts.append(tagged(1 << 3 | LENGTH, len(record.key)))
         parts.append(record.key)

@@ -54,22 +54,23 @@ class _Blobs:
 
     def __init__(self, sink: Sink) -> None:
         self._sink = sink
-        self._buffer = bytearray()
+        self._rest = b""
         self._remaining: int | None = None
 
     async def add(self, piece: bytes) -> None:
-        self._buffer += piece
-        self._send(BLOB_BYTES)
+        self._send(self._rest + piece, BLOB_BYTES)
         await self._sink.drained()
 
     def finish(self) -> None:
-        self._send(1)
-        self._sink.send({"blob": bytes(self._buffer)})
+        self._send(self._rest, 1)
+        self._sink.send({"blob": self._rest})
 
-    def _send(self, at_least: int) -> None:
-        while len(self._buffer) >= at_least and self._remaining != 0:
-            remaining = file_size(bytes(self._buffer)) if self._remaining is None else self._remaining
-            blob = bytes(self._buffer[: min(BLOB_BYTES, remaining)])
-            del self._buffer[: len(blob)]
+    def _send(self, data: bytes, at_least: int) -> None:
+        start = 0
+        while len(data) - start >= at_least and self._remaining != 0:
+            remaining = file_size(data) if self._remaining is None else self._remaining
+            blob = data[start : start + min(BLOB_BYTES, remaining)]
+            start += len(blob)
             self._remaining = remaining - len(blob)
             self._sink.send({"remaining_bytes": self._remaining, "blob": blob})
+        self._rest = data[start:]
