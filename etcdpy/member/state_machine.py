@@ -97,6 +97,10 @@ class StateMachine:
         """Like `dump`, without the secret that signs tokens. For files that leave the cluster."""
         return self._dump(self.v3.dump_backup())
 
+    def dump_with_store(self, store: Iterator[bytes]) -> Iterator[bytes]:
+        """Like `dump`, with the dump of another v3 store, which is not empty."""
+        return _joined(self.v2.dump(), store, self.v3.dump())
+
     def _dump(self, rest_of_v3: Iterator[bytes]) -> Iterator[bytes]:
         if self.v3.is_empty:
             yield from self.v2.dump()

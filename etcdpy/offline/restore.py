@@ -21,7 +21,7 @@ from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
 from etcdpy.etcd_snapshot.file import Progress
 from etcdpy.offline.ownership import hand_over
-from etcdpy.offline.snapshot_file import load_for_new_cluster, no_progress
+from etcdpy.offline.snapshot_file import dump_for_new_cluster, no_progress
 
 UNFINISHED: Final = ".restoring"
 HIGHEST_REVISION: Final = 1 << 62
@@ -56,32 +56,23 @@ def restore(
             raise CannotRestore(f"{place} already exists")
     if not 0 <= bump_revision <= HIGHEST_REVISION:
         raise CannotRestore(f"--bump-revision is {bump_revision}, but must be between 0 and {HIGHEST_REVISION}")
-    state = load_for_new_cluster(file, verifies=verifies, bump_revision=bump_revision, progress=progress)
-    if state.v3.store.revision > HIGHEST_REVISION:
-        raise CannotRestore(
-            f"the revision would be {state.v3.store.revision}, but at most {HIGHEST_REVISION} is allowed"
-        )
-    with _unfinished(places) as unfinished:
-        data = unfinished[-1]
-        wal = unfinished[0] if has_own_place else wal_dir and data / wal_dir.relative_to(data_dir)
-        directory = DataDir.open(str(data), str(wal) if wal else None)
-        try:
-            create_first_member(RealDisk(), directory, initial, _reported(state.dump(), progress), restored=True)
-        finally:
-            directory.close()
-    return state.v3.store.revision
+    dump = dump_for_new_cluster(file, verifies=verifies, bump_revision=bump_revision, progress=progress)
+    with dump as (revision, pieces):
+        if revision > HIGHEST_REVISION:
+            raise CannotRestore(f"the revision would be {revision}, but at most {HIGHEST_REVISION} is allowed")
+        with _unfinished(places) as unfinished:
+            data = unfinished[-1]
+            wal = unfinished[0] if has_own_place else wal_dir and data / wal_dir.relative_to(data_dir)
+            directory = DataDir.open(str(data), str(wal) if wal else None)
+            try:
+                create_first_member(RealDisk(), directory, initial, pieces, restored=True)
+            finally:
+                directory.close()
+    return revision
 
 
 def _is_empty(place: Path) -> bool:
     return place.is_dir() and set(os.listdir(place)) <= {UNFINISHED}
-
-
-def _reported(pieces: Iterable[bytes], progress: Progress) -> Iterator[bytes]:
-    done = 0
-    for piece in pieces:
-        progress("Writing", done, 0)
-        done += len(piece)
-        yield piece
 
 
 @contextmanager

@@ -5,9 +5,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import IO, Any, Final, NamedTuple
 
 from cluster.codec import unpack_value
 from cluster.storage.disk import RealDisk
@@ -16,7 +16,9 @@ from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy.bbolt.reader import is_bbolt
 from etcdpy.etcd_snapshot import reading, summary
 from etcdpy.etcd_snapshot.file import Progress, SnapshotFile
+from etcdpy.etcd_snapshot.versions import store_revision
 from etcdpy.member.state_machine import StateMachine, summarize
+from etcdpy.snapshot_rows import collector_off
 from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
 
 _OWN_BEGINNING: Final = b"etcdpy "
@@ -82,8 +84,34 @@ def read_status(path: Path, progress: Progress = no_progress) -> Status:
                     opened.verify_hash()
                 return Status(*summary.summarize(opened))
         reader = SnapshotReader(ReadOnlyDisk(), str(path))
-        index, keys = summarize(_reported(reader.pieces(), path, progress))
+        index, keys = summarize(_reported(reader.pieces(), "Reading", path.stat().st_size, progress))
         return Status(reader.checksum, index, keys, path.stat().st_size)
+
+
+@contextmanager
+def dump_for_new_cluster(
+    path: Path, *, verifies: bool = True, bump_revision: int = 0, progress: Progress = no_progress
+) -> Iterator[tuple[int, Iterator[bytes]]]:
+    """Yields the v3 revision and the dump of `load_for_new_cluster`. Unless the revision changes, the v3 keys of a file
+    in etcd's format go into the dump as they are read, without a store. So the dump raises InvalidSnapshot, too."""
+    with collector_off(), ExitStack() as files:
+        if is_from_etcd(path) and not bump_revision:
+            with _reading(path):
+                opened = _opened(files.enter_context(path.open("rb")), verifies, progress)
+                revision, pieces = _converted(opened)
+            yield revision, _read(pieces, path)
+        else:
+            state = load_for_new_cluster(path, verifies=verifies, bump_revision=bump_revision, progress=progress)
+            yield state.v3.store.revision, _reported(state.dump(), "Writing", 0, progress)
+
+
+def _converted(file: SnapshotFile) -> tuple[int, Iterator[bytes]]:
+    machine, revision = StateMachine(Store()), store_revision(file)
+    if revision == 1:  # v3 may be unused, and then the dump has another form
+        reading.load(file, machine.v2, machine.v3)
+        return revision, machine.dump()
+    reading.load_without_store(file, machine.v2, machine.v3)
+    return revision, machine.dump_with_store(reading.store_pieces(file))
 
 
 def load_for_new_cluster(
@@ -95,24 +123,33 @@ def load_for_new_cluster(
     with _reading(path):
         if is_from_etcd(path):
             with path.open("rb") as file:
-                opened = SnapshotFile(file, progress)
-                if verifies:
-                    opened.verify_hash()
-                reading.load(opened, machine.v2, machine.v3)
+                reading.load(_opened(file, verifies, progress), machine.v2, machine.v3)
             if bump_revision:
                 machine.v3.store.begin_again(bump_revision)
         else:
             reader = SnapshotReader(ReadOnlyDisk(), str(path), verifies=verifies)
             _, saved_ns, *_ = unpack_value(reader.header)
-            machine.load(_reported(reader.pieces(), path, progress))
+            machine.load(_reported(reader.pieces(), "Reading", path.stat().st_size, progress))
             machine.begin_again(saved_ns, max(bump_revision, RESTORED_INDEX_STEP))
     return machine
 
 
-def _reported(pieces: Iterable[bytes], path: Path, progress: Progress) -> Iterator[bytes]:
-    done, total = 0, path.stat().st_size
+def _opened(file: IO[bytes], verifies: bool, progress: Progress) -> SnapshotFile:
+    opened = SnapshotFile(file, progress)
+    if verifies:
+        opened.verify_hash()
+    return opened
+
+
+def _read(pieces: Iterable[bytes], path: Path) -> Iterator[bytes]:
+    with _reading(path):
+        yield from pieces
+
+
+def _reported(pieces: Iterable[bytes], step: str, total: int, progress: Progress) -> Iterator[bytes]:
+    done = 0
     for piece in pieces:
-        progress("Reading", done, total)
+        progress(step, done, total)
         done += len(piece)
         yield piece
 

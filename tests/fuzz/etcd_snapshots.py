@@ -10,7 +10,7 @@ from etcdpy.bbolt.reader import Database
 from etcdpy.etcd_snapshot import buckets
 from etcdpy.etcd_snapshot.writing import encoded
 from etcdpy.member.state_machine import StateMachine
-from etcdpy.offline.snapshot_file import InvalidSnapshot, load_for_new_cluster, read_status
+from etcdpy.offline.snapshot_file import InvalidSnapshot, dump_for_new_cluster, load_for_new_cluster, read_status
 from etcdpy.v2.store.store import Store
 from etcdpy.v3 import commands as v3
 
@@ -23,14 +23,16 @@ def target(data):
         file.write(data + bytes(-len(data) % PAGE_SIZE))  # otherwise, most changes would only truncate it
         file.flush()
         try:
-            machine = load_for_new_cluster(Path(file.name), verifies=False)
+            with dump_for_new_cluster(Path(file.name), verifies=False) as (revision, pieces):
+                dump = list(pieces)
             read_status(Path(file.name))
         except InvalidSnapshot:
             return False
+        machine = load_for_new_cluster(Path(file.name), verifies=False)
     started = StateMachine(Store())
-    started.load(machine.dump())
+    started.load(dump)
     store = started.v3.store
-    assert store.revision == machine.v3.store.revision
+    assert store.revision == revision == machine.v3.store.revision
     store.delete_range(v3.DeleteRange(b"\0", v3.OPEN_END))
     if store.revision > store.keys.compacted:
         store.compact(store.revision)

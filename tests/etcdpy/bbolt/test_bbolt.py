@@ -10,7 +10,7 @@ import pytest
 from etcdpy.bbolt import pages
 from etcdpy.bbolt.pages import BRANCH, BUCKET, HEADER, LEAF, LEAF_ELEMENT, DamagedFile, Meta
 from etcdpy.bbolt.reader import Database, is_bbolt
-from etcdpy.bbolt.writer import encoded
+from etcdpy.bbolt.writer import PIECE_BYTES, encoded
 
 PAGE = 512
 ITEMS = [(b"key %03d" % number, b"v" * 100) for number in range(20)]
@@ -65,10 +65,32 @@ def test_the_writer_reads_no_further_than_the_piece_that_it_yields():
     assert len(taken) < 1000
 
 
-def test_buckets_that_change_between_the_passes_fail_the_file():
-    sizes = iter((1, 100))
+@pytest.mark.parametrize("value_bytes", [0, 6000, 300_000])
+def test_each_step_of_both_passes_is_small(value_bytes):
+    taken = []
+
+    def items():
+        for number in range(min(5000, 3_000_000 // (value_bytes + 1))):
+            taken.append(value_bytes + 100)
+            yield b"%05d" % number, bytes(value_bytes)
+
+    for piece in encoded({b"b": items}):
+        assert len(piece) <= PIECE_BYTES
+        assert len(taken) <= 3 or sum(taken) < 2 * PIECE_BYTES
+        taken.clear()
+
+
+@pytest.mark.parametrize("value_bytes", [1400, 2100, 6200])
+def test_large_values_leave_little_of_the_file_unused(value_bytes):
+    items = [(b"%04d" % number, bytes(value_bytes)) for number in range(500)]
+    assert len(written({b"b": items}, 4096)) < 1.2 * 500 * value_bytes
+
+
+@pytest.mark.parametrize("passes", [[(1, 99), (100, 99)], [(100, 99), (99, 99)], [(9, 99), (9, 999)]])
+def test_buckets_that_change_between_the_passes_fail_the_file(passes):
+    contents = ([(b"%03d" % number, bytes(size)) for number in range(count)] for count, size in passes)
     with pytest.raises(ValueError, match="changed"):
-        list(encoded({b"b": lambda: [(b"%03d" % number, bytes(99)) for number in range(next(sizes))]}))
+        list(encoded({b"b": partial(next, contents)}))
 
 
 def test_an_inline_bucket_is_read():

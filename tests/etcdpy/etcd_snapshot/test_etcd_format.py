@@ -5,6 +5,7 @@ import gzip
 import hashlib
 import io
 import os
+import tracemalloc
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -16,10 +17,10 @@ from cluster.state_machine import Position
 from etcdpy.bbolt import writer
 from etcdpy.bbolt.reader import Database
 from etcdpy.etcd_snapshot import buckets
-from etcdpy.etcd_snapshot.writing import encoded
+from etcdpy.etcd_snapshot.writing import encoded, encoded_from
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.offline.restore import CannotRestore, restore
-from etcdpy.offline.snapshot_file import InvalidSnapshot, load_for_new_cluster, read_status
+from etcdpy.offline.snapshot_file import InvalidSnapshot, dump_for_new_cluster, load_for_new_cluster, read_status
 from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
 from etcdpy.v3 import commands as v3
 from etcdpy.v3.auth.model import User
@@ -45,6 +46,14 @@ def export(machine, file):
     return file
 
 
+def loaded(file):
+    """Also checks that a restore, which builds no store, writes the dump of this state."""
+    machine = load_for_new_cluster(file)
+    with dump_for_new_cluster(file) as (revision, pieces):
+        assert (revision, b"".join(pieces)) == (machine.v3.store.revision, b"".join(machine.dump()))
+    return machine
+
+
 def random_command(dice, machine):
     key, other = (bytes([letter]) for letter in dice.sample(b"abcdefg\xff", 2))
     lease = dice.choice((0, 0, 1, 2, -5))
@@ -66,7 +75,7 @@ def test_any_history_comes_back_the_same(seed, file):
     for _ in range(dice.choice((0, 3, 20, 80))):
         apply(machine, random_command(dice, machine))
         machine.v3.store.trim(dice.choice((1, 2)))
-    restored = load_for_new_cluster(export(machine, file))
+    restored = loaded(export(machine, file))
     apply(restored, v3.LeaseRenew(()))  # lets the leases go on
     assert b"".join(restored.v3.dump_store()) == b"".join(machine.v3.dump_store())
     assert read_status(file).keys == len(machine.v3.store.keys.living)
@@ -83,7 +92,7 @@ def test_users_roles_and_alarms_come_back_but_no_secret(file):
         v3.AuthEnable(secret),
     )
     assert not any(isinstance(result, Exception) for result in results)
-    restored, auth = load_for_new_cluster(export(machine, file)).v3, machine.v3.auth
+    restored, auth = loaded(export(machine, file)).v3, machine.v3.auth
     assert (restored.auth.users, restored.auth.roles, restored.alarms) == (auth.users, auth.roles, machine.v3.alarms)
     assert (restored.auth.enabled, restored.auth.revision, restored.auth.secret) == (True, auth.revision, b"")
     assert secret not in file.read_bytes()
@@ -93,7 +102,7 @@ def test_v2_comes_back_with_a_higher_index_and_its_ttls(file):
     machine = StateMachine(Store())
     machine.v2.store.set("/large", "x" * 200_000, False, None, False, NOW)
     machine.v2.store.set("/short", "lived", False, 60 * SECOND, False, NOW)
-    restored = load_for_new_cluster(export(machine, file))
+    restored = loaded(export(machine, file))
     restored.v2.apply([], Position(1, 1, NOW + 3600 * SECOND))
     nodes = restored.v2.store.root.children
     assert (nodes["large"].value, nodes["short"].expiration_ns) == ("x" * 200_000, NOW + 3660 * SECOND)
@@ -105,9 +114,30 @@ def test_a_raised_revision_stays_in_the_next_file(file):
     machine = StateMachine(Store())
     apply(machine, v3.Put(b"a", b"1"), v3.Put(b"a", b"2"))
     raised = load_for_new_cluster(export(machine, file), bump_revision=1000)
-    keys = load_for_new_cluster(export(raised, file)).v3.store.keys
+    keys = loaded(export(raised, file)).v3.store.keys
     assert (keys.revision, keys.compacted, keys.living[b"a"].mod_revision, len(keys.living)) == (1003, 1003, 3, 1)
     assert read_status(file)[1:3] == (1003, 1)
+
+
+def test_the_file_has_the_state_of_the_call_although_it_changes_between_the_pieces():
+    machine = StateMachine(Store())
+    apply(machine, v3.LeaseGrant(1, 30), v3.Put(b"a", b"1", 1), v3.UserAdd("ann", "$2a$y"), v3.RoleAdd("app"))
+    expected = b"".join(encoded(machine.v2, machine.v3, NOW))
+    versions = [None, machine.v3.store.keys.living[b"a"], None]
+    pieces = encoded_from([b"", *machine.v2.dump()].copy, versions.copy, machine.v3, NOW)
+    apply(machine, v3.LeaseRevoke(1), v3.UserGrantRole("ann", "app"), v3.RoleAdd("new"), v3.Compact(3))
+    apply(machine, v3.Alarm(True, 1, v3.AlarmKind.NOSPACE))
+    assert b"".join(pieces) == expected
+
+
+def test_a_restore_keeps_no_values_of_the_history_in_memory(file):
+    etcd_file(file, key=[put(revision, b"%d" % revision, value=bytes(50_000)) for revision in range(2, 202)])
+    tracemalloc.start()
+    try:
+        restore(file, INITIAL, file.parent / "data")
+        assert tracemalloc.get_traced_memory()[1] < file.stat().st_size / 3
+    finally:
+        tracemalloc.stop()
 
 
 # Files as etcd leaves them
@@ -150,13 +180,28 @@ def test_the_revision_of_a_compacted_deletion_stays(file):
 
 
 def test_a_key_whose_lease_is_missing_can_be_changed(file):
-    machine = load_for_new_cluster(etcd_file(file, key=[put(2, b"a", lease=99)]))
+    machine = loaded(etcd_file(file, key=[put(2, b"a", lease=99)]))
     apply(machine, v3.DeleteRange(b"a"))
     assert (machine.v3.store.revision, len(machine.v3.store.keys.living)) == (3, 0)
 
 
+def test_only_the_living_version_loses_a_missing_lease(file):
+    versions = [put(2, b"old", lease=99), put(3, b"a", lease=98), put(4, b"a", lease=98, create_revision=3, version=2)]
+    versions += [put(5, b"b", lease=97), delete(6, b"b"), put(7, b"c", lease=1)]
+    meta = [(buckets.FINISHED_COMPACTION, place(3))]
+    keys = loaded(etcd_file(file, key=versions, meta=meta, lease=[lease(1, ttl=5)])).v3.store.keys
+    assert [keys.history.at(revision)[0].lease for revision in range(3, 8)] == [98, 0, 97, 0, 1]
+    assert keys.living[b"old"].lease == 0
+
+
+def test_a_key_value_with_unknown_fields_or_another_order_is_read(file):
+    key, value = put(2, b"a")
+    keys = loaded(etcd_file(file, key=[(key, b"\x2a\x01v" + value + b"\x38\x01")])).v3.store.keys
+    assert keys.living[b"a"].value == b"v"
+
+
 def test_a_lease_begins_with_its_checkpoint_or_its_whole_ttl(file):
-    machine = load_for_new_cluster(etcd_file(file, lease=[lease(1, ttl=60), lease(2, ttl=60, remaining_ttl=7)]))
+    machine = loaded(etcd_file(file, lease=[lease(1, ttl=60), lease(2, ttl=60, remaining_ttl=7)]))
     apply(machine, v3.LeaseRenew(()))
     assert [(one.ttl, one.remaining_seconds(NOW)) for one in machine.v3.store.keys.leases] == [(60, 60), (60, 7)]
     stored = Database(io.BytesIO(export(machine, file).read_bytes())).items(buckets.LEASES)
@@ -165,7 +210,7 @@ def test_a_lease_begins_with_its_checkpoint_or_its_whole_ttl(file):
 
 def test_a_user_without_a_password_gets_none(file):
     user = buckets.User(name=b"cert", password=b"$2a$ignored by etcd", options={"no_password": True})
-    machine = load_for_new_cluster(etcd_file(file, authUsers=[(b"cert", user.SerializeToString())]))
+    machine = loaded(etcd_file(file, authUsers=[(b"cert", user.SerializeToString())]))
     assert machine.v3.auth.users == {"cert": User("")}
 
 
