@@ -14,8 +14,6 @@ from etcdpy.bbolt.pages import DamagedFile
 from etcdpy.bbolt.reader import Database
 from etcdpy.etcd_snapshot import buckets
 from etcdpy.etcd_snapshot.buckets import NUMBER, REVISION_BYTES, SEPARATOR, TOMBSTONE
-from etcdpy.v3.grpc.wire import LENGTH, VARINT, Reader, Unusual
-from etcdpy.v3.store.record import Record
 
 Progress: TypeAlias = Callable[[str, int, int], object]
 """Gets the name of a step, and how many of its bytes are done, of how many (0: unknown)."""
@@ -95,23 +93,6 @@ def revision_of(data: bytes) -> int:
         revision: int = _unpack_number(data)[0]
         return revision
     raise DamagedFile(f"{data[:20].hex()} is not a revision")
-
-
-def record_of(place: bytes, data: bytes) -> Record:
-    """The KeyValue of an entry in the bucket `key`. Raises DamagedFile."""
-    reader = Reader(data)
-    try:
-        key = reader.read_bytes(1 << 3 | LENGTH)
-        created = reader.read_int64(2 << 3 | VARINT)
-        modified = reader.read_int64(3 << 3 | VARINT)
-        version = reader.read_int64(4 << 3 | VARINT)
-        value = reader.read_bytes(5 << 3 | LENGTH)
-        lease = reader.read_int64(6 << 3 | VARINT)
-        reader.leave()
-    except Unusual:
-        one = decoded(buckets.KeyValue, data, buckets.KEYS, place)
-        return Record(one.key, one.value, one.create_revision, one.mod_revision, one.version, one.lease)
-    return Record(key, value, created, modified, version, lease)
 
 
 def decoded(message_class: Any, data: bytes, bucket: bytes, key: bytes) -> Any:

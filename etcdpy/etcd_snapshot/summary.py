@@ -8,8 +8,8 @@ from typing import NamedTuple
 from google_crc32c import extend
 
 from etcdpy.etcd_snapshot import buckets
-from etcdpy.etcd_snapshot.buckets import REVISION_BYTES
-from etcdpy.etcd_snapshot.file import SnapshotFile, record_of, revision_of
+from etcdpy.etcd_snapshot.buckets import REVISION_BYTES, KeyValue
+from etcdpy.etcd_snapshot.file import SnapshotFile, decoded, revision_of
 from etcdpy.v2.store import snapshot
 
 
@@ -31,7 +31,7 @@ def summarize(file: SnapshotFile) -> Summary:
         for batch in file.batches(bucket):
             checksum = extend(checksum, b"".join(chain.from_iterable(batch)))
             for place, value in batch if bucket == buckets.KEYS else ():
-                revision, name = revision_of(place), record_of(place, value).key
+                revision, name = revision_of(place), decoded(KeyValue, value, bucket, place).key
                 if len(place) > REVISION_BYTES:
                     keys.discard(name)
                 elif name:

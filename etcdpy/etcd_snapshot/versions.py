@@ -2,7 +2,7 @@
 
 etcd has all versions of all keys in one bucket, sorted by revision. The versions up to the compacted revision become
 the rows "keys" and "compacted". Each later revision becomes a row of "changes". The rows are those that the store would
-write, and have all checks behind them. So a restore can write them without loading a store.
+write, and they are checked here. So a restore can write them without loading a store.
 """
 
 from __future__ import annotations
@@ -14,8 +14,9 @@ from typing import Any, Final, TypeAlias
 from etcdpy.bbolt.pages import DamagedFile
 from etcdpy.etcd_snapshot import buckets
 from etcdpy.etcd_snapshot.buckets import REVISION_BYTES
-from etcdpy.etcd_snapshot.file import SnapshotFile, decoded, record_of, revision_of
+from etcdpy.etcd_snapshot.file import SnapshotFile, decoded, revision_of
 from etcdpy.snapshot_rows import counted
+from etcdpy.v3.grpc.wire import LENGTH, VARINT, Reader, Unusual
 from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.snapshot import FORMAT
 
@@ -73,7 +74,7 @@ def _versions(file: SnapshotFile, leases: set[int]) -> Iterator[Record]:
     orphans: set[bytes] | None = None
     for batch in file.batches(buckets.KEYS):
         for place, value in batch:
-            revision, found = revision_of(place), record_of(place, value)
+            revision, found = revision_of(place), _record_of(place, value)
             if not found.key:
                 continue  # only marks a revision, for example that of `--bump-revision`
             if len(place) > REVISION_BYTES:
@@ -89,13 +90,30 @@ def _versions(file: SnapshotFile, leases: set[int]) -> Iterator[Record]:
             yield found
 
 
+def _record_of(place: bytes, data: bytes) -> Record:
+    """The KeyValue of an entry in the bucket `key`. Compiled, this is four times as fast as `protobuf`."""
+    reader = Reader(data)
+    try:
+        key = reader.read_bytes(1 << 3 | LENGTH)
+        created = reader.read_int64(2 << 3 | VARINT)
+        modified = reader.read_int64(3 << 3 | VARINT)
+        version = reader.read_int64(4 << 3 | VARINT)
+        value = reader.read_bytes(5 << 3 | LENGTH)
+        lease = reader.read_int64(6 << 3 | VARINT)
+        reader.leave()
+    except Unusual:
+        one = decoded(buckets.KeyValue, data, buckets.KEYS, place)
+        return Record(one.key, one.value, one.create_revision, one.mod_revision, one.version, one.lease)
+    return Record(key, value, created, modified, version, lease)
+
+
 def _orphans(file: SnapshotFile, leases: set[int]) -> set[bytes]:
     """The places of the living versions whose lease is missing. For older versions, that is normal."""
     places: dict[bytes, bytes] = {}
     read_bytes = file.database.read_bytes
     for batch in file.database.batches(buckets.KEYS):
         for place, value in batch:
-            found = record_of(place, value)
+            found = _record_of(place, value)
             if found.lease and found.lease not in leases and len(place) == REVISION_BYTES:
                 places[found.key] = place
             elif found.key in places:
