@@ -33,6 +33,9 @@ FIRST_COPY_SECONDS: Final = 2.0
 GZIP_BYTES: Final = 4096
 """Smaller bodies are never compressed."""
 
+LONG_INDEX: Final = re.compile(r"[1-9][0-9]{14,19}|[1-9](\.[0-9]{1,19})?e[+ ]?1[4-9]")
+"""Version 0.3.0 sent indexes of 16 digits, which Lua writes as `1.7983063776917e+15`. They are older than ours."""
+
 CACHE_BYTES: Final = 64 << 20
 TRUE: Final = ("", "1", "t", "T", "true", "True", "TRUE")
 FALSE: Final = ("0", "f", "F", "false", "False", "FALSE")
@@ -148,6 +151,8 @@ def _selection(request: web.Request) -> Selection:
 
 def _blocking(request: web.Request) -> Blocking:
     index, wait = request.query.get("index") or "0", request.query.get("wait") or "0"
+    if LONG_INDEX.fullmatch(index):
+        index = "0"
     if not re.fullmatch(r"[0-9]{1,20}", index):
         raise web.HTTPBadRequest(text=f"index {index!r}: expected the X-Consul-Index of an earlier response")
     try:

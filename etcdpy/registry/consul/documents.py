@@ -51,7 +51,7 @@ def node(listing: Listing) -> Document:
     return {
         "ID": node_id(listing.node_name),
         "Node": listing.node_name,
-        "Address": listing.instance.address,
+        "Address": listing.instance.host_address or listing.instance.address,
         "Datacenter": DATACENTER,
         "TaggedAddresses": {},
         "Meta": {},

@@ -11,6 +11,7 @@ from etcdpy.registry.consul.filters import parse_filter
 from etcdpy.registry.instance import PASSING, Instance
 
 EXAMPLE: Final = Listing(Instance("name", "id", "address", 0), 0, 0)
+SHORTEST_ID: Final = 2
 
 
 class Selection(NamedTuple):
@@ -67,10 +68,10 @@ def _checks_of_node(listings: Collection[Listing], selection: Selection) -> byte
 
 
 def _nodes(listings: Collection[Listing], selection: Selection) -> bytes:
-    first: dict[str, Listing] = {}
+    on_node: dict[str, list[Listing]] = {}
     for one in listings:
-        first.setdefault(one.node_name, one)
-    return _list([first[name] for name in sorted(first)], selection, documents.node)
+        on_node.setdefault(one.node_name, []).append(one)
+    return _list([_describing_node(on_node[name]) for name in sorted(on_node)], selection, documents.node)
 
 
 def _node(listings: Collection[Listing], selection: Selection) -> bytes:
@@ -80,7 +81,19 @@ def _node(listings: Collection[Listing], selection: Selection) -> bytes:
     for one in selection.of(found, documents.service):
         id = one.instance.id
         services[f"{one.instance.name}:{id}" if id in services else id] = documents.service(one)
-    return encode({"Node": documents.node(found[0]), "Services": services} if found else None)
+    return encode({"Node": documents.node(_describing_node(found)), "Services": services} if found else None)
+
+
+def _node_services(listings: Collection[Listing], selection: Selection) -> bytes:
+    found = _on_node(listings, selection)
+    services = [documents.service(one) for one in selection.of(found, documents.service)]
+    node = documents.node(_describing_node(found)) if found else None
+    return encode({"Node": node, "Services": services if found else None})
+
+
+def _describing_node(listings: list[Listing]) -> Listing:
+    """Of the instances on a node, one that knows the node's address."""
+    return next((one for one in listings if one.instance.host_address), listings[0])
 
 
 def _tagged(listings: Collection[Listing], selection: Selection) -> Collection[Listing]:
@@ -90,8 +103,13 @@ def _tagged(listings: Collection[Listing], selection: Selection) -> Collection[L
 
 
 def _on_node(listings: Collection[Listing], selection: Selection) -> list[Listing]:
+    """As in Consul, a node is found by its name, or else by a beginning of its id that no other node has."""
     name = selection.name.lower()
-    return [one for one in listings if one.node_name.lower() == name]
+    found = [one for one in listings if one.node_name.lower() == name]
+    if found or len(name) < SHORTEST_ID:
+        return found
+    nodes = [node for node in {one.node_name for one in listings} if documents.node_id(node).startswith(name)]
+    return [one for one in listings if one.node_name == nodes[0]] if len(nodes) == 1 else []
 
 
 def _list(listings: Iterable[Listing], selection: Selection, form: Form) -> bytes:
@@ -103,6 +121,7 @@ ENDPOINTS: Final = {
     "/v1/catalog/service/{name:.*}": Endpoint(_service, is_of_service=True),
     "/v1/catalog/nodes": Endpoint(_nodes),
     "/v1/catalog/node/{name:.*}": Endpoint(_node),
+    "/v1/catalog/node-services/{name:.*}": Endpoint(_node_services),
     "/v1/health/service/{name:.*}": Endpoint(_health, is_of_service=True),
     "/v1/health/checks/{name:.*}": Endpoint(_checks, is_of_service=True),
     "/v1/health/state/{name:.*}": Endpoint(_checks_in_state),

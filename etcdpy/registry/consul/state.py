@@ -63,8 +63,9 @@ class State:
             self._unknown_index = index
 
     async def wait(self, name: str, index: int, seconds: float) -> None:
-        """Returns when the index of the service is above this one, or after the time."""
-        name = name.lower()
+        """Returns when the index of the service is above this one, or after the time. An index from the future is
+        that of another run, so the next change ends the wait."""
+        name, index = name.lower(), min(index, self.index(name))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 while self.index(name) <= index:
@@ -85,4 +86,5 @@ class State:
 
 
 def _clock() -> int:
-    return time.time_ns() // 1000
+    """Has 14 digits until the year 2286."""
+    return time.time_ns() // 100_000

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from dataclasses import replace
 
 import pytest
@@ -9,9 +10,12 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from etcdpy.registry.consul import api, state
 from etcdpy.registry.consul.api import Api
+from etcdpy.registry.consul.documents import node_id
 from etcdpy.registry.consul.state import State
+from etcdpy.registry.formats import Format, read, write
 from etcdpy.registry.instance import Instance
 from etcdpy.registry.loading import Loader
+from tests.support.cluster import eventually
 from tests.support.waiting import until
 
 A = Instance("web", "h:a:80", "10.0.0.1", 80, "tcp", ["V1", "b"], {"zone": "east", "own": "x"}, host="one")
@@ -161,6 +165,53 @@ def test_nodes_and_the_agent(catalog):
     assert catalog.ask("status/leader")[2].startswith("127.0.0.1:")
 
 
+@pytest.mark.parametrize("path", ["catalog/node", "catalog/node-services", "health/node"])
+def test_a_node_is_found_by_its_id_or_a_unique_prefix_of_it(catalog, path):
+    id = catalog.ask("catalog/node/one")[2]["Node"]["ID"]
+    expected, nothing = catalog.ask(f"{path}/one")[2], catalog.ask(f"{path}/nowhere")[2]
+    assert expected != nothing
+    assert [catalog.ask(f"{path}/{one}")[2] for one in (id, id.upper(), id[:11], id[:1])] == [*[expected] * 3, nothing]
+    similar = next(name for name in map(str, range(9999)) if node_id(name)[:2] == id[:2])
+    catalog.put(replace(DB, id="c", host=similar), replace(DB, id="d", host=id[:8]))
+    assert catalog.ask(f"{path}/{id[:2]}")[2] == nothing
+    assert catalog.ask(f"{path}/{id[:8]}")[2] not in (expected, nothing), "a name wins"
+
+
+def test_a_node_has_the_address_of_the_host(catalog):
+    value = write(replace(DB, address="172.17.0.2", host_address="10.0.0.7"), Format.JSON)
+    catalog.put(read("inner", "1", value))
+    (found,) = catalog.ask("health/service/inner")[2]
+    assert (found["Node"]["Address"], found["Service"]["Address"]) == ("10.0.0.7", "172.17.0.2")
+    assert catalog.ask("catalog/service/inner")[2][0]["Address"] == "10.0.0.7"
+    assert catalog.ask("catalog/node/one")[2]["Node"]["Address"] == "10.0.0.7", "also beside entries without it"
+    assert catalog.ask("catalog/nodes")[2][1]["Address"] == "10.0.0.7"
+
+
+def test_lua_can_send_back_each_index(catalog):
+    _, index, body = catalog.ask("health/service/web")
+    indexes = [index, *map(int, re.findall(r'Index": (\d+)', json.dumps(body))), catalog.ask("health/service/no")[1]]
+    assert [f"{one:.14g}" for one in indexes] == [str(one) for one in indexes]
+
+
+@pytest.mark.parametrize("path", ["catalog/services", "health/service/web", "kv/a"])
+@pytest.mark.parametrize("index", ["1798306377691700", "1.7983063776917e%2B15", "1.7983063776917e+15"])
+def test_an_index_of_0_3_0_gets_a_response_at_once(catalog, path, index):
+    response = catalog.run(lambda: asyncio.wait_for(catalog.get(f"{path}?index={index}"), 5))
+    assert response == catalog.ask(path)
+
+
+def test_a_change_wakes_a_reader_and_raises_the_index_also_after_the_clock_went_back(catalog, monkeypatch):
+    async def scenario():
+        before = catalog.state.index()
+        reader = asyncio.create_task(catalog.get(f"health/service/db?index={before + 10**9}"))
+        await until(lambda: catalog.state.waiting == 1)
+        monkeypatch.setattr(state, "_clock", lambda: 1)
+        catalog.put(replace(DB, port=1))
+        assert (await asyncio.wait_for(reader, 5))[1] > before
+
+    catalog.run(scenario)
+
+
 def test_only_a_change_of_its_result_wakes_a_blocking_query(catalog):
     async def scenario():
         (index, of_db), (_, of_new) = [await catalog.blocked(f"health/service/{name}") for name in ("db", "new")]
@@ -187,7 +238,7 @@ def test_the_index_grows_across_restarts_and_forgotten_services(catalog, monkeyp
         catalog.put(replace(DB, name=name))
         catalog.state.put(f"{name}/b", None)
     assert catalog.state.index("db") > index
-    assert State().index("web") > catalog.state.index()
+    eventually(lambda: State().index("web") > catalog.state.index(), "higher index")
 
 
 def test_many_readers_cost_one_encoding(catalog, monkeypatch):
