@@ -9,7 +9,7 @@ import logging
 import math
 import re
 import time
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final, TypeAlias
@@ -28,6 +28,13 @@ EVENTS: Final = ("start", *ENDS, "kill", "pause", "unpause", "health_status", "r
 EVENT_BYTES: Final = 1 << 30
 """An event is one line with all labels of its container. aiohttp refuses lines that are too long for its buffer."""
 ANSWER_SECONDS: Final = 15.0
+INSPECT_SECONDS: Final = (3.0, 3.0, ANSWER_SECONDS)
+"""The timeouts of the attempts to inspect a container. The first are for a lost request, the last for a busy daemon."""
+BACKOFF_SECONDS: Final = 0.25
+RETRY_SECONDS: Final = 2.0
+"""The time after which all these attempts begin again."""
+FAILURES: Final = (DockerError, ClientError, OSError, ValueError, LookupError, TypeError, AttributeError)
+"""aiodocker raises the last four for a body that is cut off, or is that of a proxy."""
 STOP_SECONDS: Final = 3600
 """Docker doesn't tell the timeout of `docker stop -t`, nor whether a signal came from this command. So a container
 counts as stopping for this time after its stop signal, or for its own timeout if that is longer."""
@@ -61,7 +68,7 @@ async def connect(url: str) -> AsyncIterator[Daemon]:
     async with docker:
         try:
             version, info = await docker.version(), await _info(docker)
-        except (DockerError, ClientError, TimeoutError) as error:
+        except FAILURES as error:
             reason = getattr(error.__context__, "strerror", None) or _reason(error)
             raise ConnectionError(f"Docker doesn't answer at {url}: {reason}") from None
         yield Daemon(docker, info or {"Name": quote(url, safe=":")}, is_podman="Podman" in str(version))
@@ -104,6 +111,8 @@ class Daemon:
         """The requests that are planned for later."""
         self._signals: dict[str, dict[int, float]] = {}
         """For containers that aren't known yet, the signals since their start, and their times."""
+        self._failures: dict[str, str] = {}
+        """For the containers that can't be inspected, the reason that the log has."""
         self._changed = asyncio.Event()
 
     async def follow(self, show: Show, every: float) -> None:
@@ -128,11 +137,12 @@ class Daemon:
 
     async def _receive(self, **parameters: Any) -> None:
         """Fills the queue of events, also with a last one, None, when the connection ends."""
-        with contextlib.suppress(ClientError):
+        with _as_connection_error("send its events"), contextlib.suppress(ClientError):
             await self._docker.events.run(**parameters)
 
     async def _listed(self) -> set[str]:
-        return {container.id for container in await self._docker.containers.list()}
+        with _as_connection_error("list its containers"):
+            return {container.id for container in await self._docker.containers.list()}
 
     async def _poll(self) -> None:
         """Podman has no event for the beginning of `podman stop`. But the container leaves its list."""
@@ -223,33 +233,54 @@ class Daemon:
             self._outdated.remove(id)
             try:
                 found = await self._described(id)
-                if found.runs:
-                    self._put(id, found)
-                else:  # newer versions of Docker tell of the lost network before they tell of the end
-                    self._end(id, found.exit_code)
-            except DockerError as error:
-                if error.status == NOT_FOUND:
-                    await asyncio.sleep(LATE_EVENT_SECONDS)  # `die` cancels this task
-                    self._end(id, 0)
-                else:
-                    log.warning("Docker can't describe the container %s: %s", id[:12], error.message)
-            except (ClientError, TimeoutError, OSError, ValueError) as error:
-                log.warning("Docker doesn't describe the container %s: %s", id[:12], _reason(error))
+            except FAILURES:
+                self._look_later(id, RETRY_SECONDS)
+                continue
+            self._failures.pop(id, None)
+            if found is None:
+                await asyncio.sleep(LATE_EVENT_SECONDS)  # `die` cancels this task
+                self._end(id, 0)
+                if id in await self._listed():  # the 404 was that of a proxy
+                    self._look_later(id, RETRY_SECONDS)
+            elif found.runs:
+                self._put(id, found)
+            else:  # newer versions of Docker tell of the lost network before they tell of the end
+                self._end(id, found.exit_code)
         del self._looks[id]
         for number, sent_at in self._signals.pop(id, {}).items():
             self._signal(id, number, sent_at)
 
-    async def _described(self, id: str) -> Container:
-        found = read_container(await self._docker.containers.container(id).show())
-        if SWARM_TASK in found.labels and len(found.addresses) > 1:
-            with contextlib.suppress(DockerError):  # a socket proxy may forbid it. Then the usual name counts.
-                ingress = frozenset(one["Name"] for one in await self._docker.networks.list() if one.get("Ingress"))
-                return replace(found, ingress=found.ingress | ingress)
-        return found
+    async def _described(self, id: str) -> Container | None:
+        """None if there is no such container. Raises the failure of the last attempt."""
+        for seconds in INSPECT_SECONDS:
+            try:
+                async with asyncio.timeout(seconds):
+                    return await self._with_ingress(read_container(await self._docker.containers.container(id).show()))
+            except FAILURES as error:
+                if isinstance(error, DockerError) and error.status == NOT_FOUND:
+                    return None
+                failure, reason = error, _reason(error)
+            if self._failures.get(id) != reason:
+                self._failures[id] = reason
+                log.warning("Docker doesn't describe the container %s: %s; retrying", id[:12], reason)
+            await asyncio.sleep(BACKOFF_SECONDS)
+        raise failure
+
+    async def _with_ingress(self, found: Container) -> Container:
+        if SWARM_TASK not in found.labels or len(found.addresses) < 2:
+            return found
+        try:
+            ingress = frozenset(one["Name"] for one in await self._docker.networks.list() if one.get("Ingress"))
+        except DockerError as error:
+            if error.status not in FORBIDDEN:
+                raise
+            return found  # behind a socket proxy, the usual name counts
+        return replace(found, ingress=found.ingress | ingress)
 
     def _end(self, id: str, exit_code: int) -> None:
         known = self._containers.get(id)
         self._signals.pop(id, None)
+        self._failures.pop(id, None)
         if known and known.has_failed:
             return  # an answer and an event report the same end, and `show` has not seen it yet
         ended = replace(known, status="exited", exit_code=exit_code) if known and known.runs else None
@@ -264,10 +295,19 @@ class Daemon:
             self._containers.pop(id, None)
 
 
+@contextlib.contextmanager
+def _as_connection_error(purpose: str) -> Iterator[None]:
+    """After this error, the registrar connects again."""
+    try:
+        yield
+    except FAILURES as error:
+        raise ConnectionError(f"Docker doesn't {purpose}: {_reason(error)}") from None
+
+
 def _number(text: str | None) -> int:
     return int(text) if text and re.fullmatch(r"-?[0-9]{1,10}", text) else 0
 
 
 def _reason(error: Exception) -> str:
     """The error's text. A `TimeoutError` has none, so it gets a default."""
-    return str(error) or "no answer in time"
+    return (error.message if isinstance(error, DockerError) else str(error)) or "no answer in time"

@@ -211,6 +211,8 @@ class Simulated:
         self.status = "running"
         self.error: Exception | None = None
         """The answer to each request about the container."""
+        self.delays: list[float] = []
+        """The latency of the next requests about the container."""
         self.listed = ["a"]
         self.shown: list[str] = []
         """The status at each call of `show`, or `gone`."""
@@ -244,7 +246,7 @@ class Simulated:
     async def _inspect(self, id: str) -> dict[str, Any]:
         """The answer is 1.5 s old when it arrives."""
         state = {"Status": self.status}
-        await asyncio.sleep(1.5)
+        await asyncio.sleep(self.delays.pop() if self.delays else 1.5)
         if self.error or id != "a":
             raise self.error or DockerError(404, "no such container")
         config = {"Image": "web", "StopSignal": "SIGQUIT", "StopTimeout": 20}
@@ -380,6 +382,61 @@ def test_a_container_stays_if_docker_fails_to_describe_it(
         await asyncio.sleep(5)
         assert (docker.shown, docker.following.done()) == ([], False)
         assert f"describe the container a: {reason}" in caplog.text
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("seconds", [1, 600])
+@pytest.mark.parametrize(
+    "error",
+    [DockerError(500, "busy"), DockerError(404, "of a proxy"), ClientError(), ValueError(), KeyError("message")],
+    ids=repr,
+)
+def test_a_failed_inspect_is_retried_within_seconds(
+    caplog: pytest.LogCaptureFixture, error: Exception, seconds: int
+) -> None:
+    async def scenario() -> None:
+        docker = await simulated()
+        docker.error, docker.status = error, "paused"
+        await docker.send("pause")
+        await asyncio.sleep(seconds + 10 * (seconds > 1))
+        docker.error = None
+        await asyncio.sleep(5)
+        assert docker.shown[-1:] == ["paused"]
+        assert len(caplog.records) <= 1
+
+    in_simulated_time(scenario())
+
+
+def test_an_inspect_that_hangs_is_retried_within_seconds() -> None:
+    async def scenario() -> None:
+        docker = await simulated()
+        docker.delays, docker.status = [600], "paused"
+        await docker.send("pause")
+        await asyncio.sleep(4)
+        assert docker.shown == ["paused"]
+
+    in_simulated_time(scenario())
+
+
+def test_a_slow_daemon_gets_its_time() -> None:
+    async def scenario() -> None:
+        docker = Simulated()
+        docker.delays = [14] * 9
+        await asyncio.sleep(30)
+        assert docker.shown == ["running"]
+
+    in_simulated_time(scenario())
+
+
+def test_one_failure_does_not_hide_a_container_from_the_first_comparison() -> None:
+    async def scenario() -> None:
+        docker = Simulated()
+        docker.error = DockerError(500, "busy")
+        await asyncio.sleep(1.6)
+        docker.error = None
+        await asyncio.sleep(3)
+        assert docker.shown == ["running"]
 
     in_simulated_time(scenario())
 
