@@ -88,7 +88,7 @@ class Request:
         if self.anonymous:
             credentials = ""
         body = self.body.encode("utf-8", "surrogateescape")
-        length = f"Content-Length: {len(body)}\r\n" if self.method != "GET" else ""
+        length = f"Content-Length: {len(body)}\r\n" if self.method not in ("GET", "HEAD") else ""
         head = f"{self.method} {self.target} HTTP/1.1\r\nHost: {host}\r\n{credentials}{self.headers}{length}\r\n"
         return head.encode("ascii") + body
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import socket
@@ -12,19 +13,26 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import IO, Final, TypeAlias
-from urllib.parse import quote
+from urllib.parse import quote, urljoin, urlsplit
 
 from etcdpy.client.blocking.connections import Connections
-from etcdpy.client.endpoints import Endpoint
+from etcdpy.client.endpoints import DEFAULT_PORTS, Endpoint
 from etcdpy.client.flow import Flow, Open, Stream, now
-from etcdpy.client.http import ConnectionFailed, Request
+from etcdpy.client.http import Answer, ConnectionFailed, Request
 from etcdpy.registry.instance import Instance, with_port
 
 Check: TypeAlias = Callable[[float, Callable[[], bool]], None]
 """Gets a timeout in seconds, and a function that tells whether it is cancelled. Raises CheckFailed with the reason."""
 
-SUCCESSES: Final = range(200, 400)
+SUCCESSES: Final = range(200, 300)
 """The HTTP statuses of a healthy service."""
+REDIRECTS: Final = (301, 302, 303, 307, 308)
+KEEPING_METHOD: Final = (307, 308)
+MOST_REDIRECTS: Final = 10
+HEADERS: Final = "User-Agent: Consul Health Check\r\nAccept: text/plain, text/*, */*\r\nConnection: close\r\n"
+"""Those of Consul's checks. Services choose their response by them, and keep such requests out of their logs."""
+IN_TARGET: Final = "/?&=%+,;:@!$'()*~"
+"""The characters of a path and a query that need no escape."""
 
 POLL_SECONDS: Final = 0.02
 
@@ -33,8 +41,10 @@ class CheckFailed(Exception):
     """The instance did not pass this check."""
 
 
-def make_check(text: str | None, instance: Instance) -> Check:
-    """Parses `tcp`, `udp`, `http:/PATH`, `https:/PATH` or `exec:COMMAND`. None means the instance's protocol."""
+def make_check(text: str | None, instance: Instance, *, method: str = "GET", verify: bool = False) -> Check:
+    """Parses `tcp`, `udp`, `http:/PATH`, `https:/PATH` or `exec:COMMAND`. None means the instance's protocol.
+
+    A certificate is verified only on request, because it is for the service's name, and the check uses the address."""
     kind, colon, argument = (instance.protocol if text is None else text).partition(":")
     if kind == "tcp" and not colon:
         return partial(_connect, instance.address, instance.port)
@@ -42,7 +52,7 @@ def make_check(text: str | None, instance: Instance) -> Check:
         return partial(_find_udp_port, instance.port)
     if kind in ("http", "https") and argument.startswith("/") and not argument.startswith("//"):
         endpoint = Endpoint(f"{kind}://{with_port(instance.address, instance.port)}")
-        return partial(_ask, endpoint, quote(argument, safe="/?&=%+,;:@!$'()*~"))
+        return partial(_ask, endpoint, method, quote(argument, safe=IN_TARGET), verify)
     if kind == "exec" and argument.strip():
         return partial(_execute, argument)
     raise ValueError(f"check {text!r}: expected tcp, udp, http:/PATH, https:/PATH or exec:COMMAND")
@@ -68,25 +78,52 @@ def _find_udp_port(port: int, _timeout: float, _: object) -> None:
     raise CheckFailed(f"no process has bound the UDP port {port}")
 
 
-def _ask(endpoint: Endpoint, path: str, timeout: float, _: object) -> None:
-    """The certificate isn't verified, because it is for the service's name, and the check uses the address."""
+def _tls(verify: bool) -> ssl.SSLContext:
+    if verify:
+        return ssl.create_default_context()
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
-    connections = Connections("", tls)
-    try:
-        status = connections.run(_status(endpoint, path, timeout))
-    except ConnectionFailed as failure:
-        raise CheckFailed(f"{endpoint.url}{path}: {failure}") from None
-    finally:
-        connections.close()
-    if status not in SUCCESSES:
-        raise CheckFailed(f"{endpoint.url}{path}: HTTP status {status}")
+    return tls
 
 
-def _status(endpoint: Endpoint, path: str, timeout: float) -> Flow[int]:
-    stream: Stream = yield Open(endpoint, Request("GET", path, headers="Connection: close\r\n"), timeout)
+def _ask(endpoint: Endpoint, method: str, target: str, verify: bool, timeout: float, _: object) -> None:
+    """Follows redirects by the rules of Go's client, which Consul uses."""
+    deadline, tls, referer = now() + timeout, _tls(verify), ""
+    for _request in range(MOST_REDIRECTS):
+        url = f"{endpoint.url}{target}"
+        headers = HEADERS + referer + ("" if method == "HEAD" else "Accept-Encoding: gzip\r\n")
+        request = Request(method, target, headers=headers)
+        try:
+            with contextlib.closing(Connections("", tls)) as connections:
+                response = connections.run(_head(endpoint, request, max(deadline - now(), 0.001)))
+        except ConnectionFailed as failure:
+            raise CheckFailed(f"{url}: {failure}") from None
+        status, location = response.status, response.headers.get(b"location")
+        if status in SUCCESSES:
+            return
+        if status not in REDIRECTS or not location:
+            raise CheckFailed(f"{url}: HTTP status {status}")
+        endpoint, target = _redirected(endpoint, url, quote(location.strip(), safe=f"{IN_TARGET}[]#"))
+        method = method if status in KEEPING_METHOD or method == "HEAD" else "GET"
+        referer = f"Referer: {url}\r\n"
+    raise CheckFailed(f"{url}: stopped after {MOST_REDIRECTS} redirects")
+
+
+def _head(endpoint: Endpoint, request: Request, timeout: float) -> Flow[Answer]:
+    stream: Stream = yield Open(endpoint, request, timeout)
     stream.close()
-    return stream.answer.status
+    return stream.answer
+
+
+def _redirected(endpoint: Endpoint, url: str, location: str) -> tuple[Endpoint, str]:
+    """The endpoint and the target of the next request. A service must not direct our requests to anybody else."""
+    with contextlib.suppress(ValueError):
+        new = urlsplit(urljoin(url, location))
+        port = DEFAULT_PORTS.get(new.scheme) if new.port is None else new.port
+        if new.scheme in DEFAULT_PORTS and (new.hostname, port) == (endpoint.host, endpoint.port):
+            target = (new.path or "/") + (new.query and f"?{new.query}")
+            return Endpoint(f"{new.scheme}://{endpoint.name}"), target
+    raise CheckFailed(f"{url}: the redirect to {location[:200]} is not followed: it leaves this address and port")
 
 
 def _execute(command: str, timeout: float, is_cancelled: Callable[[], bool]) -> None:

@@ -50,10 +50,10 @@ class Policy:
 
 
 class Checkup:
-    """Decides from the results of the checks. An instance is critical until a check has passed."""
+    """Decides from the results of the checks. By default, an instance is critical until a check has passed."""
 
-    def __init__(self, policy: Policy, now: float) -> None:
-        self.health: Health = CRITICAL
+    def __init__(self, policy: Policy, now: float, health: Health = CRITICAL) -> None:
+        self.health = health
         self._policy = policy
         self._in_a_row = 0
         """The number of results in a row that speak against the present health."""
@@ -74,6 +74,7 @@ class Checkup:
     def record(self, *, passed: bool, now: float) -> None:
         if passed == (self.health == PASSING):
             self._in_a_row = 0
+            self._was_healthy |= passed
             return
         self._in_a_row += 1
         if self._in_a_row < (self._policy.passes if passed else self._policy.failures):
@@ -88,15 +89,16 @@ class Checkup:
 class Checking:
     """`instance` has the health after the last check. It is None if the instance has been critical for too long."""
 
-    def __init__(self, instance: Instance, check: Check, policy: Policy) -> None:
-        self.instance: Instance | None = replace(instance, health=CRITICAL)
-        self.has_result = False
+    def __init__(self, instance: Instance, check: Check, policy: Policy, *, passing_for: float = 0.0) -> None:
+        """With `passing_for`, the instance is passing for so many seconds before its first check."""
+        self._checkup = Checkup(policy, now(), PASSING if passing_for else CRITICAL)
+        self.instance: Instance | None = replace(instance, health=self._checkup.health)
+        self.has_result = bool(passing_for)
         self._described = instance
         self._failure = ""
         self._check = check
         self._timeout = policy.timeout
-        self._checkup = Checkup(policy, now())
-        self._checks_at = 0.0
+        self._checks_at = now() + passing_for if passing_for else 0.0
         self._end: SimpleQueue[None] = SimpleQueue()
         """Contains something after `stop`. A signal handler may do this, so it can't be an Event."""
         self._thread: threading.Thread | None = None
@@ -137,7 +139,8 @@ class Checking:
             self.run_once()
             if (self.instance != before or not had_result) and not self._is_cancelled():
                 state = self._checkup.health if self.instance else "removed, because it is critical for too long"
-                log.warning("%s %s is %s", self._described.name, self._described.id, state)
+                reason = f": {self._failure}" if self._failure and self.instance else ""
+                log.warning("%s %s is %s%s", self._described.name, self._described.id, state, reason)
                 changed()
 
     def _is_cancelled(self) -> bool:

@@ -54,7 +54,7 @@ def canned(*replies: Reply, tls: ssl.SSLContext | None = None) -> Iterator[Canne
             self.end_headers()
             self.wfile.write(content)
 
-    for method in ("GET", "PUT", "POST", "DELETE"):
+    for method in ("GET", "HEAD", "PUT", "POST", "DELETE"):
         setattr(Handler, f"do_{method}", Handler.answer)
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         if tls:

@@ -21,6 +21,7 @@ from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.daemon import Daemon, connect
 from etcdpy.registry.containers.entries import Entries, Layout
 from etcdpy.registry.containers.services import Rules, find, services
+from etcdpy.registry.formats import Format
 from etcdpy.registry.instance import CRITICAL, Instance
 from etcdpy.registry.monitoring import Metric
 
@@ -37,7 +38,7 @@ WITNESSES: Final = 5
 class Registrar:
     def __init__(self, etcd: AsyncClient, rules: Rules, layout: Layout, *, leaves_failed: bool = False) -> None:
         self._etcd = etcd
-        self._rules = rules
+        self._rules = replace(rules, stores_details=layout.format is Format.JSON)
         self._layout = layout
         self._changed = asyncio.Event()
         self._entries = Entries(etcd, layout, self._changed.set)

@@ -11,9 +11,10 @@ from posixpath import normpath
 from typing import Final, NamedTuple
 
 from etcdpy.registry.containers import traefik
-from etcdpy.registry.containers.checked import Plan, read_plan
 from etcdpy.registry.containers.container import Container, Port
+from etcdpy.registry.containers.ignored import ignored_settings
 from etcdpy.registry.containers.places import Place, place_of
+from etcdpy.registry.containers.plans import Plan, read_plan
 from etcdpy.registry.containers.settings import ContainerSettings, Settings
 from etcdpy.registry.formats import id_with
 from etcdpy.registry.instance import CRITICAL, PASSING, Instance
@@ -54,6 +55,8 @@ class Rules:
     """The attributes from the environment that DNS and the catalog may show."""
     label_tags: tuple[str, ...] = ()
     """The labels that begin with one of these words and a dot become tags."""
+    stores_details: bool = True
+    """Whether the entries have tags and attributes."""
 
 
 class _Service(NamedTuple):
@@ -133,7 +136,8 @@ def _services(
 ) -> Iterator[_Service]:
     settings = ContainerSettings(container)
     places = _places(container, containers, settings, rules)
-    has_siblings = len(places) > 1
+    has_siblings, offered = len(places) > 1, {port.number for port in places}
+    tcp_places = {place for port, place in places.items() if port.protocol == "tcp"}
     ports = [port for port, place in places.items() if place.address and _is_wanted(settings, port, rules)]
     if len(ports) > MOST_CHECKS:
         ports.sort(key=lambda port: (not settings.names_port(port.number), port.protocol != "tcp"))
@@ -148,12 +152,16 @@ def _services(
         if not _is_valid_key(instance.name, instance.id):
             warn(f"not registered: the name {instance.name[:80]!r} and the id {instance.id[:80]!r} make no valid key")
             continue
-        instance, plan = _with_plan(_limited(instance, len(places), warn), own, place.problem, warn)
+        instance, plan = _with_plan(_limited(instance, len(places), warn), own, place, place in tcp_places, warn)
         checks += plan is not None
         if plan and checks > MOST_CHECKS:
             warn(f"only {MOST_CHECKS} of its checks are run, and the other ports with a check are critical")
             instance, plan = replace(instance, health=CRITICAL), None
         yield _Service(instance, plan, container, port, bool(own.get("id")) or "/" in instance.name)
+    if places or not settings.of(0).get("ignore"):
+        registered = {port.number for port in places}
+        for line in ignored_settings(settings, offered, registered, rules.published if rules.stores_details else None):
+            warn(line)
 
 
 def _limited(instance: Instance, siblings: int, warn: Callable[[str], None]) -> Instance:
@@ -165,14 +173,15 @@ def _limited(instance: Instance, siblings: int, warn: Callable[[str], None]) -> 
 
 
 def _with_plan(
-    instance: Instance, settings: Settings, problem: str, warn: Callable[[str], None]
+    instance: Instance, settings: Settings, place: Place, has_tcp: bool, warn: Callable[[str], None]
 ) -> tuple[Instance, Plan | None]:
     """An instance that nobody can reach or check is critical."""
     try:
-        if not problem:
-            return instance, read_plan(settings, instance, warn)
+        plan, problem = read_plan(settings, instance, warn, has_tcp=has_tcp), place.problem
     except ValueError as error:
-        problem = str(error)
+        plan, problem = None, str(error)
+    if not problem:
+        return instance, plan
     warn(f"{instance.name} is critical: {problem}")
     return replace(instance, health=CRITICAL), None
 
@@ -245,6 +254,7 @@ def _instance(
         rules.host,
         container.started,
         tuple(sorted(attributes.keys() & settings.from_environment - rules.published)),
+        host_address="" if place.address == rules.address else rules.address,
     )
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
 from etcdpy.registry.containers.container import Container
@@ -35,16 +35,29 @@ class Settings(NamedTuple):
     special: Mapping[str, str]
     """Those that name the port."""
     from_environment: frozenset[str]
+    port: str
+    used: set[tuple[str, str]]
+    """The ports and names that `get` was asked for. All settings of a container share it."""
 
     def get(self, name: str) -> str:
+        self.used.update((("", name), (self.port, name)))
         return self.special.get(name, self.general.get(name, ""))
+
+    def key(self, name: str) -> str:
+        """The label or variable from which `get` takes the value."""
+        return _key(self.port if name in self.special else "", name)
+
+    @property
+    def details(self) -> dict[str, str]:
+        """The attributes, also those that look like a secret."""
+        values = {**self.general, **self.special}
+        return {name: values[name] for name in values if name not in NOT_ATTRIBUTES and not name.startswith("check_")}
 
     @property
     def attributes(self) -> dict[str, str]:
         return {
             name: value
-            for name, value in {**self.general, **self.special}.items()
-            if name not in NOT_ATTRIBUTES and not name.startswith("check_")
+            for name, value in self.details.items()
             if name not in self.from_environment or not (looks_secret(name) or _SECRET_VALUE.search(value))
         }
 
@@ -56,6 +69,7 @@ class ContainerSettings:
         self._values: defaultdict[str, dict[str, str]] = defaultdict(dict)
         """By the number of the port. "" is for all ports."""
         self._labelled: defaultdict[str, set[str]] = defaultdict(set)
+        self._used: set[tuple[str, str]] = set()
         for source in (container.environment, container.labels):
             for key, value in source.items():
                 if key.startswith("SERVICE_"):
@@ -72,7 +86,32 @@ class ContainerSettings:
     def of(self, port: int) -> Settings:
         general, special = self._values[""], self._values.get(str(port), {})
         of_general = general.keys() - self._labelled[""] - special.keys()
-        return Settings(general, special, frozenset(of_general | (special.keys() - self._labelled[str(port)])))
+        from_environment = frozenset(of_general | (special.keys() - self._labelled[str(port)]))
+        return Settings(general, special, from_environment, str(port), self._used)
+
+    def unused_checks(self, ports: Collection[int]) -> list[str]:
+        """The keys `SERVICE_CHECK_…` for all ports or one of these whose value nobody has asked for."""
+        return [
+            _key(port, name)
+            for port in ("", *map(str, ports))
+            for name, value in self._values.get(port, {}).items()
+            if name.startswith("check_") and is_on(value) and (port, name) not in self._used
+        ]
+
+    def of_other_ports(self, ports: Collection[int]) -> list[str]:
+        """The keys that ask for something for any other port."""
+        others = self._values.keys() - {"", *map(str, ports)}
+        return [
+            _key(port, name) for port in others if "ignore" not in self._values[port] for name in self._values[port]
+        ]
+
+
+def is_on(value: str) -> bool:
+    return value.strip().lower() not in ("", "false", "no", "0")
+
+
+def _key(port: str, name: str) -> str:
+    return f"SERVICE_{port}{port and '_'}{name.upper()}"
 
 
 def attribute_name(text: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.server
 import os
 import re
@@ -9,6 +10,7 @@ import signal
 import socket
 import ssl
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,7 +19,7 @@ import pytest
 from etcdpy.registry.checks import CheckFailed, make_check
 from etcdpy.registry.instance import Instance
 from tests.etcdpy.registry.library import ADDRESS, listening
-from tests.support.canned import Reply, canned
+from tests.support.canned import Canned, Reply, canned
 from tests.support.certificates import Authority
 from tests.support.cluster import eventually
 from tests.support.ports import free_port
@@ -85,7 +87,7 @@ def test_the_udp_port_of_a_client_is_no_service() -> None:
             check("udp", client.getsockname()[1])
 
 
-@pytest.mark.parametrize(("status", "passes"), [(200, True), (204, True), (302, True), (400, False), (503, False)])
+@pytest.mark.parametrize(("status", "passes"), [(200, True), (204, True), (302, False), (304, False), (503, False)])
 def test_http_needs_a_good_status(web: http.server.HTTPServer, status: int, passes: bool) -> None:
     text = f"http:/health?status={status}"
     if passes:
@@ -93,6 +95,103 @@ def test_http_needs_a_good_status(web: http.server.HTTPServer, status: int, pass
         return
     with pytest.raises(CheckFailed, match=f"/health.*: HTTP status {status}"):
         check(text, web.server_port)
+
+
+def port_of(server: Canned) -> int:
+    return int(server.url.rpartition(":")[2])
+
+
+def moved(location: str, status: int = 301) -> Reply:
+    return Reply(status=status, headers=(("Location", location),))
+
+
+def test_a_request_has_the_headers_of_consul_s_check() -> None:
+    with canned(moved("/next"), Reply()) as server:
+        check("http:/health", port_of(server))
+    usual = {
+        "Host": f"{ADDRESS}:{port_of(server)}",
+        "User-Agent": "Consul Health Check",
+        "Accept": "text/plain, text/*, */*",
+        "Accept-Encoding": "gzip",
+        "Connection": "close",
+    }
+    assert [dict(one.headers) for one in server.received] == [usual, {**usual, "Referer": f"{server.url}/health"}]
+
+
+@pytest.mark.parametrize(
+    ("method", "status", "then"),
+    [("HEAD", 303, "HEAD"), ("POST", 301, "GET"), ("PUT", 302, "GET"), ("POST", 307, "POST"), ("PUT", 308, "PUT")],
+)
+def test_the_method_before_and_after_a_redirect(method: str, status: int, then: str) -> None:
+    with canned(moved("b", status), Reply()) as server:
+        make_check("http:/in/a", Instance("web", "1", ADDRESS, port_of(server)), method=method)(20.0, lambda: False)
+    assert [one.line for one in server.received] == [f"{method} /in/a", f"{then} /in/b"]
+    assert server.received[0].headers["Content-Length"] == (None if method == "HEAD" else "0")
+
+
+def test_the_end_of_the_redirects_decides() -> None:
+    replies = moved("/a b?c=%2F#d"), moved("?e"), Reply(status=503)
+    with canned(*replies) as server, pytest.raises(CheckFailed, match=r"/a%20b\?e: HTTP status 503"):
+        check("http:/health", port_of(server))
+    assert [one.line for one in server.received] == ["GET /health", "GET /a%20b?c=%2F", "GET /a%20b?e"]
+
+
+def test_a_loop_of_redirects_fails() -> None:
+    with canned(moved("/health")) as server, pytest.raises(CheckFailed, match="10 redirects"):
+        check("http:/health", port_of(server))
+    assert len(server.received) == 10
+
+
+def test_all_redirects_share_one_timeout(web: http.server.HTTPServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    def redirect_slowly(handler: Health) -> None:
+        time.sleep(0.03)
+        handler.wfile.write(b"HTTP/1.1 302 Found\r\nLocation: /\r\n\r\n")
+
+    monkeypatch.setattr(Health, "do_GET", redirect_slowly)
+    with pytest.raises(CheckFailed, match="in time"):
+        check("http:/", web.server_port, timeout=0.1)
+
+
+@pytest.mark.parametrize(
+    ("location", "is_followed"),
+    [
+        ("HTTP://127.0.0.1:{own}/ok", True),
+        ("//127.0.0.1:{own}/ok", True),
+        ("http://127.0.0.1:{other}/ok", False),
+        ("//127.0.0.1:{other}/ok", False),
+        ("http://127.0.0.1:{own}@127.0.0.1:{other}/ok", False),
+        ("http://localhost:{own}/ok", False),
+        ("ftp://127.0.0.1:{own}/ok", False),
+        ("http://127.0.0.1:port/ok", False),
+        ("http://[/ok", False),
+    ],
+)
+def test_a_redirect_is_followed_only_on_the_checked_address_and_port(
+    web: http.server.HTTPServer, monkeypatch: pytest.MonkeyPatch, location: str, is_followed: bool
+) -> None:
+    def respond(handler: Health) -> None:
+        asked.append(handler.path)
+        handler.send_response(200 if handler.path == "/ok" else 302)
+        handler.send_header("Location", location.format(own=web.server_port, other=port_of(other)))
+        handler.end_headers()
+
+    asked: list[str] = []
+    monkeypatch.setattr(Health, "do_GET", respond)
+    outcome = contextlib.nullcontext() if is_followed else pytest.raises(CheckFailed, match="is not followed")
+    with canned(Reply()) as other, outcome:
+        check("http:/", web.server_port)
+    assert (asked, other.received) == (["/", "/ok"] if is_followed else ["/"], [])
+
+
+def test_https_verifies_the_certificate_on_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    authority, context = Authority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*authority.issue("web", hosts=(ADDRESS,)).files)
+    with canned(Reply(), tls=context) as server:
+        instance = Instance("web", "1", ADDRESS, port_of(server))
+        with pytest.raises(CheckFailed, match="certificate"):
+            make_check("https:/", instance, verify=True)(20.0, lambda: False)
+        monkeypatch.setenv("SSL_CERT_FILE", str(authority.path))
+        make_check("https:/", instance, verify=True)(20.0, lambda: False)
 
 
 def test_https_accepts_the_certificate_of_another_name(web: http.server.HTTPServer, tmp_path: Path) -> None:
@@ -173,7 +272,7 @@ def test_a_check_uses_the_address_of_the_instance(text: str, address: str) -> No
 
 def test_a_path_gets_only_the_escapes_that_it_lacks() -> None:
     with canned(Reply()) as server:
-        check("http:/a b/ä%2F?at=1:2&full=1", int(server.url.rpartition(":")[2]))
+        check("http:/a b/ä%2F?at=1:2&full=1", port_of(server))
     assert [one.line for one in server.received] == ["GET /a%20b/%C3%A4%2F?at=1:2&full=1"]
 
 

@@ -11,6 +11,7 @@ from etcdpy.client.keys import path_of
 from etcdpy.registry.containers.container import read_container
 from etcdpy.registry.containers.services import MOST_CHECKS, MOST_PORTS, Rules, find
 from etcdpy.registry.formats import Format, key_of, read, write
+from etcdpy.registry.health import Policy
 
 RULES = Rules("host", "10.0.0.1")
 INTERNAL = replace(RULES, internal=True)
@@ -193,11 +194,108 @@ def test_a_check_of_another_address_is_not_run_and_the_instance_is_critical(path
     assert (one.health, plan) == ("critical", None)
 
 
-@pytest.mark.parametrize("kind", ["SCRIPT", "CMD"])
-def test_scripts_are_never_run(kind):
-    result = found(inspected(env=[f"SERVICE_80_CHECK_{kind}=touch /tmp/x"]))
-    assert [*result.plans.values()] == [None]
-    assert result.warnings == {f"container web: SERVICE_CHECK_{kind} is ignored: script checks are never run"}
+def with_settings(text, ports=None, rules=RULES):
+    """The same result for labels and for variables."""
+    lines = [f"SERVICE_{one}" for one in text.split(" ")]
+    result = found(inspected(ports=ports, labels=dict(one.split("=", 1) for one in lines)), rules=rules)
+    assert result == found(inspected(ports=ports, env=lines), rules=rules)
+    return result
+
+
+@pytest.mark.parametrize("port", ["", "80_"])
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("HTTP=/ HTTP_METHOD=HEAD", {"check": "http:/", "method": "HEAD"}),
+        ("HTTPS=/ HTTPS_METHOD=POST", {"check": "https:/", "method": "POST", "verify": False}),
+        ("HTTPS=/ TLS_SKIP_VERIFY=false", {"verify": True}),
+        ("TCP=true INITIAL_STATUS=passing", {"starts_passing": True}),
+        ("TCP=true INITIAL_STATUS=critical", {"starts_passing": False}),
+        ("TCP=true DEREGISTER_AFTER=72h", {"policy": Policy(10, 10, failures=1, remove_after=72 * 3600)}),
+    ],
+)
+def test_the_settings_of_a_check_have_their_effect(port, text, expected):
+    result = with_settings(" ".join(f"{port}CHECK_{one}" for one in text.split()))
+    (plan,) = result.plans.values()
+    assert (plan._asdict().items() >= expected.items(), result.warnings) == (True, set())
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("CHECK_SCRIPT=true", "80_CHECK_CMD=true", "CHECK_TTL=30s", "CHECK_SCRIPT=false", "80_CHECK_HTTP=//a/"),
+        "CHECK_HTTP=/ CHECK_HTTP_METHOD=GET\r\nX:",
+    ],
+)
+def test_a_check_that_can_t_be_run_makes_the_instance_critical(text):
+    result = with_settings(text)
+    assert [(one.health, plan) for one, plan in result.plans.items()] == [("critical", None)]
+    (warning,) = result.warnings
+    assert warning.startswith(f"container web: web is critical: SERVICE_{text.split(' ')[-1].partition('=')[0]} ")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *(
+            "CHECK_INTERVAL=1s",
+            "CHECK_H2PING=true",
+            "8080_CHECK_HTTP=/",
+            "8080_NAME=db",
+            "CHECK_INITIAL_STATUS=passing",
+        ),
+        *(f"CHECK_TCP=true CHECK_{one}" for one in ("SCRIPT=x", "TTL=1s", "GRPC=true", "HTTP_METHOD=HEAD")),
+        *(f"CHECK_TCP=true 80_CHECK_{one}" for one in ("INITIAL_STATUS=warning", "DEREGISTER_AFTER=x", "TIMEOUT=x")),
+        "CHECK_HTTPS=/ CHECK_HTTP_METHOD=HEAD",
+    ],
+)
+def test_a_setting_without_effect_is_named(text):
+    (warning,) = with_settings(text).warnings
+    assert f"SERVICE_{text.split()[-1].partition('=')[0]}" in warning
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "80_CHECK_HTTP=/ CHECK_INTERVAL=1s",
+        "80_CHECK_HTTP=/ CHECK_TCP=true",
+        "CHECK_TCP=false CHECK_SCRIPT=",
+        "IGNORE=true CHECK_TTL=1s 1_NAME=x",
+        "80_IGNORE=true 80_CHECK_TTL=1s",
+    ],
+)
+def test_no_warning_without_a_reason(text):
+    assert with_settings(text, TWO_PORTS).warnings == set()
+
+
+def test_a_udp_port_shares_the_check_of_its_tcp_port_or_gets_a_warning():
+    """The same TCP port of the host may belong to somebody else."""
+    result = with_settings("CHECK_TCP=true", {"53/tcp": [":53"], "53/udp": [":53"], "54/udp": [":54"]})
+    assert [(one.port, plan is not None) for one, plan in result.plans.items()] == [(53, True), (53, True), (54, False)]
+    assert result.warnings == {"container web: SERVICE_CHECK_TCP is ignored for the port 54/udp: checks need TCP"}
+
+
+def test_tags_and_attributes_that_readers_do_not_get_are_named():
+    document = inspected(env=["SERVICE_TAGS=a", "SERVICE_ZONE=b", "SERVICE_TOKEN=hush"], labels={"SERVICE_RACK": "c"})
+    assert found(document).warnings == {
+        "container web: not stored, as a possible secret: SERVICE_TOKEN",
+        "container web: not in DNS and the catalog without --publish-attribute: SERVICE_ZONE",
+    }
+    assert found(document, rules=replace(RULES, stores_details=False)).warnings == {
+        "container web: not stored without --format json: SERVICE_RACK, SERVICE_TAGS, SERVICE_TOKEN, SERVICE_ZONE"
+    }
+
+
+def test_odd_names_of_settings_stay_one_short_line():
+    (warning,) = found(inspected(labels={f"SERVICE_CHECK_\n{n}{'x' * 999}": "1" for n in range(999)})).warnings
+    assert (warning.isprintable(), len(warning) < 2000) == (True, True)
+
+
+def test_an_entry_has_the_address_of_the_host_if_its_own_is_another_one():
+    assert [one.host_address for rules in (RULES, INTERNAL) for one in instances(inspected(), rules=rules)] == [
+        "",
+        "10.0.0.1",
+    ]
 
 
 ROUTER = {"traefik.enable": "true", "traefik.http.routers.shop.rule": "Host(`a.test`, `b.test`)", "other": "x"}
@@ -266,6 +364,7 @@ ANYTHING = st.recursive(
     max_leaves=3,
 )
 SETTINGS = ["NAME", "ID", "TAGS", "NETWORK", "CHECK_HTTP", "CHECK_TCP", "CHECK_INTERVAL", "CHECK_TIMEOUT", "ZONE"]
+SETTINGS += ["CHECK_GRPC", "CHECK_HTTP_METHOD", "CHECK_INITIAL_STATUS", "CHECK_DEREGISTER_AFTER", "CHECK_TTL"]
 LABELS = st.sampled_from([f"SERVICE_{port}{name}" for name in SETTINGS for port in ("", "80_")] + ["ip", PORT])
 PORTS = st.builds("{}{}".format, WORDS, st.sampled_from(["", "/tcp", "/udp", "/"]))
 BINDINGS = st.lists(st.fixed_dictionaries({"HostIp": TEXTS, "HostPort": WORDS}), max_size=2)

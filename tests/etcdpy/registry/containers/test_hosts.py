@@ -3,8 +3,10 @@
 import asyncio
 import contextlib
 import json
+import socket
 import uuid
 from dataclasses import replace
+from datetime import UTC, datetime
 
 import pytest
 from aiohttp import web
@@ -255,11 +257,12 @@ def test_a_deleted_entry_is_back_with_the_next_resync(site, ttl):
 
 def test_a_check_decides_about_health_and_a_restart_changes_nothing(site):
     async def scenario():
-        statuses, asked = [302], []
+        statuses = [200]
 
         async def respond(request):
-            asked.append(request.path)
-            return web.Response(status=statuses[-1], headers={"Location": "/elsewhere"})
+            if request.method != "HEAD" or "Accept" not in request.headers:
+                return web.Response(status=406)
+            return web.Response(status=301 if request.path == "/health" else statuses[-1], headers={"Location": "/b"})
 
         port = free_port()
         runner = web.ServerRunner(web.Server(respond))
@@ -267,10 +270,12 @@ def test_a_check_decides_about_health_and_a_restart_changes_nothing(site):
         await web.TCPSite(runner, "127.0.0.1", port).start()
         docker = await site.daemon()
         published = {"Ports": {"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": str(port)}]}}
-        check = labelled(SERVICE_80_CHECK_HTTP="/health", SERVICE_CHECK_INTERVAL="100ms")
+        check = labelled(
+            SERVICE_80_CHECK_HTTP="/health", SERVICE_CHECK_HTTP_METHOD="HEAD", SERVICE_CHECK_INTERVAL="100ms"
+        )
         docker.start("a", NetworkSettings=published, **check)
         async with site.registrar(docker, "127.0.0.1") as registrar:
-            for status, health in ((302, "passing"), (500, "critical"), (200, "passing")):
+            for status, health in ((200, "passing"), (503, "critical"), (200, "passing")):
                 statuses.append(status)
                 await until(lambda health=health: site.entries("health") == {"host:a:80": health})
             assert {one.name: one.value for one in registrar.metrics()}["etcdpy_registrar_instances"] == 1
@@ -281,6 +286,53 @@ def test_a_check_decides_about_health_and_a_restart_changes_nothing(site):
         with site.etcd.watch(key, after=index) as changes:
             assert json.loads(next(changes).node.value)["health"] == "passing"
         await runner.cleanup()
-        assert {*asked} == {"/health"}
 
+    site.run(scenario)
+
+
+def test_the_initial_status_and_the_removal_of_a_critical_instance(site):
+    async def scenario():
+        docker, port = await site.daemon(), free_port()
+        dead = {"NetworkSettings": {"Ports": {"80/tcp": [{"HostPort": str(port)}]}}}
+        trusted = labelled(SERVICE_CHECK_TCP="1", SERVICE_CHECK_INITIAL_STATUS="passing", SERVICE_CHECK_INTERVAL="1h")
+        docker.start("new", **dead, **trusted, State={"Status": "running", "StartedAt": datetime.now(UTC).isoformat()})
+        docker.start("old", **dead, **trusted, State={"Status": "running", "StartedAt": "2020-01-01T00:00:00Z"})
+        removed = labelled(SERVICE_CHECK_TCP="1", SERVICE_CHECK_DEREGISTER_AFTER="0.1s", SERVICE_CHECK_INTERVAL="0.1s")
+        docker.start("removed", **dead, **removed)
+        async with site.registrar(docker, "127.0.0.1"):
+            await until(lambda: site.entries("health") == {"host:new:80": "passing", "host:old:80": "critical"})
+            with socket.create_server(("127.0.0.1", port)):
+                await until(lambda: site.entries("health").get("host:removed:80") == "passing")
+
+    site.run(scenario)
+
+
+@pytest.mark.parametrize(
+    ("path", "status", "body"),
+    [
+        ("/containers/a/json", 500, '{"message": "busy"}'),
+        ("/containers/json", 200, '[{"Id": "'),
+        ("/containers/json", 502, '{"error": "of a proxy"}'),
+        ("/info", 200, "[]"),
+        ("/events", 200, '{"Type": "cont'),
+    ],
+)
+def test_one_bad_response_of_docker_only_delays_a_container(site, monkeypatch, path, status, body):
+    async def answer(docker, request, usual=FakeDocker.answer):
+        if bad and request.path.endswith(path):
+            return bad.pop()
+        return await usual(docker, request)
+
+    async def scenario():
+        docker = await site.daemon()
+        async with site.registrar(docker):
+            bad.append(web.Response(status=status, body=body.encode(), content_type="application/json"))
+            docker.end()
+            docker.start("a")
+            await until(lambda: not bad)
+            await site.has("a")
+
+    bad = []
+    monkeypatch.setattr(FakeDocker, "answer", answer)
+    monkeypatch.setattr("etcdpy.registry.containers.registrar.AGAIN_SECONDS", 0.01)
     site.run(scenario)
