@@ -28,7 +28,9 @@ from etcdpy.config.srv_records import SrvRecord
 from etcdpy.config.usage import help_text, version_text
 from etcdpy.process import logs
 from etcdpy.process.descriptors import raise_limit
+from etcdpy.process.memory_limit import memory_limit
 from etcdpy.process.threads import share_interpreter
+from etcdpy.quota import warn_if_memory_is_short
 
 if TYPE_CHECKING:
     from cluster.transport.dial import Connect
@@ -79,6 +81,7 @@ def _run(config: Config, connect: Connect | None) -> int:
     logs.configure(config.log_level, config.log_format, config.log_outputs)
     for warning in config.warnings:
         log.warning(warning)
+    warn_if_memory_is_short(config.quota_backend_bytes, memory_limit())
     raise_limit()
     share_interpreter()
     # No core dumps: memory can contain passwords, and a crash must not write them to a file.

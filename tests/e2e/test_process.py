@@ -81,13 +81,22 @@ def cluster(started: Cluster) -> Cluster:
 def test_a_data_directory_in_use_gives_one_line_and_exit_code_2(cluster: Cluster) -> None:
     """The second member is no fork, so that this test also sees all output of the imports."""
     first = cluster.members[0]
-    second = subprocess.run(
-        first.command, env=first.environment, capture_output=True, text=True, timeout=20, check=False
-    )
+    command = [*first.command, "--quota-backend-bytes=1000000"]  # no warning on a machine with little memory
+    second = subprocess.run(command, env=first.environment, capture_output=True, text=True, timeout=20, check=False)
     assert second.returncode == 2
     assert second.stderr.count("\n") == 1
     assert "in use by another process" in second.stderr
     assert first.put("/a", value="1").status in (200, 201)
+
+
+def test_a_member_whose_quota_does_not_fit_in_memory_warns_and_starts() -> None:
+    machine = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    with Cluster(1, flags=[f"--quota-backend-bytes={machine}"]) as cluster:
+        (member,) = cluster.members
+        assert member.put("/a", value="1").status == 201
+        (warning,) = [line for line in member.log_text.splitlines() if "the quota does not fit in memory" in line]
+        figures = dict(re.findall(r"(\w+)=(\d+)", warning))
+        assert 0 < int(figures["memory_limit"]) <= int(figures["quota"]) == machine
 
 
 def test_an_address_in_use_gives_exit_code_1_immediately() -> None:

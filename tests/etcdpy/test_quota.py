@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import sys
+from pathlib import Path
+
 import pytest
 
-from etcdpy.quota import Quota
+from etcdpy.process.memory_limit import MemoryLimit
+from etcdpy.quota import Quota, warn_if_memory_is_short
 
 
 def test_a_warning_comes_first(caplog: pytest.LogCaptureFixture) -> None:
@@ -23,3 +27,34 @@ def test_the_stores_stay_below_the_limit(used: int, more: int, fits: bool) -> No
 def test_the_first_warning_is_at_four_fifths(caplog: pytest.LogCaptureFixture) -> None:
     assert Quota(lambda: 800, 1000).has_space()
     assert caplog.messages == ["the store is almost full"]
+
+
+def memory_warnings(caplog: pytest.LogCaptureFixture, quota: int, memory: int | None) -> list[tuple[str, object]]:
+    caplog.clear()
+    warn_if_memory_is_short(quota, None if memory is None else MemoryLimit(memory, Path("/memory.max")))
+    return [(record.getMessage(), record.fields) for record in caplog.records]
+
+
+def test_a_quota_that_does_not_fit_gives_both_figures_and_one_that_fits(caplog: pytest.LogCaptureFixture) -> None:
+    ((message, fields),) = memory_warnings(caplog, 2 << 30, 1 << 30)
+    assert fields == {
+        "quota": 2 << 30,
+        "memory_limit": 1 << 30,
+        "memory_needed": 3371225472,
+        "limit_from": "/memory.max",
+    }
+    fitting = int(message.partition("--quota-backend-bytes=")[2])
+    assert not memory_warnings(caplog, fitting, 1 << 30)
+    assert memory_warnings(caplog, fitting + 2, 1 << 30)
+    assert not memory_warnings(caplog, 2 << 30, None)
+
+
+def test_an_unlimited_quota_never_fits(caplog: pytest.LogCaptureFixture) -> None:
+    ((_, fields),) = memory_warnings(caplog, sys.maxsize, 1 << 40)
+    assert fields == {"quota": "unlimited", "memory_limit": 1 << 40, "limit_from": "/memory.max"}
+
+
+@pytest.mark.parametrize("memory", [100_000_000, 150_000_001])
+def test_no_quota_is_advised_that_would_mean_the_default_or_none(caplog: pytest.LogCaptureFixture, memory: int) -> None:
+    ((message, _),) = memory_warnings(caplog, 1000, memory)
+    assert message == "the quota does not fit in memory: give the member more memory"
