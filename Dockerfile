@@ -20,33 +20,31 @@ WORKDIR /source
 COPY requirements.txt wheel[s] wheels/
 RUN pip install --no-cache-dir --require-hashes --requirement wheels/requirements.txt
 COPY . .
+ENV BUILD_TOOLS="auditwheel honcho mypy packaging patchelf pyelftools setuptools pip"
 
 
 FROM source AS plain
-RUN pip install --no-cache-dir --no-build-isolation --no-deps . \
-    && pip uninstall --yes honcho mypy setuptools pip
+RUN pip install --no-cache-dir --no-build-isolation --no-deps . && pip uninstall --yes $BUILD_TOOLS
 
 
-FROM ${BASE} AS installed
+FROM ${BASE} AS registrator
 COPY --from=plain /opt/etcdpy /opt/etcdpy
-ENV PATH=/opt/etcdpy/bin:$PATH
-
-
-FROM installed AS registrator
-ENV DOCKER_HOST=unix:///tmp/docker.sock
+ENV PATH=/opt/etcdpy/bin:$PATH DOCKER_HOST=unix:///tmp/docker.sock
 ENTRYPOINT ["etcdpyctl", "registrar"]
 
 
 FROM source AS compiled
-RUN command -v gcc || { apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; } \
+# A file in dist/, from `make wheel`. By default, this stage builds the wheel in the same way.
+ARG WHEEL
+RUN [ -n "$WHEEL" ] || command -v gcc || { apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; } \
     || echo "There is no C compiler, so members will be slower."
-RUN ETCDPY_COMPILE=1 pip install --no-cache-dir --no-build-isolation --no-deps --target=/compiled .
+RUN [ -n "$WHEEL" ] || { python -m etcdpy.wheel && WHEEL=$(echo dist/etcdpy-*.whl); } || WHEEL=.; \
+    pip install --no-cache-dir --no-build-isolation --no-deps "$WHEEL" && pip uninstall --yes $BUILD_TOOLS
 
 
-FROM installed AS etcdpy
-# Python prefers these modules to the plain ones.
-COPY --from=compiled /compiled /opt/etcdpy/compiled
-ENV PYTHONPATH=/opt/etcdpy/compiled
+FROM ${BASE} AS etcdpy
+COPY --from=compiled /opt/etcdpy /opt/etcdpy
+ENV PATH=/opt/etcdpy/bin:$PATH
 # Manifests call `etcd`, with or without this folder.
 RUN mkdir -p /usr/local/bin && ln -s /opt/etcdpy/bin/etcdpy /usr/local/bin/etcd
 # As in a checkout, `etcdpyctl` finds the member by the file pki/ca.pem, unless the member uses plain HTTP.

@@ -30,7 +30,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
+.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled wheel sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
@@ -43,6 +43,7 @@ help:
 	@echo 'make install             install everything into .venv'
 	@echo 'make clean               delete .venv, build/ and caches, but keep ./data and ./pki'
 	@echo 'make compiled            compile the performance-critical modules into build/'
+	@echo 'make wheel               build a compiled wheel into dist/, for machines without a compiler'
 	@echo 'make lock                update requirements*.txt to the newest versions'
 	@echo
 	@echo 'More tests:'
@@ -145,6 +146,9 @@ install: .venv/ready-dev compiled
 # runs as plain Python.
 compiled: .venv/ready
 	@$(COMPILE)
+
+wheel: .venv/ready
+	@$(BIN)/python -m etcdpy.wheel
 
 check: .venv/ready-dev
 	$(BIN)/ruff format --check

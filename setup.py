@@ -1,7 +1,7 @@
 """Compiles the performance-critical modules with mypyc, for wheels and for `make compiled`.
 
-An editable install stays plain Python. If compiling fails, a wheel contains only the plain sources, which work the same
-but slower. See docs/decisions/0005-compiled-hot-modules.md for the reasons.
+An editable install stays plain Python. If compiling fails, pip installs only the plain sources, which work the same but
+slower. See docs/decisions/0005-compiled-hot-modules.md for the reasons.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ import sysconfig
 from pathlib import Path
 from typing import Any
 
-from setuptools import setup
+from setuptools import Extension, setup
+from setuptools.command.build_ext import build_ext
 
 HOT = {
     "raft": "candidate confchange config errors follower leader log messages progress quorum raft rawnode read_only"
@@ -91,10 +92,19 @@ def missing_requirement() -> str | None:
     return next((f"{name} missing" for name, found in needed.items() if not found), None)
 
 
+class CopyCompiledModules(build_ext):
+    """For `make wheel`: takes the result of an earlier `build_ext`."""
+
+    def run(self) -> None:
+        shutil.copytree(os.environ["ETCDPY_COMPILED_MODULES"], self.build_lib, dirs_exist_ok=True)
+
+
 def main() -> None:
-    """A wheel is compiled only with ETCDPY_COMPILE=1, because the client needs no compiled modules."""
+    """pip compiles only with ETCDPY_COMPILE=1, because the client needs no compiled modules."""
     if "build_ext" in sys.argv:
         setup(ext_modules=hot_modules())
+    elif "ETCDPY_COMPILED_MODULES" in os.environ:  # an extension gives the wheel the tags of this Python and machine
+        setup(ext_modules=[Extension("etcdpy__mypyc", [])], cmdclass={"build_ext": CopyCompiledModules})
     elif os.environ.get("ETCDPY_COMPILE") != "1":
         setup()
     elif "bdist_wheel" in sys.argv:

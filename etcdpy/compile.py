@@ -80,10 +80,12 @@ def build_with_progress(checkout: Path) -> str | None:
 
 def build(checkout: Path = CHECKOUT) -> str | None:
     """Compiles the modules unless they are up to date. Returns the reason if that fails."""
-    with _only_build(checkout) as lock:
+    with only_build(checkout) as lock:
         if is_fresh(checkout):
             return None
-        copy = _copy_of_sources(checkout)
+        copy = checkout / "build" / "compiling"
+        shutil.rmtree(copy, ignore_errors=True)  # from an interrupted build
+        copy_sources(checkout, copy)
         command = [sys.executable, "-u", "setup.py", "build_ext", "--build-lib", str(directory(copy))]
         with _log(checkout).open("w") as log:
             # The compiler's process holds the lock, too. So if this process is killed, no second build can start.
@@ -113,7 +115,7 @@ def _show_progress(checkout: Path, ended: threading.Event) -> None:
 
 
 @contextmanager
-def _only_build(checkout: Path) -> Iterator[int]:
+def only_build(checkout: Path) -> Iterator[int]:
     """Waits until no other build runs. Yields the descriptor that holds the lock."""
     path = checkout / "build" / "lock"
     path.parent.mkdir(exist_ok=True)
@@ -122,13 +124,10 @@ def _only_build(checkout: Path) -> Iterator[int]:
         yield lock.fileno()
 
 
-def _copy_of_sources(checkout: Path) -> Path:
-    copy = checkout / "build" / "compiling"
-    shutil.rmtree(copy, ignore_errors=True)  # from an interrupted build
+def copy_sources(checkout: Path, copy: Path) -> None:
     for package in PACKAGES:
         shutil.copytree(checkout / package, copy / package, ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copy(checkout / "setup.py", copy)
-    return copy
 
 
 def _write_made_of(copy: Path) -> None:

@@ -23,7 +23,8 @@ pytestmark = [
 
 
 def start(host: Daemon, name: str, *options: str) -> None:
-    host.docker("run", "--detach", f"--name={name}", *options)
+    """The example of the manual shows that the image's own interval works, which is longer."""
+    host.docker("run", "--detach", f"--name={name}", "--health-interval=2s", *options)
 
 
 def stop(host: Daemon, name: str) -> int:
@@ -68,10 +69,11 @@ def test_other_machines_reach_a_member_over_https(host: Daemon, tmp_path: Path) 
 
 def test_a_member_with_the_command_line_of_etcd(host: Daemon) -> None:
     urls = ["--listen-client-urls=http://0.0.0.0:2379", f"--advertise-client-urls=http://{host.address}:2380"]
-    start(host, "plain", "--publish=2380:2379", "etcdpy", "etcd", "--name=infra1", *urls)
+    start(host, "plain", "--publish=2380:2379", "--memory=1g", "etcdpy", "etcd", "--name=infra1", *urls)
     eventually(lambda: is_healthy(host, "plain"), "healthy member", seconds=40)
     with Client(f"http://{host.address}:2380") as etcd:
         assert etcd.members()[0].name == "infra1"
+    assert f"quota={2 << 30} memory_limit={1 << 30} " in host.log_of("plain")
     assert stop(host, "plain") == 0
 
 

@@ -1,20 +1,25 @@
-"""The package as a user gets it: built from the sdist, and installed in an empty environment outside the checkout."""
+"""The package as a user gets it: built from the sdist, and installed in an empty environment outside the checkout.
+The last tests install the wheel of `make wheel`."""
 
 import os
 import re
+import runpy
 import shlex
 import shutil
 import signal
 import subprocess
 import sys
 import tarfile
+import zipfile
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from etcdpy.cli.main import command_names
+from etcdpy.compiled import SUFFIX, is_fresh
 from etcdpy.testing.ports import reserved_ports
+from etcdpy.wheel import pack
 
 ROOT = Path(__file__).parents[2]
 ENVIRONMENT = {name: text for name, text in os.environ.items() if not name.startswith(("ETCD", "PYTHON", "PYTEST"))}
@@ -132,3 +137,63 @@ def test_the_advice_is_enough_to_run_a_cluster_that_keeps_its_keys(place, tmp_pa
             assert again == variables
             assert succeed(etcdpyctl, "get", "-q", "/a", cwd=tmp_path, **variables) == "kept\n"
         assert run(etcdpyctl, "get", "/a", cwd=tmp_path, **variables).returncode == 2
+
+
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory):
+    if not is_fresh(ROOT):
+        pytest.skip("no compiled modules of these sources (make compiled)")
+    directory = tmp_path_factory.mktemp("wheel")
+    (directory / "etcdpy-0.1.0-py3-none-any.whl").touch()
+    wheel = pack(ROOT, directory)
+    assert list(directory.iterdir()) == [wheel]
+    return wheel
+
+
+def test_the_compiled_wheel_is_the_plain_one_with_compiled_modules_and_a_manylinux_tag(wheel, dist):
+    def files(wheel):
+        with zipfile.ZipFile(wheel) as archive:
+            return {name for name in archive.namelist() if not name.endswith(("/", ".md"))}
+
+    hot = runpy.run_path(ROOT / "setup.py")["hot_files"](ROOT)
+    modules = {name.removesuffix(".py") + SUFFIX for name in (*hot, "etcdpy__mypyc")}
+    assert files(wheel) == files(*dist.glob("*.whl")) | modules
+    assert re.fullmatch(rf"etcdpy-[^-]+-cp3{sys.version_info.minor}-cp3\d+-manylinux[\w.]+\.whl", wheel.name)
+
+
+CLIENT = """
+import importlib, pkgutil, etcdpy.client, etcdpy.golang.json_string
+for module in pkgutil.walk_packages(etcdpy.client.__path__, "etcdpy.client."):
+    importlib.import_module(module.name)
+print(etcdpy.golang.json_string.__file__)
+"""
+
+USES_THE_PLUGIN = """
+import pathlib, re, urllib.request
+from etcdpy.testing.cluster import running
+
+def test_a_member(etcd):
+    etcd.set("/a", "1")
+    (member,) = [member for cluster in running for member in cluster.members]
+    assert "compiled=True" in member.log_text
+    assert "thread_aio" in pathlib.Path(f"/proc/{member.pid}/maps").read_text()
+    files = re.findall(r'"(/ui/[^"]+)"', urllib.request.urlopen(f"{member.endpoint}/ui").read().decode())
+    assert files and all(urllib.request.urlopen(member.endpoint + file).read() for file in files)
+"""
+
+
+def test_the_compiled_wheel_works_without_extras(wheel, tmp_path):
+    succeed(sys.executable, "-m", "venv", "--without-pip", tmp_path, cwd=tmp_path)
+    install(tmp_path, "--only-binary=:all:", "--no-compile", wheel)
+    file = succeed(tmp_path / "bin/python", "-c", CLIENT, cwd=tmp_path, PATH="")
+    assert file.startswith(str(tmp_path))
+    assert file.endswith(f"{SUFFIX}\n")
+    assert " pip install aiohttp " in run(tmp_path / "bin/etcdpy", cwd=tmp_path, PATH="").stderr
+    assert run(tmp_path / "bin/etcdpyctl", "--endpoints", NOWHERE, "ls", cwd=tmp_path, PATH="").returncode == 2
+
+
+def test_the_compiled_wheel_runs_members_without_a_compiler(wheel, place, tmp_path):
+    install(place, "--force-reinstall", "--no-deps", "--no-compile", wheel)
+    install(place, "--only-binary=:all:", f"{wheel}[server]", "pytest")
+    (tmp_path / "test_plugin.py").write_text(USES_THE_PLUGIN)
+    assert "1 passed" in succeed(place / "bin/pytest", cwd=tmp_path, PATH="")

@@ -224,6 +224,11 @@ class Daemon:
         """Returns the output without the last newline."""
         return _output(["docker", "--host", self.url, *command], stdin)
 
+    def log_of(self, container: str) -> str:
+        """What it has written to stderr."""
+        command = ["docker", "--host", self.url, "logs", container]
+        return subprocess.run(command, capture_output=True, text=True, check=True).stderr
+
     def run(self, name: str, *command: str, options: Iterable[str] = ()) -> str:
         """Starts a container in the background. Returns its id."""
         # The first process of a container ignores SIGTERM, and `docker stop` would wait 10 s for it.

@@ -1,0 +1,33 @@
+"""The image with the wheel of `make wheel`. This file is the last one, because CI compiles while the others run."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from etcdpy.compile import only_build
+from etcdpy.compiled import CHECKOUT, is_fresh
+from etcdpy.wheel import pack
+from tests.docker.conftest import build
+from tests.docker.test_images import is_healthy, start, stop
+from tests.support.cluster import eventually
+from tests.support.docker import Daemon, why_impossible
+from tests.support.page import Page
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
+def test_a_base_without_a_compiler_gives_a_compiled_member(host: Daemon, source: Path) -> None:
+    with only_build(CHECKOUT):
+        if not is_fresh():
+            pytest.skip("no compiled modules of these sources (make compiled)")
+    pack(CHECKOUT, source / "dist")
+    command = Page("docs/registry-operations.md", "The images").example("WHEEL=")
+    offline = "--build-arg PIP_NO_INDEX=1 --build-arg PIP_FIND_LINKS=wheels --network=none --tag compiled"
+    build(host, source, command.replace("--tag etcdpy", offline), buildkit=False)
+    start(host, "compiled", "compiled")
+    eventually(lambda: is_healthy(host, "compiled"), "healthy member", seconds=40)
+    assert host.docker("exec", "compiled", "etcdpyctl", "set", "/greeting", "hello") == "hello"
+    assert "compiled=True" in host.log_of("compiled")
+    assert stop(host, "compiled") == 0
