@@ -41,7 +41,7 @@ HOT = {
     "etcdpy/v2/store": "event event_history key_node listing snapshot stats store ttl_heap watcher watcher_hub",
     "etcdpy/v3": "checks service state_machine",
     "etcdpy/v3/auth": "model permissions tokens",
-    "etcdpy/v3/gateway": "gateway json_codec key_values requests responses single_keys",
+    "etcdpy/v3/gateway": "gateway json_codec key_values requests responses",
     "etcdpy/v3/grpc": "events inspection kv_requests kv_responses records service wire",
     "etcdpy/v3/rpc": "access admission call counters dispatch kv kv_requests streams watch",
     "etcdpy/v3/store": "compaction comparisons counters history keyspace leases milestones ranges record runs slices"

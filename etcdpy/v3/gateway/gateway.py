@@ -20,14 +20,12 @@ from etcdpy.protocol import methods
 from etcdpy.protocol.kinds import Fields
 from etcdpy.protocol.methods import METHODS, Method
 from etcdpy.protocol.status import StatusError
-from etcdpy.v3.commands import Operation
 from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, TOO_MANY_REQUESTS, UNKNOWN, ErrorKind, RequestError
 from etcdpy.v3.gateway import responses
 from etcdpy.v3.gateway.json_codec import codec_of
 from etcdpy.v3.gateway.key_values import result_parts, result_text
 from etcdpy.v3.gateway.outbox import ChunkedStream, Outbox
 from etcdpy.v3.gateway.requests import Limits, decode, requests_in
-from etcdpy.v3.gateway.single_keys import simple_put, simple_range
 from etcdpy.v3.gateway.websocket import BEARER, serve_stream, token_of, unless_closed
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.dispatch import Dispatch
@@ -65,28 +63,20 @@ class Gateway:
     # The fast lane
 
     def _answer_directly(self, method: Method) -> Answer:
+        codec = codec_of(method.request)
+
         def answer(body: bytes, credentials: Credentials, work: Work, reply: Reply) -> None:
             token = credentials.authorization.decode("utf-8", "surrogateescape")
             call = Call(token, credentials.common_name, credentials.address, False, True, work=work)
             try:
                 self._dispatch.refuse_early(method, call)
-                command, serializable = self._command(method, body)
+                command, serializable = command_of(method, decode(codec, body, self._limits))
             except RequestError as refusal:
                 reply(self._refuse(method, refusal))
                 return
             self._dispatch.kv(method, command, serializable, call, lambda result: reply(self._response(result, work)))
 
         return answer
-
-    def _command(self, method: Method, body: bytes) -> tuple[Operation, bool]:
-        simple: Operation | None = None
-        if len(body) <= self._limits.request_bytes:
-            simple = (
-                simple_put(body) if method is methods.PUT else simple_range(body) if method is methods.RANGE else None
-            )
-        if simple is not None:
-            return simple, False
-        return command_of(method, decode(codec_of(method.request), body, self._limits))
 
     def _response(self, result: Any, work: Work) -> Response | LargeResponse:
         if isinstance(result, RequestError):
