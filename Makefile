@@ -71,7 +71,7 @@ help:
 	@echo 'make powercuts           simulate power cuts while clients write (as root); SINGLE=300 CLUSTER=100'
 	@echo 'make bench               compare the performance with etcd'
 	@echo 'make bench-quick         the same in less than two minutes, with less precise results'
-	@echo 'make bench-clients       compare the Python client with python-etcd'
+	@echo 'make bench-clients       compare the Python clients with python-etcd, python-etcd3 and aetcd'
 	@echo 'make bench-dns           measure the DNS server for registered services'
 	@echo 'make bench-registry      measure 10,000 registered instances and 1,000 watchers on one cluster'
 
@@ -234,8 +234,14 @@ bench: .venv/ready-dev compiled programs
 bench-quick: .venv/ready-dev compiled
 	$(BIN)/python -m bench --quick
 
-bench-clients: .venv/ready-dev compiled
+bench-clients: .venv/ready-dev compiled build/python-etcd3/ready
 	$(BIN)/python -m bench.clients
+
+# It can't be imported beside a current protobuf.
+build/python-etcd3/ready:
+	$(PYTHON) -m venv $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check etcd3==0.12.0 protobuf==3.20.3 grpcio==1.86.1
+	@touch $@
 
 bench-dns: .venv/ready-dev compiled
 	$(BIN)/python -m bench.dns
