@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import click
 
+from etcdpy.cli import subjects
+
 BASH = r"""
 _etcdpyctl() {
     local word=${COMP_WORDS[COMP_CWORD]} command=("${COMP_WORDS[@]:1:COMP_CWORD-1}") IFS=$'\n' key
@@ -37,7 +39,7 @@ complete -c etcdpyctl -f -a '(__etcdpyctl_complete)'
 SCRIPTS = {"bash": BASH, "zsh": ZSH, "fish": FISH}
 
 
-@click.command()
+@click.command(context_settings={"ignore_unknown_options": True})
 @click.argument("shell", type=click.Choice([*SCRIPTS, "words"]), metavar="bash|zsh|fish")
 @click.argument("words", nargs=-1)
 def completion(shell: str, words: tuple[str, ...]) -> None:
@@ -52,9 +54,9 @@ def completion(shell: str, words: tuple[str, ...]) -> None:
 
 
 def _next_words(words: tuple[str, ...]) -> list[str]:
-    from etcdpy.cli.main import command_names
-
-    names = command_names()
-    if not words:
-        return sorted({name.split()[0] for name in names})
-    return [name.split()[1] for name in names if name.startswith(f"{words[0]} ")] if len(words) == 1 else []
+    """Flags and their values may stand between the words of a command."""
+    name = ""
+    for word in words:
+        if word in subjects.words_after(name):
+            name = f"{name} {word}".lstrip()
+    return sorted(subjects.words_after(name))

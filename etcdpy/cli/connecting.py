@@ -4,45 +4,47 @@ from __future__ import annotations
 
 import functools
 import os
-from collections.abc import Callable
-from typing import Any, Final
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from etcdpy.cli.etcdctl import program
 from etcdpy.cli.etcdctl.command import Options, read_options
 from etcdpy.cli.etcdctl.connection import Target
-from etcdpy.client import AsyncClient, Client, EtcdError
-from etcdpy.golang.flags import FlagError
+from etcdpy.cli.flags import CONNECTION_FLAGS, connection_options, parameter_of
+from etcdpy.client import Client, EtcdError
 
-FLAGS: Final = {
-    "endpoints": "Client URLs of the cluster, separated by commas.",
-    "ca-file": "CA certificates used to verify the members.",
-    "cert-file": "Client certificate.",
-    "key-file": "Private key for --cert-file.",
-    "username": "NAME[:PASSWORD], if authentication is enabled.",
-}
+if TYPE_CHECKING:
+    from etcdpy.client import AsyncClient
 
 
-def connects(command: Callable[..., None]) -> Callable[..., None]:
-    """Adds these flags to a command, which gets a `Target` as its first argument. Users can also write the flags before
-    the command's name, or use `ETCDCTL_*` variables. Errors of the cluster are printed as one line."""
+def with_connection_flags(command: Callable[..., None], *, taken: Sequence[str] = ()) -> Callable[..., None]:
+    """Adds these flags to a command, which gets them as its first argument, with those from before its name. `taken`
+    are names that mean something else for this command."""
 
     @click.pass_obj
     @functools.wraps(command)
-    def run(flags: Options | None, *args: Any, **values: Any) -> None:
-        given = {name: values.pop(name.replace("-", "_")) for name in FLAGS}
-        if flags is None:
-            flags = read_options(program.GLOBAL_FLAGS, [], anywhere=False)
+    def run(earlier: Options | None, *args: Any, **values: Any) -> None:
+        given = {name: values.pop(parameter_of(flag)) for name, flag in CONNECTION_FLAGS.items()}
+        command((earlier or read_options(program.GLOBAL_FLAGS, [])).replaced(given), *args, **values)
+
+    run.__click_params__ = connection_options(taken)[::-1]  # type: ignore[attr-defined]
+    return run
+
+
+def connects(command: Callable[..., None], *, taken: Sequence[str] = ()) -> Callable[..., None]:
+    """The command gets a `Target` as its first argument, from these flags and the `ETCDCTL_*` variables. Errors of the
+    cluster are printed as one line."""
+
+    @functools.wraps(command)
+    def run(flags: Options, *args: Any, **values: Any) -> None:
         try:
-            target = program.target_of(flags.replaced(given), os.environ, in_checkout=True)
-            command(target, *args, **values)
-        except (EtcdError, ValueError, FlagError) as error:
+            command(program.target_of(flags, os.environ, in_checkout=True), *args, **values)
+        except (EtcdError, ValueError) as error:
             raise click.ClickException(str(error)) from None
 
-    for name, text in reversed(FLAGS.items()):
-        run = click.option(f"--{name}", help=text)(run)
-    return run
+    return with_connection_flags(run, taken=taken)
 
 
 def client_of(target: Target) -> Client:
@@ -50,6 +52,8 @@ def client_of(target: Target) -> Client:
 
 
 def async_client_of(target: Target) -> AsyncClient:
+    from etcdpy.client import AsyncClient  # asyncio takes time to load
+
     return AsyncClient(target.endpoints, **_settings(target))
 
 

@@ -9,33 +9,19 @@ from __future__ import annotations
 import io
 import os
 import sys
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from etcdpy import __version__
+from etcdpy.cli import from_etcdctl, subjects
 from etcdpy.cli.etcdctl import program
-from etcdpy.cli.etcdctl.command import read_options
-from etcdpy.golang.flags import FlagError, HelpRequested
+from etcdpy.cli.etcdctl.command import UNKNOWN_COMMAND, read_options, take_flags
+from etcdpy.cli.subjects import command_names
+from etcdpy.golang.flags import FlagError
 
 INVALID_COMMAND_LINE: Final = 2
-MORE_COMMANDS: Final = {
-    "dev": "run a cluster on this machine",
-    "tree": "show a directory and everything in it",
-    "top": "show the members with their request rates and latencies",
-    "export": "write keys to a file, one JSON object per line",
-    "import": "write the keys from an exported file to the cluster",
-    "mirror": "copy a live cluster to another one, and follow its changes",
-    "lock": "run a command while holding a lock",
-    "dns": "answer DNS queries with the registered services",
-    "catalog": "serve the registered services as Consul's catalog, for Traefik and Prometheus",
-    "member rebuild": "rebuild a member whose files are damaged or lost",
-    "pki": "create and renew certificates for members and clients",
-    "service": "register programs under a name, and find them by it",
-    "registrar": "register the containers of a Docker daemon",
-    "completion": "print a script that completes commands in a shell",
-}
-"""The commands in `more.py`, with their summaries."""
 
 
 def main() -> None:
@@ -54,7 +40,8 @@ def main() -> None:
         from etcdpy.cli.more import extra_of
         from etcdpy.extras import advice
 
-        command = next((word for word in sys.argv[1:] if word in MORE_COMMANDS), "")
+        first_words = {name.split()[0] for name in command_names()}
+        command = next((word for word in sys.argv[1:] if word in first_words), "")
         print(f"Error: {advice('this command', extra_of(command), missing)}", file=sys.stderr)
         code = 1
     sys.exit(code)
@@ -71,49 +58,56 @@ def _use_utf8() -> None:
         sys.stdout.reconfigure(encoding="utf-8", errors="surrogateescape")
 
 
-def run_etcdpyctl(arguments: list[str], environment: os._Environ[str]) -> int:
+def run_etcdpyctl(arguments: list[str], environment: Mapping[str, str]) -> int:
     """Returns the exit code."""
+    name, global_words, rest = _split(arguments)
     try:
-        flags = read_options(program.GLOBAL_FLAGS, arguments, anywhere=False)
-    except HelpRequested:
-        print(overview())
-        return 0
+        flags = read_options(program.GLOBAL_FLAGS, global_words, anywhere=False)
     except FlagError as error:
-        print(f"etcdpyctl: {error}. See etcdpyctl --help.", file=sys.stderr)
-        return INVALID_COMMAND_LINE
-    words = flags.arguments = program.with_help(flags.arguments)
+        return _refuse(str(error))
     if flags["version"]:
         print(f"etcdpyctl, version {__version__}")
         return 0
-    if not words:
-        print(overview())
-        return 0
-    if words[0] in MORE_COMMANDS or " ".join(words[:2]) in MORE_COMMANDS:
+    if subjects.is_group(name):
+        return _explain(name, rest)
+    if name in subjects.OWN_COMMANDS:
         from etcdpy.cli.more import commands
 
-        commands.main(words, prog_name="etcdpyctl", obj=flags)
-    return program.run(flags, environment, in_checkout=True)
+        commands.main([*name.split(), *rest], prog_name="etcdpyctl", obj=flags)
+    return from_etcdctl.run(name, global_words, rest, environment)
 
 
-def command_names() -> list[str]:
-    """All commands. Those in groups have two words."""
-    groups = {
-        "pki": ("init", "issue", "renew", "show"),
-        "service": ("run", "list", "show", "watch", "register", "deregister", "disable", "enable"),
-    }
-    return [*program.command_names(), *MORE_COMMANDS, *(f"{one} {name}" for one in groups for name in groups[one])]
+def _split(arguments: list[str]) -> tuple[str, list[str], list[str]]:
+    """Returns the command, the global flags before and between its words, and the rest. If the words name no command,
+    it is the group that they have reached."""
+    name, rest = "", arguments
+    flags: list[str] = []
+    while subjects.is_group(name):
+        taken, rest = take_flags(program.GLOBAL_FLAGS, rest, arguments=0)
+        flags += taken
+        rest = program.with_help(rest[1:] if rest[:1] == ["--"] else rest)
+        if not rest or not subjects.exists(longer := f"{name} {rest[0]}".lstrip()):
+            break
+        name, rest = longer, rest[1:]
+    return name, flags, rest
 
 
-def overview() -> str:
-    commands = "\n".join(
-        f"  {name:<16} {summary}" for name, summary in {**program.summaries(), **MORE_COMMANDS}.items()
-    )
-    flags = "\n".join(
-        f"  --{flag.names[0]:<20} {flag.help}" for flag in program.GLOBAL_FLAGS if "DEPRECATED" not in flag.help
-    )
-    return (
-        "Usage: etcdpyctl [FLAGS] COMMAND [ARGUMENTS]\n\n"
-        "Reads and changes keys, and manages the cluster.\n\n"
-        f"Commands:\n{commands}\n\nFlags:\n{flags}\n\n"
-        "`etcdpyctl COMMAND --help` describes a command. In the directory of `make run`, no flags are necessary."
-    )
+def _explain(group: str, rest: list[str]) -> int:
+    """For a command line that ends in a group, or goes on with an unknown word. The groups that `etcdctl` has keep its
+    exit codes."""
+    from etcdpy.cli import help
+
+    is_of_etcdctl = not group or group in program.GROUPS
+    if rest and rest[0] not in ("-h", "--h", "-help", "--help"):
+        if not group and rest[0].startswith("-"):
+            return _refuse(f"flag provided but not defined: {rest[0].partition('=')[0]}")
+        print(help.of_unknown(group, rest[0]), file=sys.stderr)
+        return UNKNOWN_COMMAND if is_of_etcdctl else INVALID_COMMAND_LINE
+    is_asked_for = bool(rest) or is_of_etcdctl
+    print(help.of_group(group) if group else help.of_program(), file=sys.stdout if is_asked_for else sys.stderr)
+    return 0 if is_asked_for else INVALID_COMMAND_LINE
+
+
+def _refuse(reason: str) -> int:
+    print(f"etcdpyctl: {reason}. See etcdpyctl --help.", file=sys.stderr)
+    return INVALID_COMMAND_LINE

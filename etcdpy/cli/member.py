@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-import ssl
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import click
 
+from etcdpy.cli.connecting import with_connection_flags
+from etcdpy.cli.etcdctl.command import Options
 from etcdpy.cli.etcdctl.connection import Target
+from etcdpy.cli.etcdctl.program import target_of
 from etcdpy.client.tls import make_context
 
-_file = click.Path(path_type=Path, exists=True, dir_okay=False)
 _directory = click.Path(path_type=Path, exists=True, file_okay=False)
 
 
@@ -22,27 +24,15 @@ member = click.Group("member")
 @member.command("rebuild")
 @click.option("--data-dir", type=_directory, required=True, help="Data directory of the stopped member.")
 @click.option("--wal-dir", type=_directory, help="The member's --wal-dir, if it has one.")
-@click.option("--endpoints", required=True, metavar="URL,...", help="Client URLs of the other members.")
 @click.option("--name", help="Name of the member. Needed only if its log is lost.")
-@click.option("--cacert", type=_file, help="CA certificates used to verify the members.")
-@click.option("--cert", type=_file, help="Client certificate to log in with.")
-@click.option("--key", type=_file, help="Private key for --cert.")
-@click.option("--user", metavar="NAME[:PASSWORD]", envvar="ETCDPYCTL_USER", help="User, if authentication is enabled.")
-def rebuild_command(
-    data_dir: Path,
-    wal_dir: Path | None,
-    endpoints: str,
-    name: str | None,
-    cacert: Path | None,
-    cert: Path | None,
-    key: Path | None,
-    user: str | None,
-) -> None:
+@with_connection_flags
+def rebuild_command(flags: Options, data_dir: Path, wal_dir: Path | None, name: str | None) -> None:
     """Rebuild a member with damaged or lost files.
 
-    The member must be stopped, and the others running. This removes it from the cluster, and adds it again with a new
-    id and the same peer URLs. A learner stays a learner. Its old files are kept. Afterwards, start the member with its
-    usual command line: it copies the data from the other members. If this command is interrupted, run it again.
+    The member must be stopped, and the others running. --endpoints or ETCDCTL_ENDPOINTS must name them. This removes
+    the member from the cluster, and adds it again with a new id and the same peer URLs. A learner stays a learner. Its
+    old files are kept. Afterwards, start the member with its usual command line: it copies the data from the other
+    members. If this command is interrupted, run it again.
     """
     # Imported late, so that other commands don't load these parts of the server.
     from cluster.storage.data_dir import DataDir
@@ -51,9 +41,10 @@ def rebuild_command(
     from etcdpy.offline.rebuild import give_to_owner, rebuild, refuse_etcd
 
     with _failures():
-        urls = Target((), str(cacert or ""), str(cert or ""), str(key or "")).at(endpoints).endpoints
         try:
-            api = MembersApi(urls, _tls(cacert, cert, key), _credentials(user))
+            target = _target(flags)
+            user = None if target.user is None else (target.user, target.password or "")
+            api = MembersApi(target.endpoints, make_context(target.ca, target.cert, target.key), user)
         except ValueError as error:
             raise click.UsageError(str(error)) from None
         places = str(data_dir), None if wal_dir is None else str(wal_dir)
@@ -69,17 +60,13 @@ def rebuild_command(
         )
 
 
-def _tls(cacert: Path | None, cert: Path | None, key: Path | None) -> ssl.SSLContext:
-    if (cert is None) != (key is None):
-        raise click.UsageError("--cert and --key must both be given, or neither")
-    return make_context(cacert, cert, key)
-
-
-def _credentials(user: str | None) -> tuple[str, str] | None:
-    if user is None:
-        return None
-    name, colon, password = user.partition(":")
-    return name, password if colon else click.prompt("Password", hide_input=True)
+def _target(flags: Options) -> Target:
+    """There is no default cluster, because this command removes a member from it."""
+    flags = flags.replaced({"username": flags["username"] or os.environ.get("ETCDPYCTL_USER")})
+    target = target_of(flags, os.environ, in_checkout=False, has_default=False)
+    if (target.cert is None) != (target.key is None):
+        raise ValueError("--cert and --key must both be given, or neither")
+    return target
 
 
 @contextmanager

@@ -13,7 +13,9 @@ from urllib.parse import unquote
 import click
 
 from etcdpy.cli.connecting import async_client_of, connects
+from etcdpy.cli.etcdctl.command import Flag, take_flags
 from etcdpy.cli.etcdctl.connection import Target
+from etcdpy.cli.flags import in_spelling_of_click
 from etcdpy.cli.serving import metrics_listen, monitored, until_stopped
 from etcdpy.golang.flags import FlagError, HelpRequested, flags_first, parse_flags
 from etcdpy.registry.containers.entries import Layout
@@ -65,14 +67,17 @@ class RegistratorCommand(click.Command):
 
     def parse_args(self, context: click.Context, args: list[str]) -> list[str]:
         options = [option for option in self.params if isinstance(option, click.Option)]
-        flags = {name.lstrip("-"): option.type is click.BOOL for option in options for name in option.opts}
+        names = {name.lstrip("-"): name for option in options for name in option.opts}
+        flags = {name.lstrip("-"): option.type.name == "boolean" for option in options for name in option.opts}
+        known, others = take_flags([Flag((name,), bool if flags[name] else str, "") for name in flags], args)
         try:
-            given, rest = parse_flags(flags, flags_first(flags, args))
+            given, rest = parse_flags(flags, [*known, *flags_first(flags, others)])
         except HelpRequested:
             return super().parse_args(context, ["--help"])
         except FlagError as error:
             raise click.UsageError(str(error), context) from None
-        return super().parse_args(context, [*(f"--{name}={text}" for name, text in given), "--", *rest])
+        words = in_spelling_of_click(self, [f"{names[name]}={text}" for name, text in given])
+        return super().parse_args(context, [*words, "--", *rest])
 
     def invoke(self, context: click.Context) -> Any:
         values = context.params
@@ -83,7 +88,7 @@ class RegistratorCommand(click.Command):
             values["registry"] = registry = read_uri(uri, Format.JSON if values["label_tags"] else format)
         except ValueError as error:
             raise click.UsageError(str(error), context) from None
-        values["endpoints"] = values["endpoints"] or ",".join(registry.hosts) or None
+        values["flag_endpoints"] = values["flag_endpoints"] or ",".join(registry.hosts) or None
         return super().invoke(context)
 
 

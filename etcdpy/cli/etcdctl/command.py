@@ -50,6 +50,9 @@ class Flag(NamedTuple):
 class Options:
     """The command line of one command: `arguments`, and each flag by its long name."""
 
+    program = "etcdctl"
+    """The name that the user has typed."""
+
     def __init__(self, arguments: list[str], flags: dict[str, Any]) -> None:
         self.arguments = arguments
         self._flags = flags
@@ -86,7 +89,7 @@ class Command(NamedTuple):
 
 def read_options(flags: Sequence[Flag], arguments: Sequence[str], *, anywhere: bool = True) -> Options:
     """Raises FlagError and HelpRequested. Without `anywhere`, flags must come before the first argument."""
-    by_name = {name: flag for flag in flags for name in flag.names + flag.names_in_api_3}
+    by_name = _by_name(flags)
     kinds = {name: flag.kind is bool for name, flag in by_name.items()}
     given, rest = parse_flags(kinds, flags_first(kinds, arguments) if anywhere else arguments)
     values: dict[str, Any] = {flag.names[0]: flag.kind() for flag in flags}
@@ -94,6 +97,32 @@ def read_options(flags: Sequence[Flag], arguments: Sequence[str], *, anywhere: b
         flag = by_name[name]
         values[flag.names[0]] = _value(flag, name, text, values)
     return Options(rest, values)
+
+
+def take_flags(
+    wanted: Sequence[Flag], words: Sequence[str], *, others: Sequence[Flag] = (), arguments: int | None = None
+) -> tuple[list[str], list[str]]:
+    """Returns the words of the wanted flags, and the rest. It looks no further than `--`, or than the argument that
+    follows this number of arguments. The values of `others` are no flags."""
+    left_alone = _by_name(others)
+    known = {**_by_name(wanted), **left_alone}
+    taken: list[str] = []
+    rest: list[str] = []
+    position = seen = 0
+    while position < len(words) and (word := words[position]) != "--":
+        name, equals, _ = word.removeprefix("-").removeprefix("-").partition("=")
+        flag = known.get(name) if word.startswith("-") else None
+        if flag is None and seen == arguments:
+            break
+        seen += flag is None
+        end = position + (1 if flag is None or flag.kind is bool or equals else 2)
+        (rest if flag is None or name in left_alone else taken).extend(words[position:end])
+        position = end
+    return taken, [*rest, *words[position:]]
+
+
+def _by_name(flags: Sequence[Flag]) -> dict[str, Flag]:
+    return {name: flag for flag in flags for name in flag.names + flag.names_in_api_3}
 
 
 BOOLEANS: Final[Mapping[str, bool]] = {

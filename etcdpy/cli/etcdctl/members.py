@@ -59,7 +59,7 @@ def remove(etcd: Connection, options: Options) -> None:
     if all(member["id"] != wanted for member in members):
         hints = [
             f"Found a member named {wanted}; if this is correct, please use its ID, eg:\n"
-            f"\tetcdctl member remove {member['id']}\n"
+            f"\t{options.program} member remove {member['id']}\n"
             for member in members
             if member["name"] == wanted
         ]

@@ -20,6 +20,7 @@ from etcdpy.cli.etcdctl.command import (
     Options,
     Seconds,
     read_options,
+    take_flags,
 )
 from etcdpy.cli.etcdctl.connection import Connection, Target, ask_password, describe
 from etcdpy.client.errors import EtcdError, Unavailable
@@ -87,7 +88,7 @@ def _module(name: str) -> Any:
     return import_module(f"etcdpy.cli.etcdctl.{name}")
 
 
-def target_of(flags: Options, environment: Mapping[str, str], *, in_checkout: bool) -> Target:
+def target_of(flags: Options, environment: Mapping[str, str], *, in_checkout: bool, has_default: bool = True) -> Target:
     """Flags have priority over variables. With `in_checkout`, the default is the cluster of `make run`."""
 
     def setting(*names: str) -> str:
@@ -98,6 +99,8 @@ def target_of(flags: Options, environment: Mapping[str, str], *, in_checkout: bo
         return ""
 
     endpoints, ca = setting("endpoints", "endpoint", "peers"), setting("ca-file")
+    if not endpoints and not has_default and not setting("discovery-srv"):
+        raise ValueError("--endpoints or ETCDCTL_ENDPOINTS is required")
     if not endpoints and in_checkout and CHECKOUT_CA.exists():
         endpoints, ca = CHECKOUT_ENDPOINTS, ca or str(CHECKOUT_CA)
     if domain := setting("discovery-srv"):
@@ -113,13 +116,31 @@ def target_of(flags: Options, environment: Mapping[str, str], *, in_checkout: bo
         setting("key-file") or None,
         user or None,
         password if colon or not user else setting("password") or ask_password("Password: "),
-        flags["total-timeout"] or DEFAULT_SECONDS,
+        flags["total-timeout"] or _seconds_in(environment) or DEFAULT_SECONDS,
         flags["debug"],
         not flags["no-sync"],
     ).at(endpoints or DEFAULT_ENDPOINTS)
 
 
-def run(flags: Options, environment: Mapping[str, str], *, in_checkout: bool) -> int:
+def _seconds_in(environment: Mapping[str, str]) -> float | None:
+    for name in VARIABLES["total-timeout"]:
+        if text := environment.get(name):
+            try:
+                return Seconds(text)
+            except ValueError:
+                raise ValueError(f"{name}={text!r}: expected a duration, such as 30s") from None
+    return None
+
+
+def options_of(command: Command, words: Sequence[str]) -> Options:
+    """The commands of API 3 take their flags anywhere. The others have the rules of etcdctl's older parser."""
+    if not command.global_flags_anywhere:
+        return read_options(command.flags, words)
+    flags, rest = take_flags(command.flags, words)
+    return read_options(command.flags, [*flags, *rest])
+
+
+def _run(flags: Options, environment: Mapping[str, str]) -> int:
     """Runs the command that follows the global flags. Returns the exit code."""
     words = flags.arguments
     command, rest = find(words)
@@ -133,11 +154,11 @@ def run(flags: Options, environment: Mapping[str, str], *, in_checkout: bool) ->
     name = " ".join(words[: len(words) - len(rest)])
     try:
         if command.global_flags_anywhere:
-            options = read_options((*command.flags, *GLOBAL_FLAGS), rest)
-            flags = flags.replaced({flag.names[0]: options[flag.names[0]] or None for flag in GLOBAL_FLAGS})
-        else:
-            options = read_options(command.flags, rest)
-        etcd = Connection(target_of(flags, environment, in_checkout=in_checkout), flags["output"] or "simple")
+            words, rest = take_flags(GLOBAL_FLAGS, rest, others=command.flags)
+            later = read_options(GLOBAL_FLAGS, words, anywhere=False)
+            flags = flags.replaced({flag.names[0]: later[flag.names[0]] or None for flag in GLOBAL_FLAGS})
+        options = options_of(command, rest)
+        etcd = Connection(target_of(flags, environment, in_checkout=False), flags["output"] or "simple")
     except HelpRequested:
         print(_help(name, command))
         return 0
@@ -148,14 +169,11 @@ def run(flags: Options, environment: Mapping[str, str], *, in_checkout: bool) ->
     except ValueError as error:
         print(error, file=sys.stderr)
         return BAD_ARGUMENTS
-    try:
-        return _perform(command, etcd, options, name)
-    finally:
-        etcd.close()
+    return perform(command, etcd, options, name)
 
 
-def _perform(command: Command, etcd: Connection, options: Options, name: str) -> int:
-    """Runs the command. Prints errors in etcdctl's format."""
+def perform(command: Command, etcd: Connection, options: Options, name: str) -> int:
+    """Runs the command, and closes the connection. Prints errors in etcdctl's format."""
     is_about_keys = name in MODULES
     try:
         command.run(etcd, options)
@@ -173,6 +191,8 @@ def _perform(command: Command, etcd: Connection, options: Options, name: str) ->
         return SERVER_ERROR if is_about_keys else BAD_ARGUMENTS
     except KeyboardInterrupt:
         return 0 if name in ("watch", "exec-watch", "cluster-health") else 130
+    finally:
+        etcd.close()
     return 0
 
 
@@ -225,7 +245,7 @@ def _group_help(name: str) -> str:
     return f"USAGE:\n   etcdctl {name} command [command options] [arguments...]\n\nCOMMANDS:\n{commands}\n"
 
 
-def summaries() -> dict[str, str]:
+def _summaries() -> dict[str, str]:
     """The commands with their summaries."""
     groups = {
         "member": "member add, remove and list subcommands",
@@ -244,7 +264,7 @@ def command_names() -> list[str]:
 
 
 def overview() -> str:
-    commands = "\n".join(f"   {name:<15} {summary}" for name, summary in summaries().items())
+    commands = "\n".join(f"   {name:<15} {summary}" for name, summary in _summaries().items())
     return (
         "NAME:\n   etcdctl - A simple command line client for etcd.\n\n"
         "USAGE:\n   etcdctl [global options] command [command options] [arguments...]\n\n"
@@ -266,18 +286,16 @@ def main(arguments: Sequence[str], environment: Mapping[str, str]) -> int:
     if flags["version"]:
         print(version())
         return 0
-    flags.arguments = with_help(flags.arguments)
+    flags.arguments = [] if flags.arguments in (["help"], ["h"]) else with_help(flags.arguments)
     if environment.get("ETCDCTL_API") == "3" and flags.arguments[:1] != ["snapshot"]:
         print("ETCDCTL_API=3: this etcdctl speaks API 2 only, but has the command `snapshot`", file=sys.stderr)
         return BAD_ARGUMENTS
     if not flags.arguments:
         print(overview())
         return 0
-    return run(flags, environment, in_checkout=False)
+    return _run(flags, environment)
 
 
 def with_help(words: list[str]) -> list[str]:
     """`help get` means `get --help`."""
-    if not words or words[0] not in ("help", "h"):
-        return words
-    return [*words[1:], "--help"] if len(words) > 1 else []
+    return [*words[1:], "--help"] if words[:1] in (["help"], ["h"]) else words

@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
+from functools import partial
 from typing import Any, Final
 
 import click
@@ -60,7 +61,7 @@ SILENT_SECONDS: Final = 10.0
     help="If this host fails, the entry ends after this time.",
 )
 @describes_entry
-@connects
+@partial(connects, taken=["--timeout"])
 def run(
     target: Target, name: str, command: tuple[str, ...], ports: tuple[Port, ...], address: str | None, **settings: Any
 ) -> None:

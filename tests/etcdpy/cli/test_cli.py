@@ -22,6 +22,7 @@ from etcdpy.mirror.cut_over import Outcome
 from etcdpy.mirror.mirror import Mirror
 from etcdpy.testing import Cluster
 from tests.support.canned import Reply, canned
+from tests.support.etcdctl import etcdpyctl
 from tests.support.forking import ETCDPYCTL
 from tests.support.passwords import basic
 
@@ -78,13 +79,18 @@ def test_a_running_member_is_not_rebuilt(cluster: Cluster) -> None:
     assert (done.exit_code, "is in use by another process" in done.stderr) == (1, True)
 
 
+def test_a_rebuild_has_no_default_cluster(tmp_path: Path) -> None:
+    done = etcdpyctl(f"member rebuild --data-dir {tmp_path}", environment={})
+    assert (done.code, "--endpoints or ETCDCTL_ENDPOINTS is required" in done.errors) == (2, True)
+
+
 def test_a_rebuild_asks_for_the_password_and_tells_a_refusal(tmp_path: Path) -> None:
     with canned(Reply(b"no", 401)) as member:
         line = f"member rebuild --data-dir {tmp_path} --endpoints {member.url} --name m1"
-        done = invoke(line, input="a:b\n", env={"ETCDPYCTL_USER": "root"})
-    assert "a:b" not in done.stdout
+        done = etcdpyctl(line, input=b"a:b\n", environment={"ETCDPYCTL_USER": "root", "ETCDCTL_USER": "ann"})
+    assert "a:b" not in done.output
     assert member.received[0].headers["Authorization"] == basic("root", "a:b")
-    assert (done.exit_code, done.stderr) == (1, "Error: the cluster rejected the request to list the members: 401 no\n")
+    assert (done.code, done.errors) == (1, "Error: the cluster rejected the request to list the members: 401 no\n")
 
 
 @pytest.mark.parametrize("has_wal_dir", [False, True])

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from etcdpy import __version__
-from etcdpy.cli.main import MORE_COMMANDS, main
+from etcdpy.cli.main import main
 from etcdpy.client import Client
 from tests.support.forking import ETCDPYCTL, run
 
@@ -25,15 +25,6 @@ HEAVY = (
     "rich",
 )
 REPORT = f"import atexit, sys; atexit.register(lambda: print(sorted(set({HEAVY!r}).intersection(sys.modules))))"
-
-
-def test_help_names_every_command_and_each_has_its_own() -> None:
-    shown = run(ETCDPYCTL, "--help").stdout
-    for name, purpose in MORE_COMMANDS.items():
-        assert name in shown
-        assert purpose in shown
-        assert run(ETCDPYCTL, *name.split(), "--help").returncode == 0
-    assert "cluster-health" in shown
 
 
 def test_an_unknown_flag_is_an_invalid_command_line() -> None:
@@ -75,7 +66,7 @@ def test_a_reader_that_leaves_early_causes_no_message() -> None:
         ("etcdpyctl", 0, "  --endpoints "),
         ("etcdpyctl help", 0, "Usage: etcdpyctl [FLAGS]"),
         ("etcdpyctl help tree", 0, "Usage: etcdpyctl tree"),
-        ("etcdpyctl help get", 0, "retrieve the value of a key"),
+        ("etcdpyctl help get", 0, "Retrieve the value of a key"),
         ("etcdpyctl registrar -h", 0, "This command replaces registrator"),
         ("etcdpyctl tree -h", 0, "Usage: etcdpyctl tree"),
         ("etcdpyctl service nonsense", 2, "No such command 'nonsense'"),

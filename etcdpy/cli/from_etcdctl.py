@@ -1,0 +1,49 @@
+"""Runs a command of `etcdctl/` under the name `etcdpyctl`: with its help, and with global flags anywhere."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+from etcdpy.cli.etcdctl import program
+from etcdpy.cli.etcdctl.command import BAD_ARGUMENTS, Command, read_options, take_flags
+from etcdpy.cli.etcdctl.connection import Connection
+from etcdpy.golang.flags import FlagError, HelpRequested
+
+
+def run(name: str, global_words: Sequence[str], words: Sequence[str], environment: Mapping[str, str]) -> int:
+    """`global_words` are the flags before the command, and `words` is what follows it. Returns the exit code."""
+    command, _ = program.find(name.split())
+    assert command is not None
+    try:
+        later, words = _take_global_flags(name, command, words)
+        flags = read_options(program.GLOBAL_FLAGS, [*global_words, *later], anywhere=False)
+        options = program.options_of(command, words)
+        etcd = Connection(program.target_of(flags, environment, in_checkout=True), flags["output"] or "simple")
+    except HelpRequested:
+        print(_help(name, command))
+        return 0
+    except FlagError as error:
+        print(f"{_help(name, command)}\n\nError: {error}", file=sys.stderr)
+        return BAD_ARGUMENTS
+    except ValueError as error:
+        print(error, file=sys.stderr)
+        return BAD_ARGUMENTS
+    options.program = "etcdpyctl"
+    return program.perform(command, etcd, options, name)
+
+
+def _take_global_flags(name: str, command: Command, words: Sequence[str]) -> tuple[list[str], list[str]]:
+    """Two things only look like them: the value in `set /options --debug`, and the flags of `exec-watch`'s command."""
+    with suppress(FlagError):
+        if "<value>" in command.arguments and len(read_options(command.flags, words).arguments) == 2:
+            return [], [*words]
+    wanted = [flag for flag in program.GLOBAL_FLAGS if flag.names[0] != "version"]
+    return take_flags(wanted, words, others=command.flags, arguments=1 if name == "exec-watch" else None)
+
+
+def _help(name: str, command: Command) -> str:
+    from etcdpy.cli import help
+
+    return help.of_command(name, command)

@@ -1,0 +1,82 @@
+"""All commands of `etcdpyctl`, by subject. Help and completion read this table, so they need no package of an extra."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from etcdpy.cli.etcdctl import program
+
+SUBJECTS: Final = {
+    "Keys of v2": "get, set, mk, update, rm, ls, tree, mkdir, setdir, updatedir, rmdir, watch, exec-watch, lock",
+    "Users of v2": "user, role, auth",
+    "Cluster": "dev, member, cluster-health, top, pki",
+    "Backups of both APIs": "snapshot, backup",
+    "Copies of v2 keys": "export, import, mirror",
+    "Service registry, on v2 keys": "service, registrar, dns, catalog",
+    "Shell": "completion",
+}
+GROUPS: Final = {
+    "user": "manage the users of the v2 API",
+    "role": "manage the roles of the v2 API",
+    "auth": "switch the authentication of the v2 API on or off",
+    "member": "manage the members",
+    "pki": "manage certificates for members and clients",
+    "snapshot": "back up a running cluster, and restore it",
+    "service": "register programs under a name, and find them by it",
+}
+OWN_COMMANDS: Final = {
+    "tree": "show a directory and everything in it",
+    "lock": "run a command while holding a lock",
+    "dev": "run a cluster on this machine",
+    "member rebuild": "rebuild a member whose files are damaged or lost",
+    "top": "show the members with their request rates and latencies",
+    "pki init": "make a certificate authority",
+    "pki issue": "issue certificates for members or clients",
+    "pki renew": "extend the validity of certificates",
+    "pki show": "show the purpose and the expiry of certificates",
+    "export": "write keys to a file, one JSON object per line",
+    "import": "write the keys from an exported file to the cluster",
+    "mirror": "copy a live cluster to another one, and follow its changes",
+    "service run": "run a program, and register it as long as it runs",
+    "service list": "show the instances of all services",
+    "service show": "show the instances of one service",
+    "service watch": "print the instances, and then each change",
+    "service register": "register a program that runs anywhere",
+    "service deregister": "remove the entry of an instance",
+    "service disable": "take an instance or a service out for maintenance",
+    "service enable": "end the maintenance of an instance or a service",
+    "registrar": "register the containers of a Docker daemon",
+    "dns": "answer DNS queries with the registered services",
+    "catalog": "serve the services as Consul's catalog, for Traefik and Prometheus",
+    "completion": "print a script that completes commands in a shell",
+}
+"""Those that `etcdctl` for v2 doesn't have, with their summaries. `more.py` loads them."""
+
+
+def command_names() -> list[str]:
+    """All commands that do something. Those in groups have several words."""
+    return [*program.command_names(), *OWN_COMMANDS]
+
+
+def is_group(name: str) -> bool:
+    """The program itself is the group with the empty name."""
+    return not name or name in GROUPS
+
+
+def exists(name: str) -> bool:
+    """Whether it is a command or a group. This imports no other command."""
+    if name in GROUPS or name in OWN_COMMANDS:
+        return True
+    command, rest = program.find(name.split(" "))
+    return command is not None and not rest
+
+
+def words_after(group: str) -> list[str]:
+    """The commands and groups in a group. Empty for a command."""
+    start = f"{group} ".lstrip()
+    return [*{name.removeprefix(start).split()[0]: None for name in command_names() if name.startswith(start)}]
+
+
+def summary(name: str) -> str:
+    command, _ = program.find(name.split())
+    return command.summary if command else GROUPS.get(name) or OWN_COMMANDS[name]
