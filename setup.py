@@ -24,7 +24,7 @@ HOT = {
     "cluster": "applier calls clock codec command_queue node proposals reads ready slow_commands window",
     "cluster/members": "cluster_version membership",
     "cluster/storage": "disk durable flusher measured_disk syncer",
-    "cluster/storage/wal": "record segment wal",
+    "cluster/storage/wal": "entries record repair segment wal",
     "cluster/transport": "frame inbound outbound stats transport",
     "etcdpy": "cluster_service histogram quota snapshot_rows sorting",
     "etcdpy/golang": "form json_string path quote",
@@ -38,14 +38,14 @@ HOT = {
     "etcdpy/v2": "errors service state_machine",
     "etcdpy/v2/api": "counters keys parse reads render watch",
     "etcdpy/v2/auth": "access_control check model",
-    "etcdpy/v2/store": "event event_history key_node listing snapshot stats store ttl_heap watcher watcher_hub",
+    "etcdpy/v2/store": "event event_history frozen key_node listing snapshot stats store ttl_heap watcher watcher_hub",
     "etcdpy/v3": "checks service state_machine",
     "etcdpy/v3/auth": "model permissions tokens",
     "etcdpy/v3/gateway": "gateway json_codec key_values requests responses",
     "etcdpy/v3/grpc": "events inspection kv_requests kv_responses records service wire",
     "etcdpy/v3/rpc": "access admission call counters dispatch kv kv_requests streams watch",
-    "etcdpy/v3/store": "compaction comparisons counters history keyspace leases milestones ranges record runs slices"
-    " snapshot sorted_records state_hash store transaction unread watch_index watcher watches",
+    "etcdpy/v3/store": "compaction comparisons counters frozen history keyspace leases milestones ranges record runs"
+    " slices snapshot sorted_records state_hash store transaction unread watch_index watcher watches",
 }
 """The modules that handle requests, messages between members, and starts: a directory, and names in it.
 The commands of v2 and v3 stay plain Python, because mypyc drops the annotations from which their checks follow."""

@@ -86,8 +86,8 @@ def _checked(member: Member) -> Member:
 
 
 class Applier:
-    """The applied index matches the state, unless `is_within_entry`. `applied_commands` and `applied_bytes` count from
-    the start of this process."""
+    """The applied index matches the state, unless `is_within_entry`. `applied_commands`, `applied_entries` and
+    `applied_bytes` count from the start of this process."""
 
     def __init__(
         self,
@@ -104,6 +104,7 @@ class Applier:
         self.applied_index = 0
         self.applied_term = 0
         self.applied_commands = 0
+        self.applied_entries = 0
         self.applied_bytes = 0
         self.stamp_ns = 0
         self._state_machine = state_machine
@@ -150,6 +151,7 @@ class Applier:
             elif not self._apply_proposal(entry, ends_ns):
                 self._left_ns = 0
                 return
+            self.applied_entries += 1
             self.applied_bytes += len(entry.data)
             self.applied_index, self.applied_term = entry.index, entry.term
             self._left_ns = min(ends_ns - self._monotonic_ns(), TURN_NS)

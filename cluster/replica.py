@@ -103,6 +103,7 @@ class Replica:
         self._clock_file = files.clock_file
         self._checks: list[Callable[[], object]] = []
         self._observers: list[Callable[[], object]] = []
+        self._replay_work: list[Callable[[], object]] = []
         self._synced_membership = -1
         self._must_publish = False
         self._is_founder = files.directory_file is not None and files.directory_file.saved.origin != Origin.OTHER
@@ -130,6 +131,7 @@ class Replica:
             self._raw.commit,  # clients must not see an older state than before the start
         )
         self._applier.restore(newest)
+        self._committed_at_start = self._raw.commit
         self._clock = ClusterClock(runtime.monotonic_ns, runtime.wall_ns, self._clock_file.load())
         self._clock.not_before(self._applier.stamp_ns)
         self._slow_commands = SlowCommands(self._applier, self.storage, runtime.monotonic_ns, state_machine)
@@ -249,6 +251,10 @@ class Replica:
         """Calls `observe` from now on, whenever the leader or the replicated state may have changed."""
         self._observers.append(observe)
 
+    def while_replaying(self, work: Callable[[], object]) -> None:
+        """Calls `work` between the parts of the log that was committed before the start. No tick may come then."""
+        self._replay_work.append(work)
+
     async def _tick_forever(self) -> None:
         while True:
             await asyncio.sleep(self._config.tick_seconds)
@@ -280,6 +286,9 @@ class Replica:
     def _after_ready(self) -> None:
         for observe in self._observers:
             observe()
+        if self._applier.applied_index < self._committed_at_start:
+            for work in self._replay_work:
+                work()
         if self.membership.version != self._synced_membership:
             self._sync_peers()
             self._save_peers()

@@ -26,9 +26,19 @@ class Task(Awaitable[None], Protocol):
     def cancel(self) -> bool: ...
 
 
+async def in_thread(work: Callable[[], object]) -> None:
+    """When cancelled, it waits for the end of the work first, so that two threads never use the same file."""
+    running = asyncio.get_running_loop().run_in_executor(None, work)
+    try:
+        await asyncio.shield(running)
+    except asyncio.CancelledError:
+        await asyncio.gather(running, return_exceptions=True)
+        raise
+
+
 class Runtime(NamedTuple):
-    """`monotonic` is the event loop's clock, in seconds. `run_in_child` and `with_pauses` are those of
-    `cluster.forked`."""
+    """`monotonic` is the event loop's clock, in seconds. The others write snapshots: `run_in_child` and `with_pauses`
+    are those of `cluster.forked`, and the last two are for a state machine with `freeze`."""
 
     monotonic: Callable[[], float]
     monotonic_ns: Callable[[], int]
@@ -38,6 +48,8 @@ class Runtime(NamedTuple):
     create_task: Callable[[Coroutine[Any, Any, None]], Task]
     run_in_child: Callable[[Callable[[], None]], Coroutine[Any, Any, None]]
     with_pauses: Callable[[Iterable[bytes]], Iterable[bytes]]
+    in_thread: Callable[[Callable[[], object]], Awaitable[None]] = in_thread
+    sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
 
 
 def real_runtime(loop: asyncio.AbstractEventLoop) -> Runtime:

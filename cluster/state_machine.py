@@ -22,10 +22,19 @@ class UnknownCommand(Exception):
     """This program does not know a command of the log. `str()` names the command."""
 
 
+class FrozenState(Protocol):
+    """A state machine's state at one moment. Later commands don't change it."""
+
+    def dump(self) -> Iterator[bytes]:
+        """Like `StateMachine.dump`, once. The event loop waits for each piece, so it must be quick. It may be empty."""
+
+    def close(self) -> None: ...
+
+
 class StateMachine(Protocol):
     """The same commands at the same positions must give the same state and results on every member.
 
-    Four more members are optional:
+    Five more members are optional:
 
     - `expected_seconds(commands) -> float` is a rough time for applying them to the present state. With it, slow
       commands take turns with others (`window`), and cause no election (`slow_commands`).
@@ -34,6 +43,7 @@ class StateMachine(Protocol):
     - `is_quick(command) -> bool` tells the applier that it need not look at the clock after this command.
     - `term_began(version)` is called at the first entry of each leader, and when the cluster's version rises. It gets
       that version, and may change the state.
+    - `freeze() -> FrozenState` must be quick. With it, a snapshot needs no child process, and so no copy of the memory.
     """
 
     def apply(self, commands: Sequence[Any], position: Position) -> Sequence[Any]:
@@ -47,7 +57,7 @@ class StateMachine(Protocol):
 
     def dump(self) -> Iterator[bytes]:
         """Yields the whole state as pieces of at most about 1 MiB. The caller applies no commands before the end of the
-        iterator. Normally, a forked child process runs it."""
+        iterator. Without `freeze`, a forked child process runs it."""
 
     def load(self, pieces: Iterable[bytes]) -> None:
         """Replaces the whole state by the pieces from `dump`."""

@@ -12,8 +12,13 @@ from typing import Any, Final
 
 import msgpack
 
+from etcdpy.sorting import sorted_in_steps
+
 PIECE_BYTES: Final = 64 << 10
-"""Small, so that the process that writes the snapshot can pause often."""
+"""Small, so that a member can do other work between two pieces."""
+
+PAUSE: Final = object()
+"""Among the values: the end of a step that has produced none."""
 
 _MAX_VALUE_BYTES: Final = 2**31 - 1  # the largest value that msgpack accepts
 
@@ -22,17 +27,47 @@ class SnapshotFormatError(ValueError):
     """The snapshot is incomplete, or its version is not supported."""
 
 
+class ArrayOf:
+    """Among the values: so many of the next ones are the items of an array."""
+
+    def __init__(self, length: int) -> None:
+        self.length = length
+
+
 def packed(values: Iterable[Any]) -> Iterator[bytes]:
-    """Yields pieces of at most PIECE_BYTES."""
-    pack = msgpack.Packer(unicode_errors="surrogateescape").pack
-    piece = bytearray()
+    """Yields pieces of at most PIECE_BYTES, and an empty one for each PAUSE."""
+    packer = msgpack.Packer(unicode_errors="surrogateescape")
+    pack = packer.pack
+    parts: list[bytes] = []
+    size = 0
     for value in values:
-        piece += pack(value)
-        while len(piece) >= PIECE_BYTES:
-            yield bytes(piece[:PIECE_BYTES])
-            del piece[:PIECE_BYTES]
-    if piece:
-        yield bytes(piece)
+        if value is PAUSE:
+            yield b""
+            continue
+        part: bytes = packer.pack_array_header(value.length) if isinstance(value, ArrayOf) else pack(value)
+        taken = 0
+        while size + len(part) - taken >= PIECE_BYTES:
+            parts.append(part[taken : taken + PIECE_BYTES - size])
+            taken += PIECE_BYTES - size
+            yield b"".join(parts)
+            parts, size = [], 0
+        parts.append(part[taken:] if taken else part)
+        size += len(part) - taken
+    if size:
+        yield b"".join(parts)
+
+
+def sorted_rows(rows: list[Any]) -> Iterator[Any]:
+    """The rows in their order, and pauses while they are sorted."""
+    in_order: list[Any] = []
+    for _ in _sorting(rows, in_order):
+        yield PAUSE
+    yield from in_order
+
+
+def _sorting(rows: list[Any], result: list[Any]) -> Iterator[None]:
+    in_order = yield from sorted_in_steps(rows, tuple)
+    result += in_order
 
 
 def counted(rows: Iterable[Any]) -> Generator[Any, None, int]:

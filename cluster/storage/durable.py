@@ -1,4 +1,4 @@
-"""The durable state of a member: its hard state, log and snapshots on disk, with a copy in memory for raft.
+"""The durable state of a member: its hard state, log and snapshots on disk.
 
 Raft reads it as a `raft.storage.Storage`, and the main loop saves with it as a `cluster.ready.StoragePort`. This module
 decides the order in which data becomes durable:
@@ -35,12 +35,12 @@ from cluster.storage.failures import REBUILD, DiskFull, StorageFailed
 from cluster.storage.snapshot_files import SNAPSHOTS_KEPT, SnapshotName, Snapshotter
 from cluster.storage.snapshot_format import CorruptSnapshot, SnapshotReader
 from cluster.storage.syncer import Syncer
+from cluster.storage.wal.entries import MEMORY_BYTES, SavedEntries
 from cluster.storage.wal.record import CorruptLog, Mark
 from cluster.storage.wal.repair import Metadata, ReplayedLog, Tail, read_log
 from cluster.storage.wal.wal import SEGMENT_BYTES, WAL, Batch
 from raft.errors import StorageError
 from raft.messages import ConfState, Entry, HardState, Snapshot
-from raft.storage import MemoryStorage
 
 log = logging.getLogger(__name__)
 
@@ -48,23 +48,23 @@ _HALF_LOST: Final = f"Check --data-dir and --wal-dir. If the files are lost, {RE
 
 DISK_FULL_PAUSE_SECONDS: Final = 0.5
 
-COMPACTED_AT_ONCE: Final = 200
-"""Each save deletes at most this many old entries from memory. After a fork, the kernel must copy each page that this
-changes, and 10,000 entries at once would stop the member for more than 10 ms."""
+SMALL_SNAPSHOT_BYTES: Final = 8 << 20
+"""A snapshot up to this size costs less than any log."""
 
 LAST_FIRST_INDEX: Final = 1
 """A snapshot up to this index is the initial state of a member. It needs no mark in the log."""
 
 
 class StorageConfig(NamedTuple):
-    """`catch_up_…` limits the entries from before the newest snapshot that stay in memory, for slow followers.
-    Followers that need older entries get the snapshot."""
+    """`catch_up_…` limits the entries from before the newest snapshot that slow followers still get. Followers that
+    need older entries get the snapshot, unless that costs more. `memory_bytes` limits the entries in memory."""
 
     segment_bytes: int = SEGMENT_BYTES
     segments_kept: int = 5
     snapshots_kept: int = SNAPSHOTS_KEPT
     catch_up_entries: int = 5_000
     catch_up_bytes: int = 64 << 20
+    memory_bytes: int = MEMORY_BYTES
 
 
 class DurableStorage:
@@ -79,7 +79,9 @@ class DurableStorage:
         wal: WAL,
         snapshotter: Snapshotter,
         syncer: Syncer,
-        memory: MemoryStorage,
+        entries: SavedEntries,
+        hard_state: HardState,
+        newest: Snapshot,
         pause: Callable[[], Awaitable[object]],
         config: StorageConfig,
     ) -> None:
@@ -87,34 +89,35 @@ class DurableStorage:
         self._wal = wal
         self._snapshotter = snapshotter
         self._syncer = syncer
-        self._memory = memory
+        self._entries = entries
+        self._hard_state = hard_state
+        self._take_newest(newest)
         self._pause = pause
         self._config = config
         self._created: Snapshot | None = None
-        self._last_obsolete = 0  # the entries up to this index may leave the memory
         self._making_room = False
 
     # Reading
 
     @property
     def first_index(self) -> int:
-        return self._memory.first_index
+        return self._entries.first_index
 
     @property
     def last_index(self) -> int:
-        return self._memory.last_index
+        return self._entries.last_index
 
     def initial_state(self) -> tuple[HardState, ConfState]:
-        return self._memory.initial_state()
+        return self._hard_state, self._newest.conf_state
 
     def term(self, index: int) -> int:
-        return self._memory.term(index)
+        return self._entries.term(index)
 
     def entries(self, lo: int, hi: int, max_bytes: int) -> Sequence[Entry]:
-        return self._memory.entries(lo, hi, max_bytes)
+        return self._entries.entries(lo, hi, max_bytes)
 
     def snapshot(self) -> Snapshot | None:
-        return self._memory.snapshot()
+        return self._newest if self._newest.index else None
 
     # Saving
 
@@ -142,10 +145,10 @@ class DurableStorage:
         written = snapshot is None and self._try_write(batch)
         if not written:
             write = partial(self._write, batch, snapshot)
-            return self._finish(self._syncer.run(write), write, hard_state, entries, snapshot, created)
+            return self._finish(self._syncer.run(write), write, hard_state, batch, snapshot, created)
         if must_sync or entries or created is not None:
-            return self._finish(self._syncer.flush(self._wal), self._wal.sync, hard_state, entries, None, created)
-        self._memory.save(hard_state, (), None)
+            return self._finish(self._syncer.flush(self._wal), self._wal.sync, hard_state, batch, None, created)
+        self._hard_state = hard_state or self._hard_state
         return _DONE
 
     def _try_write(self, batch: Batch) -> bool:
@@ -185,7 +188,7 @@ class DurableStorage:
         writing: Awaitable[None],
         write: Callable[[], None],
         hard_state: HardState | None,
-        entries: Sequence[Entry],
+        batch: Batch,
         installed: Snapshot | None,
         created: Snapshot | None,
     ) -> None:
@@ -197,15 +200,15 @@ class DurableStorage:
                 log.error("disk full, waiting for space: %s", full)
             await self._pause()
             writing = self._syncer.run(write)
-        self._memory.save(hard_state, entries, installed)
+        self._hard_state = hard_state or self._hard_state
         if installed is not None:
+            self._entries.clear(installed.index, installed.term)
+        for entries, segment, offset, size in batch.records:
+            self._entries.add(entries, segment, offset, size)
+        newest = installed if installed is not None else created
+        if newest is not None:
+            self._take_newest(newest)
             self._purge()
-        elif created is not None:
-            self._memory.create_snapshot(created.index, created.conf_state)
-            first_kept = self._memory.first_within(created.index, self._config.catch_up_bytes)
-            self._last_obsolete = max(first_kept - 1, created.index - self._config.catch_up_entries)
-            self._purge()
-        self.compact(min(self._last_obsolete, self.first_index + COMPACTED_AT_ONCE - 1))
         if self._wal.needs_room:
             self.probe()
 
@@ -230,7 +233,13 @@ class DurableStorage:
     @property
     def last_snapshot(self) -> Snapshot:
         """The newest snapshot with a mark in the log. Index 0 means the initial state."""
-        return self._memory.snapshot() or Snapshot(0, 0, self.initial_state()[1])
+        return self._newest
+
+    def _take_newest(self, snapshot: Snapshot) -> None:
+        self._newest = snapshot
+        size = self._snapshotter.size(SnapshotName.of(snapshot))
+        self.cheaper_log_bytes = max(size - SMALL_SNAPSHOT_BYTES, 0) // 2
+        """A log up to this size costs less than the snapshot: to write, to send, and to read at a start."""
 
     def create_snapshot(self, snapshot: Snapshot) -> None:
         """Call this when the file of `snapshot` is complete (`Snapshotter.write`). The next save with an fsync writes
@@ -238,14 +247,13 @@ class DurableStorage:
         if snapshot.index > self.last_snapshot.index:
             self._created = snapshot
 
-    def compact(self, index: int) -> None:
-        """Deletes entries up to `index` from memory. A snapshot must contain them. Raises StorageError."""
-        if index >= self.first_index:
-            self._memory.compact(index)
-
     def _purge(self) -> None:
-        newest = self.last_snapshot
-        self._syncer.defer(partial(_purge, self._snapshotter, self._wal, newest, self._config))
+        newest, entries, config = self._newest, self._entries, self._config
+        for_slow_followers = max(
+            entries.first_within(newest.index, config.catch_up_bytes), newest.index - config.catch_up_entries + 1
+        )
+        entries.forget(min(for_slow_followers, entries.first_within(newest.index, self.cheaper_log_bytes)) - 1)
+        self._syncer.defer(partial(_purge, self._snapshotter, self._wal, newest, entries.first_index - 1, config))
         self._syncer.defer(self._free_space)
 
     def _free_space(self) -> None:
@@ -268,9 +276,10 @@ def _mark_for(installed: Snapshot | None, created: Snapshot | None) -> Mark | No
     return None if created is None else Mark(created.index, created.term, installed=False)
 
 
-def _purge(snapshotter: Snapshotter, wal: WAL, newest: Snapshot, config: StorageConfig) -> None:
+def _purge(snapshotter: Snapshotter, wal: WAL, newest: Snapshot, forgotten: int, config: StorageConfig) -> None:
     """Deletes old snapshots, and removes old log files. The log still begins at the second newest snapshot, in case the
-    newest one gets damaged. If only one snapshot is kept, it begins there."""
+    newest one gets damaged. If only one snapshot is kept, it begins there. Raft may read all entries after
+    `forgotten`."""
     try:
         snapshotter.purge(newest, config.snapshots_kept)
         known = [name.index for name in snapshotter.names() if name.index <= newest.index]
@@ -278,7 +287,7 @@ def _purge(snapshotter: Snapshotter, wal: WAL, newest: Snapshot, config: Storage
         log.warning("old snapshots could not be deleted: %s", error)
         return
     needed = 2 if config.snapshots_kept > 1 else 1
-    wal.release(known[needed - 1] if len(known) >= needed else 0, config.segments_kept)
+    wal.release(min(known[needed - 1], forgotten) if len(known) >= needed else 0, config.segments_kept)
 
 
 class _Done(Awaitable[None]):
@@ -356,34 +365,36 @@ def open_storage(
     snapshotter.clean()
     snapshotter.take_back()
     directory_file = DirectoryFile(disk, directory_path(snap_dir), syncer)
-    reader, replayed, tail = _choose_snapshot(disk, wal_dir, snapshotter)
+    reader, replayed, tail = _choose_snapshot(disk, wal_dir, snapshotter, config.memory_bytes)
     snapshot = reader.snapshot
     wal = WAL.resume(disk, wal_dir, replayed, tail, segment_bytes=config.segment_bytes)
     keep_etcd_out(disk, snap_dir)
     hard_state = replayed.hard_state
     if hard_state.term < snapshot.term:  # only before the first save, so there was no vote in that term
         hard_state = HardState(snapshot.term)
-    memory = MemoryStorage(snapshot.conf_state)
-    memory.save(hard_state._replace(commit=max(hard_state.commit, snapshot.index)), replayed.entries, snapshot)
-    storage = DurableStorage(wal, snapshotter, syncer, memory, pause, config)
+    hard_state = hard_state._replace(commit=max(hard_state.commit, snapshot.index))
+    replayed.entries.term_before = snapshot.term
+    storage = DurableStorage(wal, snapshotter, syncer, replayed.entries, hard_state, snapshot, pause, config)
     clock_file = ClockFile(disk, os.path.join(os.path.dirname(snap_dir), "clock"), syncer)
     return OpenedStorage(storage, replayed.metadata, reader, snapshotter, clock_file, directory_file)
 
 
-def _choose_snapshot(disk: Disk, wal_dir: str, snapshotter: Snapshotter) -> tuple[SnapshotReader, ReplayedLog, Tail]:
+def _choose_snapshot(
+    disk: Disk, wal_dir: str, snapshotter: Snapshotter, memory_bytes: int
+) -> tuple[SnapshotReader, ReplayedLog, Tail]:
     """Returns the newest undamaged snapshot with a mark in the log, and the log after it. If there is one, it
     renames damaged snapshots, and deletes newer ones without a mark, because `_purge` would count them."""
     damaged: dict[SnapshotName, CorruptSnapshot] = {}
     unmarked: list[SnapshotName] = []
     for name in snapshotter.names():
         try:
-            replayed, tail = read_log(disk, wal_dir, after=name.index)
+            replayed, tail = read_log(disk, wal_dir, name.index, memory_bytes)
         except CorruptLog as error:  # if the log after a newer snapshot was valid, that snapshot's damage is the reason
             raise next(iter(damaged.values()), error) from error
         if name.index > LAST_FIRST_INDEX and not any((mark.index, mark.term) == name for mark in replayed.marks):
             unmarked.append(name)
             continue
-        if replayed.base > name.index:
+        if replayed.entries.first_index - 1 > name.index:
             break
         try:
             reader = snapshotter.check(name)

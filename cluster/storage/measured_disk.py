@@ -23,8 +23,8 @@ def _ignore(seconds: float) -> None:
 
 class MeasuredDisk(RealDisk):
     """`observe` receives the duration of each fsync of a log file in seconds, and `observe_snapshot` of each snapshot.
-    They are called in the thread that called fsync. A forked child writes most snapshots. Without `fsync`, data becomes
-    durable whenever the operating system writes it."""
+    They are called in the thread that called fsync. Without `fsync`, data becomes durable whenever the operating
+    system writes it."""
 
     def __init__(self, observe: Observe, observe_snapshot: Observe = _ignore, fsync: bool = True) -> None:
         self.log_bytes_written = 0
@@ -45,19 +45,15 @@ class MeasuredDisk(RealDisk):
         return handle if LOG_SUFFIX in path else self._registered(handle, path)  # old log files are only shortened
 
     def _registered(self, handle: int, path: str) -> int:
-        self._forget(handle)  # a forked child has closed its parent's files, so it gets the same numbers again
         if LOG_SUFFIX in path:
             self._log_handles.add(handle)
         elif SNAPSHOT_SUFFIX in path:
             self._snapshot_handles.add(handle)
         return handle
 
-    def _forget(self, handle: int) -> None:
+    def close(self, handle: int) -> None:
         self._log_handles.discard(handle)
         self._snapshot_handles.discard(handle)
-
-    def close(self, handle: int) -> None:
-        self._forget(handle)
         super().close(handle)
 
     def pwrite(self, handle: int, data: bytes, offset: int) -> None:

@@ -31,7 +31,7 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from cluster.storage.disk import Disk, syncing, writing
+from cluster.storage.disk import Disk, opened, syncing, writing
 from cluster.storage.snapshot_format import (
     _MAGIC,
     CorruptSnapshot,
@@ -46,6 +46,8 @@ from raft.messages import Snapshot
 log = logging.getLogger(__name__)
 
 SNAPSHOTS_KEPT = 5
+LARGE_BYTES = 256 << 20
+"""Of larger snapshots, only two are kept, unless more than `SNAPSHOTS_KEPT` are asked for."""
 _READ_BYTES = 512 << 10
 SUFFIX = ".snap"
 _RECEIVED = ".received"
@@ -112,10 +114,12 @@ class Snapshotter:
 
     def write(self, snapshot: Snapshot, header: bytes, pieces: Iterable[bytes]) -> None:
         """Writes a whole snapshot. It is used only when the log has a mark for it."""
+        self.create(snapshot).write(encoded(snapshot, header, pieces))
+
+    def create(self, snapshot: Snapshot) -> WrittenSnapshot:
         path = self.path(SnapshotName.of(snapshot))
         temporary_path = self._temporary_path(path)
-        file = WrittenSnapshot(self._disk, self._create(temporary_path), temporary_path, path)
-        file.write(encoded(snapshot, header, pieces))
+        return WrittenSnapshot(self._disk, self._create(temporary_path), temporary_path, path)
 
     def _create(self, path: str) -> int:
         """Opens a file with this name for writing. Uses the spare file, unless it has other readers."""
@@ -162,6 +166,12 @@ class Snapshotter:
             raise CorruptSnapshot(path, len(_MAGIC), f"this is snapshot {SnapshotName.of(reader.snapshot)}")
         return reader
 
+    def size(self, name: SnapshotName) -> int:
+        """0 if the file can't be opened."""
+        with contextlib.suppress(OSError), opened(self._disk, self.path(name)) as handle:
+            return self._disk.size(handle)
+        return 0
+
     def open_reader(self, snapshot: Snapshot) -> SnapshotReader:
         """Opens a snapshot. Raises CorruptSnapshot here, and later while its pieces are read."""
         return SnapshotReader(self._disk, self.path(SnapshotName.of(snapshot)))
@@ -197,6 +207,8 @@ class Snapshotter:
     def purge(self, newest: Snapshot, keep: int = SNAPSHOTS_KEPT) -> None:
         """Deletes old snapshots, except the `keep` newest ones up to `newest`. Keeps one of them as a spare file. A
         file that can't be deleted only takes up space."""
+        if keep <= SNAPSHOTS_KEPT and self.size(SnapshotName.of(newest)) > LARGE_BYTES:
+            keep = min(keep, 2)
         old = [name for name in self.names() if name.index <= newest.index][max(keep, 1) :]
         spared = any(_is_spare(name) for name in self._disk.listdir(self.directory))
         try:

@@ -24,7 +24,7 @@ _LENGTH = struct.Struct("<I")
 _COUNT = struct.Struct("<Q")
 _END = 0xFFFFFFFF
 
-_SYNC_EVERY_BYTES = 1 << 20
+SYNC_EVERY_BYTES = 1 << 20
 """An fsync of the log waits for the data that is being synced: 12 ms for 8 MiB, and 4 ms for 1 MiB."""
 
 
@@ -48,7 +48,7 @@ class _TemporaryFile:
     def _write(self, data: bytes) -> None:
         self._disk.pwrite(self._handle, data, self._offset)
         self._offset += len(data)
-        if self._offset - self._synced >= _SYNC_EVERY_BYTES:  # in small portions, so that fsyncs of the log wait less
+        if self._offset - self._synced >= SYNC_EVERY_BYTES:  # in small portions, so that fsyncs of the log wait less
             self._sync()
 
     def _sync(self) -> None:
@@ -101,6 +101,13 @@ class WrittenSnapshot(_TemporaryFile):
         except BaseException:
             self.abort()
             raise
+
+    def add(self, pieces: Iterable[bytes]) -> None:
+        """Like `write`, in parts. The caller must end it with `finish` or `abort`."""
+        self._write(b"".join(pieces))
+
+    def finish(self) -> None:
+        self._finish()
 
 
 class ReceivedSnapshot(_TemporaryFile):

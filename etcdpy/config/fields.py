@@ -88,7 +88,11 @@ class Config:
     name: str = _member("default", unicode_text, "Human-readable name of this member.")
     data_dir: str = _member("", text, "Directory for this member's data (default: ${name}.etcd).")
     wal_dir: str | None = _member("", optional, "Directory for the write-ahead log (default: in the data directory).")
-    snapshot_count: int = _member("100000", integer(0), "Take a snapshot after this many log entries (0: the default).")
+    snapshot_count: int = _member(
+        "100000",
+        integer(0),
+        "Take a snapshot after this many log entries (0: the default). From 10000 on, a large store takes it later.",
+    )
     heartbeat_interval_ms: int = _member(
         "100", integer(1), "Time between the leader's heartbeats, in milliseconds.", "heartbeat-interval"
     )

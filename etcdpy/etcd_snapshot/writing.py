@@ -6,7 +6,6 @@ import hashlib
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain
-from operator import attrgetter
 from typing import Final, TypeAlias
 
 from etcdpy.bbolt import writer
@@ -16,12 +15,10 @@ from etcdpy.etcd_snapshot.buckets import NUMBER, REVISION, REVISION_BYTES, SEPAR
 from etcdpy.sorting import sorted_in_steps
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v3.auth.model import UNUSABLE_HASH, AuthState, Permission, User
-from etcdpy.v3.commands import OPEN_END
 from etcdpy.v3.grpc.records import append_key_value, record_size
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, message_field, number_field
 from etcdpy.v3.state_machine import VersionedStateMachine
-from etcdpy.v3.store import ranges
-from etcdpy.v3.store.keyspace import Keyspace
+from etcdpy.v3.store.frozen import FrozenKeys
 from etcdpy.v3.store.leases import Lease
 from etcdpy.v3.store.record import Record
 
@@ -37,7 +34,7 @@ _pack_revision: Final[Callable[..., bytes]] = REVISION.pack
 
 def encoded(v2: EtcdStateMachine, v3: VersionedStateMachine, now_ns: int) -> Iterator[bytes]:
     """Like `encoded_from`, for a state that doesn't change until the last piece."""
-    return encoded_from(v2.dump, partial(_all_versions, v3.store.keys), v3, now_ns)
+    return encoded_from(v2.dump, FrozenKeys(v3.store.keys).by_revision, v3, now_ns)
 
 
 def encoded_from(v2: Pieces, versions: Versions, v3: VersionedStateMachine, now_ns: int) -> Iterator[bytes]:
@@ -65,12 +62,6 @@ def _with_hash(pieces: Iterator[bytes]) -> Iterator[bytes]:
             checksum.update(piece)
         yield piece
     yield checksum.digest()
-
-
-def _all_versions(keys: Keyspace) -> Iterator[Record]:
-    existing = ranges.at_revision(keys, b"\0", OPEN_END, keys.compacted) if keys.compacted > 1 else ()
-    older = sorted([one for one in existing if one.mod_revision < keys.compacted], key=attrgetter("mod_revision"))
-    return chain(older, chain.from_iterable(map(keys.history.at, range(max(keys.compacted, 1), keys.revision + 1))))
 
 
 def _entries(versions: Versions, last: int) -> Iterator[Item | None]:

@@ -5,7 +5,7 @@ The method is POST because browsers always send `Origin` with it, and the reques
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from typing import Final
 
@@ -22,7 +22,7 @@ from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import Busy
 from etcdpy.login.policy import ALL_DATA, Api, Policy
 from etcdpy.member.snapshot_stream import Deliver, Encode, SnapshotSender
-from etcdpy.member.state_machine import StateMachine
+from etcdpy.member.state_machine import FrozenState, StateMachine
 from etcdpy.protocol.freshness import RECOVERY
 from etcdpy.v2.api.gate import Gate
 from etcdpy.v3.errors import PERMISSION_DENIED, TOO_MANY_LOGINS, ErrorKind, RequestError
@@ -43,7 +43,7 @@ class SnapshotDownload:
         self._gate = gate
         self._cluster = cluster
         self._machine = machine
-        self._sender = SnapshotSender()
+        self._sender = SnapshotSender(machine)
 
     async def handle(self, request: Request) -> Response | SnapshotStream:
         """The snapshot has all changes that were acknowledged before the request. Without a majority, it has this
@@ -84,16 +84,18 @@ class SnapshotDownload:
 
         return await self._sender.send(self._encode_for_etcd, deliver, is_allowed, credentials.address)
 
-    def _encode_for_etcd(self) -> Iterable[bytes]:
+    def _encode_for_etcd(self, state: FrozenState) -> Iterator[bytes]:
         """The same state in etcd's format."""
-        return writing.encoded(self._machine.v2, self._machine.v3, self._cluster.node.now_ns())
+        return writing.encoded_from(
+            state.dump_v2, state.keys.by_revision, self._machine.v3, self._cluster.node.now_ns()
+        )
 
-    def _encode(self) -> Iterable[bytes]:
+    def _encode(self, state: FrozenState) -> Iterator[bytes]:
         """The content of a snapshot file with the present state."""
         node = self._cluster.node
         learners = tuple(member.id for member in node.membership.members if member.is_learner)
         snapshot = Snapshot(node.status.applied_index, node.term, ConfState(node.membership.voters, learners))
-        return encoded(snapshot, pack_value([node.membership.pack(), node.now_ns()]), self._machine.dump_backup())
+        return encoded(snapshot, pack_value([node.membership.pack(), node.now_ns()]), state.dump())
 
 
 class SnapshotStream:

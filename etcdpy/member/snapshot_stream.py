@@ -1,36 +1,31 @@
 """Sends the whole state to a client, while the member goes on working.
 
-A forked child process encodes the state into a pipe, and this process passes it on. So there is no file on the server,
-and this also works with a full disk. While a client reads slowly, the child waits, and the kernel keeps a copy of each
-page that changes in the meantime. So there is only one child at a time, and slow clients are disconnected.
+The state is frozen, and encoded in steps, as the client reads it. So there is no file on the server, and this also
+works with a full disk. While a client reads slowly, the frozen state keeps the values that the stores have dropped in
+the meantime. So there is only one client at a time, and slow clients are disconnected.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable, Generator, Iterator
+from contextlib import closing
 from typing import Final, TypeAlias
 
-from cluster.forked import ChildFailed, run_in_child, with_pauses
+from etcdpy.member.state_machine import FrozenState, StateMachine
+from etcdpy.process.scheduler import Share
+from etcdpy.process.work import Work
 
 log = logging.getLogger(__name__)
 
-PAUSE_FACTOR: Final = 1.0
-"""The child pauses as long as it works."""
-
-NICENESS: Final = 3
-"""A client waits for this child. With the lowest priority, it would take minutes on a busy machine."""
-
-READ_BYTES: Final = 256 << 10
+DELIVERED_BYTES: Final = 256 << 10
 SLOWEST_BYTES_PER_SECOND: Final = 256 << 10
 STALL_SECONDS: Final = 30.0
 """A client may read slower than `SLOWEST_BYTES_PER_SECOND` for this long."""
 
-Encode: TypeAlias = Callable[[], Iterable[bytes]]
-"""Runs in the child."""
+Encode: TypeAlias = Callable[[FrozenState], Iterator[bytes]]
+"""Is called at the moment of the state. Each piece takes little time, and may be empty."""
 
 Deliver: TypeAlias = Callable[[bytes], Awaitable[None]]
 """Sends a piece to the client, and returns when it can take the next one."""
@@ -39,70 +34,47 @@ Deliver: TypeAlias = Callable[[bytes], Awaitable[None]]
 class SnapshotSender:
     """A member has one, for all APIs."""
 
-    def __init__(self) -> None:
+    def __init__(self, machine: StateMachine) -> None:
+        self._machine = machine
         self._turn = asyncio.Lock()
 
     async def send(
         self, encode: Encode, deliver: Deliver, is_allowed: Callable[[], Awaitable[bool]], address: str
     ) -> bool:
         """Returns whether the client has got everything. A client may wait long for its turn, so `is_allowed` is asked
-        directly before the fork. Raises ConnectionError if the client has gone or is too slow."""
-        try:
-            async with self._turn:
-                if not await is_allowed():
-                    return False
-                async with _output_of_child(encode) as pieces:
-                    sent = await _pass_on(pieces, deliver)
-        except ChildFailed as failure:  # not enough memory, most likely
-            log.warning("snapshot for a client failed", extra={"fields": {"reason": str(failure)}})
-            return False
+        directly before the state is frozen. Raises ConnectionError if the client has gone or is too slow."""
+        async with self._turn:
+            if not await is_allowed():
+                return False
+            with closing(self._machine.freeze(with_secret=False)) as state:
+                sent = await _pass_on(encode(state), deliver)
         log.info("snapshot sent to a client", extra={"fields": {"address": address, "bytes": sent}})
         return True
 
 
-@asynccontextmanager
-async def _output_of_child(encode: Encode) -> AsyncIterator[asyncio.StreamReader]:
-    """Starts a child process that encodes the present state, and yields its output. Raises ChildFailed at the end if
-    the child has failed. Kills the child if the block raises an exception."""
-    source, sink = os.pipe()
-
-    def write() -> None:
-        with open(sink, "wb") as output:
-            output.writelines(with_pauses(encode(), PAUSE_FACTOR))
-
-    try:
-        child = asyncio.create_task(run_in_child(write, sink, NICENESS))
-    except OSError as failure:
-        os.close(source)
-        raise ChildFailed(failure.errno or 1) from None
-    finally:
-        os.close(sink)
-    pieces = asyncio.StreamReader(READ_BYTES)
-    try:
-        pipe, _ = await asyncio.get_running_loop().connect_read_pipe(
-            lambda: asyncio.StreamReaderProtocol(pieces), os.fdopen(source, "rb", buffering=0)
-        )
-        try:
-            yield pieces
-            await child
-        finally:
-            pipe.close()
-    finally:
-        child.cancel()
-        await asyncio.gather(child, return_exceptions=True)
-
-
-async def _pass_on(pieces: asyncio.StreamReader, deliver: Deliver) -> int:
+async def _pass_on(pieces: Iterator[bytes], deliver: Deliver) -> int:
     """Returns the number of bytes."""
-    clock = asyncio.get_running_loop().time
+    clock, work = asyncio.get_running_loop().time, Work(Share())
     sent, timeout = 0, STALL_SECONDS
-    while piece := await pieces.read(READ_BYTES):
-        sent += len(piece)
+    while part := await work.finish(_next_part(pieces)):
+        sent += len(part)
         begun = clock()
         try:
             async with asyncio.timeout(timeout):
-                await deliver(piece)
+                await deliver(part)
         except TimeoutError:
             raise ConnectionAbortedError("client reads too slowly") from None
-        timeout = min(timeout - (clock() - begun) + len(piece) / SLOWEST_BYTES_PER_SECOND, STALL_SECONDS)
+        timeout = min(timeout - (clock() - begun) + len(part) / SLOWEST_BYTES_PER_SECOND, STALL_SECONDS)
     return sent
+
+
+def _next_part(pieces: Iterator[bytes]) -> Generator[None, None, bytes]:
+    """Empty after the last piece."""
+    taken, size = [], 0
+    for piece in pieces:
+        taken.append(piece)
+        size += len(piece)
+        if size >= DELIVERED_BYTES:
+            break
+        yield None
+    return b"".join(taken)

@@ -90,27 +90,32 @@ class StateMachine:
     def term_began(self, version: Version) -> None:
         self.v3.term_began(version)
 
+    def freeze(self, with_secret: bool = True) -> FrozenState:
+        """The present state. Files that leave the cluster lack the secret that signs tokens."""
+        return FrozenState(self.v2, self.v3, with_secret)
+
     def dump(self) -> Iterator[bytes]:
-        return self._dump(self.v3.dump())
+        return self._dump(with_secret=True)
 
     def dump_backup(self) -> Iterator[bytes]:
-        """Like `dump`, without the secret that signs tokens. For files that leave the cluster."""
-        return self._dump(self.v3.dump_backup())
+        return self._dump(with_secret=False)
 
     def dump_with_store(self, store: Iterator[bytes]) -> Iterator[bytes]:
         """Like `dump`, with the dump of another v3 store, which is not empty."""
         return _joined(self.v2.dump(), store, self.v3.dump())
 
-    def _dump(self, rest_of_v3: Iterator[bytes]) -> Iterator[bytes]:
-        if self.v3.is_empty:
-            yield from self.v2.dump()
-            return
-        yield from _joined(self.v2.dump(), self.v3.dump_store(), rest_of_v3)
+    def _dump(self, with_secret: bool) -> Iterator[bytes]:
+        frozen = FrozenState(self.v2, self.v3, with_secret)
+        try:
+            yield from filter(None, frozen.dump())
+        finally:
+            frozen.close()
 
     def load(self, pieces: Iterable[bytes]) -> None:
         """Raises SnapshotFormatError."""
         reader = _Reader(pieces)
         if reader.has_several_parts:
+            self.v3.store.make_room()
             keys = reader.parts(self.v2.load, versioned_snapshot.load, self.v3.load)[1]
             self.v3.store.restore(keys)  # last, because it wakes watches, which may have lost their permission
         else:
@@ -122,6 +127,32 @@ class StateMachine:
         of v3 rises by `step`."""
         self.v2.store.begin_again(saved_ns)
         self.v3.begin_again(saved_ns, step)
+
+
+class FrozenState:
+    """Implements `cluster.state_machine.FrozenState`."""
+
+    def __init__(self, v2: EtcdStateMachine, v3: VersionedStateMachine, with_secret: bool) -> None:
+        self.keys = v3.store.freeze()
+        self._tree = v2.store.freeze()
+        self._v2_auth = v2.auth.as_value()
+        self._rest_of_v3 = None if v3.is_empty else list(v3.dump() if with_secret else v3.dump_backup())
+
+    def dump(self) -> Iterator[bytes]:
+        if self._rest_of_v3 is None:
+            self.keys.close()
+            yield from self.dump_v2()
+            return
+        for _ in self.keys.collect():  # first, because compaction waits for it
+            yield b""
+        yield from _joined(self.dump_v2(), versioned_snapshot.dump_frozen(self.keys), iter(self._rest_of_v3))
+
+    def dump_v2(self) -> Iterator[bytes]:
+        return snapshot.dump_frozen(self._tree, self._v2_auth)
+
+    def close(self) -> None:
+        self.keys.close()
+        self._tree.close()
 
 
 def summarize(pieces: Iterable[bytes]) -> Summary:
@@ -163,7 +194,7 @@ def _joined(*parts: Iterator[bytes]) -> Iterator[bytes]:
     yield SEVERAL
     for part in parts:
         for piece in part:
-            yield _LENGTH.pack(len(piece)) + piece
+            yield _LENGTH.pack(len(piece)) + piece if piece else b""
         yield _LENGTH.pack(0)
 
 

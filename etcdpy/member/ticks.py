@@ -24,7 +24,9 @@ def add_regular_work(
     upkeep = Upkeep(replica.node, state.v3.store, mode, retention)
     replica.at_each_tick(Expiry(replica.node, state.v2.store).check)
     replica.at_each_tick(upkeep.check)
-    replica.at_each_tick(Trimming(state.v3.store, replica.node.now_ns, start_steps).check)
+    trimming = Trimming(state.v3.store, replica.node.now_ns, start_steps)
+    replica.at_each_tick(trimming.check)
+    replica.while_replaying(trimming.catch_up)
     election_seconds, tick_seconds = config.election_timeout_ms / 1000, config.heartbeat_interval_ms / 1000
     replica.at_each_tick(
         LeaseExpiry(replica.node, state.v3.store, election_seconds, tick_seconds, runtime.call_later).check

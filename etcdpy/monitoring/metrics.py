@@ -17,7 +17,7 @@ from prometheus_client.registry import Collector
 
 from etcdpy.cluster_service import ClusterService
 from etcdpy.etcd_version import CLUSTER_VERSION, ETCD_VERSION
-from etcdpy.histogram import Histogram, SharedHistogram
+from etcdpy.histogram import Histogram
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response
 from etcdpy.monitoring.sources import Sources
@@ -112,7 +112,7 @@ def labelled(name: str, text: str, label: str, value: str) -> GaugeMetricFamily:
     return family
 
 
-def histogram(name: str, text: str, counted: Histogram | SharedHistogram) -> HistogramMetricFamily:
+def histogram(name: str, text: str, counted: Histogram) -> HistogramMetricFamily:
     return HistogramMetricFamily(name, text, buckets=counted.cumulative(), sum_value=counted.sum)
 
 

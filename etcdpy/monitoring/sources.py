@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from etcdpy.histogram import DISK_BUCKETS, Histogram, SharedHistogram
+from etcdpy.histogram import DISK_BUCKETS, Histogram
 from etcdpy.monitoring.disk_usage import DiskUsage
 from etcdpy.monitoring.event_loop import EventLoopLag
 from etcdpy.monitoring.probing import PeerProbes
@@ -33,7 +33,7 @@ class Sources:
     ) -> None:
         self.certificates = certificates
         self.fsyncs = Histogram(DISK_BUCKETS)
-        self.snapshot_fsyncs = SharedHistogram(DISK_BUCKETS)
+        self.snapshot_fsyncs = Histogram(DISK_BUCKETS)
         self.log_bytes: Callable[[], int] = int
         self.disk_usage = DiskUsage(log_directory, snapshot_directory)
         self.event_loop = EventLoopLag(tick_seconds, time.monotonic)

@@ -44,6 +44,15 @@ class Trimming:
             self._is_running = True
             self._start_steps(self._steps(), self._ended)
 
+    def catch_up(self) -> None:
+        """For a member that applies its log at the start, without ticks. It frees the memory at once."""
+        store = self._store
+        revision = store.keys.compacted
+        if self._is_running or store.watches.count:
+            return
+        while not store.is_trimmed(revision) and store.may_trim(revision) and store.trim(TRIMMED_AT_ONCE):
+            pass
+
     def _steps(self) -> Iterator[None]:
         """A snapshot may replace the keys between two steps. Then the next tick begins again."""
         store, keys = self._store, self._store.keys

@@ -13,7 +13,7 @@ import pytest
 from cluster.applier import Applier
 from cluster.forked import ChildFailed
 from cluster.runtime import real_runtime
-from cluster.snapshot_schedule import MAX_LOG_BYTES, RETRY_SECONDS, SnapshotSchedule, head_start
+from cluster.snapshot_schedule import MAX_LOG_BYTES, RETRY_SECONDS, USUAL_COUNT, SnapshotSchedule, head_start
 from cluster.state_machine import StateMachine
 from cluster.storage.snapshot_files import Snapshotter
 from raft.messages import ConfState, Snapshot
@@ -25,7 +25,7 @@ class State:
     def __init__(self) -> None:
         self.applied_index, self.applied_term, self.applied_commands = 7, 2, 0
         self.is_within_entry = False
-        self.applied_bytes = 0
+        self.applied_bytes = self.applied_entries = self.cheaper_log_bytes = 0
         self.created: list[Snapshot] = []
         self.discarded: list[int] = []
 
@@ -130,6 +130,20 @@ def test_a_long_log_leads_to_one_snapshot() -> None:
     scenario(test)
 
 
+@pytest.mark.parametrize(("count", "made"), [(USUAL_COUNT - 1, 12), (USUAL_COUNT, 3), (1000 * USUAL_COUNT, 3)])
+def test_a_large_state_waits_for_a_log_in_proportion_unless_the_count_is_unusual(count, made):
+    async def test(state, children, clock, schedule):
+        state.cheaper_log_bytes = 4 * MAX_LOG_BYTES
+        for _ in range(12):
+            state.applied_bytes += MAX_LOG_BYTES
+            state.applied_commands += USUAL_COUNT
+            schedule.check()
+            await children.end()
+        assert len(state.created) == made
+
+    scenario(test, count)
+
+
 @pytest.mark.parametrize(
     "failure",
     [
@@ -217,7 +231,8 @@ def test_only_one_child_process_runs_at_a_time() -> None:
 def test_the_child_process_writes_the_state_with_pauses() -> None:
     state, parts = Mock(applied_commands=1, is_within_entry=False), Mock()
     parts.create_task.side_effect = lambda finishing: finishing.close()
-    parts.monotonic.return_value = state.applied_bytes = 0
+    parts.monotonic.return_value = state.applied_bytes = state.applied_entries = 0
+    del state.freeze
     SnapshotSchedule(
         applier=state,
         state_machine=state,

@@ -170,7 +170,9 @@ def wal_file(data: bytes) -> bool:
             replayed, _ = read_log(RealDisk(), directory, 0)
         except DataCorrupt:
             return False
-    assert replayed.entries == ENTRIES[: len(replayed.entries)], "a damaged log must never look like another one"
+    last = replayed.entries.last_index
+    found = list(replayed.entries.entries(1, last + 1, 1 << 30)) if last else []
+    assert found == ENTRIES[:last], "a damaged log must never look like another one"
     return True
 
 

@@ -476,8 +476,8 @@ EDITS = [
         "marks_before_snapshots",
         "the log refers to an unfinished snapshot",
         "cluster.snapshot_schedule:SnapshotSchedule._finish",
-        "        await written\n        self._storage.create_snapshot(snapshot)",
-        "        self._storage.create_snapshot(snapshot)\n        await written",
+        "        await write()\n        self._storage.create_snapshot(snapshot)",
+        "        self._storage.create_snapshot(snapshot)\n        await write()",
     ),
     Edit(
         "names_of_received_snapshots_are_not_synced",
@@ -511,15 +511,29 @@ EDITS = [
         "snapshots_forget_deadlines",
         "a snapshot lacks the deadlines (etcd 14571)",
         "etcdpy.v2.store.snapshot:_values",
-        "counted(store.deadlines.live())",
-        "counted(())",
+        "tree.rows(deadlines)",
+        "tree.rows([])",
     ),
     Edit(
         "snapshots_forget_expirations",
         "a snapshot lacks the TTLs (etcd 14649)",
-        "etcdpy.v2.store.snapshot:_node_rows",
+        "etcdpy.v2.store.frozen:FrozenTree.rows",
         "node.modified_index, node.expiration_ns",
         "node.modified_index, None",
+    ),
+    Edit(
+        "snapshots_see_later_keys",
+        "a snapshot has the keys that were added or deleted while it was written",
+        "etcdpy.v2.store.frozen:FrozenTree.keep_children",
+        "if directory not in self._children:",
+        "if False:",
+    ),
+    Edit(
+        "snapshots_see_later_values",
+        "a snapshot has the values that were changed while it was written",
+        "etcdpy.v2.store.frozen:FrozenTree.keep_node",
+        "if node not in self._nodes:",
+        "if False:",
     ),
     Edit(
         "snapshots_forget_history",
@@ -531,9 +545,9 @@ EDITS = [
     Edit(
         "snapshots_mix_up_indexes",
         "a snapshot mixes up the indexes of keys",
-        "etcdpy.v2.store.snapshot:_node_rows",
-        "node.created_index, node.modified_index",
-        "node.modified_index, node.modified_index",
+        "etcdpy.v2.store.frozen:FrozenTree.rows",
+        "node.created_index, modified_index",
+        "modified_index, modified_index",
     ),
     Edit(
         "snapshots_forget_counters",
@@ -553,9 +567,13 @@ EDITS = [
     Edit(
         "old_entries_stay_after_replay",
         "when the log is read, an entry does not replace the ones after it",
-        "cluster.storage.wal.repair:_Replay._add_entry",
-        "    if position < len(self._entries):\n        del self._entries[max(0, position) :]\n    if position >= 0:",
-        "    if 0 <= position < len(self._entries):\n        self._entries[position] = entry\n    elif position >= 0:",
+        "cluster.storage.wal.repair:_Replay.add",
+        "        self._entries.add(save.entries, segment, offset, size)",
+        "        last = self._entries.last_index\n"
+        "        old = save.entries[-1].index + 1\n"
+        "        has_more = self._entries.first_index <= old <= last\n"
+        "        stale = self._entries.entries(old, last + 1, 1 << 30) if has_more else ()\n"
+        "        self._entries.add([*save.entries, *stale], segment, offset, size)",
     ),
     Edit(
         "hard_state_is_lost_at_replay",

@@ -23,7 +23,7 @@ FAST_PPM = 250_000
 class Faults:
     def __init__(self, world: World) -> None:
         self._world = world
-        self._doomed_children: set[SimMember] = set()
+        self._doomed_snapshots: set[SimMember] = set()
         self._stranding = 0, Random(0)
         self._stranded: list[tuple[int, int]] = []
         self._fast: tuple[SimMember, int] | None = None  # with its usual rate
@@ -32,9 +32,9 @@ class Faults:
     def strike(self, fault: Fault) -> None:
         getattr(self, f"_{fault.kind}")(Random(f"{self._world.seed}/fault/{fault.number}"))
 
-    def kills_child(self, member: SimMember) -> bool:
-        doomed = member in self._doomed_children
-        self._doomed_children.discard(member)
+    def fails_snapshot(self, member: SimMember) -> bool:
+        doomed = member in self._doomed_snapshots
+        self._doomed_snapshots.discard(member)
         return doomed
 
     # Choosing a member
@@ -117,9 +117,9 @@ class Faults:
             member.clock.set_rate(self._fast[1], self._world.now)
             self._fast = None
 
-    def _kill_child(self, random: Random) -> None:
+    def _fail_snapshot(self, random: Random) -> None:
         if member := self._running(random):
-            self._doomed_children.add(member)
+            self._doomed_snapshots.add(member)
 
     # The network
 

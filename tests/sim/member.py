@@ -7,6 +7,7 @@ the member at every await, and the simulated disk can crash it at every call.
 from __future__ import annotations
 
 import contextlib
+import errno
 from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -15,8 +16,8 @@ from types import coroutine
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
+from cluster import forked
 from cluster.bootstrap import InitialCluster, create_first_member, create_joining_member
-from cluster.forked import ChildFailed
 from cluster.members.membership import Member, Membership
 from cluster.node import ClusterNode
 from cluster.proposals import Proposals
@@ -277,7 +278,7 @@ class SimMember:
             SNAP_DIR,
             InlineSyncer(),
             DiskFullPause,
-            StorageConfig(plan.segment_bytes, 2, 3, plan.catch_up_entries),
+            StorageConfig(plan.segment_bytes, 2, 3, plan.catch_up_entries, memory_bytes=plan.log_memory_bytes),
         )
         world.watch.recovered(self, files.storage)
         self.files = files._replace(clock_file=WatchedClockFile(self, "/member/clock"))
@@ -331,8 +332,10 @@ class SimMember:
             random=self.random,
             call_later=self._call_later,
             create_task=self._create_task,
-            run_in_child=self._run_in_child,
+            run_in_child=forked.run_in_child,  # never used: the state machine can be frozen
             with_pauses=iter,
+            in_thread=self._in_thread,
+            sleep=_later,
         )
 
     def _monotonic(self) -> float:
@@ -458,23 +461,16 @@ class SimMember:
 
     # Snapshots
 
-    def _run_in_child(self, work: Callable[[], None]) -> Coroutine[Any, Any, None]:
-        """Runs the whole work immediately, because a child process sees the present memory. Its end is reported
-        later."""
-        status = 0
-        if self.world.kills_child(self):
-            status = -9
-        else:
-            try:
-                work()
-            except OSError as error:
-                status = error.errno or 1
-            except (DiskFull, StorageFailed):
-                status = 1
-        return _end_of_child(status)
+    async def _in_thread(self, work: Callable[[], object]) -> None:
+        """Other events come before the work, and after it."""
+        await _later()
+        if self.world.fails_snapshot(self):
+            raise OSError(errno.EIO, "Input/output error")
+        self.guarded(work)
+        await _later()
 
     def _create_task(self, task: Coroutine[Any, Any, None]) -> Any:
-        self.world.after(self.world.disk_delay(self), "child", self, self._drive_task, task, self.life)
+        self.world.after(self.world.disk_delay(self), "snapshot", self, self._drive_task, task, self.life)
         return task
 
     def _drive_task(self, task: Coroutine[Any, Any, None], life: int) -> None:
@@ -497,8 +493,5 @@ class _Later:
 
 
 @coroutine
-def _end_of_child(status: int) -> Generator[None, None, None]:
-    """A generator, because Python gives no warning if it is never awaited, for example after a crash of its member."""
+def _later(seconds: float = 0.0) -> Generator[None, None, None]:
     yield
-    if status:
-        raise ChildFailed(status)

@@ -52,7 +52,7 @@ FAULTS = {
     "older_copy": 2,
     "transfer": 4,
     "change_and_transfer": 2,
-    "kill_child": 1,
+    "fail_snapshot": 1,
     "needless_snapshot": 2,
     "add_voter": 3,
     "add_learner": 2,
@@ -85,6 +85,7 @@ class Plan:
         self.segment_bytes = random.choice((8, 16, 64)) * 1024
         self.snapshot_count = random.choice((10, 30, 100))
         self.catch_up_entries = random.choice((3, 10, 50))
+        self.log_memory_bytes = self.segment_bytes // 32 * self.catch_up_entries  # one entry, up to all of them
         self.history_capacity = random.choice((30, 100))
         self.max_message_bytes = random.choice((100, 1000, 1 << 20))
         self.max_inflight = random.choice((1, 4, 256))

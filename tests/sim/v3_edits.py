@@ -76,9 +76,9 @@ V3_EDITS = [
     Edit(
         "v3_snapshots_lose_renewals",
         "a snapshot has the first deadline of a renewed lease",
-        "etcdpy.v3.store.snapshot:_lease_row",
-        "lease.deadline_ns",
-        "lease.look_at_ns",
+        "etcdpy.v3.store.frozen:FrozenKeys.__init__",
+        "one.deadline_ns",
+        "one.look_at_ns",
     ),
     Edit(
         "v3_terms_prolong_no_lease",
@@ -106,9 +106,9 @@ V3_EDITS = [
     Edit(
         "v3_snapshots_forget_prolonged_leases",
         "a member that loads a snapshot prolongs a lease again",
-        "etcdpy.v3.store.snapshot:_lease_row",
-        "lease.is_prolonged or awaits_time",
-        "awaits_time and not lease.is_prolonged",
+        "etcdpy.v3.store.frozen:FrozenKeys.__init__",
+        "one.is_prolonged",
+        "False",
         seeds=600,
     ),
     Edit(

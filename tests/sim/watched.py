@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from cluster import state_machine as ports
@@ -15,7 +15,7 @@ from cluster.promotion import Promotion
 from cluster.state_machine import Position, UnknownCommand
 from cluster.storage.clock_file import ClockFile
 from cluster.storage.syncer import InlineSyncer
-from etcdpy.member.state_machine import StateMachine
+from etcdpy.member.state_machine import FrozenState, StateMachine
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import FIRST_OP, LeaseExpire
 from raft.config import Config
@@ -116,9 +116,9 @@ class WatchedStateMachine(StateMachine):
         super().membership_changed(position)
         self._watch.membership_applied(self._member, position)
 
-    def dump(self) -> Iterator[bytes]:
+    def freeze(self, with_secret: bool = True) -> FrozenState:
         self._watch.dumping(self._member)
-        return super().dump()
+        return super().freeze(with_secret)
 
 
 class WatchedApplier(Applier):

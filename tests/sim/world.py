@@ -159,8 +159,8 @@ class World:
         low, high = self.plan.disk_ns
         return (low + int(self._random.random() * (high - low))) * member.disk_delay_ns
 
-    def kills_child(self, member: SimMember) -> bool:
-        return self.faults.kills_child(member)
+    def fails_snapshot(self, member: SimMember) -> bool:
+        return self.faults.fails_snapshot(member)
 
     def sequence(self) -> int:
         """A new number for the present moment. No two moments have the same."""

@@ -183,6 +183,16 @@ def read_record(data: memoryview, offset: int, sequence: int, chain: int) -> Rec
     return Record(kind & _KIND_MASK, payload, _aligned(end), stated_chain, bool(kind & _BARRIER))
 
 
+def payload_of(data: bytes, sequence: int, offset: int) -> bytes:
+    """Reads a record again that was valid at this position. Raises ValueError."""
+    if len(data) >= HEADER_BYTES:
+        _, _, mask, length, crc, _ = _HEADER.unpack_from(data)
+        payload = data[HEADER_BYTES : HEADER_BYTES + length]
+        if _crc_of(data[:8], payload, sequence, offset) == crc:
+            return _apply_mask(payload, mask)
+    raise ValueError("checksum mismatch")
+
+
 def _aligned(offset: int) -> int:
     return -(-offset // SECTOR_BYTES) * SECTOR_BYTES
 

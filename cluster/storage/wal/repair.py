@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from cluster.storage.disk import Disk, opened, syncing, writing
+from cluster.storage.wal.entries import MEMORY_BYTES, SavedEntries
 from cluster.storage.wal.record import (
     BadRecord,
     CorruptLog,
@@ -39,12 +40,11 @@ class Metadata(NamedTuple):
 
 
 class ReplayedLog(NamedTuple):
-    """The content of the log. `entries` begin after the index `base`. `marks` has all marks, with the oldest first."""
+    """The content of the log. `marks` has all marks, with the oldest first."""
 
     metadata: Metadata
     hard_state: HardState
-    base: int
-    entries: list[Entry]
+    entries: SavedEntries
     marks: tuple[Mark, ...]
 
 
@@ -76,14 +76,18 @@ def list_segments(disk: Disk, directory: str) -> list[SegmentName]:
     return segments
 
 
-def read_log(disk: Disk, directory: str, after: int) -> tuple[ReplayedLog, Tail]:
-    """Reads the log without changing it. Returns only entries after index `after`. Raises CorruptLog."""
+def read_log(disk: Disk, directory: str, after: int, memory_bytes: int = MEMORY_BYTES) -> tuple[ReplayedLog, Tail]:
+    """Reads the log without changing it. Returns only entries after index `after`, and skips the files that
+    `WAL.release` would remove for it. Raises CorruptLog."""
     segments = list_segments(disk, directory)
     if not segments:
         raise CorruptLog(directory, 0, "the directory has no log files")
-    replay = _Replay(after)
+    first = 0
+    while first + 1 < len(segments) and segments[first + 1].index <= after:
+        first += 1
+    replay = _Replay(SavedEntries(disk, directory, after, memory_bytes))
     last: _Segment | None = None
-    for name in segments:
+    for name in segments[first:]:
         path = os.path.join(directory, str(name))
         segment = _Segment(path, _read_file(disk, path), name, may_be_torn=name is segments[-1])
         _replay_segment(segment, replay, last)
@@ -109,7 +113,7 @@ def _replay_segment(segment: _Segment, replay: _Replay, before: _Segment | None)
                     raise CorruptLog(before.path, before.offset, "the end of the file is missing")
                 replay.begin(head)
             else:
-                replay.add(decode_save(record.payload))
+                replay.add(decode_save(record.payload), segment.name, segment.offset, record.end - segment.offset)
         except CorruptLog:
             raise
         except ValueError as error:
@@ -183,14 +187,10 @@ class _Segment:
 
 class _Replay:
     """Combines the records of the log to its final state. Raises ValueError for a record that can't follow the earlier
-    ones.
+    ones."""
 
-    Invariant: `_entries[i].index == _base + 1 + i`.
-    """
-
-    def __init__(self, after: int) -> None:
-        self._base = after
-        self._entries: list[Entry] = []
+    def __init__(self, entries: SavedEntries) -> None:
+        self._entries = entries
         self._hard_state = HardState()
         self._marks: list[Mark] = []
         self._metadata: Metadata | None = None
@@ -202,29 +202,26 @@ class _Replay:
         self._metadata = metadata
         self._hard_state = head.hard_state
 
-    def add(self, save: Save) -> None:
+    def add(self, save: Save, segment: SegmentName, offset: int, size: int) -> None:
         if save.mark is not None:
             self._marks.append(save.mark)
             if save.mark.installed:
-                self._entries.clear()
-                self._base = max(self._base, save.mark.index)
-        for entry in save.entries:
-            self._add_entry(entry)
+                self._entries.clear(max(self._entries.first_index - 1, save.mark.index), 0)
+        if save.entries:
+            self._check_follows(save.entries)
+            self._entries.add(save.entries, segment, offset, size)
         if save.hard_state is not None:
             self._hard_state = save.hard_state
 
-    def _add_entry(self, entry: Entry) -> None:
-        """Adds an entry, and removes all earlier ones with the same index or a higher one."""
-        position = entry.index - self._base - 1
-        if position > len(self._entries):
-            raise ValueError(f"entry {entry.index} does not follow {self._base + len(self._entries)}")
-        if position < len(self._entries):
-            del self._entries[max(0, position) :]
-        if position >= 0:
-            self._entries.append(entry)
+    def _check_follows(self, entries: list[Entry]) -> None:
+        before = min(entries[0].index - 1, self._entries.last_index)
+        for entry in entries:
+            if entry.index != before + 1:
+                raise ValueError(f"entry {entry.index} does not follow {before}")
+            before = entry.index
 
     def check_commit(self, segment: _Segment) -> None:
-        last = self._base + len(self._entries)
+        last = self._entries.last_index
         committed = max([self._hard_state.commit, *(mark.index for mark in self._marks)])
         if committed > last:
             reason = f"entries up to {committed} were committed, but the log ends at {last}"
@@ -232,7 +229,7 @@ class _Replay:
 
     def result(self) -> ReplayedLog:
         assert self._metadata is not None
-        return ReplayedLog(self._metadata, self._hard_state, self._base, self._entries, tuple(self._marks))
+        return ReplayedLog(self._metadata, self._hard_state, self._entries, tuple(self._marks))
 
 
 def cut_torn_tail(disk: Disk, path: str, offset: int) -> str:

@@ -41,9 +41,9 @@ MAX_SAVE_BYTES: Final = 8 << 20
 
 class Batch:
     """The result of `prepare` for `write`: the encoded records with their position, and the log's state after the
-    write."""
+    write. `records` has the entries, the segment, the offset and the size of each one that has entries."""
 
-    __slots__ = ("chain", "data", "end", "hard_state", "new_segment", "next_index", "offset")
+    __slots__ = ("chain", "data", "end", "hard_state", "new_segment", "next_index", "offset", "records")
 
     def __init__(
         self,
@@ -54,7 +54,9 @@ class Batch:
         chain: int,
         next_index: int,
         hard_state: HardState,
+        records: list[tuple[Sequence[Entry], SegmentName, int, int]],
     ) -> None:
+        self.records = records
         self.data = data
         self.offset = offset
         self.new_segment = new_segment
@@ -142,7 +144,7 @@ class WAL:
                     disk.unlink(os.path.join(directory, name))
         with syncing(directory):
             disk.fsync_dir(directory)
-        next_index = replayed.base + len(replayed.entries) + 1
+        next_index = replayed.entries.last_index + 1
         return cls(disk, directory, replayed.metadata, tail, replayed.hard_state, next_index, segment_bytes)
 
     @staticmethod
@@ -160,21 +162,25 @@ class WAL:
         """Encodes a save for `write`. The mark comes before the entries. Raises RecordTooLarge, StorageFailed."""
         self._check_usable()
         payloads = _payloads(hard_state, entries, mark)
-        size = sum([record_bytes(len(payload)) for payload in payloads])
+        size = sum([record_bytes(len(payload)) for payload, _ in payloads])
         segment, offset, chain, data = self._place(size)
         start = offset
         pieces = [data]
         offset += len(data)
-        for number, payload in enumerate(payloads):
+        records: list[tuple[Sequence[Entry], SegmentName, int, int]] = []
+        for number, (payload, part) in enumerate(payloads):
             barrier = number == 0 and not self._unsynced
             piece, chain = encode_record(
                 Kind.SAVE, payload, barrier=barrier, chain=chain, sequence=segment.sequence, offset=offset
             )
             pieces.append(piece)
+            if part:
+                records.append((part, segment, offset, len(piece)))
             offset += len(piece)
         new_segment = segment if data else None
         next_index = _next_index(self._next_index, entries, mark)
-        return Batch(b"".join(pieces), start, new_segment, offset, chain, next_index, hard_state or self._hard_state)
+        state = hard_state or self._hard_state
+        return Batch(b"".join(pieces), start, new_segment, offset, chain, next_index, state, records)
 
     def _place(self, size: int) -> tuple[SegmentName, int, int, bytes]:
         """The position for records of this size: the segment, the offset, the chain value there, and the head of a new
@@ -355,18 +361,22 @@ def _next_index(old: int, entries: Sequence[Entry], mark: Mark | None) -> int:
     return mark.index + 1 if mark is not None and mark.installed else old
 
 
-def _payloads(hard_state: HardState | None, entries: Sequence[Entry], mark: Mark | None) -> list[bytes]:
+def _payloads(
+    hard_state: HardState | None, entries: Sequence[Entry], mark: Mark | None
+) -> list[tuple[bytes, Sequence[Entry]]]:
     """Splits a large save into several. Each is valid on its own: its commit index is not higher than its last
     entry."""
-    payloads: list[bytes] = []
+    payloads: list[tuple[bytes, Sequence[Entry]]] = []
     start, size = 0, 0
     for position, entry in enumerate(entries):
         if size and size + len(entry.data) > MAX_SAVE_BYTES:
             limited = hard_state
             if hard_state is not None:
                 limited = hard_state._replace(commit=min(hard_state.commit, entry.index - 1))
-            payloads.append(encode_save(limited, entries[start:position], mark))
+            part = entries[start:position]
+            payloads.append((encode_save(limited, part, mark), part))
             start, size, mark = position, 0, None
         size += len(entry.data)
-    payloads.append(encode_save(hard_state, entries[start:] if start else entries, mark))
+    part = entries[start:] if start else entries
+    payloads.append((encode_save(hard_state, part, mark), part))
     return payloads

@@ -24,11 +24,21 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
-from etcdpy.snapshot_rows import SnapshotFormatError, collector_off, counted, expect, packed, rows_until, unpacked
+from etcdpy.snapshot_rows import (
+    SnapshotFormatError,
+    collector_off,
+    counted,
+    expect,
+    packed,
+    rows_until,
+    sorted_rows,
+    unpacked,
+)
 from etcdpy.v2.store.event import Event, NodeView
 from etcdpy.v2.store.event_history import Slot
+from etcdpy.v2.store.frozen import FrozenTree
 from etcdpy.v2.store.key_node import Directory, File, Node
 from etcdpy.v2.store.store import NODE_BYTES, Store
 from etcdpy.v2.store.ttl_heap import Deadline
@@ -38,12 +48,17 @@ VERSION: Final = 2
 VERSION_WITH_STOPPED_TTLS: Final = 3
 READABLE_VERSIONS: Final = (1, VERSION, VERSION_WITH_STOPPED_TTLS)
 
-Row: TypeAlias = tuple[int, str, str | None, int, int, int | None]
-
 
 def dump(store: Store, auth: Any = None) -> Iterator[bytes]:
     """Yields the store and `auth` in small pieces. The store must not change until the last piece."""
-    return packed(_values(store, auth))
+    tree = store.freeze()
+    tree.close()
+    return filter(None, dump_frozen(tree, auth))
+
+
+def dump_frozen(tree: FrozenTree, auth: Any) -> Iterator[bytes]:
+    """Each piece takes little time, and some are empty. May be called again."""
+    return packed(_values(tree, auth))
 
 
 def load(store: Store, pieces: Iterable[bytes], restore_auth: Callable[[Any], None] | None = None) -> Any:
@@ -85,33 +100,20 @@ def summarize(pieces: Iterable[bytes]) -> Summary:
     return Summary(header["index"], keys)
 
 
-def _values(store: Store, auth: Any) -> Iterator[Any]:
-    header = {"format": FORMAT, "version": VERSION, "index": store.index, "counters": store.stats.replicated()}
-    if store.stopped_ns is not None:
-        header |= {"version": VERSION_WITH_STOPPED_TTLS, "stopped": store.stopped_ns}
+def _values(tree: FrozenTree, auth: Any) -> Iterator[Any]:
+    header = {"format": FORMAT, "version": VERSION, "index": tree.index, "counters": tree.counters}
+    if tree.stopped_ns is not None:
+        header |= {"version": VERSION_WITH_STOPPED_TTLS, "stopped": tree.stopped_ns}
     yield {**header, "auth": auth}
     yield "nodes"
-    nodes = yield from counted(_node_rows(store.root))
+    deadlines: list[Deadline] = []
+    nodes = yield from counted(tree.rows(deadlines))
     yield "deadlines"
-    deadlines = yield from counted(store.deadlines.live())
+    yield from sorted_rows(deadlines)
     yield "events"
-    events = yield from counted(_event_rows(store.history.slots()))
+    yield from _event_rows(tree.slots)
     yield "end"
-    yield [nodes, deadlines, events]
-
-
-def _node_rows(root: Directory) -> Iterator[Row]:
-    pending = deque([root])
-    number = 0
-    while pending:
-        for name, node in pending.popleft().children.items():
-            value = None
-            if isinstance(node, File):
-                value = node.value
-            else:
-                pending.append(node)
-            yield number, name, value, node.created_index, node.modified_index, node.expiration_ns
-        number += 1
+    yield [nodes, len(deadlines), len(tree.slots)]
 
 
 def _event_rows(slots: Iterable[Slot]) -> Iterator[Any]:

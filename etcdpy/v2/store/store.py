@@ -29,6 +29,7 @@ from etcdpy.v2.errors import (
 )
 from etcdpy.v2.store.event import Event, NodeView
 from etcdpy.v2.store.event_history import EventHistory, Slot
+from etcdpy.v2.store.frozen import FrozenTree
 from etcdpy.v2.store.key_node import Directory, File, Node
 from etcdpy.v2.store.listing import Listing, fits
 from etcdpy.v2.store.stats import StoreStats
@@ -70,6 +71,7 @@ class Store:
         self.stopped_ns: int | None = None  # the time at which all TTLs have stopped, in a restored backup
         self._quirks = quirks
         self._listings: list[Listing] = []
+        self._frozen: list[FrozenTree] = []
 
     # Reads
 
@@ -227,6 +229,13 @@ class Store:
 
     # Snapshots
 
+    def freeze(self) -> FrozenTree:
+        """The present state. The caller must close it."""
+        slots = list(self.history.slots())
+        frozen = FrozenTree(self.root, self.index, self.stats.replicated(), self.stopped_ns, slots, self._frozen.remove)
+        self._frozen.append(frozen)
+        return frozen
+
     def restore(
         self,
         index: int,
@@ -330,11 +339,15 @@ class Store:
         """Call this before a name is added, replaced or removed."""
         for listing in self._listings:
             listing.keep_entry(parent, name)
+        for frozen in self._frozen:
+            frozen.keep_children(parent)
 
     def _keep_node(self, node: Node) -> None:
         """Call this before a node is changed."""
         for listing in self._listings:
             listing.keep_node(node)
+        for frozen in self._frozen:
+            frozen.keep_node(node)
 
     def _refuse_root(self, path: str) -> None:
         if path == "/":

@@ -24,9 +24,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from etcdpy.snapshot_rows import SnapshotFormatError, collector_off, counted, expect, packed, rows_until, unpacked
-from etcdpy.v3.commands import OPEN_END
-from etcdpy.v3.store import ranges
+from etcdpy.snapshot_rows import (
+    PAUSE,
+    ArrayOf,
+    SnapshotFormatError,
+    collector_off,
+    expect,
+    packed,
+    rows_until,
+    sorted_rows,
+    unpacked,
+)
+from etcdpy.v3.store.frozen import FrozenKeys
 from etcdpy.v3.store.history import History
 from etcdpy.v3.store.keyspace import KEY_BYTES, VERSION_BYTES, Keyspace
 from etcdpy.v3.store.leases import Lease, Leases
@@ -39,6 +48,11 @@ VERSION: Final = 1
 
 def dump(keys: Keyspace) -> Iterator[bytes]:
     """Yields small pieces. The store must not change until the last piece."""
+    return filter(None, dump_frozen(FrozenKeys(keys)))
+
+
+def dump_frozen(keys: FrozenKeys) -> Iterator[bytes]:
+    """Each piece takes little time, and some are empty. `keys` lets go of each version that is written."""
     return packed(_values(keys))
 
 
@@ -48,25 +62,40 @@ def load(pieces: Iterable[bytes]) -> Keyspace:
         return _Loading(unpacked(pieces)).keys
 
 
-def _values(keys: Keyspace) -> Iterator[Any]:
-    first = keys.compacted if keys.compacted > 1 else 1  # revision 1 has no keys and no changes
+def _values(keys: FrozenKeys) -> Iterator[Any]:
+    for _ in keys.collect():
+        yield PAUSE
+    counts = len(keys.leases), len(keys.kept), len(keys.at_first), keys.revision - keys.first
     yield {"format": FORMAT, "version": VERSION, "revision": keys.revision, "compacted": keys.compacted}
     yield "leases"
-    leases = yield from counted(_lease_row(lease, keys.leases.await_time) for lease in keys.leases)
-    yield "keys"
-    living = yield from counted(map(_row, ranges.at_revision(keys, b"\0", OPEN_END, first) if first > 1 else ()))
-    yield "compacted"
-    compacted = yield from counted(map(_row, keys.history.at(first)))
+    for lease in sorted_rows(keys.leases):
+        yield lease if lease is PAUSE or lease[3] or keys.leases_await_time else lease[:3]
+    for marker, records in (("keys", keys.kept), ("compacted", keys.at_first)):
+        yield marker
+        records.reverse()
+        while records:
+            yield _row(records.pop())
     yield "changes"
-    revisions = range(first + 1, keys.revision + 1)
-    changes = yield from counted([_change(record) for record in keys.history.at(revision)] for revision in revisions)
+    later = keys.later
+    later.reverse()
+    while later:
+        count = _changes_in_revision(later)
+        if count == 1:
+            yield (_change(later.pop()),)
+            continue
+        yield ArrayOf(count)
+        for _ in range(count):
+            yield _change(later.pop())
     yield "end"
-    yield leases, living, compacted, changes
+    yield counts
 
 
-def _lease_row(lease: Lease, awaits_time: bool) -> Any:
-    row = [lease.id, lease.ttl, lease.deadline_ns]
-    return [*row, lease.is_prolonged] if lease.is_prolonged or awaits_time else row
+def _changes_in_revision(records: list[Record]) -> int:
+    """The number of records at the end of the list that have the revision of the last one."""
+    count, revision = 1, records[-1].mod_revision
+    while count < len(records) and records[-1 - count].mod_revision == revision:
+        count += 1
+    return count
 
 
 def _row(record: Record) -> Any:

@@ -15,11 +15,13 @@ accepted them.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from etcdpy.v3.commands import DeleteRange, Put, Range, Txn
 from etcdpy.v3.store import compaction, ranges, read_transaction, transaction
 from etcdpy.v3.store.counters import Counters
+from etcdpy.v3.store.frozen import FrozenKeys
 from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.leases import Lease
 from etcdpy.v3.store.ranges import RangeResult
@@ -185,6 +187,18 @@ class Store:
         return events
 
     # Snapshots
+
+    def freeze(self) -> FrozenKeys:
+        """The present state. The caller must close it."""
+        revision = max(self.keys.compacted, 1)
+        self.pin(revision)
+        return FrozenKeys(self.keys, partial(self.unpin, revision))
+
+    def make_room(self) -> None:
+        """Lets go of all keys directly before `restore`, so that the memory needn't hold two states."""
+        revision = self.keys.revision
+        self.keys = Keyspace()
+        compaction.leave_only_living(self.keys, revision)
 
     def restore(self, keys: Keyspace) -> None:
         """Replaces the whole state. Watches continue with the events that they missed."""

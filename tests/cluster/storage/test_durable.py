@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable
+from random import Random
 from unittest.mock import Mock
 
 import pytest
 
-from cluster.storage.durable import COMPACTED_AT_ONCE, StorageConfig, create_storage, open_storage, storage_exists
+from cluster.storage.disk import opened
+from cluster.storage.durable import SMALL_SNAPSHOT_BYTES, StorageConfig, create_storage, open_storage, storage_exists
 from cluster.storage.failures import StorageFailed
 from cluster.storage.snapshot_format import CorruptSnapshot
 from cluster.storage.syncer import InlineSyncer
@@ -16,6 +18,7 @@ from cluster.storage.wal.record import CorruptLog
 from cluster.storage.wal.wal import ROOM_AHEAD_BYTES
 from raft.errors import StorageError
 from raft.messages import Entry, HardState, Snapshot
+from raft.storage import MemoryStorage
 from tests.cluster.storage.storage_harness import CONFIG, METADATA, SNAP_DIR, VOTERS, WAL_DIR, DurableDriver, finish
 from tests.support.disk import FakeDisk, PowerCut
 
@@ -227,48 +230,97 @@ def test_a_created_snapshot_older_than_an_installed_one_is_ignored() -> None:
     assert driver.storage.last_index == 51
 
 
-def test_some_entries_stay_in_memory_for_slow_followers() -> None:
+def test_some_entries_stay_for_slow_followers() -> None:
     driver = grown(40)
     driver.create_snapshot(35)
     assert driver.storage.first_index == 26
     bytes_bound = DurableDriver(config=CONFIG._replace(catch_up_bytes=1000))
     grown(40, bytes_bound)
     bytes_bound.create_snapshot(35)
-    assert bytes_bound.storage.first_index == 33
+    assert bytes_bound.storage.first_index == 35
 
 
-def test_a_long_log_leaves_the_memory_in_steps() -> None:
-    last = 2 * COMPACTED_AT_ONCE + 50
-    driver = DurableDriver(config=CONFIG._replace(segment_bytes=1 << 20))
-    driver.save(HardState(1, 0, last), [entry(index, 1) for index in range(1, last + 1)])
-    driver.create_snapshot(last)
-    firsts = [driver.storage.first_index]
-    for index in range(last + 1, last + 4):
-        driver.save(None, [entry(index, 1)])
-        firsts.append(driver.storage.first_index)
-    kept = last - CONFIG.catch_up_entries + 1
-    assert firsts == [COMPACTED_AT_ONCE + 1, 2 * COMPACTED_AT_ONCE + 1, kept, kept]
+def test_slow_followers_get_entries_as_long_as_they_cost_less_than_the_snapshot():
+    driver = grown(40, DurableDriver(config=CONFIG._replace(segments_kept=1, snapshots_kept=1, memory_bytes=0)))
+    snapshot = Snapshot(39, driver.storage.term(39), VOTERS)
+    driver.snapshotter.write(snapshot, b"", [bytes(SMALL_SNAPSHOT_BYTES + 2 * 30 * 512)])
+    driver.storage.create_snapshot(snapshot)
+    driver.save(None, [entry(41)])
+    assert driver.storage.first_index == 10
+    assert [one.index for one in driver.storage.entries(10, 42, 1 << 30)] == list(range(10, 42))
 
 
-def test_the_limit_for_slow_followers_counts_the_present_entries() -> None:
-    """Entries that were replaced, installed over or deleted don't count."""
+@pytest.mark.parametrize("seed", range(20))
+def test_raft_reads_the_same_from_the_files_as_from_memory(seed):
+    random = Random(seed)
+    driver = DurableDriver(config=CONFIG._replace(memory_bytes=random.choice((0, 700, 5000)), segments_kept=1))
+    model, term, commit = MemoryStorage(), 1, 0
+    for _ in range(120):
+        action, last = random.random(), model.last_index
+        if action < 0.05:
+            term, commit = term + 1, max(commit + 1, last + random.randint(-2, 5))
+            saved = HardState(term, 0, commit), [], Snapshot(commit, term, VOTERS)
+        else:
+            first = random.randint(commit + 1, last + 1) if action < 0.3 else last + 1
+            term += first <= last
+            data = [
+                random.choice((random.randbytes, bytes))(random.randrange(900)) for _ in range(random.randint(1, 4))
+            ]
+            commit = random.randint(commit, first - 1) if random.random() < 0.3 else commit
+            saved = HardState(term, 0, commit), [Entry(term, first + n, 0, one) for n, one in enumerate(data)], None
+        driver.save(*saved)
+        model.save(*saved)
+        if random.random() < 0.1 and driver.storage.last_snapshot.index < commit < model.last_index:
+            driver.create_snapshot(commit)
+        if random.random() < 0.1:
+            driver.reopen()
+        storage = driver.storage
+        indexes = range(storage.first_index - 1, storage.last_index + 1)
+        assert storage.last_index == model.last_index
+        assert [storage.term(index) for index in indexes] == [model.term(index) for index in indexes]
+        if len(indexes) > 1:
+            lo = random.choice(indexes[1:])
+            hi, limit = random.randint(lo + 1, storage.last_index + 1), random.choice((1, 2000, 1 << 30))
+            found, most = list(storage.entries(lo, hi, limit)), list(model.entries(lo, hi, limit))
+            assert found == (most if limit > 2000 else most[: max(len(found), 1)])
 
-    def save(first: int, sizes: list[int], term: int) -> None:
-        entries = [entry(first + number, term)._replace(data=bytes(size)) for number, size in enumerate(sizes)]
-        driver.save(HardState(term, 0, first - 1), entries)
 
-    driver = DurableDriver(config=CONFIG._replace(catch_up_bytes=100))
-    save(1, [500, 500], term=1)
+def test_a_long_log_does_not_stay_in_memory():
+    driver = DurableDriver(config=StorageConfig(memory_bytes=100_000))
+    values = [Random(index).randbytes(10_000) for index in range(50)]
+    for index, value in enumerate(values, 1):
+        driver.save(HardState(1, 0, index), [Entry(1, index, 0, value)])
+    found = driver.storage.entries(1, 51, 1 << 30)
+    assert [one.data for one in found] == values
+    assert 5 < sum(one.data is value for one, value in zip(found, values, strict=True)) <= 10
+
+
+def test_an_entry_that_rots_in_its_file_is_never_handed_out():
+    driver = grown(3, DurableDriver(config=CONFIG._replace(memory_bytes=0)))
+    path = f"{WAL_DIR}/{segments(driver)[0]}"
+    with opened(driver.disk, path) as handle:
+        driver.disk.pwrite(handle, b"rot", 512 + 100)
+    with pytest.raises(CorruptLog, match="checksum mismatch") as caught:
+        driver.storage.entries(1, 4, 1 << 20)
+    assert path in str(caught.value)
+
+
+def test_the_limit_for_slow_followers_counts_the_present_records() -> None:
+    """Those that were replaced, installed over or deleted don't count. Each one here has 512 bytes."""
+
+    def save(first: int, last: int, term: int) -> None:
+        for index in range(first, last + 1):
+            driver.save(HardState(term, 0, first - 1), [entry(index, term)])
+
+    driver = DurableDriver(config=CONFIG._replace(catch_up_bytes=3 * 512))
+    save(1, 2, term=1)
     driver.save(HardState(2, 0, 10), (), Snapshot(10, 2, VOTERS))
-    save(11, [1, 60, 500, 500], term=2)
-    save(13, [30, 10, 20], term=3)
+    save(11, 14, term=2)
+    save(13, 17, term=3)
     driver.create_snapshot(14)
     assert driver.storage.first_index == 12
-    save(16, [60, 101], term=3)
     driver.create_snapshot(16)
     assert driver.storage.first_index == 14
-    driver.create_snapshot(17)
-    assert driver.storage.first_index == 18
 
 
 def test_old_files_are_removed_and_the_log_reaches_back_to_the_second_newest_snapshot() -> None:

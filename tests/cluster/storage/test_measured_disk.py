@@ -76,16 +76,6 @@ def test_directories_are_synced_unless_fsync_is_off(
     assert synced.called is fsync
 
 
-def test_the_snapshot_of_a_forked_child_is_not_measured_as_the_log(tmp_path: Path) -> None:
-    fsyncs: list[float] = []
-    disk = MeasuredDisk(fsyncs.append)
-    os.close(disk.create(str(tmp_path / "1.wal")))  # as the child does
-    snapshot = disk.create(str(tmp_path / "1.snap"))
-    disk.fdatasync(snapshot)
-    disk.close(snapshot)
-    assert fsyncs == []
-
-
 @pytest.mark.parametrize("fsync", [True, False])
 def test_files_are_synced_unless_fsync_is_off(fsync: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "fdatasync", synced := Mock(return_value=None))

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import errno
-import os
-import signal
 from collections.abc import Iterator
+from itertools import repeat
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock, call
 
-import psutil
 import pytest
 
 from cluster.codec import unpack_value
@@ -20,21 +17,24 @@ from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy.http.wire import Framing, last_chunk
 from etcdpy.member.snapshot_download import SnapshotStream
-from etcdpy.member.snapshot_stream import READ_BYTES, SLOWEST_BYTES_PER_SECOND, STALL_SECONDS, SnapshotSender, _pass_on
+from etcdpy.member.snapshot_stream import (
+    DELIVERED_BYTES,
+    SLOWEST_BYTES_PER_SECOND,
+    STALL_SECONDS,
+    SnapshotSender,
+    _pass_on,
+)
+from etcdpy.member.state_machine import StateMachine
+from etcdpy.v2.store.store import Store
 from raft.messages import ConfState, Snapshot
 from tests.support.http_fakes import Api, run
 from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
 
-@pytest.fixture(autouse=True)
-def usual_priority(monkeypatch: pytest.MonkeyPatch) -> None:
-    """While other tests use all processors, a child process with the lowest priority needs many seconds."""
-    monkeypatch.setattr("cluster.forked.take_lowest_priority", lambda *_: None)
-
-
 def stream_of(encode, sender=None, is_allowed=True):
-    return SnapshotStream(sender or SnapshotSender(), encode, AsyncMock(return_value=is_allowed), "", is_current=True)
+    sender = sender or SnapshotSender(StateMachine(Store()))
+    return SnapshotStream(sender, lambda state: iter(encode()), AsyncMock(return_value=is_allowed), "", is_current=True)
 
 
 def test_a_client_that_lost_its_permission_while_it_waited_gets_nothing():
@@ -56,37 +56,35 @@ def test_a_member_without_a_majority_marks_its_snapshot_as_stale() -> None:
 
 
 def test_a_client_that_keeps_reading_too_slowly_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
-    allowed_seconds = READ_BYTES / SLOWEST_BYTES_PER_SECOND
+    allowed_seconds = DELIVERED_BYTES / SLOWEST_BYTES_PER_SECOND
     monkeypatch.setattr("etcdpy.member.snapshot_stream.STALL_SECONDS", 3.5 * allowed_seconds)
 
     async def download(seconds_per_piece: float) -> None:
-        pieces = asyncio.StreamReader()
-        pieces.feed_data(bytes(5 * READ_BYTES))
-        pieces.feed_eof()
-        assert await _pass_on(pieces, lambda piece: asyncio.sleep(seconds_per_piece)) == 5 * READ_BYTES
+        pieces = iter([bytes(DELIVERED_BYTES)] * 5)
+        assert await _pass_on(pieces, lambda piece: asyncio.sleep(seconds_per_piece)) == 5 * DELIVERED_BYTES
 
     in_simulated_time(download(allowed_seconds))
     with pytest.raises(ConnectionAbortedError):
         in_simulated_time(download(2 * allowed_seconds))
 
 
-def test_a_snapshot_whose_child_process_fails_does_not_look_complete() -> None:
+def test_a_snapshot_that_fails_does_not_look_complete() -> None:
     def encode() -> Iterator[bytes]:
         yield b"the beginning"
         raise MemoryError
 
     client = Mock(drained=lambda: asyncio.sleep(0))
-    with pytest.raises(ConnectionAbortedError):
+    with pytest.raises(MemoryError):
         asyncio.run(stream_of(encode).send(client, Framing()))
     assert call(last_chunk(Framing())) not in client.write.call_args_list
 
 
 def test_a_second_download_begins_when_the_first_has_ended() -> None:
-    """Each child process may need as much memory as the member."""
+    """Each frozen state may keep as much memory as the stores have."""
     client = Mock(drained=lambda: asyncio.sleep(0))
 
     async def scenario() -> None:
-        sender = SnapshotSender()
+        sender = SnapshotSender(StateMachine(Store()))
         streams = [stream_of(lambda: [b"state"], sender) for _ in range(2)]
         first, second = (asyncio.create_task(stream.send(client, Framing())) for stream in streams)
         await asyncio.sleep(0)
@@ -99,22 +97,13 @@ def test_a_second_download_begins_when_the_first_has_ended() -> None:
 
 def test_a_client_cannot_save_up_time_by_reading_fast() -> None:
     async def download() -> None:
-        count = 4 * int(STALL_SECONDS * SLOWEST_BYTES_PER_SECOND) // READ_BYTES
-        pieces = Mock(read=AsyncMock(side_effect=[bytes(READ_BYTES)] * count + [b""]))
+        count = 4 * int(STALL_SECONDS * SLOWEST_BYTES_PER_SECOND) // DELIVERED_BYTES
+        pieces = iter([bytes(DELIVERED_BYTES)] * count)
         pauses = iter([0] * (count - 1) + [1.5 * STALL_SECONDS])
         await _pass_on(pieces, lambda piece: asyncio.sleep(next(pauses)))
 
     with pytest.raises(ConnectionAbortedError):
         in_simulated_time(download())
-
-
-def test_a_failed_fork_ends_the_download_with_its_reason(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.setattr(os, "fork", Mock(side_effect=OSError(errno.ENOMEM, "no memory")))
-    with pytest.raises(ConnectionAbortedError):
-        asyncio.run(stream_of(lambda: [b"state"]).send(Mock(), Framing()))
-    assert os.strerror(errno.ENOMEM) in vars(caplog.records[-1])["fields"]["reason"]
 
 
 def test_a_snapshot_has_the_applied_index_the_members_and_the_time(tmp_path: Path) -> None:
@@ -131,17 +120,15 @@ def test_a_snapshot_has_the_applied_index_the_members_and_the_time(tmp_path: Pat
     run(scenario)
 
 
-def test_a_client_that_disconnects_leaves_no_child_process() -> None:
-    def encode() -> Iterator[bytes]:
-        signal.pause()
-        yield b"never"
+def test_a_client_that_disconnects_no_longer_holds_back_compaction() -> None:
+    machine = StateMachine(Store())
 
     async def scenario() -> None:
-        before = set(psutil.Process().children())
-        sending = asyncio.create_task(stream_of(encode).send(Mock(), Framing()))
-        (child,) = await until(lambda: set(psutil.Process().children()) - before, "a child process")
+        stream = stream_of(lambda: repeat(b""), SnapshotSender(machine))
+        sending = asyncio.create_task(stream.send(Mock(), Framing()))
+        await until(lambda: not machine.v3.store.may_trim(2), "a frozen state")
         sending.cancel()
         await until(sending.done, "the end of the download")
-        assert not child.is_running()
+        assert machine.v3.store.may_trim(2)
 
     asyncio.run(scenario())

@@ -143,3 +143,16 @@ def test_watches_on_different_keys_catch_up_in_linear_time(monkeypatch, end):
         key = b"%03d" % number
         assert len(member.read(member.watch(key + b"/a", end and key + end, start=2))) == 10
     assert len(visits) <= 2 * 5000
+
+
+def test_a_start_frees_what_the_log_has_compacted_without_a_tick():
+    member = Member()
+    for _ in range(1000):
+        member.store.put(Put(b"key", bytes(1000)))
+    member.store.compact(member.store.revision)
+    member.store.pin(5)
+    member.trimming.catch_up()
+    assert member.store.bytes > 1_000_000
+    member.store.unpin(5)
+    member.trimming.catch_up()
+    assert member.store.bytes < 2000

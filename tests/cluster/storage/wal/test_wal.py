@@ -9,11 +9,11 @@ from cluster.storage.disk import SHRINK_BYTES, RealDisk
 from cluster.storage.failures import DiskFull, StorageFailed
 from cluster.storage.wal.identity import read_metadata
 from cluster.storage.wal.record import CorruptLog, Mark, RecordTooLarge
-from cluster.storage.wal.repair import Metadata, ReplayedLog
+from cluster.storage.wal.repair import Metadata
 from cluster.storage.wal.segment import ROOM_STEP_BYTES, SegmentName
 from cluster.storage.wal.wal import MAX_SAVE_BYTES, ROOM_AHEAD_BYTES, WAL
 from raft.messages import Entry, HardState
-from tests.cluster.storage.wal.wal_harness import open_wal, save
+from tests.cluster.storage.wal.wal_harness import ListedLog, open_wal, save
 from tests.support.disk import FakeDisk
 
 DIR = "/wal"
@@ -30,7 +30,7 @@ def create(disk: FakeDisk, segment_bytes: int = SEGMENT) -> WAL:
     return WAL.create(disk, DIR, METADATA, segment_bytes=segment_bytes)
 
 
-def reopen(disk: FakeDisk, after: int = 0) -> ReplayedLog:
+def reopen(disk: FakeDisk, after: int = 0) -> ListedLog:
     wal, replayed = open_wal(disk, DIR, after=after, segment_bytes=SEGMENT)
     wal.close()
     return replayed
@@ -50,7 +50,7 @@ def segments(disk: FakeDisk) -> list[str]:
 def test_a_new_log_is_empty() -> None:
     disk = FakeDisk()
     create(disk).close()
-    assert reopen(disk) == ReplayedLog(METADATA, HardState(), 0, [], ())
+    assert reopen(disk) == ListedLog(METADATA, HardState(), 0, [], ())
     assert segments(disk) == ["0000000000000000-0000000000000001.wal"]
 
 
@@ -58,7 +58,7 @@ def test_saves_are_read_back_over_many_segments() -> None:
     disk = FakeDisk()
     filled(disk, 30).close()
     assert len(segments(disk)) > 5
-    assert reopen(disk) == ReplayedLog(METADATA, HardState(1, 2, 29), 0, [entry(i) for i in range(1, 31)], ())
+    assert reopen(disk) == ListedLog(METADATA, HardState(1, 2, 29), 0, [entry(i) for i in range(1, 31)], ())
 
 
 def test_a_file_name_contains_the_index_of_its_first_entry() -> None:
@@ -217,7 +217,7 @@ def test_the_mark_of_a_snapshot_is_not_deleted(monkeypatch: pytest.MonkeyPatch) 
         save(wal, HardState(1, 2, index), [entry(index)])
         wal.release(index - 1, keep=1)
         if index > 1:
-            assert Mark(index - 1, 1, False) in reopen(disk.clone(), after=index).marks
+            assert Mark(index - 1, 1, False) in reopen(disk.clone(), after=index - 1).marks
         save(wal, None, [], Mark(index, 1, installed=False))
         wal.release(index, keep=1)
         assert reopen(disk.clone(), after=index).marks[-1] == Mark(index, 1, False)

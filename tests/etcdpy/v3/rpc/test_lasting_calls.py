@@ -119,7 +119,7 @@ def test_a_snapshot(monkeypatch, loses_role):
         await result(api, "auth/user/grant", {"user": "ann", "role": "root"}, root)
 
         async def pass_on_slowly(pieces, deliver):
-            file = await pieces.read()
+            file = b"".join(pieces)
             api.node.time_ns += 6 * 10**9
             if loses_role:
                 api.node.state.v3.auth.change(UserRevokeRole("ann", "root"))

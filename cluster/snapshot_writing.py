@@ -1,0 +1,56 @@
+"""Writes a frozen state into a snapshot file, while the member goes on working.
+
+The event loop encodes the state in short steps, and rests between them. A thread writes the result, and syncs it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from typing import Final
+
+from cluster.runtime import Runtime
+from cluster.state_machine import FrozenState
+from cluster.storage.snapshot_files import Snapshotter
+from cluster.storage.snapshot_format import SYNC_EVERY_BYTES, WrittenSnapshot, encoded
+from raft.messages import Snapshot
+
+STEP_SECONDS: Final = 0.001
+REST_FACTOR: Final = 7
+"""The event loop is free for this many times as long as a step has taken."""
+MAX_REST_SECONDS: Final = 0.05
+
+
+async def write_in_steps(
+    files: Snapshotter, snapshot: Snapshot, header: bytes, state: FrozenState, runtime: Runtime
+) -> None:
+    """Raises OSError. Then there is no file, and neither after a cancellation."""
+    opened: list[WrittenSnapshot] = []
+    try:
+        await runtime.in_thread(lambda: opened.append(files.create(snapshot)))
+        await _fill(opened[0], encoded(snapshot, header, state.dump()), runtime)
+    except GeneratorExit:  # the event loop has ended, and the next start deletes the file
+        raise
+    except BaseException:
+        if opened:
+            await runtime.in_thread(opened[0].abort)
+        raise
+
+
+async def _fill(file: WrittenSnapshot, content: Iterator[bytes], runtime: Runtime) -> None:
+    pieces: list[bytes] = []
+    size, begun = 0, runtime.monotonic()
+    for piece in content:
+        pieces.append(piece)
+        size += len(piece)
+        worked = runtime.monotonic() - begun
+        if worked < STEP_SECONDS and size < SYNC_EVERY_BYTES:
+            continue
+        rest_ends = runtime.monotonic() + min(REST_FACTOR * worked, MAX_REST_SECONDS)
+        if size >= SYNC_EVERY_BYTES:
+            await runtime.in_thread(partial(file.add, pieces))
+            pieces, size = [], 0
+        await runtime.sleep(max(rest_ends - runtime.monotonic(), 0.0))
+        begun = runtime.monotonic()
+    await runtime.in_thread(partial(file.add, pieces))
+    await runtime.in_thread(file.finish)
