@@ -33,7 +33,7 @@ from cluster.storage.disk import Disk
 from cluster.storage.etcd_programs import keep_etcd_out, refuse_etcds_log
 from cluster.storage.failures import REBUILD, DiskFull, StorageFailed
 from cluster.storage.snapshot_files import SNAPSHOTS_KEPT, SnapshotName, Snapshotter
-from cluster.storage.snapshot_format import CorruptSnapshot, SnapshotReader
+from cluster.storage.snapshot_format import CorruptSnapshot, SnapshotReader, encoded
 from cluster.storage.syncer import Syncer
 from cluster.storage.wal.entries import MEMORY_BYTES, SavedEntries
 from cluster.storage.wal.record import CorruptLog, Mark
@@ -342,7 +342,7 @@ def create_storage(
     has_data = before.id or (before.origin == Origin.RESTORED and origin != Origin.RESTORED)
     if has_data or any(name.index > LAST_FIRST_INDEX for name in snapshotter.names()):
         raise CorruptLog(wal_dir, 0, f"the log is missing, but there are snapshots of a member. {_HALF_LOST}")
-    snapshotter.write(first, header, pieces)
+    snapshotter.create(first).write(encoded(first, header, pieces), SEGMENT_BYTES)  # no log waits for these fsyncs
     write_directory(disk, directory_path(snap_dir), Directory(origin))
     WAL.create(disk, wal_dir, metadata, next_index=first.index + 1).close()
 

@@ -43,12 +43,13 @@ class _TemporaryFile:
         self._handle = handle
         self._offset = 0
         self._synced = 0
+        self._sync_every_bytes = SYNC_EVERY_BYTES
         self._open = True
 
     def _write(self, data: bytes) -> None:
         self._disk.pwrite(self._handle, data, self._offset)
         self._offset += len(data)
-        if self._offset - self._synced >= SYNC_EVERY_BYTES:  # in small portions, so that fsyncs of the log wait less
+        if self._offset - self._synced >= self._sync_every_bytes:
             self._sync()
 
     def _sync(self) -> None:
@@ -92,8 +93,9 @@ def encoded(snapshot: Snapshot, header: bytes, pieces: Iterable[bytes]) -> Itera
 class WrittenSnapshot(_TemporaryFile):
     """A snapshot of this member."""
 
-    def write(self, content: Iterable[bytes]) -> None:
+    def write(self, content: Iterable[bytes], sync_every_bytes: int = SYNC_EVERY_BYTES) -> None:
         """Makes the file durable. After an exception, there is no file."""
+        self._sync_every_bytes = sync_every_bytes
         try:
             for data in content:
                 self._write(data)
