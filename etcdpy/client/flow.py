@@ -15,14 +15,26 @@ from etcdpy.client.http import Answer, Request
 T = TypeVar("T")
 
 
-class Stream(Protocol):
-    """An answer with a body that arrives line by line, without a known end."""
+class Source(Protocol):
+    """A response that arrives in parts, without a known end."""
 
-    answer: Answer
     endpoint: Endpoint
 
     def close(self) -> None:
-        """Closes the connection immediately."""
+        """Ends the request immediately."""
+
+
+class Stream(Source, Protocol):
+    """An HTTP answer whose parts are lines."""
+
+    answer: Answer
+
+
+class Messages(Source, Protocol):
+    """A gRPC stream."""
+
+    def send(self, message: bytes) -> None:
+        """The message leaves during the next `Receive`, at the latest."""
 
 
 class Exchange(NamedTuple):
@@ -46,11 +58,35 @@ class Open(NamedTuple):
     seconds: float
 
 
-class Receive(NamedTuple):
-    """Waits for the next line of a stream. The result is None after `seconds` without a line, and an empty line at the
-    end of the answer. Raises ConnectionFailed if the connection ends earlier."""
+class Call(NamedTuple):
+    """One gRPC call. The result is a `Reply`: after the whole response, or with `streams_responses` after its first
+    message. The three timeouts are those of `Exchange`. Raises ConnectionFailed."""
 
-    stream: Stream
+    endpoint: Endpoint
+    path: str
+    message: bytes
+    attempt: float
+    first_byte: float
+    seconds: float
+    metadata: tuple[tuple[bytes, bytes], ...] = ()
+    streams_requests: bool = False
+    streams_responses: bool = False
+
+
+class Reply(NamedTuple):
+    """`code` and `text` are gRPC's status. Only with code 0 is there a message, and perhaps a stream with more."""
+
+    code: int
+    text: str
+    message: bytes = b""
+    stream: Messages | None = None
+
+
+class Receive(NamedTuple):
+    """Waits for the next line or message. The result is None after `seconds` without one, and empty at the end of the
+    response. Raises ConnectionFailed if it ends in another way."""
+
+    stream: Source
     seconds: float
 
 
@@ -58,12 +94,26 @@ class Sleep(NamedTuple):
     seconds: float
 
 
-Effect: TypeAlias = Exchange | Open | Receive | Sleep
+Effect: TypeAlias = Exchange | Open | Call | Receive | Sleep
 Flow: TypeAlias = Generator[Effect, Any, T]
 
-_CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+_CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
+"""Linux has the first, macOS the second, and Windows neither."""
 
 
 def now() -> float:
     """Seconds of a clock that can't be set. It also counts while the machine is suspended, because TTLs do, too."""
-    return time.clock_gettime(_CLOCK)
+    return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
+
+
+Change_co = TypeVar("Change_co", covariant=True)
+
+
+class WatchFlows(Protocol[Change_co]):
+    """The logic of a watch, for the iterators in `blocking/watch.py` and `aio/watch.py`."""
+
+    @property
+    def stream(self) -> Source | None: ...
+    def begin(self) -> Flow[None]: ...
+    def next(self) -> Flow[Change_co]: ...
+    def close(self) -> None: ...

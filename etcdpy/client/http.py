@@ -37,6 +37,10 @@ class ConnectionFailed(Exception):
         return not self.silent and not (self.sent and request.writes)
 
 
+class ConnectionLost(ConnectionFailed):
+    """A connection or a stream has ended after the member had accepted it. So a new one may well work."""
+
+
 class WrongScheme(ConnectionFailed):
     """The URL has TLS and the port doesn't, or the reverse. So the member has understood no request."""
 

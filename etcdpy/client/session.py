@@ -9,19 +9,12 @@ import base64
 from collections.abc import Iterable
 from typing import Any, Final
 
-from etcdpy.client.endpoints import Endpoint, Endpoints
-from etcdpy.client.errors import EtcdError, NoV2Api, Unavailable, UnknownOutcome, from_body
-from etcdpy.client.flow import Exchange, Flow, Open, Sleep, Stream, now
+from etcdpy.client.endpoints import Endpoint
+from etcdpy.client.errors import EtcdError, NoV2Api, UnknownOutcome, from_body
+from etcdpy.client.flow import Exchange, Flow, Open, Stream, now
 from etcdpy.client.http import Answer, ConnectionFailed, Request
 from etcdpy.client.schemes import explain
-
-LEARN_EVERY_SECONDS: Final = 30.0
-LEARN_AGAIN_SECONDS: Final = 2.0
-"""The pause after a failed attempt."""
-
-FIRST_ATTEMPT_SECONDS: Final = 2.0
-ROUND_PAUSE_SECONDS: Final = 0.1
-"""The pause after all members were tried, for example while there is no leader."""
+from etcdpy.client.search import LEARN_AGAIN_SECONDS, LEARN_EVERY_SECONDS, BaseSession, Search
 
 MEMBERS: Final = Request("GET", "/v2/members")
 MEMBERS_FOR_ANYBODY: Final = Request("GET", "/v2/members", anonymous=True)
@@ -32,9 +25,7 @@ REFUSALS: Final = ("too many requests", "no space left", "request is too large",
 NO_V2_API: Final = "the store has no v2 API: start its members with --enable-v2 (etcd 3.6 and later have none)"
 
 
-class Session:
-    """The common data of all requests of one client."""
-
+class Session(BaseSession):
     def __init__(
         self,
         endpoints: str | Iterable[str],
@@ -44,12 +35,7 @@ class Session:
         *,
         learns: bool = True,
     ) -> None:
-        """Without `learns`, the client uses only the given endpoints."""
-        if not timeout > 0:
-            raise ValueError(f"timeout {timeout!r}: expected a number of seconds above 0")
-        self.timeout = timeout
-        self.endpoints = Endpoints(endpoints)
-        self.login = None if username is None else (username, password or "")
+        super().__init__(endpoints, username, password, timeout, learns=learns)
         self.token = ""
         """What the v3 API gave for the login. See `gateway.py`."""
         self.credentials = ""
@@ -59,7 +45,6 @@ class Session:
         self.has_short_streams = False
         """This server has lost a stream that began with an old event. etcd has this bug."""
         self._cluster_id = b""
-        self._learns_at = 0.0 if learns else float("inf")
 
     @property
     def knows_cluster(self) -> bool:
@@ -162,53 +147,23 @@ class Session:
         return endpoint.trusted
 
 
-class _Search:
-    """The search for a member that answers. It tries all members repeatedly, as long as one of them may recover."""
+class _Search(Search):
+    """It also ends if the store has no v2 API."""
 
-    def __init__(self, session: Session, timeout: float) -> None:
-        self.deadline = now() + timeout
-        self._timeout = timeout
-        self.attempt = min(timeout / 3, FIRST_ATTEMPT_SECONDS)
-        """The time to wait for one member before the next one is asked. It doubles after each round over all members,
-        because a large answer may take long."""
-        self._session = session
-        self._tried: list[Endpoint] = []
-        self._failures: dict[str, str] = {}
-        self._unreachable: set[str] = set()
-        self._without_v2 = ""
-        self._is_worth_waiting = False
-
-    def next_member(self) -> Flow[Endpoint]:
-        """Raises Unavailable with the reasons for all tried members."""
-        session = self._session
-        yield from session.learn_members(self.attempt)
-        while now() < self.deadline:
-            endpoint = session.endpoints.choose(now(), self._tried)
-            if endpoint is None:
-                if not self._is_worth_waiting or self._store_lacks_v2:
-                    break
-                self._tried.clear()
-                self.attempt = min(2 * self.attempt, self._timeout)
-                yield Sleep(ROUND_PAUSE_SECONDS)
-                continue
-            self._tried.append(endpoint)
-            if (yield from session.belongs_to_cluster(endpoint, self.attempt)):
-                return endpoint
-        raise self._error()
+    _session: Session
+    _without_v2 = ""
 
     @property
     def _store_lacks_v2(self) -> bool:
         """If some members are known to have the v2 API, they may come back."""
         return bool(self._without_v2) and not self._session.knows_cluster
 
-    def _error(self) -> EtcdError:
-        if self._store_lacks_v2:
-            return NoV2Api(f"{self._without_v2}: {NO_V2_API}")
-        return Unavailable("no member answered", reasons=self._failures, unreachable=self._unreachable)
+    @property
+    def _is_hopeless(self) -> bool:
+        return super()._is_hopeless or self._store_lacks_v2
 
-    def seconds_left(self) -> float:
-        """Always above 0, because sockets refuse other timeouts."""
-        return max(self.deadline - now(), 0.001)
+    def _error(self) -> EtcdError:
+        return NoV2Api(f"{self._without_v2}: {NO_V2_API}") if self._store_lacks_v2 else super()._error()
 
     def lacks_v2(self, endpoint: Endpoint, request: Request, answer: Answer) -> bool:
         """Whether the request needs the v2 API, and the member has none. This counts as its failure."""
@@ -217,14 +172,3 @@ class _Search:
         self._without_v2 = endpoint.url
         self.failed(endpoint, NO_V2_API, worth_waiting=False)
         return True
-
-    def lost(self, endpoint: Endpoint, failure: ConnectionFailed) -> None:
-        self.failed(endpoint, str(failure), worth_waiting=failure.silent)
-        if not failure.refused:
-            self._unreachable.add(endpoint.url)
-
-    def failed(self, endpoint: Endpoint, reason: str, *, worth_waiting: bool) -> None:
-        endpoint.failed(now())
-        self._unreachable.discard(endpoint.url)
-        self._failures[endpoint.url] = reason
-        self._is_worth_waiting |= worth_waiting

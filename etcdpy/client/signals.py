@@ -34,7 +34,7 @@ def start_thread(name: str, work: Callable[[], None]) -> None:
     is_ready = threading.Event()
 
     def run() -> None:
-        if threading.get_native_id() != caller:
+        if threading.get_native_id() != caller and hasattr(signal, "pthread_sigmask"):  # Windows has no masks
             signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         is_ready.set()
         work()

@@ -81,7 +81,7 @@ def _connect_to(family: int, address: Any, seconds: float) -> socket.socket:
 
 
 def is_readable(descriptor: int) -> bool:
-    if not hasattr(select, "poll"):  # eventlet removes it; its `select` has no limit on the descriptor's number
+    if not hasattr(select, "poll"):  # on Windows and with eventlet, whose `select` takes any descriptor
         return bool(select.select([descriptor], [], [], 0)[0])
     readable = select.poll()
     readable.register(descriptor, select.POLLIN)
@@ -106,7 +106,7 @@ def failure_of(error: Exception, *, sent: bool) -> Exception:
 
 
 def set_options(connection: socket.socket) -> None:
-    if connection.family == socket.AF_UNIX:
+    if connection.family not in (socket.AF_INET, socket.AF_INET6):
         return
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

@@ -81,6 +81,7 @@ def for_openssl(path: str | os.PathLike[str]) -> Iterator[str]:
             memory.write(clean)
             yield f"{_OWN_DESCRIPTORS}/{memory.fileno()}"
     else:
-        with tempfile.NamedTemporaryFile(buffering=0) as copy:
-            copy.write(clean)
+        with tempfile.TemporaryDirectory() as folder:  # Windows can't open a NamedTemporaryFile a second time
+            with open(os.path.join(folder, "copy.pem"), "wb") as copy:
+                copy.write(clean)
             yield copy.name

@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 from weakref import WeakKeyDictionary
 
 from etcdpy.client.endpoints import Endpoint
-from etcdpy.client.flow import Exchange, Flow, Open, Receive, Stream, now
+from etcdpy.client.flow import Exchange, Flow, Open, Receive, Source, now
 from etcdpy.client.http import ConnectionFailed, Request
 from etcdpy.client.keys import path_of
 from etcdpy.client.session import Session
@@ -62,7 +62,7 @@ class Freshness:
         self._question = Request("GET", f"{path_of(directory)}/_?quorum=true")
         self._session = session
         self._proofs = _proofs.setdefault(session, defaultdict(_Proof))
-        self._stream: Stream | None = None
+        self._stream: Source | None = None
         self._opened_at = 0.0
         self._asks_at = 0.0
         self._claim: tuple[float, int] | None = None
@@ -102,7 +102,7 @@ class Freshness:
         if self._claim and index >= self._claim[1]:
             self.current_at, self._claim = self._claim[0], None
 
-    def _receive(self, stream: Stream) -> Flow[bytes | None]:
+    def _receive(self, stream: Source) -> Flow[bytes | None]:
         if stream is not self._stream:
             self._stream, self._opened_at, self._asks_at, self._claim = stream, now(), 0.0, None
         deadline = now() + SILENCE_SECONDS

@@ -1,4 +1,4 @@
-"""Clusters for tests: real members as processes on this machine, and a pytest fixture `etcd`."""
+"""Clusters for tests: real members as processes on this machine, and the pytest fixtures `etcd` and `etcd_v3`."""
 
 from __future__ import annotations
 

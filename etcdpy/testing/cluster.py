@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any, Final, Self, TypeVar
 from weakref import WeakSet
 
-from etcdpy.client import AsyncClient, Client
+from etcdpy.client import AsyncClient, Client, v3
 from etcdpy.client.signals import is_from_signal_handler
 from etcdpy.client.tls import make_context
 from etcdpy.testing.certificates import issue_certificates
@@ -203,6 +203,13 @@ class Cluster:
 
     def async_client(self, **options: Any) -> AsyncClient:
         return AsyncClient(self.endpoints, ca=self.ca, **options)
+
+    def client_v3(self, **options: Any) -> v3.Client:
+        """The same for the v3 API."""
+        return v3.Client(self.endpoints, ca=self.ca, **options)
+
+    def async_client_v3(self, **options: Any) -> v3.AsyncClient:
+        return v3.AsyncClient(self.endpoints, ca=self.ca, **options)
 
     # Faults of the network
 

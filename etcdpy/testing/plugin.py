@@ -1,4 +1,4 @@
-"""The pytest plugin: the fixture `etcd`, and members' logs in the report of a failed test.
+"""The pytest plugin: the fixtures `etcd` and `etcd_v3`, and members' logs in the report of a failed test.
 
 Every pytest run on a machine with etcdpy imports this module. So it imports pytest, and the rest only when it is
 used."""
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
-    from etcdpy.client import Client
+    from etcdpy.client import Client, v3
     from etcdpy.testing.spare import Spares
 
 LOG_CHARACTERS = 10_000
@@ -30,6 +30,13 @@ def _etcdpy_spares() -> Iterator[Spares]:
 def etcd(_etcdpy_spares: Spares) -> Iterator[Client]:
     """A client of a new cluster with one member and an empty store."""
     with _etcdpy_spares.take() as cluster, cluster.client() as client:
+        yield client
+
+
+@pytest.fixture
+def etcd_v3(_etcdpy_spares: Spares) -> Iterator[v3.Client]:
+    """The same for the v3 API."""
+    with _etcdpy_spares.take() as cluster, cluster.client_v3() as client:
         yield client
 
 

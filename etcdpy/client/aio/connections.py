@@ -6,7 +6,9 @@ import asyncio
 import contextlib
 import os
 import ssl
+from abc import abstractmethod
 from collections import defaultdict, deque
+from collections.abc import Callable
 from typing import Final, TypeVar, cast
 from weakref import WeakKeyDictionary, WeakSet
 
@@ -17,6 +19,7 @@ from etcdpy.client.http import Answer, ConnectionFailed, Request, closed_early
 from etcdpy.client.sockets import failure_of, is_for_another_name, is_readable, set_options
 
 T = TypeVar("T")
+P = TypeVar("P", bound=asyncio.Protocol)
 
 IDLE_CONNECTIONS: Final = 256
 """The number of idle connections that are kept for each member."""
@@ -129,7 +132,14 @@ class Connection(asyncio.Protocol):
         self._fail(failure if isinstance(failure, ConnectionFailed) else closed_early())
 
 
-class AsyncStream:
+class AsyncSource:
+    """The asyncio side of a `Source`."""
+
+    @abstractmethod
+    async def receive(self, seconds: float) -> bytes | None: ...
+
+
+class AsyncStream(AsyncSource):
     def __init__(self, connections: Connections, endpoint: Endpoint, connection: Connection, answer: Answer) -> None:
         self.answer = answer
         self.endpoint = endpoint
@@ -211,18 +221,19 @@ class Connections:
         for connection in [*self._all]:
             connection.close()
 
-    async def _perform(self, effect: Effect, interrupted: asyncio.Event | None) -> Answer | AsyncStream | bytes | None:
+    async def _perform(self, effect: Effect, interrupted: asyncio.Event | None) -> object:
         match effect:
             case Exchange():
                 return await self._exchange(effect)
             case Open():
                 return await self._open(effect)
             case Receive():
-                assert isinstance(effect.stream, AsyncStream)
+                assert isinstance(effect.stream, AsyncSource)
                 return await effect.stream.receive(effect.seconds)
             case Sleep():
                 await _sleep(effect.seconds, interrupted)
                 return None
+        raise TypeError(f"this client can't perform {type(effect).__name__}")
 
     async def _exchange(self, effect: Exchange) -> Answer:
         loop = asyncio.get_running_loop()
@@ -292,37 +303,44 @@ class Connections:
         return None
 
     async def _connect(self, endpoint: Endpoint, seconds: float) -> Connection:
-        try:
-            async with asyncio.timeout(seconds):
-                transport, connection = await _connect(endpoint, self._tls)
-        except TimeoutError:
-            raise ConnectionFailed("no connection in time", sent=False, silent=True) from None
-        except (OSError, ValueError) as error:
-            raise failure_of(error, sent=False) from None
+        connection = await connect(Connection, endpoint, self._tls, seconds)
         if self._is_closed:  # `close` was called in the meantime
             connection.close()
             raise ClientClosed("this client is closed")
-        set_options(transport.get_extra_info("socket"))
         self._all.add(connection)
         return connection
 
 
-async def _connect(endpoint: Endpoint, tls: ssl.SSLContext | None) -> tuple[asyncio.Transport, Connection]:
+async def connect(make: Callable[[], P], endpoint: Endpoint, tls: ssl.SSLContext | None, seconds: float) -> P:
+    """Raises ConnectionFailed."""
+    try:
+        async with asyncio.timeout(seconds):
+            transport, protocol = await _connect(make, endpoint, tls)
+    except TimeoutError:
+        raise ConnectionFailed("no connection in time", sent=False, silent=True) from None
+    except (OSError, ValueError) as error:
+        raise failure_of(error, sent=False) from None
+    if not transport.is_closing():
+        set_options(transport.get_extra_info("socket"))
+    return protocol
+
+
+async def _connect(
+    make: Callable[[], P], endpoint: Endpoint, tls: ssl.SSLContext | None
+) -> tuple[asyncio.Transport, P]:
     loop = asyncio.get_running_loop()
     if not endpoint.path:
-        return await loop.create_connection(
-            Connection, endpoint.host, endpoint.port, ssl=tls if endpoint.is_tls else None
-        )
+        return await loop.create_connection(make, endpoint.host, endpoint.port, ssl=tls if endpoint.is_tls else None)
     if not endpoint.is_tls:
-        return await loop.create_unix_connection(Connection, endpoint.path)
+        return await loop.create_unix_connection(make, endpoint.path)
     *names, last = endpoint.tls_names
     for name in names:
         try:
-            return await loop.create_unix_connection(Connection, endpoint.path, ssl=tls, server_hostname=name)
+            return await loop.create_unix_connection(make, endpoint.path, ssl=tls, server_hostname=name)
         except ssl.SSLError as error:
             if not is_for_another_name(error):
                 raise
-    return await loop.create_unix_connection(Connection, endpoint.path, ssl=tls, server_hostname=last)
+    return await loop.create_unix_connection(make, endpoint.path, ssl=tls, server_hostname=last)
 
 
 async def _receive(connection: Connection, seconds: float) -> None:

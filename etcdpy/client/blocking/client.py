@@ -17,7 +17,7 @@ from etcdpy.client.recipes.lease import Lease
 from etcdpy.client.recipes.lock import Lock, default_name
 from etcdpy.client.session import Session
 from etcdpy.client.tls import make_context
-from etcdpy.client.values import Event, Member, Node
+from etcdpy.client.values import Event, Member, Node, Resync
 from etcdpy.client.watching import Watching
 
 
@@ -117,7 +117,7 @@ class Client:
 
     def watch(
         self, key: str, *, recursive: bool = False, after: int | None = None, timeout: float | None = None
-    ) -> Watch:
+    ) -> Watch[Event | Resync]:
         """Returns all changes of the key in order, from now on or after an index. The watch survives lost connections
         and restarts of members. See `Resync` for very long interruptions.
 

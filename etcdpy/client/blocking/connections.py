@@ -8,6 +8,7 @@ import os
 import socket
 import ssl
 import threading
+from abc import abstractmethod
 from collections import defaultdict, deque
 from typing import Final, TypeVar
 from weakref import WeakSet
@@ -85,7 +86,18 @@ class Connection:
         self._socket.close()
 
 
-class BlockingStream:
+class BlockingSource:
+    """The blocking side of a `Source`."""
+
+    @abstractmethod
+    def receive(self, seconds: float) -> bytes | None: ...
+
+    @abstractmethod
+    def interrupt(self) -> None:
+        """Ends a `receive` that waits in another thread."""
+
+
+class BlockingStream(BlockingSource):
     def __init__(self, connections: Connections, endpoint: Endpoint, connection: Connection, answer: Answer) -> None:
         self.answer = answer
         self.endpoint = endpoint
@@ -112,7 +124,6 @@ class BlockingStream:
         return self._lines.popleft()
 
     def interrupt(self) -> None:
-        """Ends a request that waits in another thread."""
         if self._connection is not None:
             self._connection.interrupt()
 
@@ -129,7 +140,7 @@ class Connections:
     def __init__(self, credentials: str, tls: ssl.SSLContext | None) -> None:
         self._credentials = credentials
         self._tls = tls
-        self._idle: defaultdict[tuple[str, bool], list[Connection]] = defaultdict(list)
+        self._idle: defaultdict[tuple[str, object], list[Connection]] = defaultdict(list)
         self._all: WeakSet[Connection] = WeakSet()
         self._all_lock = threading.Lock()
         self._is_closed = False
@@ -184,18 +195,19 @@ class Connections:
         self._idle.clear()
         self._all_lock = threading.Lock()  # a thread of the parent may have held the old one
 
-    def _perform(self, effect: Effect, interrupted: threading.Event | None) -> Answer | BlockingStream | bytes | None:
+    def _perform(self, effect: Effect, interrupted: threading.Event | None) -> object:
         match effect:
             case Exchange():
                 return self._exchange(effect)
             case Open():
                 return self._open(effect)
             case Receive():
-                assert isinstance(effect.stream, BlockingStream)
+                assert isinstance(effect.stream, BlockingSource)
                 return effect.stream.receive(effect.seconds)
             case Sleep():
                 (interrupted or threading.Event()).wait(effect.seconds)
                 return None
+        raise TypeError(f"this client can't perform {type(effect).__name__}")
 
     def _exchange(self, effect: Exchange) -> Answer:
         endpoint, request, attempt, first_byte, seconds = effect
@@ -244,10 +256,15 @@ class Connections:
                     return connection
                 connection.close()
         connection = Connection(endpoint, self._tls, seconds)
+        self._adopt(connection)
+        return connection
+
+    def _adopt(self, connection: Connection) -> None:
+        """From here on, `close` and a fork reach the new connection."""
         with self._all_lock:
             self._all.add(connection)
             if not self._is_closed:
-                return connection
+                return
         connection.close()
         raise ClientClosed("this client is closed")
 
@@ -260,7 +277,8 @@ def _forget_inherited() -> None:
         connections.forget_inherited()
 
 
-os.register_at_fork(after_in_child=_forget_inherited)
+if hasattr(os, "register_at_fork"):  # Windows has no fork
+    os.register_at_fork(after_in_child=_forget_inherited)
 
 
 def _receive(connection: Connection, answer: Answer, seconds: float) -> None:

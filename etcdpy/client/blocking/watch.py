@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import threading
-from typing import Self
+from typing import Generic, Self
 
-from etcdpy.client.blocking.connections import BlockingStream, Connections, Interrupted
+from etcdpy.client.blocking.connections import BlockingSource, Connections, Interrupted
 from etcdpy.client.errors import ClientClosed
+from etcdpy.client.flow import Change_co, WatchFlows
 from etcdpy.client.signals import is_from_signal_handler
-from etcdpy.client.values import Event, Resync
-from etcdpy.client.watching import Watching
 
 
-class Watch:
+class Watch(Generic[Change_co]):
     """`for event in client.watch(…)`. The iteration ends when any thread closes the watch. It is also a context
     manager."""
 
-    def __init__(self, connections: Connections, watching: Watching) -> None:
+    def __init__(self, connections: Connections, watching: WatchFlows[Change_co]) -> None:
         self._closed = threading.Event()
         self._turn = threading.Lock()
         self._connections = connections
@@ -26,9 +25,11 @@ class Watch:
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> Event | Resync:
+    def __next__(self) -> Change_co:
         with self._turn:
             try:
+                if self._closed.is_set():
+                    raise Interrupted
                 return self._connections.run(self._watching.next(), self._closed)
             except (Interrupted, ClientClosed):
                 raise StopIteration from None
@@ -44,7 +45,7 @@ class Watch:
         """Ends the iteration, also one that waits in another thread."""
         self._closed.set()
         stream = self._watching.stream
-        if isinstance(stream, BlockingStream):
+        if isinstance(stream, BlockingSource):
             stream.interrupt()
         if self._turn.acquire(blocking=False):  # otherwise, the waiting thread closes the connection
             self._watching.close()

@@ -9,7 +9,7 @@ from typing import Final
 from etcdpy.client.errors import CompareFailed, EtcdError, KeyNotFound, LeaseLost, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, Sleep, now
 from etcdpy.client.keys import checked_ttl
-from etcdpy.client.session import Session
+from etcdpy.client.search import BaseSession
 
 REFRESHES_PER_TTL: Final = 3
 RETRY_SECONDS: Final = 0.2
@@ -20,7 +20,7 @@ class Keeping:
 
     The owner is one process. Its forked child neither holds the key, nor refreshes or removes it."""
 
-    def __init__(self, session: Session, ttl: int, wait: float | None = None) -> None:
+    def __init__(self, session: BaseSession, ttl: int, wait: float | None = None) -> None:
         self.wait = wait
         """The time in seconds to wait for other owners. None is for ever."""
         self._session = session
@@ -37,6 +37,11 @@ class Keeping:
         """Whether the key surely still exists. This reads the clock, so it is also correct directly after a pause of
         the whole process."""
         return self._is_owner and not self._is_lost and now() < self._ends_at and not self._is_inherited
+
+    @property
+    def seconds_left(self) -> float:
+        """Until `held` becomes false without a refresh."""
+        return self._ends_at - now()
 
     @property
     def _is_inherited(self) -> bool:

@@ -13,6 +13,8 @@ class Lease(Keeping):
     """The key belongs to this client as long as it has its value and `created_index`. A `set` by another client changes
     the `created_index`."""
 
+    _session: Session
+
     def __init__(self, session: Session, key: str, value: str, ttl: int) -> None:
         super().__init__(session, ttl)
         self._key = key

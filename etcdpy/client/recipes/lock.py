@@ -27,6 +27,8 @@ class Lock(Keeping):
     """The value of an entry is `name` and a unique text. With this text, the client finds its entry after a lost
     answer."""
 
+    _session: Session
+
     def __init__(self, session: Session, path: str, name: str, ttl: int, wait: float | None) -> None:
         super().__init__(session, ttl, wait)
         self._path = path

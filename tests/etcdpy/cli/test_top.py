@@ -27,7 +27,7 @@ NOWHERE = "http://127.0.0.1:1"
 @pytest.fixture(autouse=True)
 def _slow_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcdpy.cli.top.ANSWER_SECONDS", 30.0)
-    monkeypatch.setattr("etcdpy.client.session.FIRST_ATTEMPT_SECONDS", 30.0)
+    monkeypatch.setattr("etcdpy.client.search.FIRST_ATTEMPT_SECONDS", 30.0)
 
 
 @pytest.fixture(autouse=True)

@@ -12,7 +12,9 @@ from typing import Any, Self
 from etcdpy.client.aio.auth import AsyncAuth, AsyncRoles, AsyncUsers
 from etcdpy.client.aio.client import AsyncClient
 from etcdpy.client.aio.recipes import AsyncCounter, AsyncHeld, AsyncQueue
-from etcdpy.client.aio.watch import AsyncWatch
+from etcdpy.client.aio.watch import AsyncChanges
+from etcdpy.client.v3.aio import client as v3
+from etcdpy.client.v3.aio.recipes import AsyncCache, AsyncLeases
 
 WRAPPED = (
     AsyncAuth,
@@ -23,7 +25,10 @@ WRAPPED = (
     AsyncQueue,
     AsyncRoles,
     AsyncUsers,
-    AsyncWatch,
+    AsyncChanges,
+    AsyncCache,
+    AsyncLeases,
+    v3.AsyncClient,
 )
 
 
@@ -77,6 +82,9 @@ class Facade:
 
     def __exit__(self, *error: Any) -> None:
         self._loop.run(self._target.__aexit__(*error))
+
+    def __getitem__(self, key: str) -> Any:
+        return self._target[key]
 
     def __iter__(self) -> Iterator[Any]:
         return self

@@ -26,8 +26,8 @@ def _endless_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
     """No timer ends a wait in these tests."""
     for name in ("SILENCE_SECONDS", "RETRY_SECONDS"):
         monkeypatch.setattr(watching, name, 1000)
-    for name in ("FIRST_ATTEMPT_SECONDS", "LEARN_AGAIN_SECONDS"):
-        monkeypatch.setattr(session, name, 1000)
+    monkeypatch.setattr("etcdpy.client.search.FIRST_ATTEMPT_SECONDS", 1000)
+    monkeypatch.setattr(session, "LEARN_AGAIN_SECONDS", 1000)
 
 
 def test_the_end_of_the_block_closes_the_connection_for_good(make_client: Callable[..., Client]) -> None:

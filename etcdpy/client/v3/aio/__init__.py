@@ -1,0 +1,1 @@
+"""The client for v3 and asyncio."""

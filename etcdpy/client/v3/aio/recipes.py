@@ -1,0 +1,116 @@
+"""Leases, locks and the cache for asyncio. A task keeps each of them."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from typing import NoReturn, Self, TypeVar
+
+from etcdpy.client.aio.connections import Connections
+from etcdpy.client.aio.recipes import AsyncHeld
+from etcdpy.client.aio.watch import AsyncChanges
+from etcdpy.client.flow import now
+from etcdpy.client.v3 import leases
+from etcdpy.client.v3.cache import BaseCache, Copying
+from etcdpy.client.v3.locks import Lock
+from etcdpy.client.v3.session import Session
+from etcdpy.client.v3.transactions import Comparison
+from etcdpy.client.v3.values import Data, LeaseOrId, seconds_of
+
+Kept = TypeVar("Kept", bound=leases.Lease)
+
+
+class AsyncLeases:
+    """Leases that the caller renews."""
+
+    def __init__(self, session: Session, connections: Connections) -> None:
+        self._session = session
+        self._run = connections.run
+
+    async def grant(self, ttl: int) -> int:
+        """Returns the id."""
+        return await self._run(leases.grant(self._session, ttl))
+
+    async def renew(self, id: LeaseOrId) -> int | None:
+        """Returns the new TTL, or None if the lease is gone."""
+        return await self._run(leases.renew(self._session, id))
+
+    async def time_to_live(self, id: LeaseOrId) -> int | None:
+        """Returns the remaining seconds, or None if the lease is gone."""
+        return await self._run(leases.time_to_live(self._session, id))
+
+    async def revoke(self, id: LeaseOrId) -> None:
+        """Deletes the lease and its keys. Raises LeaseLost if it is gone."""
+        await self._run(leases.revoke(self._session, id))
+
+
+class AsyncHeldLease(AsyncHeld[Kept]):
+    @property
+    def id(self) -> int:
+        return self._keeping.id
+
+    async def wait_lost(self, timeout: float | None = None) -> bool:  # noqa: ASYNC109 - it is a result, and no error
+        """Returns True as soon as `held` is false, and False after the timeout."""
+        deadline = now() + seconds_of("timeout", timeout)
+        keeping, task = self._keeping, self._task
+        while keeping.held:
+            if now() >= deadline:
+                return False
+            seconds = min(deadline - now(), keeping.seconds_left, leases.LONGEST_WAIT_SECONDS)
+            await (asyncio.sleep(seconds) if task is None or task.done() else asyncio.wait([task], timeout=seconds))
+        return True
+
+
+class AsyncHeldLock(AsyncHeldLease[Lock]):
+    @property
+    def token(self) -> int:
+        """The fencing token: a number that is larger than those of all earlier holders."""
+        return self._keeping.token
+
+    @property
+    def guard(self) -> Comparison:
+        """For `when`: it is true only while this client has the lock."""
+        return self._keeping.guard
+
+
+class AsyncCache(BaseCache):
+    _task: asyncio.Task[None]
+
+    def __init__(self, session: Session, connections: Connections, prefix: Data) -> None:
+        super().__init__(session, prefix)
+        self._connections = connections
+        self._changed = asyncio.Event()
+
+    async def __aenter__(self) -> Self:
+        copying = self._start_copying()
+        watch = await AsyncChanges(self._connections, copying).__aenter__()
+        self._open()
+        self._task = asyncio.create_task(self._follow(watch, copying))
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        if self._process == os.getpid():
+            self._stop(self._copying)
+            self._task.cancel()
+            await asyncio.wait([self._task])
+
+    async def wait_for(self, revision: int, timeout: float | None = None) -> None:  # noqa: ASYNC109 - as in `Cache`
+        """Waits until the cache has the change with this revision. Raises TimeoutError."""
+        seconds_of("timeout", timeout)
+        try:
+            async with asyncio.timeout(timeout):
+                while not self._has_reached(revision):
+                    await self._changed.wait()
+        except TimeoutError:
+            raise self._timed_out(revision, timeout) from None
+
+    async def _follow(self, watch: AsyncChanges[NoReturn], copying: Copying) -> None:
+        try:
+            await anext(watch, None)
+        finally:
+            watch.close()
+            self._stop(copying)
+
+    def _notify(self) -> None:
+        changed, self._changed = self._changed, asyncio.Event()
+        changed.set()

@@ -1,0 +1,187 @@
+"""Runs flows with gRPC on blocking sockets. Each running call or watch has its own connection, and no thread reads."""
+
+from __future__ import annotations
+
+import ssl
+import threading
+from typing import Final
+
+from etcdpy.client.blocking.connections import (
+    IDLE_CONNECTIONS,
+    READ_BYTES,
+    BlockingSource,
+    Connection,
+    Connections,
+)
+from etcdpy.client.endpoints import Endpoint
+from etcdpy.client.errors import ClientClosed
+from etcdpy.client.flow import Call, Effect, Reply, now
+from etcdpy.client.http import ConnectionFailed, ConnectionLost, closed_early
+from etcdpy.client.sockets import failure_of, is_readable
+from etcdpy.client.v3.http2 import Http2, Stream
+
+TICK_SECONDS: Final = 1.0
+"""The usual timeout of the socket. Longer waits consist of several, because a change of it costs a system call."""
+SMALL_BYTES: Final = 4096
+"""This much always fits into the socket's buffer."""
+
+
+class Channel(Connection):
+    """One HTTP/2 connection. The errors of its socket end the calls in `http2`."""
+
+    def __init__(self, endpoint: Endpoint, tls: ssl.SSLContext | None, seconds: float) -> None:
+        super().__init__(endpoint, tls, seconds)
+        self.http2 = Http2(endpoint)
+        self._timeout = seconds
+
+    def shake_hands(self, deadline: float) -> None:
+        """Raises ConnectionFailed."""
+        while not self.http2.has_settings:
+            self._step(deadline)
+            if self.http2.failure is not None:
+                raise self.http2.failure
+            if now() >= deadline and not self.http2.has_settings:
+                raise ConnectionFailed("no answer in time", sent=False, silent=True)
+
+    def is_usable(self) -> bool:
+        """An idle connection gets frames, too: PING, SETTINGS, GOAWAY."""
+        while not self.http2.is_retired and is_readable(self._socket.fileno()) and self._read(0.0):
+            pass
+        return not self.http2.is_retired
+
+    def wait(self, stream: Stream, first_byte: float, deadline: float) -> bool:
+        """Whether the stream has become ready in time. The arguments are times of `now`."""
+        while not stream.is_ready:
+            self._step(deadline if stream.has_head else first_byte)
+            if now() >= (deadline if stream.has_head else first_byte):
+                return stream.is_ready
+        return True
+
+    def _step(self, deadline: float) -> None:
+        http2 = self.http2
+        if http2.has_output:
+            self._write(http2.take_output(), deadline)
+        if http2.failure is None and not self._read(min(deadline, http2.probes_at) - now()):
+            http2.probe()
+
+    def _write(self, data: bytes, deadline: float) -> None:
+        try:
+            self._set_timeout(TICK_SECONDS if len(data) <= SMALL_BYTES else max(deadline - now(), 0.1))
+            self._socket.sendall(data)
+        except OSError as error:
+            self._read(0.0)  # the member may have said why it hung up
+            self.http2.fail(_failure(error))
+
+    def _read(self, seconds: float) -> bool:
+        try:
+            self._set_timeout(max(min(seconds, TICK_SECONDS), 0.001))
+            data = self._socket.recv(READ_BYTES)
+        except OSError as error:
+            failure = _failure(error)
+            if not failure.silent or error.errno:  # with a number, it is the kernel that has given up
+                self.http2.fail(failure)
+            return False
+        if data:
+            self.http2.receive(data)
+        else:
+            self.http2.fail(closed_early())
+        return bool(data)
+
+    def _set_timeout(self, seconds: float) -> None:
+        if seconds != self._timeout:
+            self._socket.settimeout(min(seconds, threading.TIMEOUT_MAX))
+            self._timeout = seconds
+
+
+def _failure(error: OSError) -> ConnectionFailed:
+    """Raises the exception of a signal handler."""
+    failure = failure_of(error, sent=True)
+    if not isinstance(failure, ConnectionFailed):
+        raise failure
+    return failure
+
+
+class BlockingMessages(BlockingSource):
+    """Its connection ends with it, because another thread may interrupt it at any time."""
+
+    def __init__(self, endpoint: Endpoint, channel: Channel, stream: Stream) -> None:
+        self.endpoint = endpoint
+        self._channel = channel
+        self._stream = stream
+
+    def send(self, message: bytes) -> None:
+        self._channel.http2.send(self._stream, message)
+
+    def receive(self, seconds: float) -> bytes | None:
+        deadline = now() + seconds
+        return self._channel.http2.take(self._stream) if self._channel.wait(self._stream, deadline, deadline) else None
+
+    def interrupt(self) -> None:
+        self._channel.interrupt()
+
+    def close(self) -> None:
+        self._channel.close()
+
+
+class Channels(Connections):
+    """It also performs `Call`. It sets the ALPN protocol of `tls`."""
+
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        super().__init__("", tls)
+        if tls is not None:
+            tls.set_alpn_protocols(["h2"])
+
+    def _perform(self, effect: Effect, interrupted: threading.Event | None) -> object:
+        return self._call(effect) if type(effect) is Call else super()._perform(effect, interrupted)
+
+    def _call(self, call: Call) -> Reply:
+        begin = now()
+        idle = self._idle[call.endpoint.url, Channel]
+        channel = self._take_idle(call.endpoint, idle) or self._connect(call.endpoint, call.attempt)
+        http2 = channel.http2
+        try:
+            stream = http2.start(call)
+            if not channel.wait(stream, min(now() + call.first_byte, begin + call.seconds), begin + call.seconds):
+                raise ConnectionFailed("no answer in time", sent=True, silent=True)
+            reply = http2.reply(stream, None if stream.is_unary else BlockingMessages(call.endpoint, channel, stream))
+            if reply.stream is not None:
+                return reply
+            http2.cancel(stream)
+        except BaseException:
+            channel.close()
+            raise
+        if self._is_closed or len(idle) >= IDLE_CONNECTIONS:
+            channel.close()
+        else:
+            idle.append(channel)
+        return reply
+
+    def _take_idle(self, endpoint: Endpoint, idle: list[Connection]) -> Channel | None:
+        if self._is_closed:
+            raise ClientClosed("this client is closed")
+        while True:
+            try:
+                channel = idle.pop()
+            except IndexError:
+                return None
+            assert isinstance(channel, Channel)
+            try:
+                if channel.is_usable():
+                    return channel
+            except BaseException:
+                channel.close()
+                raise
+            channel.close()
+            if endpoint.learned and endpoint.trusted:  # another cluster may have this URL by now
+                raise ConnectionLost("the member has closed the connection", sent=False)
+
+    def _connect(self, endpoint: Endpoint, seconds: float) -> Channel:
+        deadline = now() + seconds
+        channel = Channel(endpoint, self._tls, seconds)
+        self._adopt(channel)
+        try:
+            channel.shake_hands(deadline)
+        except BaseException:
+            channel.close()
+            raise
+        return channel

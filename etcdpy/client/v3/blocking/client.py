@@ -1,0 +1,196 @@
+"""The blocking client for v3. Each method runs one flow."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Iterator
+from functools import partial
+from typing import Any, Self
+
+from etcdpy.client.blocking.watch import Watch
+from etcdpy.client.tls import make_context
+from etcdpy.client.v3 import cluster, keys, locks
+from etcdpy.client.v3.blocking.channels import Channels
+from etcdpy.client.v3.blocking.recipes import Cache, HeldLease, HeldLock, Leases
+from etcdpy.client.v3.leases import Lease
+from etcdpy.client.v3.session import Session
+from etcdpy.client.v3.snapshot import Download
+from etcdpy.client.v3.transactions import Comparison, Operation, TransactionResult, transact
+from etcdpy.client.v3.values import Data, Event, Item, Items, LeaseOrId, Resync, key_range
+from etcdpy.client.v3.watching import Watching
+from etcdpy.client.values import Member
+
+
+class Client:
+    """A client of a cluster's v3 API. Several threads can use it at the same time. Each call has a deadline.
+
+    `endpoints` are the client URLs of one or more members, in a list or separated by commas. The client learns the
+    other URLs from the cluster, and asks another member if one doesn't answer. Errors are `EtcdError`s: `Unavailable`
+    if the request had no effect, and `UnknownOutcome` if a write may have had an effect."""
+
+    def __init__(
+        self,
+        endpoints: str | Iterable[str],
+        *,
+        ca: str | os.PathLike[str] | None = None,
+        cert: str | os.PathLike[str] | None = None,
+        key: str | os.PathLike[str] | None = None,
+        username: str | None = None,
+        password: str | None = None,
+        timeout: float = 5.0,
+    ) -> None:
+        self.session = Session(endpoints, username, password, timeout)
+        """For flows of other packages, such as `etcdpy.registry`. See `../flow.py`."""
+        self.tls = make_context(ca, cert, key) if self.session.endpoints.have_tls else None
+        self._connections = Channels(self.tls)
+        self.run = self._connections.run
+        """Runs a flow."""
+        self.leases = Leases(self.session, self._connections)
+
+    def close(self) -> None:
+        self._connections.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    # Keys
+
+    def get(self, key: Data, *, revision: int | None = None, quorum: bool = True) -> Item | None:
+        """Returns None without the key. With `quorum=False`, the read is serializable: it may be stale."""
+        return self.run(keys.get(self.session, key, revision, quorum))
+
+    def get_prefix(
+        self,
+        prefix: Data,
+        *,
+        limit: int | None = None,
+        keys_only: bool = False,
+        revision: int | None = None,
+        quorum: bool = True,
+    ) -> Items:
+        """Returns a list in the order of the keys, with the attribute `revision`."""
+        return self.run(keys.get_prefix(self.session, prefix, limit, keys_only, revision, quorum))
+
+    def scan(
+        self, prefix: Data, *, page: int = 1000, start: Data | None = None, keys_only: bool = False
+    ) -> Iterator[Item]:
+        """Yields the keys of one revision from `start` on. It reads `page` keys at a time, and raises HistoryCleared if
+        a compaction overtakes it."""
+        return self._pages(keys.Scan(self.session, key_range(prefix, prefix=True), page, start, keys_only))
+
+    def _pages(self, scan: keys.Scan) -> Iterator[Item]:
+        while scan.has_more:
+            yield from self.run(scan.next_page())
+
+    def count(self, prefix: Data) -> int:
+        return self.run(keys.count(self.session, prefix))
+
+    def put(self, key: Data, value: Data, *, lease: LeaseOrId = None, ttl: int | None = None) -> int:
+        """Returns the revision. With `ttl`, the key gets a lease of its own that nobody renews."""
+        return self.run(keys.put(self.session, key, value, lease, ttl))
+
+    def create(self, key: Data, value: Data, *, lease: LeaseOrId = None, ttl: int | None = None) -> int:
+        """Like `put`, but raises KeyExists if the key exists."""
+        return self.run(keys.create(self.session, key, value, lease, ttl))
+
+    def delete(self, key: Data) -> bool:
+        """Returns whether the key existed."""
+        return bool(self.run(keys.delete(self.session, key, prefix=False)))
+
+    def delete_prefix(self, prefix: Data) -> int:
+        """Returns the number of deleted keys. Raises ValueError for an empty prefix."""
+        return self.run(keys.delete(self.session, prefix, prefix=True))
+
+    def transaction(
+        self, when: Iterable[Comparison] = (), then: Iterable[Operation] = (), otherwise: Iterable[Operation] = ()
+    ) -> TransactionResult:
+        """Atomically runs `then` if all comparisons are true, and else `otherwise`."""
+        return self.run(transact(self.session, when, then, otherwise))
+
+    def modify(self, key: Data, function: keys.Modifier) -> Item | None:
+        """Replaces the value by `function(item)`, and returns the new item. In both, None is a missing key.
+
+        If another client changes the key meanwhile, the function is called again. After `timeout`, this raises
+        CompareFailed. The key keeps its lease."""
+        return self.run(keys.modify(self.session, key, function))
+
+    # Watches
+
+    def watch(
+        self,
+        key: Data,
+        *,
+        prefix: bool = False,
+        after: int | None = None,
+        previous: bool = False,
+        timeout: float | None = None,
+    ) -> Watch[Event | Resync]:
+        """Returns all changes in order, from now on or after a revision. The watch waits out any outage. If a
+        compaction has removed changes that it needs, it yields a `Resync`.
+
+        With `timeout`, a wait for the next change raises TimeoutError after this number of seconds. The watch stays
+        usable, and misses nothing."""
+        watching = Watching(self.session, key, prefix=prefix, after=after, previous=previous, timeout=timeout)
+        return Watch(self._connections, watching)
+
+    def cache(self, prefix: Data) -> Cache:
+        """Inside its `with` block, a read-only mapping of the keys below the prefix. A watch updates it."""
+        return Cache(self.session, self._connections, prefix)
+
+    # Leases, locks and elections
+
+    def lease(self, ttl: int = 15) -> HeldLease[Lease]:
+        """A lease that is renewed inside its `with` block, and revoked at the end.
+
+        If the client is paused or disconnected for longer than `ttl`, the lease expires. Then `held` is false, and the
+        block ends with LeaseLost."""
+        return HeldLease(self._connections, partial(Lease, self.session, ttl))
+
+    def lock(self, path: Data, *, ttl: int = 15, wait: float | None = None) -> HeldLock:
+        """Only one client at a time is inside its `with` block. Raises TimeoutError after `wait` seconds.
+
+        The lock can be lost like a lease. To protect work from an outdated holder, put `guard` into transactions, and
+        send `token` to other systems."""
+        return HeldLock(self._connections, partial(locks.Lock, self.session, path, b"", ttl, wait))
+
+    def election(self, path: Data, value: Data, *, ttl: int = 15, wait: float | None = None) -> HeldLock:
+        """A lock with a value, which `holder` shows to all clients."""
+        return HeldLock(self._connections, partial(locks.Lock, self.session, path, value, ttl, wait))
+
+    def holder(self, path: Data) -> Item | None:
+        """Returns the key of the client that holds this lock or election."""
+        return self.run(locks.holder(self.session, path))
+
+    # The cluster
+
+    def members(self) -> list[Member]:
+        return self.run(cluster.members(self.session))
+
+    def leader(self) -> Member:
+        return self.run(cluster.leader(self.session))
+
+    def health(self) -> bool:
+        """Returns whether the cluster answers a quorum read."""
+        return self.run(cluster.is_healthy(self.session))
+
+    def version(self) -> str:
+        """Returns the version of the etcd API that the server supports."""
+        return self.run(cluster.version(self.session))
+
+    def compact(self, revision: int) -> None:
+        """Removes the history before this revision."""
+        self.run(cluster.compact(self.session, revision))
+
+    def snapshot(self, path: str | os.PathLike[str]) -> None:
+        """Saves a snapshot. The file appears only if it is complete, and its SHA-256 is right."""
+        with Download(path) as download:
+            self.run(download.fetch(self.session))
+            download.finish()
+
+    def call(self, method: str, /, **fields: Any) -> dict[str, Any]:
+        """Calls any unary method, such as `Auth.UserAdd`, with the field names of etcd's reference. In the response,
+        enums are numbers, and fields with their default value are missing."""
+        return self.run(cluster.call(self.session, method, fields))

@@ -1,0 +1,118 @@
+"""Leases, locks and the cache for blocking code. A thread keeps each of them."""
+
+from __future__ import annotations
+
+import threading
+from functools import partial
+from typing import NoReturn, Self, TypeVar
+
+from etcdpy.client.blocking.connections import Connections
+from etcdpy.client.blocking.recipes import Held
+from etcdpy.client.blocking.watch import Watch
+from etcdpy.client.flow import now
+from etcdpy.client.signals import start_thread
+from etcdpy.client.v3 import leases
+from etcdpy.client.v3.cache import BaseCache, Copying
+from etcdpy.client.v3.locks import Lock
+from etcdpy.client.v3.session import Session
+from etcdpy.client.v3.transactions import Comparison
+from etcdpy.client.v3.values import Data, LeaseOrId, seconds_of
+
+Kept = TypeVar("Kept", bound=leases.Lease)
+
+
+class Leases:
+    """Leases that the caller renews."""
+
+    def __init__(self, session: Session, connections: Connections) -> None:
+        self._session = session
+        self._run = connections.run
+
+    def grant(self, ttl: int) -> int:
+        """Returns the id."""
+        return self._run(leases.grant(self._session, ttl))
+
+    def renew(self, id: LeaseOrId) -> int | None:
+        """Returns the new TTL, or None if the lease is gone."""
+        return self._run(leases.renew(self._session, id))
+
+    def time_to_live(self, id: LeaseOrId) -> int | None:
+        """Returns the remaining seconds, or None if the lease is gone."""
+        return self._run(leases.time_to_live(self._session, id))
+
+    def revoke(self, id: LeaseOrId) -> None:
+        """Deletes the lease and its keys. Raises LeaseLost if it is gone."""
+        self._run(leases.revoke(self._session, id))
+
+
+class HeldLease(Held[Kept]):
+    @property
+    def id(self) -> int:
+        return self._keeping.id
+
+    def wait_lost(self, timeout: float | None = None) -> bool:
+        """Returns True as soon as `held` is false, and False after the timeout."""
+        deadline = now() + seconds_of("timeout", timeout)
+        keeping, ended = self._keeping, self._ended
+        while keeping.held:
+            if now() >= deadline:
+                return False
+            ended.wait(min(deadline - now(), keeping.seconds_left, leases.LONGEST_WAIT_SECONDS))
+        return True
+
+    def _keep(self, keeping: Kept, ended: threading.Event) -> None:
+        super()._keep(keeping, ended)
+        if not keeping.held:
+            ended.set()
+
+
+class HeldLock(HeldLease[Lock]):
+    @property
+    def token(self) -> int:
+        """The fencing token: a number that is larger than those of all earlier holders."""
+        return self._keeping.token
+
+    @property
+    def guard(self) -> Comparison:
+        """For `when`: it is true only while this client has the lock."""
+        return self._keeping.guard
+
+
+class Cache(BaseCache):
+    _watch: Watch[NoReturn]
+
+    def __init__(self, session: Session, connections: Connections, prefix: Data) -> None:
+        super().__init__(session, prefix)
+        self._connections = connections
+        self._changed = threading.Condition()
+
+    def __enter__(self) -> Self:
+        copying = self._start_copying()
+        self._changed = threading.Condition()
+        self._watch = Watch(self._connections, copying)
+        self._open()
+        start_thread(f"etcdpy caches {self._prefix!r}", partial(self._follow, self._watch, copying))
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stop(self._copying)
+        self._watch.close()
+
+    def wait_for(self, revision: int, timeout: float | None = None) -> None:
+        """Waits until the cache has the change with this revision. Raises TimeoutError."""
+        seconds = min(seconds_of("timeout", timeout), threading.TIMEOUT_MAX)
+        if self._has_reached(revision):
+            return
+        with self._changed:
+            if not self._changed.wait_for(partial(self._has_reached, revision), seconds):
+                raise self._timed_out(revision, timeout)
+
+    def _follow(self, watch: Watch[NoReturn], copying: Copying) -> None:
+        try:
+            next(watch, None)
+        finally:
+            self._stop(copying)
+
+    def _notify(self) -> None:
+        with self._changed:
+            self._changed.notify_all()

@@ -1,0 +1,138 @@
+"""A copy of all keys below a prefix, which a watch keeps current."""
+
+from __future__ import annotations
+
+import os
+import threading
+from abc import abstractmethod
+from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
+from typing import Final, NoReturn
+
+from etcdpy.client.errors import ClientClosed, EtcdError
+from etcdpy.client.flow import Flow, Sleep
+from etcdpy.client.v3.codec import to_bytes
+from etcdpy.client.v3.session import Session
+from etcdpy.client.v3.values import Data, Item, Resync, key_range
+from etcdpy.client.v3.watching import Batch, Following
+
+REFUSED_SECONDS: Final = 1.0
+"""The backoff after a refusal. The user may get the permission back."""
+
+
+class Copying(Following):
+    """The flows of a cache. `begin` fills it, and `next` never returns."""
+
+    def __init__(self, session: Session, prefix: Data, apply: Callable[[Batch, int], None]) -> None:
+        super().__init__(session, key_range(prefix, prefix=True), None)
+        self._apply = apply
+
+    def begin(self) -> Flow[None]:
+        self._apply((yield from self._resync()), self._after)
+
+    def next(self) -> Flow[NoReturn]:
+        while True:
+            try:
+                batch = yield from self._step(float("inf"))
+            except EtcdError:
+                yield Sleep(REFUSED_SECONDS)
+                continue
+            if isinstance(batch, list) and batch:
+                self._after = batch[-1].revision
+            self._apply(batch, self._after)
+
+
+class BaseCache(Mapping[str, Item]):
+    """A read-only mapping from key to `Item`, inside its `with` block. It reads from memory, also while no member
+    answers. `keys()`, `values()` and `items()` are sorted copies of one revision."""
+
+    def __init__(self, session: Session, prefix: Data) -> None:
+        self._session = session
+        self._prefix = prefix
+        self._copying = Copying(session, prefix, self._apply)
+        self._items: dict[str, Item] = {}
+        self._lock = threading.RLock()
+        """Nobody sees a part of a transaction."""
+        self._process = 0
+        """The id of the process that is inside the block."""
+        self.revision = 0
+        """The cache has all changes up to this revision."""
+
+    @property
+    def error(self) -> EtcdError | None:
+        """None while the cache follows the store."""
+        if self._process != os.getpid():
+            return ClientClosed("a cache works only inside its `with` block, in the same process, with an open client")
+        return self._copying.error
+
+    def __getitem__(self, key: Data) -> Item:
+        self._require_open()
+        name = key if isinstance(key, str) else to_bytes("key", key).decode("utf-8", "surrogateescape")
+        with self._lock:
+            return self._items[name]
+
+    def __len__(self) -> int:
+        self._require_open()
+        with self._lock:
+            return len(self._items)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._copy())
+
+    def keys(self) -> KeysView[str]:
+        return self._copy().keys()
+
+    def values(self) -> ValuesView[Item]:
+        return self._copy().values()
+
+    def items(self) -> ItemsView[str, Item]:
+        return self._copy().items()
+
+    def _copy(self) -> dict[str, Item]:
+        self._require_open()
+        with self._lock:
+            items = self._items.copy()
+        return {key: items[key] for key in sorted(items)}
+
+    def _require_open(self) -> None:
+        if self._process != os.getpid() and (error := self.error):
+            raise error
+
+    def _start_copying(self) -> Copying:
+        if self._process == os.getpid():
+            raise RuntimeError("this cache is already inside a `with` block")
+        self._lock = threading.RLock()  # a thread of a parent process may have held the old one
+        self._copying = Copying(self._session, self._prefix, self._apply)
+        return self._copying
+
+    def _open(self) -> None:
+        self._process = os.getpid()
+
+    def _stop(self, copying: Copying) -> None:
+        if copying is self._copying and self._process == os.getpid():
+            self._process = 0
+            self._notify()
+
+    def _apply(self, batch: Batch, revision: int) -> None:
+        with self._lock:
+            if isinstance(batch, Resync):
+                self._items = {item.key: item for item in batch.items}
+            else:
+                for event in batch:
+                    if event.action == "put":
+                        self._items[event.item.key] = event.item
+                    else:
+                        self._items.pop(event.item.key, None)
+            self.revision = revision
+        self._notify()
+
+    @abstractmethod
+    def _notify(self) -> None:
+        """Wakes the callers of `wait_for`."""
+
+    def _has_reached(self, revision: int) -> bool:
+        self._require_open()
+        return self.revision >= revision
+
+    def _timed_out(self, revision: int, timeout: float | None) -> TimeoutError:
+        reason = f": {self.error}" if self.error else ""
+        return TimeoutError(f"the cache is at revision {self.revision}, not {revision}, after {timeout} s{reason}")

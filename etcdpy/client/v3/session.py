@@ -1,0 +1,272 @@
+"""Sends one gRPC request to the cluster: it logs in, and tries other members after a failure.
+
+A request that `writes` is sent again only if it has surely not run. All others go to one member after the other."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from etcdpy.client.endpoints import Endpoint
+from etcdpy.client.errors import EtcdError, PermissionDenied, Unavailable, UnknownOutcome
+from etcdpy.client.flow import Call, Flow, Messages, Reply, Sleep, now
+from etcdpy.client.http import ConnectionFailed
+from etcdpy.client.schemes import explain
+from etcdpy.client.search import LEARN_AGAIN_SECONDS, LEARN_EVERY_SECONDS, ROUND_PAUSE_SECONDS, BaseSession, Search
+from etcdpy.client.v3 import statuses
+from etcdpy.client.v3.codec import decode, encode
+from etcdpy.protocol import methods
+from etcdpy.protocol.kinds import Fields
+from etcdpy.protocol.methods import Method
+from etcdpy.protocol.status import INTERNAL
+
+HAS_LEADER: Final = ((b"hasleader", b"true"),)
+"""Without it, a member that is cut off keeps a watch silent, and a write waiting."""
+LOGIN_POLL_SECONDS: Final = 0.01
+
+
+class Request:
+    """One call for any member. An `anonymous` one has no token. `repeated_success` is the text of the refusal that a
+    retry gets if an earlier attempt has worked."""
+
+    __slots__ = ("anonymous", "may_have_run", "message", "method", "needs_leader", "repeated_success", "writes")
+
+    def __init__(
+        self,
+        method: Method,
+        fields: Fields,
+        *,
+        writes: bool = False,
+        needs_leader: bool = True,
+        anonymous: bool = False,
+        repeated_success: str = "",
+    ) -> None:
+        self.method = method
+        self.message = encode(method.request, fields)
+        self.writes = writes
+        self.needs_leader = needs_leader
+        self.anonymous = anonymous
+        self.repeated_success = repeated_success
+        self.may_have_run = False
+
+
+@dataclass(slots=True)
+class Response:
+    """With status 0, `fields` are the first message, and `stream` has the others."""
+
+    status: Reply
+    fields: Fields
+    stream: Messages | None = None
+
+
+class _Login:
+    refusal: EtcdError | None = None
+
+
+class Session(BaseSession):
+    def __init__(
+        self,
+        endpoints: str | Iterable[str],
+        username: str | None,
+        password: str | None,
+        timeout: float,
+        *,
+        learns: bool = True,
+    ) -> None:
+        super().__init__(endpoints, username, password, timeout, learns=learns)
+        self._learns = learns
+        self._cluster_id = 0
+        self._token = b""
+        """Empty while authentication is off."""
+        self._logins = 0
+        self._running_login: dict[int, _Login] = {}
+        """By the id of the process, because a forked child must not wait for a thread of its parent."""
+
+    def ask(self, request: Request, timeout: float | None = None) -> Flow[Fields]:
+        """Raises Unavailable, UnknownOutcome, or the error of a refusal."""
+        return (yield from self.open(request, timeout)).fields
+
+    def open(self, request: Request, timeout: float | None = None) -> Flow[Response]:
+        """The same for a method with a stream of responses, which the caller must close."""
+        timeout = self.timeout if timeout is None else timeout
+        if self.login is None or request.anonymous:
+            return self._search(request, timeout)
+        return self._search_as_user(request, timeout)
+
+    def ask_member(self, endpoint: Endpoint, request: Request, seconds: float) -> Flow[Response]:
+        """One attempt. Raises ConnectionFailed."""
+        return self._read(request, (yield self._call(endpoint, request, seconds, seconds, seconds)))
+
+    # Failover
+
+    def _search(self, request: Request, timeout: float) -> Flow[Response]:
+        search = Search(self, timeout)
+        while True:
+            endpoint = yield from search.next_member()
+            left = search.seconds_left()
+            attempt = min(search.attempt, left)
+            is_patient = request.writes or request.method is methods.SNAPSHOT
+            try:
+                reply: Reply = yield self._call(endpoint, request, attempt, left if is_patient else attempt, left)
+            except ConnectionFailed as unexplained:
+                failure = yield from explain(endpoint, unexplained)
+                search.lost(endpoint, failure)
+                if failure.sent and request.writes:
+                    raise UnknownOutcome("the write may have happened", cause=f"{endpoint.url}: {failure}") from None
+                request.may_have_run |= failure.sent
+                continue
+            response = self._read(request, reply)
+            if not response.status.code or self._is_final(endpoint, request, response.status, search):
+                self.endpoints.answered(endpoint)
+                return response
+
+    def _is_final(self, endpoint: Endpoint, request: Request, status: Reply, search: Search) -> bool:
+        """Whether an error means success. If it returns False, the next member is asked."""
+        if refusal := statuses.refusal_of(status):
+            if request.may_have_run and request.repeated_success and status.text.endswith(request.repeated_success):
+                return True
+            self.endpoints.answered(endpoint)
+            raise refusal
+        search.failed(endpoint, status.text, worth_waiting=True)
+        if not statuses.was_not_run(status):
+            if request.writes:
+                raise UnknownOutcome(status.text, status.code, f"the write may have happened on {endpoint.url}")
+            request.may_have_run = True
+        return False
+
+    def _call(self, endpoint: Endpoint, request: Request, attempt: float, first_byte: float, seconds: float) -> Call:
+        metadata: tuple[tuple[bytes, bytes], ...] = HAS_LEADER if request.needs_leader else ()
+        if self._token and not request.anonymous:
+            metadata += ((b"token", self._token),)
+        method = request.method
+        streams = method.streams_responses and method is not methods.LEASE_KEEP_ALIVE  # one call for each renewal
+        both = streams and method.streams_requests
+        return Call(endpoint, method.path, request.message, attempt, first_byte, seconds, metadata, both, streams)
+
+    def _read(self, request: Request, reply: Reply) -> Response:
+        if reply.code:
+            return Response(reply, {})
+        try:
+            fields = decode(request.method.response, reply.message)
+        except ValueError as error:
+            status, fields = Reply(INTERNAL, str(error)), {}
+        else:
+            if "canceled" not in fields or "compact_revision" in fields:
+                return Response(reply, fields, reply.stream)
+            status = statuses.of_cancel_reason(fields.get("cancel_reason", ""))  # etcd refuses a watch in a message
+        if reply.stream is not None:
+            reply.stream.close()
+        return Response(status, fields)
+
+    # Logins
+
+    def _search_as_user(self, request: Request, timeout: float) -> Flow[Response]:
+        deadline = now() + timeout
+        tries = 0
+        if not self._logins:
+            tries = 1
+            yield from self._log_in(0, request.needs_leader, deadline)
+        while True:
+            logins = self._logins
+            try:
+                return (yield from self._search(request, max(deadline - now(), 0.001)))
+            except PermissionDenied as refusal:
+                # Without a token, a certificate may have named another user. etcd 3.4 doesn't tell a watch the reason.
+                may_be_stale = not tries and (not self._token or request.method is methods.WATCH)
+                is_late = tries > 0 and deadline - now() < timeout / 4 + ROUND_PAUSE_SECONDS
+                if is_late or not (statuses.needs_login(refusal) or may_be_stale):
+                    raise
+            if tries > 1:
+                yield Sleep(ROUND_PAUSE_SECONDS)
+            tries += 1
+            yield from self._log_in(logins, request.needs_leader, deadline)
+
+    def _log_in(self, logins: int, needs_leader: bool, deadline: float) -> Flow[None]:
+        """Returns when there is a newer token than that of this number of logins. Only one caller asks for it."""
+        own, process = _Login(), os.getpid()
+        try:
+            while self._logins == logins:
+                running = self._running_login.setdefault(process, own)
+                if running is own:
+                    if self._logins == logins:
+                        yield from self._authenticate(own, needs_leader, deadline)
+                    return
+                if now() >= deadline:
+                    raise Unavailable("no member answered the login", reasons={})
+                yield Sleep(LOGIN_POLL_SECONDS)
+                if refusal := running.refusal:
+                    raise PermissionDenied(refusal.message, refusal.code)
+        finally:
+            if self._running_login.get(process) is own:
+                del self._running_login[process]
+
+    def _authenticate(self, login: _Login, needs_leader: bool, deadline: float) -> Flow[None]:
+        assert self.login is not None
+        fields = {"name": self.login[0], "password": self.login[1]}
+        request = Request(methods.AUTHENTICATE, fields, needs_leader=needs_leader, anonymous=True)
+        try:
+            token = (yield from self.ask(request, max(deadline - now(), 0.001))).get("token", "")
+        except PermissionDenied as refusal:
+            login.refusal = refusal
+            raise
+        except EtcdError as error:
+            if not error.message.endswith(statuses.AUTH_IS_OFF):
+                raise
+            token = ""
+        self._token = token.encode()
+        self._logins += 1
+        if self._learns and not self._cluster_id:  # the list of members may need a token
+            self._learns_at = 0.0
+
+    # Members
+
+    def learn_members(self, seconds: float) -> Flow[None]:
+        """Updates the list of members from time to time. The following request reports any errors."""
+        if now() < self._learns_at:
+            return
+        self._learns_at = now() + LEARN_AGAIN_SECONDS
+        endpoint = self.endpoints.choose(now())
+        if endpoint is None or not endpoint.trusted:
+            return
+        try:
+            response = yield from self.ask_member(
+                endpoint, Request(methods.MEMBER_LIST, {}, needs_leader=False), seconds
+            )
+        except ConnectionFailed:
+            endpoint.failed(now())
+            return
+        endpoint.has_answered = True
+        if cluster_id := cluster_of(response.fields):
+            self._cluster_id = cluster_id
+            voters = [member for member in response.fields.get("members", ()) if not member.get("isLearner")]
+            self.endpoints.learn(url for member in voters for url in member.get("clientURLs", ()))
+            self._learns_at = now() + LEARN_EVERY_SECONDS
+
+    def belongs_to_cluster(self, endpoint: Endpoint, seconds: float) -> Flow[bool]:
+        """Whether a learned URL leads to this cluster. Until then, it gets no token, password or write. Only a watch
+        shows the cluster's id on all servers without a login."""
+        if endpoint.trusted:
+            return True
+        request = Request(methods.WATCH, {"create_request": {"key": b"\0"}}, needs_leader=False, anonymous=True)
+        try:
+            response = yield from self.ask_member(endpoint, request, seconds)
+        except ConnectionFailed:
+            endpoint.failed(now())
+            return False
+        if response.stream is not None:
+            response.stream.close()
+        cluster_id = cluster_of(response.fields)
+        if not cluster_id:
+            endpoint.failed(now())
+        elif cluster_id != self._cluster_id:
+            self.endpoints.forget(endpoint)
+        else:
+            endpoint.trusted = True
+        return endpoint.trusted
+
+
+def cluster_of(response: Fields) -> int:
+    cluster_id: int = response.get("header", {}).get("cluster_id", 0)
+    return cluster_id

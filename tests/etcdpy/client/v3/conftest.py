@@ -1,0 +1,20 @@
+"""The tests of the client for v3 take the server and the kind of client as parameters."""
+
+from contextlib import ExitStack
+
+import pytest
+
+from etcdpy.client.v3 import AsyncClient, Client
+from tests.etcdpy.client.asyncio_facade import Facade, Loop
+
+
+@pytest.fixture(params=["blocking", "asyncio"])
+def make_client(request):
+    """The asyncio client looks like the blocking one (see `asyncio_facade`)."""
+    with ExitStack() as stack:
+        if request.param == "blocking":
+            yield lambda *args, **kwargs: stack.enter_context(Client(*args, **kwargs))
+            return
+        loop = Loop()
+        stack.callback(loop.close)
+        yield lambda *args, **kwargs: stack.enter_context(Facade(loop, AsyncClient(*args, **kwargs)))
