@@ -3,6 +3,7 @@ from __future__ import annotations
 import gc
 import signal
 import sys
+from collections import Counter
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
@@ -27,6 +28,19 @@ for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
 REAL_STARTS = ("docker", "faults", "jepsen", "programs", "security")
 """In these folders and files, each member is a newly started program."""
 
+LONG_FILES = (
+    "e2e/test_readme.py",
+    "docker/test_two_hosts.py",
+    "faults/test_client.py",
+    "programs/test_installation.py",
+    "programs/test_moving_kubernetes.py",
+)
+"""Each has few tests, and takes more than half a minute."""
+
+
+def pytest_configure(config):
+    config.option.loadscopereorder = False  # xdist keeps the order of `_begin_with_long_files`
+
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
@@ -40,10 +54,18 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items):
+def pytest_collection_modifyitems(config, items):
     for item in items:
         if tiers.starts_a_process(item):
             item.add_marker(pytest.mark.process)
+    if hasattr(config, "workerinput"):
+        _begin_with_long_files(items)
+
+
+def _begin_with_long_files(items):
+    """xdist begins with the files that have the most tests. So `LONG_FILES` would run last, beside idle workers."""
+    tests = Counter(item.path for item in items)
+    items.sort(key=lambda item: (not str(item.path).endswith(LONG_FILES), -tests[item.path], item.path))
 
 
 @pytest.fixture(scope="module", autouse=True)
