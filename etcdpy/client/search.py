@@ -42,7 +42,8 @@ class BaseSession:
             if endpoint.path and not hasattr(socket, "AF_UNIX"):
                 raise ValueError(f"endpoint {endpoint.url!r}: this system has no Unix sockets")
         self.login = None if username is None else (username, password or "")
-        self._learns_at = 0.0 if learns else float("inf")
+        self.learns = learns
+        self._learns_at = 0.0
 
     @abstractmethod
     def learn_members(self, seconds: float) -> Flow[None]: ...

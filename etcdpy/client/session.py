@@ -111,7 +111,7 @@ class Session(BaseSession):
     def learn_members(self, seconds: float) -> Flow[None]:
         """Updates the list of members from time to time. Errors are ignored here, because the following request reports
         them."""
-        if now() < self._learns_at:
+        if now() < self._learns_at or not self.learns:
             return
         self._learns_at = now() + LEARN_AGAIN_SECONDS
         endpoint = self.endpoints.choose(now())

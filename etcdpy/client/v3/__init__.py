@@ -4,28 +4,28 @@ docs/client.md shows how to use it. ../DESIGN.md describes its structure."""
 
 from __future__ import annotations
 
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from etcdpy.client.errors import (
-    ClientClosed,
-    CompareFailed,
-    EtcdError,
-    HistoryCleared,
-    InvalidRequest,
-    KeyExists,
-    KeyNotFound,
-    LeaseLost,
-    PermissionDenied,
-    Unavailable,
-    UnknownOutcome,
-)
-from etcdpy.client.v3.blocking.client import Client
-from etcdpy.client.v3.transactions import Comparison, Delete, Get, Key, Put, TransactionResult
-from etcdpy.client.v3.values import Event, Item, Items, Resync
-from etcdpy.client.values import Member
-
 if TYPE_CHECKING:
+    from etcdpy.client.errors import (
+        ClientClosed,
+        CompareFailed,
+        EtcdError,
+        HistoryCleared,
+        InvalidRequest,
+        KeyExists,
+        KeyNotFound,
+        LeaseLost,
+        PermissionDenied,
+        Unavailable,
+        UnknownOutcome,
+    )
     from etcdpy.client.v3.aio.client import AsyncClient
+    from etcdpy.client.v3.blocking.client import Client
+    from etcdpy.client.v3.transactions import Comparison, Delete, Get, Key, Put, TransactionResult
+    from etcdpy.client.v3.values import Event, Item, Items, Resync
+    from etcdpy.client.values import Member
 
 __all__ = [
     "AsyncClient",
@@ -54,11 +54,19 @@ __all__ = [
     "UnknownOutcome",
 ]
 
+_MODULES = {
+    "AsyncClient": "v3.aio.client",
+    "Client": "v3.blocking.client",
+    "Member": "values",
+    **dict.fromkeys(("Comparison", "Delete", "Get", "Key", "Put", "TransactionResult"), "v3.transactions"),
+    **dict.fromkeys(("Event", "Item", "Items", "Resync"), "v3.values"),
+}
+"""A module is loaded when its name is first used. So only `AsyncClient` loads asyncio."""
+
 
 def __getattr__(name: str) -> Any:
-    """Only `AsyncClient` loads asyncio."""
-    if name != "AsyncClient":
+    if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from etcdpy.client.v3.aio.client import AsyncClient
-
-    return AsyncClient
+    value = getattr(import_module(f"etcdpy.client.{_MODULES.get(name, 'errors')}"), name)
+    globals()[name] = value
+    return value

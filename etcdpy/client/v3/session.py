@@ -76,7 +76,6 @@ class Session(BaseSession):
         learns: bool = True,
     ) -> None:
         super().__init__(endpoints, username, password, timeout, learns=learns)
-        self._learns = learns
         self._cluster_id = 0
         self._token = b""
         """Empty while authentication is off."""
@@ -217,14 +216,14 @@ class Session(BaseSession):
             token = ""
         self._token = token.encode()
         self._logins += 1
-        if self._learns and not self._cluster_id:  # the list of members may need a token
+        if not self._cluster_id:  # the list of members may need a token
             self._learns_at = 0.0
 
     # Members
 
     def learn_members(self, seconds: float) -> Flow[None]:
         """Updates the list of members from time to time. The following request reports any errors."""
-        if now() < self._learns_at:
+        if now() < self._learns_at or not self.learns:
             return
         self._learns_at = now() + LEARN_AGAIN_SECONDS
         endpoint = self.endpoints.choose(now())

@@ -21,7 +21,6 @@ from etcdpy.client.v3.keys import Scan, read
 from etcdpy.client.v3.session import Request, Session, cluster_of
 from etcdpy.client.v3.statuses import refusal_of
 from etcdpy.client.v3.values import (
-    Data,
     Event,
     Items,
     Resync,
@@ -175,11 +174,12 @@ class Watching(Following):
     """One watch. `next` is a flow that returns the next change."""
 
     def __init__(
-        self, session: Session, key: Data, *, prefix: bool, after: int | None, previous: bool, timeout: float | None
+        self, session: Session, keys: Fields, after: int | None, previous: bool = False, timeout: float | None = None
     ) -> None:
+        """`keys` has `key`, and perhaps `range_end`."""
         validate_number("after", after)
-        super().__init__(session, key_range(key, prefix=prefix or key in ("", b"")), after, previous)
-        self._key = key
+        super().__init__(session, keys, after, previous)
+        self._key = keys["key"].decode("utf-8", "backslashreplace")
         self._timeout = seconds_of("timeout", timeout)
         self._pending: deque[Event] = deque()
 
@@ -205,7 +205,7 @@ class Watching(Following):
                 self._pending, self._after = deque(batch), batch[-1].revision
                 return self._pending.popleft()
             if now() >= deadline and (had_stream or self.stream is None):
-                raise TimeoutError(f"no change of {self._key!r} arrived within {self._timeout} s")
+                raise TimeoutError(f"no change of {self._key} arrived within {self._timeout} s")
 
 
 def await_change(session: Session, key: str, after: int, until: float, timeout: float) -> Flow[None]:

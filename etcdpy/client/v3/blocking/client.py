@@ -133,8 +133,8 @@ class Client:
 
         With `timeout`, a wait for the next change raises TimeoutError after this number of seconds. The watch stays
         usable, and misses nothing."""
-        watching = Watching(self.session, key, prefix=prefix, after=after, previous=previous, timeout=timeout)
-        return Watch(self._connections, watching)
+        watched = key_range(key, prefix=prefix or key in ("", b""))
+        return Watch(self._connections, Watching(self.session, watched, after, previous, timeout))
 
     def cache(self, prefix: Data) -> Cache:
         """Inside its `with` block, a read-only mapping of the keys below the prefix. A watch updates it."""

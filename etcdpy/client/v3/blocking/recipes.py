@@ -68,6 +68,10 @@ class HeldLease(Held[Kept]):
 
 class HeldLock(HeldLease[Lock]):
     @property
+    def key(self) -> str:
+        return self._keeping.key
+
+    @property
     def token(self) -> int:
         """The fencing token: a number that is larger than those of all earlier holders."""
         return self._keeping.token
