@@ -71,6 +71,8 @@ class Call(NamedTuple):
     metadata: tuple[tuple[bytes, bytes], ...] = ()
     streams_requests: bool = False
     streams_responses: bool = False
+    most_bytes: int = 1 << 62
+    """In all messages of the response, for a server that isn't trusted."""
 
 
 class Reply(NamedTuple):

@@ -10,7 +10,7 @@ import ssl
 import tempfile
 import time
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import IO, Final, TypeAlias
 from urllib.parse import quote, urljoin, urlsplit
@@ -19,10 +19,15 @@ from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.endpoints import DEFAULT_PORTS, Endpoint
 from etcdpy.client.flow import Flow, Open, Stream, now
 from etcdpy.client.http import Answer, ConnectionFailed, Request
+from etcdpy.client.tls import make_context
 from etcdpy.registry.instance import Instance, with_port
 
 Check: TypeAlias = Callable[[float, Callable[[], bool]], None]
 """Gets a timeout in seconds, and a function that tells whether it is cancelled. Raises CheckFailed with the reason."""
+
+Tls: TypeAlias = Callable[[], ssl.SSLContext]
+
+KINDS: Final = "tcp, udp, http:/PATH, https:/PATH, grpc, grpcs or exec:COMMAND"
 
 SUCCESSES: Final = range(200, 300)
 """The HTTP statuses of a healthy service."""
@@ -42,7 +47,7 @@ class CheckFailed(Exception):
 
 
 def make_check(text: str | None, instance: Instance, *, method: str = "GET", verify: bool = False) -> Check:
-    """Parses `tcp`, `udp`, `http:/PATH`, `https:/PATH` or `exec:COMMAND`. None means the instance's protocol.
+    """Parses one of `KINDS`. None means the instance's protocol.
 
     A certificate is verified only on request, because it is for the service's name, and the check uses the address."""
     kind, colon, argument = (instance.protocol if text is None else text).partition(":")
@@ -50,12 +55,14 @@ def make_check(text: str | None, instance: Instance, *, method: str = "GET", ver
         return partial(_connect, instance.address, instance.port)
     if kind == "udp" and not colon:
         return partial(_find_udp_port, instance.port)
+    place, tls = with_port(instance.address, instance.port), cache(partial(_tls, verify))
+    if kind in ("grpc", "grpcs") and not colon:
+        return partial(_call, Endpoint(f"{'https' if kind == 'grpcs' else 'http'}://{place}"), tls)
     if kind in ("http", "https") and argument.startswith("/") and not argument.startswith("//"):
-        endpoint = Endpoint(f"{kind}://{with_port(instance.address, instance.port)}")
-        return partial(_ask, endpoint, method, quote(argument, safe=IN_TARGET), verify)
+        return partial(_ask, Endpoint(f"{kind}://{place}"), tls, method, quote(argument, safe=IN_TARGET))
     if kind == "exec" and argument.strip():
         return partial(_execute, argument)
-    raise ValueError(f"check {text!r}: expected tcp, udp, http:/PATH, https:/PATH or exec:COMMAND")
+    raise ValueError(f"check {text!r}: expected {KINDS}")
 
 
 def _connect(address: str, port: int, timeout: float, _: object) -> None:
@@ -80,21 +87,21 @@ def _find_udp_port(port: int, _timeout: float, _: object) -> None:
 
 def _tls(verify: bool) -> ssl.SSLContext:
     if verify:
-        return ssl.create_default_context()
+        return make_context(None, None, None)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     return tls
 
 
-def _ask(endpoint: Endpoint, method: str, target: str, verify: bool, timeout: float, _: object) -> None:
+def _ask(endpoint: Endpoint, tls: Tls, method: str, target: str, timeout: float, _: object) -> None:
     """Follows redirects by the rules of Go's client, which Consul uses."""
-    deadline, tls, referer = now() + timeout, _tls(verify), ""
+    deadline, referer = now() + timeout, ""
     for _request in range(MOST_REDIRECTS):
         url = f"{endpoint.url}{target}"
         headers = HEADERS + referer + ("" if method == "HEAD" else "Accept-Encoding: gzip\r\n")
         request = Request(method, target, headers=headers)
         try:
-            with contextlib.closing(Connections("", tls)) as connections:
+            with contextlib.closing(Connections("", tls() if endpoint.is_tls else None)) as connections:
                 response = connections.run(_head(endpoint, request, max(deadline - now(), 0.001)))
         except ConnectionFailed as failure:
             raise CheckFailed(f"{url}: {failure}") from None
@@ -124,6 +131,13 @@ def _redirected(endpoint: Endpoint, url: str, location: str) -> tuple[Endpoint, 
             target = (new.path or "/") + (new.query and f"?{new.query}")
             return Endpoint(f"{new.scheme}://{endpoint.name}"), target
     raise CheckFailed(f"{url}: the redirect to {location[:200]} is not followed: it leaves this address and port")
+
+
+def _call(endpoint: Endpoint, tls: Tls, timeout: float, _: object) -> None:
+    from etcdpy.registry.grpc_health import why_not_serving  # other checks need no HTTP/2
+
+    if reason := why_not_serving(endpoint, tls() if endpoint.is_tls else None, timeout):
+        raise CheckFailed(f"{endpoint.name}: {reason}")
 
 
 def _execute(command: str, timeout: float, is_cancelled: Callable[[], bool]) -> None:

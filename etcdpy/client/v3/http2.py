@@ -35,10 +35,12 @@ _CONFIGURATION: Final = ngh2.Configuration(auto_window_update=False)
 class Stream:
     """The state of one call. It ends with either `status` or `failure`. `wake` is called after each change."""
 
-    __slots__ = ("failure", "has_head", "id", "is_unary", "messages", "reader", "status", "unread", "wake")
+    __slots__ = ("failure", "has_head", "id", "is_unary", "messages", "reader", "room", "status", "unread", "wake")
 
-    def __init__(self, number: int, is_unary: bool) -> None:
+    def __init__(self, number: int, is_unary: bool, room: int = 0) -> None:
         self.id = number
+        self.room = room
+        """The bytes that may still arrive."""
         self.is_unary = is_unary
         self.has_head = False
         self.messages: deque[bytes] = deque()
@@ -104,7 +106,7 @@ class Http2:
             raise ConnectionLost(f"the connection takes no more calls: {error}", sent=False) from None
         if not self.streams:
             self._heard_at, self._pinged_at = now(), None
-        self.streams[number] = stream = Stream(number, not call.streams_responses)
+        self.streams[number] = stream = Stream(number, not call.streams_responses, call.most_bytes)
         return stream
 
     def send(self, stream: Stream, message: bytes) -> None:
@@ -244,10 +246,14 @@ class Http2:
         stream = self.streams.get(event.stream_id)
         if stream is None:
             stream = Stream(event.stream_id, True)  # of a cancelled call: only the connection's window matters
+        elif len(data) > stream.room:
+            self._end(stream, ConnectionFailed("the response is larger than allowed", sent=True, refused=True))
+            self.cancel(stream)
         elif stream.reader is None and is_one_message(data):
             stream.messages.append(data[PREFIX_BYTES:])
         elif stream.status is None:
             self._read_messages(stream, data)
+        stream.room -= len(data)
         stream.unread += len(data)
         if stream.is_unary or not stream.messages:
             self._acknowledge(stream)

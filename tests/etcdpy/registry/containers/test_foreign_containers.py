@@ -209,6 +209,9 @@ def with_settings(text, ports=None, rules=RULES):
         ("HTTP=/ HTTP_METHOD=HEAD", {"check": "http:/", "method": "HEAD"}),
         ("HTTPS=/ HTTPS_METHOD=POST", {"check": "https:/", "method": "POST", "verify": False}),
         ("HTTPS=/ TLS_SKIP_VERIFY=false", {"verify": True}),
+        ("GRPC=true", {"check": "grpc"}),
+        ("GRPC=true GRPC_USE_TLS=true", {"check": "grpcs", "verify": True}),
+        ("GRPC=true GRPC_USE_TLS=true TLS_SKIP_VERIFY=true", {"check": "grpcs", "verify": False}),
         ("TCP=true INITIAL_STATUS=passing", {"starts_passing": True}),
         ("TCP=true INITIAL_STATUS=critical", {"starts_passing": False}),
         ("TCP=true DEREGISTER_AFTER=72h", {"policy": Policy(10, 10, failures=1, remove_after=72 * 3600)}),
@@ -247,6 +250,7 @@ def test_a_check_that_can_t_be_run_makes_the_instance_critical(text):
         *(f"CHECK_TCP=true CHECK_{one}" for one in ("SCRIPT=x", "TTL=1s", "GRPC=true", "HTTP_METHOD=HEAD")),
         *(f"CHECK_TCP=true 80_CHECK_{one}" for one in ("INITIAL_STATUS=warning", "DEREGISTER_AFTER=x", "TIMEOUT=x")),
         "CHECK_HTTPS=/ CHECK_HTTP_METHOD=HEAD",
+        "CHECK_GRPC=true CHECK_TLS_SKIP_VERIFY=true",
     ],
 )
 def test_a_setting_without_effect_is_named(text):

@@ -1,0 +1,42 @@
+"""Asks a server for its health by gRPC's standard service, `grpc.health.v1`."""
+
+from __future__ import annotations
+
+import contextlib
+import ssl
+from typing import Final
+
+from etcdpy.client.endpoints import Endpoint
+from etcdpy.client.flow import Call, Flow, Reply
+from etcdpy.client.http import ConnectionFailed
+from etcdpy.client.v3.blocking.channels import Channels
+from etcdpy.client.v3.codec import decode
+from etcdpy.protocol.kinds import INT64, Field, Message
+
+PATH: Final = "/grpc.health.v1.Health/Check"
+RESPONSE: Final = Message("grpc.health.v1.HealthCheckResponse", Field("status", 1, INT64))
+SERVING: Final = 1
+OTHER_STATUSES: Final = {0: "UNKNOWN", 2: "NOT_SERVING", 3: "SERVICE_UNKNOWN"}
+MOST_BYTES: Final = 1 << 16
+"""In a response. A container must not fill the registrar's memory."""
+
+
+def why_not_serving(endpoint: Endpoint, tls: ssl.SSLContext | None, timeout: float) -> str | None:
+    """The request is empty, so it is about the server as a whole."""
+    try:
+        with contextlib.closing(Channels(tls)) as channels:
+            reply = channels.run(_reply(Call(endpoint, PATH, b"", timeout, timeout, timeout, most_bytes=MOST_BYTES)))
+    except ConnectionFailed as failure:
+        return str(failure)
+    if reply.code:
+        return f"gRPC status {reply.code}: {reply.text[:200]!r}"
+    try:
+        status = decode(RESPONSE, reply.message).get("status", 0)
+    except ValueError as error:
+        return f"invalid response: {error}"
+    return None if status == SERVING else f"serving status {OTHER_STATUSES.get(status, status)}"
+
+
+def _reply(call: Call) -> Flow[Reply]:
+    reply: Reply = yield call
+    return reply
