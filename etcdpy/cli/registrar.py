@@ -16,14 +16,17 @@ from etcdpy.cli.connecting import async_client_of, connects
 from etcdpy.cli.etcdctl.command import Flag, take_flags
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.flags import in_spelling_of_click
+from etcdpy.cli.service.flags import domain, formats
 from etcdpy.cli.serving import metrics_listen, monitored, until_stopped
+from etcdpy.client import NoV2Api
 from etcdpy.golang.flags import FlagError, HelpRequested, flags_first, parse_flags
 from etcdpy.registry.containers.entries import Layout
 from etcdpy.registry.containers.registrar import UNREACHABLE, Registrar
 from etcdpy.registry.containers.services import Rules
 from etcdpy.registry.containers.settings import attribute_name, looks_secret
-from etcdpy.registry.formats import Format, default_prefix, skydns_directory
+from etcdpy.registry.formats import Format, Formats, default_prefix, skydns_directory
 from etcdpy.registry.monitoring import Listen
+from etcdpy.registry.v3.layouts import v3_settings
 
 log = logging.getLogger(__name__)
 
@@ -38,7 +41,9 @@ class Registry(NamedTuple):
     hosts: tuple[str, ...]
     """`HOST:PORT` for each member. If there is none, the command uses the same cluster as the others do."""
     prefix: str
-    format: Format
+    format: Format | None
+    """That of the v2 entries, if there are any."""
+    v3_formats: frozenset[Format] = frozenset()
 
 
 def read_uri(uri: str, format: str | None) -> Registry:
@@ -46,19 +51,19 @@ def read_uri(uri: str, format: str | None) -> Registry:
     scheme, _, rest = uri.partition("://")
     hosts, _, path = rest.partition("/")
     place = unquote(path).strip("/")
+    kind, v3 = Formats.parse(format or (Format.SKYDNS if scheme == "skydns2" else Format.REGISTRATOR))
     if scheme == "skydns2":
         if not place:
             raise ValueError(f"{uri!r} has no domain: expected skydns2://HOST:PORT/DOMAIN")
-        if format not in (None, Format.SKYDNS):
-            raise ValueError(f"--format {format} needs an etcd:// URI, because SkyDNS can't read it")
-        prefix, kind = skydns_directory(place), Format.SKYDNS
+        if kind not in (None, Format.SKYDNS):
+            raise ValueError(f"--format {kind} needs an etcd:// URI, because SkyDNS can't read it")
+        prefix = skydns_directory(place)
     elif scheme == "etcd":
-        kind = Format(format or Format.REGISTRATOR)
         prefix = f"/{place}" if place or kind is Format.REGISTRATOR else default_prefix(kind)
     else:
         raise ValueError(f"{uri!r}: expected etcd://HOST:PORT/PREFIX or skydns2://HOST:PORT/DOMAIN")
     with_ports = (host if re.search(r":\d+$", host) else f"{host}:{DEFAULT_PORT}" for host in hosts.split(",") if host)
-    return Registry(tuple(with_ports), prefix, kind)
+    return Registry(tuple(with_ports), prefix, kind, v3)
 
 
 class RegistratorCommand(click.Command):
@@ -82,10 +87,12 @@ class RegistratorCommand(click.Command):
     def invoke(self, context: click.Context) -> Any:
         values = context.params
         uri, format = values.pop("uri"), values.pop("format")
-        if values["label_tags"] and (format not in (None, Format.JSON) or uri.startswith("skydns2:")):
+        if values["label_tags"] and (
+            Formats.parse(format or Format.JSON).v2 is not Format.JSON or uri.startswith("skydns2:")
+        ):
             raise click.UsageError("--label-tags needs --format json, because the other formats have no tags", context)
         try:
-            values["registry"] = registry = read_uri(uri, Format.JSON if values["label_tags"] else format)
+            values["registry"] = registry = read_uri(uri, format or (Format.JSON if values["label_tags"] else None))
         except ValueError as error:
             raise click.UsageError(str(error), context) from None
         values["flag_endpoints"] = values["flag_endpoints"] or ",".join(registry.hosts) or None
@@ -121,7 +128,8 @@ def _plain_text(_: click.Context, __: click.Parameter, tags: str) -> str:
     help="An attribute from the containers' variables that DNS and the catalog show, such as region (repeatable).",
 )
 @click.option("--keep-on-exit", type=bool, default=False, help="At the end, leave the entries to their TTL.")
-@click.option("--format", type=click.Choice([one.value for one in Format]), help="Default: the format of registrator.")
+@formats(Format.REGISTRATOR, is_implied=True)
+@domain
 @click.option("--ttl", type=WHOLE, default=60, show_default=True, help="TTL in seconds. 0: entries don't expire.")
 @click.option("--ttl-refresh", type=WHOLE, help="Seconds between two refreshes. Default: a third of the TTL.")
 @click.option("--resync", type=WHOLE, default=0, help="Seconds between two comparisons of all containers and entries.")
@@ -160,6 +168,7 @@ def registrar(
     label_tags: tuple[str, ...],
     published: tuple[str, ...],
     keep_on_exit: bool,
+    domain: str | None,
     metrics_listen: Listen | None,
 ) -> None:
     """Register the containers of a Docker daemon, so that others find them by name.
@@ -174,7 +183,8 @@ def registrar(
     attributes = frozenset(map(attribute_name, published))
     prefixes = tuple(prefix.removesuffix("*").removesuffix(".") for prefix in label_tags)
     rules = Rules(socket.gethostname(), ip, bool(ip), internal, explicit, tags, label, attributes, prefixes)
-    layout = Layout(registry.prefix, registry.format, ttl or None, ttl_refresh)
+    v3 = v3_settings(Formats(registry.format, registry.v3_formats), registry.prefix, domain, ttl, ttl_refresh)
+    layout = Layout(registry.prefix, registry.format or Format.REGISTRATOR, ttl or None, ttl_refresh, v3)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
     for name in filter(looks_secret, sorted(attributes)):
         log.warning("--publish-attribute %s has no effect: the name looks like a secret. Use a label for it.", name)
@@ -198,5 +208,7 @@ def registrar(
 
     try:
         asyncio.run(run())
+    except NoV2Api as error:
+        raise click.ClickException(f"{error}. With only --format coredns or grpc, the registrar needs none.") from None
     except UNREACHABLE as error:
         raise click.ClickException(str(error)) from None

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import os
 import ssl
+from typing import Final
+from weakref import WeakKeyDictionary
 
 from etcdpy.golang import openssl
 
 File = str | os.PathLike[str]
+
+_files: Final[WeakKeyDictionary[ssl.SSLContext, dict[str, str]]] = WeakKeyDictionary()
 
 
 def make_context(ca: File | None, cert: File | None, key: File | None) -> ssl.SSLContext:
@@ -25,4 +29,11 @@ def make_context(ca: File | None, cert: File | None, key: File | None) -> ssl.SS
             openssl.show(context, cert, key)
     except ValueError as error:
         raise ValueError(f"cert {str(cert)!r}, key {str(key)!r}: {error}") from None
+    files = {"ca": ca, "cert": cert, "key": key}
+    _files[context] = {name: os.path.abspath(file) for name, file in files.items() if file}
     return context
+
+
+def files_of(context: ssl.SSLContext) -> dict[str, str]:
+    """The arguments of `make_context`, for another client. They also work in another working directory."""
+    return _files[context]

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from ipaddress import ip_address
 from typing import Final
 
-from etcdpy.client.session import Session
+from etcdpy.client.search import BaseSession
 
 ELSEWHERE: Final = ("192.0.2.1", "2001:db8::1")
 """Addresses for documentation (RFC 5737, RFC 3849). No network contains them, so their route is the default route."""
@@ -18,14 +18,14 @@ SIOCGIFADDR: Final = 0x8915
 """Linux returns the IPv4 address of a network interface for this number."""
 
 
-def own_address(session: Session) -> str:
+def own_address(session: BaseSession) -> str:
     """The address from which this host reaches the cluster. If the cluster is on the same host, the address of the
     default route, or else of any network interface. 127.0.0.1 on a host without a network."""
     found = (address for address in _candidates(session) if address and not ip_address(address).is_loopback)
     return next(found, "127.0.0.1")
 
 
-def _candidates(session: Session) -> Iterator[str | None]:
+def _candidates(session: BaseSession) -> Iterator[str | None]:
     for endpoint in session.endpoints.known:
         yield _source(endpoint.host)
     yield from map(_source, ELSEWHERE)

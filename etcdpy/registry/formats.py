@@ -1,4 +1,4 @@
-"""The three formats of an entry, and its place in the store.
+"""The formats of an entry, and its place in the store. `v3/layouts.py` has the two for v3. These are for v2:
 
 | format | key | value |
 |---|---|---|
@@ -12,8 +12,9 @@ directory may contain all three."""
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from enum import StrEnum
-from typing import Any, Final
+from typing import Any, Final, NamedTuple, Self
 
 from etcdpy.registry.instance import CRITICAL, PASSING, Instance, split_port, with_port
 
@@ -26,6 +27,30 @@ class Format(StrEnum):
     JSON = "json"
     REGISTRATOR = "registrator"
     SKYDNS = "skydns"
+    COREDNS = "coredns"
+    GRPC = "grpc"
+
+
+V3_FORMATS: Final = frozenset({Format.COREDNS, Format.GRPC})
+V2_FORMATS: Final = tuple(one for one in Format if one not in V3_FORMATS)
+
+
+class Formats(NamedTuple):
+    """The formats in which a writer stores each instance."""
+
+    v2: Format | None
+    v3: frozenset[Format]
+
+    @classmethod
+    def parse(cls, given: str | Iterable[str]) -> Self:
+        """Reads `json`, `json,coredns` or `["json", "coredns"]`. Raises ValueError."""
+        names = {name.strip() for name in (given.split(",") if isinstance(given, str) else given)}
+        if not names or not names <= {*Format}:
+            raise ValueError(f"format {given!r}: expected one or more of {', '.join(Format)}")
+        v2 = [one for one in V2_FORMATS if one in names]
+        if len(v2) > 1:
+            raise ValueError(f"format {given!r}: expected at most one of {', '.join(V2_FORMATS)}")
+        return cls(v2[0] if v2 else None, frozenset(one for one in V3_FORMATS if one in names))
 
 
 def skydns_directory(domain: str) -> str:
@@ -33,7 +58,7 @@ def skydns_directory(domain: str) -> str:
     return "/".join([SKYDNS, *reversed(domain.lower().strip(".").split("."))])
 
 
-def default_prefix(format: Format) -> str:
+def default_prefix(format: Format | None) -> str:
     """The directory in which writers put their entries, unless the user names another one."""
     return skydns_directory(DOMAIN) if format is Format.SKYDNS else SERVICES
 

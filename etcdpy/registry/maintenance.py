@@ -63,6 +63,10 @@ def read_mark(value: str) -> Mark:
     return mark if all(isinstance(one, str | None) for one in reasons) else Mark()
 
 
+def write_mark(mark: Mark) -> str:
+    return json.dumps({"service": mark.service, "instances": mark.instances})
+
+
 def marked(instance: Instance, reason: str | None) -> Instance:
     """The instance as readers show it."""
     return instance if reason is None else replace(instance, health=CRITICAL, maintenance=reason)
@@ -84,8 +88,7 @@ def set_reason(session: Session, prefix: str, name: str, id: str | None, reason:
             if new == Mark():
                 yield from delete(session, key, **condition)
             else:
-                value = json.dumps({"service": new.service, "instances": new.instances})
-                yield from put(session, key, value, None, **condition)
+                yield from put(session, key, write_mark(new), None, **condition)
         except (CompareFailed, KeyExists, KeyNotFound):
             continue  # somebody else has changed the mark
         return True
@@ -120,8 +123,11 @@ class Marks:
         return unquote(key.removeprefix(f"{self.directory}/"))
 
     def _put(self, name: str, value: str | None) -> None:
-        old = self._marks.pop(name, None)
-        if value is not None:
+        """Another thread may call `reason` meanwhile."""
+        old = self._marks.get(name)
+        if value is None:
+            self._marks.pop(name, None)
+        else:
             self._marks[name] = read_mark(value)
         if old != self._marks.get(name):
             self._changed(name)

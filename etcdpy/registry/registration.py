@@ -8,25 +8,31 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import replace
 from functools import partial
 from queue import Empty, SimpleQueue
-from typing import Final, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, Self, TypeVar, cast
 
 from etcdpy.client.aio.client import AsyncClient
 from etcdpy.client.blocking.client import Client
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.errors import ClientClosed, InvalidRequest, NotADirectory, NotAFile, PermissionDenied
-from etcdpy.client.flow import Flow
+from etcdpy.client.flow import Flow, now
+from etcdpy.client.session import Session
 from etcdpy.registry.addresses import own_address
 from etcdpy.registry.checks import make_check
-from etcdpy.registry.entry import Entry
-from etcdpy.registry.formats import Format, checked_part, default_prefix, entry_value, key_of
+from etcdpy.registry.entry import REMOVE_SECONDS, Entry
+from etcdpy.registry.formats import Format, Formats, checked_part, default_prefix, entry_value, key_of
 from etcdpy.registry.health import Checking, Policy
 from etcdpy.registry.instance import CRITICAL, Instance
 from etcdpy.registry.sigterm import before_sigterm
+from etcdpy.registry.v3.layouts import v3_settings
+
+if TYPE_CHECKING:
+    from etcdpy.client import v3
+    from etcdpy.registry.v3.publication import Publication
 
 MISTAKES: Final = (InvalidRequest, NotADirectory, NotAFile, PermissionDenied)
 """These errors don't end by themselves. So they are raised at the beginning."""
@@ -37,7 +43,7 @@ AnyClient = TypeVar("AnyClient", Client, AsyncClient)
 class _Registered(Generic[AnyClient]):
     def __init__(
         self,
-        etcd: AnyClient,
+        etcd: AnyClient | v3.Client | v3.AsyncClient,
         name: str,
         *,
         port: int,
@@ -47,8 +53,9 @@ class _Registered(Generic[AnyClient]):
         tags: Iterable[str] = (),
         attributes: Mapping[str, str] | None = None,
         ttl: int | None = 15,
-        format: Format | str = Format.JSON,
+        format: str | Iterable[str] = Format.JSON,
         prefix: str | None = None,
+        domain: str | None = None,
         host: str | None = None,
         check: str | None = None,
         interval: float = 10,
@@ -59,10 +66,14 @@ class _Registered(Generic[AnyClient]):
     ) -> None:
         """Without `address`, this is the address of this host that the members of the cluster can reach. `check` is
         `tcp`, `udp`, `http:/PATH`, `https:/PATH` or `exec:COMMAND`. The default `protocol` is `tcp`, or `udp` with
-        this check. The default `id` contains the address, because several hosts may have the same name."""
+        this check. The default `id` contains the address, because several hosts may have the same name.
+
+        `format` is a list, or names with commas: at most one of `json`, `registrator` and `skydns` for a v2 key, and
+        `coredns` and `grpc` for v3 keys. With only these, `etcd` may be a client of either API. `domain` is for
+        `coredns`."""
         address = address or own_address(etcd.session)
         protocol = protocol or ("udp" if check == "udp" else "tcp")
-        self._etcd: AnyClient = etcd
+        self._etcd: AnyClient = cast(AnyClient, etcd)  # without a v2 format, no flow of v2 runs on it
         self._described = Instance(
             checked_part("name", name),
             checked_part("id", id or f"{host or address}:{name}:{port}{':udp' if protocol == 'udp' else ''}"),
@@ -74,9 +85,14 @@ class _Registered(Generic[AnyClient]):
             CRITICAL,
             host or socket.gethostname(),
         )
-        self._format = Format(_choice("format", format, [*Format]))
-        self._key = key_of(prefix or default_prefix(self._format), name, self._described.id)
+        formats = Formats.parse(format)
+        self._format = formats.v2
+        if self._format and not isinstance(etcd.session, Session):
+            raise ValueError(f"format '{self._format}' needs a client of v2. Those for v3 are coredns and grpc.")
+        prefix = prefix or default_prefix(self._format)
+        self._key = key_of(prefix, name, self._described.id)
         self._ttl = ttl
+        self._v3 = v3_settings(formats, prefix, domain, ttl)
         self._check = make_check(check, self._described)
         self._policy = Policy(interval, timeout, passes, failures, remove_after)
         self._begin()
@@ -92,23 +108,54 @@ class _Registered(Generic[AnyClient]):
         self._entry = Entry(self._etcd.session, self._key, ttl=self._ttl)
         described = replace(self._described, registered=int(time.time()))
         self._checking = Checking(described, self._check, self._policy)
+        self._publication: Publication | None = None
+
+    def _begin_v3(self, stack: ExitStack | AsyncExitStack) -> None:
+        if self._v3:
+            from etcdpy.registry.v3.publication import Publication
+
+            self._publication = Publication(self._etcd, self._v3)
+            stack.callback(self._publication.leave)
+
+    def _publish(self) -> None:
+        if self._publication:
+            self._publication.set(filter(None, [self._checking.instance]))
+
+    def _changed(self, wake_v2: Callable[[], object]) -> None:
+        self._publish()
+        if self._format:
+            wake_v2()
 
     def _update(self) -> Flow[float]:
+        assert self._format
         checked = self._checking.instance
         self._entry.value = entry_value(checked, self._format) if checked else None
         return self._entry.update()
 
     def _raise_mistake(self) -> None:
-        if isinstance(self._entry.error, MISTAKES):
-            raise self._entry.error
+        for error in (self._entry.error, *(self._publication.errors if self._publication else ())):
+            if isinstance(error, MISTAKES):
+                raise error
 
     def _remove_on_sigterm(self, seconds: float) -> None:
         """Uses connections of its own: the interrupted code may hold locks of the others, and an event loop that waits
         for this function can't send anything."""
-        connections = Connections(self._etcd.session.credentials, self._etcd.tls)
-        connections.run(self._entry.remove(seconds))
-        connections.close()
+        self._remove_all(seconds, self._run_apart)
         self._checking.stop()
+
+    def _run_apart(self, flow: Flow[None]) -> None:
+        with contextlib.closing(Connections(self._etcd.session.credentials, self._etcd.tls)) as connections:
+            connections.run(flow)
+
+    def _remove_all(self, seconds: float, run: Callable[[Flow[None]], None]) -> None:
+        """The keys of v2 and of v3, at the same time."""
+        deadline = now() + seconds
+        if self._publication:
+            self._publication.end()
+        if self._format:
+            run(self._entry.remove(seconds))
+        if self._publication:
+            self._publication.remove(deadline - now())
 
 
 class Registration(_Registered[Client]):
@@ -121,16 +168,22 @@ class Registration(_Registered[Client]):
     def __enter__(self) -> Self:
         self._begin()
         with ExitStack() as stack:
+            self._begin_v3(stack)
             stack.enter_context(before_sigterm(self._remove_on_sigterm))
-            stack.callback(self._remove)
+            stack.callback(self._remove_all, REMOVE_SECONDS, self._etcd.run)
             self._checking.run_once()
-            seconds = self._etcd.run(self._update())
+            self._publish()
+            deadline = now() + self._etcd.session.timeout
+            seconds = self._etcd.run(self._update()) if self._format else None
+            if self._publication:
+                self._publication.wait(deadline - now())
             self._raise_mistake()
             news: SimpleQueue[bool] = SimpleQueue()
-            name = f"etcdpy keeps {self._key}"
-            threading.Thread(target=self._keep, args=(seconds, news), name=name, daemon=True).start()
-            stack.callback(news.put, False)
-            self._checking.start(lambda: news.put(True))
+            if seconds is not None:
+                name = f"etcdpy keeps {self._key}"
+                threading.Thread(target=self._keep, args=(seconds, news), name=name, daemon=True).start()
+                stack.callback(news.put, False)
+            self._checking.start(partial(self._changed, partial(news.put, True)))
             stack.callback(self._checking.stop)
             self._resources = stack.pop_all()
         return self
@@ -145,9 +198,6 @@ class Registration(_Registered[Client]):
             while _take(news, seconds):
                 seconds = self._etcd.run(self._update())
 
-    def _remove(self) -> None:
-        self._etcd.run(self._entry.remove())
-
 
 class AsyncRegistration(_Registered[AsyncClient]):
     """`Registration` for asyncio: `async with AsyncRegistration(…)`. A task refreshes the entry."""
@@ -155,14 +205,21 @@ class AsyncRegistration(_Registered[AsyncClient]):
     async def __aenter__(self) -> Self:
         self._begin()
         async with AsyncExitStack() as stack:
+            self._begin_v3(stack)
             stack.enter_context(before_sigterm(self._remove_on_sigterm))
             stack.push_async_callback(self._remove)
             await asyncio.to_thread(self._checking.run_once)
-            seconds = await self._etcd.run(self._update())
+            self._publish()
+            deadline = now() + self._etcd.session.timeout
+            seconds = await self._etcd.run(self._update()) if self._format else None
+            if self._publication:
+                await asyncio.to_thread(self._publication.wait, deadline - now())
             self._raise_mistake()
             news = asyncio.Event()
-            stack.callback(asyncio.create_task(self._keep(seconds, news)).cancel)
-            self._checking.start(partial(asyncio.get_running_loop().call_soon_threadsafe, news.set))
+            if seconds is not None:
+                stack.callback(asyncio.create_task(self._keep(seconds, news)).cancel)
+            wake = partial(asyncio.get_running_loop().call_soon_threadsafe, news.set)
+            self._checking.start(partial(self._changed, wake))
             stack.push_async_callback(asyncio.to_thread, self._checking.stop)
             self._resources = stack.pop_all()
         return self
@@ -181,7 +238,13 @@ class AsyncRegistration(_Registered[AsyncClient]):
                 seconds = await self._etcd.run(self._update())
 
     async def _remove(self) -> None:
-        await self._etcd.run(self._entry.remove())
+        deadline = now() + REMOVE_SECONDS
+        if self._publication:
+            self._publication.end()
+        if self._format:
+            await self._etcd.run(self._entry.remove())
+        if self._publication:
+            await asyncio.to_thread(self._publication.remove, deadline - now())
 
 
 def _take(news: SimpleQueue[bool], seconds: float) -> bool:

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import click
 
-from etcdpy.registry.formats import Format
+from etcdpy.registry.formats import DOMAIN, V2_FORMATS, Format, Formats
 from etcdpy.registry.instance import split_port
 
 Command = TypeVar("Command", bound=Callable[..., Any])
@@ -60,18 +60,40 @@ def read_place(text: str) -> Place:
 prefix = click.option("--prefix", metavar="KEY", help="The directory of the services, if it isn't a usual one.")
 
 
+V3_HELP: Final = (
+    "'coredns' writes v3 keys for CoreDNS's etcd plugin, and 'grpc' for gRPC's resolver. Combine them with a v2 "
+    "format, as in json,coredns, or use only these, also with etcd 3.6."
+)
+domain = click.option("--domain", metavar="DOMAIN", help=f"The zone for the format coredns. Default: {DOMAIN}.")
+
+
+def _joined(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> str | None:
+    """Repeated flags add up, but a v2 format replaces an earlier one."""
+    replaced = [number for number, one in enumerate(given) if one in V2_FORMATS][:-1]
+    text = ",".join(one for number, one in enumerate(given) if number not in replaced)
+    try:
+        return text if given and Formats.parse(text) else None
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+def formats(default: Format, *, is_implied: bool = False) -> Callable[[Command], Command]:
+    """`--format` for a command that keeps its entries alive. With `is_implied`, the command applies the default."""
+    return click.option(
+        "--format",
+        metavar="FORMAT[,FORMAT…]",
+        multiple=True,
+        default=() if is_implied else (default.value,),
+        callback=_joined,
+        help=f"'json', 'registrator' or 'skydns' writes v2 keys; the default is '{default}'. {V3_HELP}",
+    )
+
+
 def describes_entry(command: Command) -> Command:
     """Adds the flags for the contents and the key of an entry."""
     options = (
         click.option("--tag", "tags", metavar="TAG", multiple=True, help="A tag, such as a version. (repeatable)"),
         click.option("--id", help="Unique among the instances of the service. Default: ADDRESS:NAME:PORT."),
-        click.option(
-            "--format",
-            type=click.Choice([one.value for one in Format]),
-            default=Format.JSON.value,
-            show_default=True,
-            help="The format of the entry. 'registrator' and 'skydns' are for programs that read these formats.",
-        ),
         prefix,
     )
     for option in reversed(options):

@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import NamedTuple
+
 import click
 
 from etcdpy.cli.connecting import client_of, connects
 from etcdpy.cli.etcdctl.connection import Target
-from etcdpy.cli.service.flags import prefix
-from etcdpy.client import Client, KeyNotFound, NotADirectory, PermissionDenied
-from etcdpy.registry.formats import DEFAULT_PREFIXES, key_of
+from etcdpy.cli.service.flags import domain, prefix
+from etcdpy.client import Client, EtcdError, KeyNotFound, NotADirectory, NoV2Api, PermissionDenied
+from etcdpy.registry.formats import DEFAULT_PREFIXES, V3_FORMATS, key_of
 from etcdpy.registry.maintenance import set_reason
+from etcdpy.registry.v3.clients import v3_client_like
+from etcdpy.registry.v3.layouts import V3Layout
+from etcdpy.registry.v3.marks import has_v3_entry, set_v3_reason
 
 
 @click.command()
@@ -17,18 +25,20 @@ from etcdpy.registry.maintenance import set_reason
 @click.argument("id", required=False)
 @click.option("--reason", default="", metavar="TEXT", help="Shown with the disabled instances.")
 @prefix
+@domain
 @connects
-def disable(target: Target, name: str, id: str | None, reason: str, prefix: str | None) -> None:
+def disable(target: Target, name: str, id: str | None, reason: str, prefix: str | None, domain: str | None) -> None:
     """Take the instance ID, or the whole service NAME, out for maintenance.
 
-    It is critical until `etcdpyctl service enable`, also if it is registered again in the meantime.
+    It is critical until `etcdpyctl service enable`, also if it is registered again in the meantime. Its keys for
+    CoreDNS and gRPC are removed.
     """
-    with client_of(target) as etcd:
-        places = [one for one in _readable(etcd, prefix, name) if _has_entry(etcd, one, name, id)]
-        if not places:
+    with _places(target, prefix, domain, name, id) as places:
+        found = [one for one in places if one.has_entry]
+        for place in found:
+            place.set_reason(reason)
+        if not found:
             raise _unknown(name, id)
-        for place in places:
-            etcd.run(set_reason(etcd.session, place, name, id, reason))
     click.echo(f"Disabled {_described(name, id)}")
 
 
@@ -36,35 +46,62 @@ def disable(target: Target, name: str, id: str | None, reason: str, prefix: str 
 @click.argument("name")
 @click.argument("id", required=False)
 @prefix
+@domain
 @connects
-def enable(target: Target, name: str, id: str | None, prefix: str | None) -> None:
+def enable(target: Target, name: str, id: str | None, prefix: str | None, domain: str | None) -> None:
     """End the maintenance of the instance ID, or of all instances of the service NAME."""
-    with client_of(target) as etcd:
-        places = _readable(etcd, prefix, name)
-        changed = [place for place in places if etcd.run(set_reason(etcd.session, place, name, id, None))]
-        if not changed and not any(_has_entry(etcd, place, name, id) for place in places):
+    with _places(target, prefix, domain, name, id) as places:
+        changed = [one for one in places if one.set_reason(None)]
+        if not changed and not any(one.has_entry for one in places):
             raise _unknown(name, id)
     click.echo(f"Enabled {_described(name, id)}" if changed else f"Nothing to do for {_described(name, id)}")
 
 
-def _readable(etcd: Client, prefix: str | None, name: str) -> list[str]:
-    """The directories of services that this user may read. Raises PermissionDenied if there is none."""
-    found, refusals = [], []
-    for one in (prefix,) if prefix else DEFAULT_PREFIXES:
+class _Place(NamedTuple):
+    """Where the service may have a mark: a directory of v2, or the keys of v3."""
+
+    has_entry: bool
+    set_reason: Callable[[str | None], bool]
+
+
+@contextlib.contextmanager
+def _places(
+    target: Target, prefix: str | None, domain: str | None, name: str, id: str | None
+) -> Iterator[list[_Place]]:
+    """Those that this user may read. Raises the reason if there is none."""
+    layout = V3Layout.of(V3_FORMATS, prefix, domain)
+    places: list[_Place] = []
+    errors: list[EtcdError] = []
+
+    def set_v2(directory: str, reason: str | None) -> bool:
+        return etcd.run(set_reason(etcd.session, directory, name, id, reason))
+
+    with client_of(target) as etcd, v3_client_like(etcd) as v3:
+        for one in (prefix,) if prefix else DEFAULT_PREFIXES:
+            try:
+                _has_entry(etcd, one, name, None)
+                places.append(_Place(_has_entry(etcd, one, name, id), partial(set_v2, one)))
+            except (NoV2Api, PermissionDenied) as error:
+                errors.append(error)
         try:
-            _has_entry(etcd, one, name, None)
-            found.append(one)
-        except PermissionDenied as refusal:
-            refusals.append(refusal)
-    if not found:
-        raise refusals[0]
-    return found
+            if _is_key(name, id) and has_v3_entry(v3, layout, name, id):
+                places.append(_Place(True, partial(set_v3_reason, v3, layout, name, id)))
+        except EtcdError as error:  # most users of v2 have no access to v3
+            errors.append(error)
+        reasons = [one for one in errors if not isinstance(one, NoV2Api)]
+        if reasons and not places:
+            raise reasons[0]
+        yield places
+
+
+def _is_key(name: str, id: str | None) -> bool:
+    """The store would find `web/`, but its mark would match nothing."""
+    return {"", ".", ".."}.isdisjoint(name.split("/") if id is None else [*name.split("/"), *id.split("/")])
 
 
 def _has_entry(etcd: Client, prefix: str, name: str, id: str | None) -> bool:
     """A service may have none at the moment, because the plain formats have no entry for a critical instance."""
-    parts = name.split("/") if id is None else [*name.split("/"), *id.split("/")]
-    if not {"", ".", ".."}.isdisjoint(parts):  # the store would find `web/`, but its mark would match nothing
+    if not _is_key(name, id):
         return False
     try:
         node = etcd.get(key_of(prefix, name, id or "").rstrip("/"), quorum=True)

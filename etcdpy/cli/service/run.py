@@ -17,10 +17,11 @@ import click
 from etcdpy.cli.child import Child, CommandWithChild
 from etcdpy.cli.connecting import client_of, connects
 from etcdpy.cli.etcdctl.connection import Target
-from etcdpy.cli.service.flags import Port, describes_entry, read_address, read_port
+from etcdpy.cli.service.flags import Port, describes_entry, domain, formats, read_address, read_port
 from etcdpy.cli.service.output import address_of
 from etcdpy.client import EtcdError
 from etcdpy.registry import Registration
+from etcdpy.registry.formats import Format
 from etcdpy.registry.listening import Listener, Names, listeners, name_of
 
 log = logging.getLogger(__name__)
@@ -61,6 +62,8 @@ SILENT_SECONDS: Final = 10.0
     help="If this host fails, the entry ends after this time.",
 )
 @describes_entry
+@formats(Format.JSON)
+@domain
 @partial(connects, taken=["--timeout"])
 def run(
     target: Target, name: str, command: tuple[str, ...], ports: tuple[Port, ...], address: str | None, **settings: Any

@@ -12,13 +12,20 @@ from etcdpy.cli.service.flags import Place, describes_entry, prefix, read_place
 from etcdpy.cli.service.output import address_of
 from etcdpy.client import KeyNotFound, PermissionDenied
 from etcdpy.registry import Instance
-from etcdpy.registry.formats import DEFAULT_PREFIXES, Format, checked_part, default_prefix, key_of, write
+from etcdpy.registry.formats import DEFAULT_PREFIXES, V2_FORMATS, Format, checked_part, default_prefix, key_of, write
 
 
 @click.command()
 @click.argument("name")
 @click.argument("place", metavar="ADDRESS:PORT", type=read_place)
 @describes_entry
+@click.option(
+    "--format",
+    type=click.Choice([one.value for one in V2_FORMATS]),
+    default=Format.JSON.value,
+    show_default=True,
+    help="The format of the entry. 'registrator' and 'skydns' are for programs that read these formats.",
+)
 @connects
 def register(
     target: Target, name: str, place: Place, tags: tuple[str, ...], id: str | None, format: str, prefix: str | None

@@ -18,6 +18,7 @@ from etcdpy.registry.containers.kept import Kept, removed
 from etcdpy.registry.entry import LOOK_SECONDS, Entry
 from etcdpy.registry.formats import Format, entry_value, id_with, key_of, write
 from etcdpy.registry.instance import Instance
+from etcdpy.registry.v3.layouts import V3Settings
 
 log = logging.getLogger(__name__)
 
@@ -37,6 +38,13 @@ class Layout:
     ttl: int | None = 60
     refresh: float | None = None
     """The time in seconds between two refreshes. By default, a third of the TTL."""
+    v3: V3Settings | None = None
+    """If these have no `v2_prefix`, there are no v2 entries."""
+
+
+def refresh_within(seconds: float, ttl: int | None, refresh: float | None) -> float:
+    """The time between two refreshes with which a deleted entry is back within these seconds."""
+    return min(refresh or (ttl / REFRESHES_PER_TTL if ttl else LOOK_SECONDS), CHECK_SHARE * seconds)
 
 
 class Entries:
@@ -65,8 +73,7 @@ class Entries:
 
     def check_within(self, seconds: float) -> None:
         """A deleted entry is noticed at its next refresh. For the entries from now on, this is within the time."""
-        usual = self._layout.refresh or (self._layout.ttl / REFRESHES_PER_TTL if self._layout.ttl else LOOK_SECONDS)
-        self._refresh = min(usual, CHECK_SHARE * seconds)
+        self._refresh = refresh_within(seconds, self._layout.ttl, self._layout.refresh)
 
     async def begin(self, daemon: str, wanted: Collection[Instance], *, witnesses: Collection[str] = ()) -> None:
         """Removes what an earlier registrar of the same daemon has left behind. `daemon` is `ID` or `ID@ADDRESS`.
@@ -83,7 +90,7 @@ class Entries:
         self._mark = hashlib.sha256(daemon.encode()).hexdigest()[:6]
         self._taken |= {self._key(one) for one in wanted if self._key(self._moved(one)) in self._inherited}
         for name in own:
-            await leftovers.remove_claimed(self._etcd, name, {*self._values(self._placed(wanted)), *self._kept})
+            await leftovers.remove_claimed(self._etcd, name, {*self._values(self.placed(wanted)), *self._kept})
         if self._claims is None or self._claims.key != key:
             if self._claims:
                 self._claims.leave()
@@ -100,7 +107,7 @@ class Entries:
     async def update(self, wanted: Collection[Instance], *, witnesses: Collection[str] = ()) -> None:
         """Writes, changes and removes entries until there are exactly these."""
         self._taken &= {self._key(one) for one in wanted}
-        wanted = self._placed(wanted)
+        wanted = self.placed(wanted)
         values = self._values(wanted)
         await self._claim({self._key(one): write(one, Format.REGISTRATOR) for one in wanted}, witnesses)
         self._kept = {key: kept for key, kept in self._kept.items() if not kept.has_ended}
@@ -115,7 +122,7 @@ class Entries:
 
     def leave(self, instances: Iterable[Instance]) -> None:
         """Leaves these entries to their TTL."""
-        for instance in self._placed(instances):
+        for instance in self.placed(instances):
             if kept := self._kept.pop(self._key(instance), None):
                 log.info("%s: left to its TTL", kept.key)
                 kept.leave()
@@ -132,6 +139,10 @@ class Entries:
             log.warning("the cluster didn't remove all entries in time")
         elif self._claims:
             await removed([self._claims], CLOSING_SECONDS)
+
+    def placed(self, instances: Iterable[Instance]) -> list[Instance]:
+        """The instances with the ids of their entries."""
+        return [self._moved(one) if self._key(one) in self._taken else one for one in instances]
 
     async def _claim(self, claims: leftovers.Claims, witnesses: Collection[str]) -> None:
         """Notes new keys before they are written. Old ones stay until then."""
@@ -159,9 +170,6 @@ class Entries:
             self._taken.add(key)
             self._changed()
         return False
-
-    def _placed(self, instances: Iterable[Instance]) -> list[Instance]:
-        return [self._moved(one) if self._key(one) in self._taken else one for one in instances]
 
     def _moved(self, instance: Instance) -> Instance:
         return replace(instance, id=id_with(instance.id, self._mark))

@@ -21,6 +21,7 @@ from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.daemon import Daemon, connect
 from etcdpy.registry.containers.entries import Entries, Layout
 from etcdpy.registry.containers.services import Rules, find, services
+from etcdpy.registry.containers.v3_entries import V3Entries
 from etcdpy.registry.formats import Format
 from etcdpy.registry.instance import CRITICAL, Instance
 from etcdpy.registry.monitoring import Metric
@@ -41,7 +42,8 @@ class Registrar:
         self._rules = replace(rules, stores_details=layout.format is Format.JSON)
         self._layout = layout
         self._changed = asyncio.Event()
-        self._entries = Entries(etcd, layout, self._changed.set)
+        v2 = Entries(etcd, layout, self._changed.set)
+        self._entries = V3Entries(etcd, layout.v3, v2 if layout.v3.v2_prefix else None) if layout.v3 else v2
         self._checks = Checks(self._changed.set)
         self._leaves_failed = leaves_failed
         self._containers: Mapping[str, Container] = {}

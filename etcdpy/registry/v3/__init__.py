@@ -1,0 +1,1 @@
+"""Entries as v3 keys, for CoreDNS and for gRPC's resolver."""

@@ -1,0 +1,39 @@
+"""Blocking clients with the endpoints, certificates and login of a program's client, which may be of any kind."""
+
+from __future__ import annotations
+
+import ssl
+from typing import Any, Protocol
+
+from etcdpy.client import Client, v3
+from etcdpy.client.search import BaseSession
+from etcdpy.client.tls import files_of
+
+
+class AnyClient(Protocol):
+    @property
+    def session(self) -> BaseSession: ...
+
+    @property
+    def tls(self) -> ssl.SSLContext | None: ...
+
+
+def v2_client_like(etcd: AnyClient) -> Client:
+    return Client(**_arguments(etcd))
+
+
+def v3_client_like(etcd: AnyClient) -> v3.Client:
+    return v3.Client(**_arguments(etcd))
+
+
+def _arguments(etcd: AnyClient) -> dict[str, Any]:
+    """The two APIs can't share a TLS context, because it has the ALPN protocol."""
+    session = etcd.session
+    username, password = session.login or (None, None)
+    return {
+        "endpoints": [one.url for one in session.endpoints.known if not one.learned],
+        "username": username,
+        "password": password,
+        "timeout": session.timeout,
+        **(files_of(etcd.tls) if etcd.tls else {}),
+    }
