@@ -49,7 +49,8 @@ class BaseSession:
     def learn_members(self, seconds: float) -> Flow[None]: ...
 
     @abstractmethod
-    def belongs_to_cluster(self, endpoint: Endpoint, seconds: float) -> Flow[bool]: ...
+    def belongs_to_cluster(self, endpoint: Endpoint, seconds: float) -> Flow[bool]:
+        """Whether a learned URL leads to this cluster. It may raise ConnectionFailed."""
 
 
 class Search:
@@ -81,8 +82,11 @@ class Search:
                 yield Sleep(ROUND_PAUSE_SECONDS)
                 continue
             self._tried.append(endpoint)
-            if (yield from session.belongs_to_cluster(endpoint, self.attempt)):
-                return endpoint
+            try:
+                if endpoint.trusted or (yield from session.belongs_to_cluster(endpoint, self.attempt)):
+                    return endpoint
+            except ConnectionFailed as failure:
+                self.lost(endpoint, failure)
         raise self._error()
 
     @property

@@ -134,8 +134,6 @@ class Session(BaseSession):
     def belongs_to_cluster(self, endpoint: Endpoint, seconds: float) -> Flow[bool]:
         """Whether a learned URL leads to this cluster. Members may advertise URLs like http://localhost:2379, where
         another cluster may answer. So the first request doesn't contain the user's password."""
-        if endpoint.trusted:
-            return True
         try:
             answer: Answer = yield Exchange(endpoint, MEMBERS_FOR_ANYBODY, seconds, seconds, seconds)
         except ConnectionFailed:

@@ -15,7 +15,7 @@ from etcdpy.client.http import ConnectionFailed, WrongScheme
 from etcdpy.client.signals import is_from_signal_handler
 from etcdpy.golang.openssl import describe
 
-_KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 5, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 3}
+_KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 5, "TCP_KEEPALIVE": 5, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 3}
 """After 5 idle seconds, the kernel asks the other side every 2 seconds, and ends the connection after 3 questions. This
 detects members that have disappeared, and keeps firewalls and NAT from forgetting an idle watch."""
 
@@ -99,7 +99,7 @@ def failure_of(error: Exception, *, sent: bool) -> Exception:
     if isinstance(error, ssl.SSLError) and _CERTIFICATE_ALERT.search(getattr(error, "reason", None) or ""):
         return ConnectionFailed(f"the server refused our certificate: {describe(error)}", sent=False, refused=True)
     reason = getattr(error, "strerror", "") or str(error)
-    if isinstance(error, ConnectionError):  # asyncio has other texts, or none
+    if isinstance(error, ConnectionError) and not hasattr(error, "winerror"):  # asyncio has other texts, or none
         reason = os.strerror(error.errno or errno.ECONNRESET)
     hung_up = isinstance(error, (ConnectionResetError, BrokenPipeError, ssl.SSLEOFError, ssl.SSLZeroReturnError))
     return ConnectionFailed(reason, sent=sent, refused=isinstance(error, ssl.SSLError), hung_up=hung_up)
@@ -111,5 +111,5 @@ def set_options(connection: socket.socket) -> None:
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in _KEEP_ALIVE.items():
-        if option := getattr(socket, name, None):  # TCP_KEEPIDLE doesn't exist on all systems
+        if option := getattr(socket, name, None):  # TCP_KEEPALIVE is macOS's name for TCP_KEEPIDLE
             connection.setsockopt(socket.IPPROTO_TCP, option, value)

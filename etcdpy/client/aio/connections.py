@@ -320,8 +320,9 @@ async def connect(make: Callable[[], P], endpoint: Endpoint, tls: ssl.SSLContext
         raise ConnectionFailed("no connection in time", sent=False, silent=True) from None
     except (OSError, ValueError) as error:
         raise failure_of(error, sent=False) from None
-    if not transport.is_closing():
-        set_options(transport.get_extra_info("socket"))
+    with contextlib.suppress(OSError):  # the connection has already ended, as its first use will show
+        if connection := transport.get_extra_info("socket"):
+            set_options(connection)
     return protocol
 
 

@@ -15,6 +15,10 @@ _RANGES: Final = {INT64: (-(1 << 63), 1 << 63), UINT64: (0, 1 << 64), UINT32: (0
 _ONE_BYTE: Final = [bytes([number]) for number in range(128)]
 
 
+class Damaged(ValueError):
+    """The data is no such message."""
+
+
 def to_bytes(name: str, value: object) -> bytes:
     """`name` is for the TypeError."""
     if isinstance(value, str):
@@ -54,9 +58,10 @@ def _encode_value(field: Field, value: Any) -> bytes:
         data = encode(kind, value)
         return _varint(len(data)) + data
     if isinstance(kind, Enum):
-        if value not in kind.names and value not in range(len(kind.names)):
+        if not isinstance(value, int) and value not in kind.names:
             raise ValueError(f"{field.name} {value!r:.80}: expected one of {', '.join(kind.names)}")
-        return _varint(kind.names.index(value) if isinstance(value, str) else int(value))
+        value = value if isinstance(value, int) else kind.names.index(value)
+        kind = INT64
     if not isinstance(value, int):
         raise TypeError(f"{field.name} {value!r:.80}: expected {'a bool' if kind is BOOL else 'an int'}")
     lowest, end = _RANGES[kind]
@@ -77,11 +82,11 @@ def _varint(number: int) -> bytes:
 
 
 def decode(message: Message, data: bytes) -> Fields:
-    """Skips unknown fields, which newer servers may send. Raises ValueError."""
+    """Skips unknown fields, which newer servers may send. Raises Damaged."""
     try:
         return _decode(message, data, 0, len(data))
     except (LookupError, RecursionError):
-        raise ValueError(f"a damaged {message.name}") from None
+        raise Damaged(f"a damaged {message.name}") from None
 
 
 def _decode(message: Message, data: bytes, at: int, end: int) -> Fields:  # noqa: C901 - a call per field is too slow
@@ -145,5 +150,8 @@ def _by_name(message: Message) -> dict[str, tuple[Field, bytes]]:
 
 
 @cache
-def _by_tag(message: Message) -> dict[int, tuple[str, str | Enum | Message, bool]]:
-    return {_tag(field): (field.name, field.kind, field.is_repeated) for field in message.fields}
+def _by_tag(message: Message) -> dict[int, tuple[str, str | Message, bool]]:
+    return {
+        _tag(field): (field.name, INT64 if isinstance(field.kind, Enum) else field.kind, field.is_repeated)
+        for field in message.fields
+    }

@@ -14,6 +14,7 @@ from etcdpy.client.v3.session import Request, Session
 from etcdpy.client.v3.statuses import LEASE_EXISTS, LEASE_NOT_FOUND
 from etcdpy.client.v3.values import LeaseOrId, lease_id
 from etcdpy.protocol import methods
+from etcdpy.protocol.status import RESOURCE_EXHAUSTED
 
 SHORTEST_REQUEST_SECONDS: Final = 1.0
 LONGEST_WAIT_SECONDS: Final = 1.0
@@ -86,6 +87,14 @@ class Lease(Keeping):
             yield from self._refresh_once()
 
     def _refresh(self) -> Flow[None]:
+        try:
+            yield from self._renew()
+        except EtcdError as error:
+            if error.code == RESOURCE_EXHAUSTED:  # "too many requests" says nothing about the lease
+                raise Unavailable(error.message, reasons={}) from None
+            raise
+
+    def _renew(self) -> Flow[None]:
         if (yield from renew(self._session, self.id, self._timeout(self._every))) is None:
             raise LeaseLost("the lease has expired or was revoked", cause=self.key)
 

@@ -65,19 +65,20 @@ class Lock(Lease):
                 ahead = yield from self._key_ahead()
             except (Unavailable, LeaseLost) as error:
                 self._is_lost |= isinstance(error, LeaseLost)
-                if now() >= self._deadline:
-                    raise TimeoutError(f"{self._path} was not acquired within {self.wait} s: {error}") from None
+                self._enforce_deadline(str(error))
                 yield Sleep(RETRY_SECONDS)
             else:
-                if not ahead and now() < self._ends_at:
+                if not ahead:
                     return
-                if now() >= self._deadline and ahead:
-                    raise TimeoutError(f"{self._path} was not free within {self.wait} s: {ahead[0].key} came earlier")
-                if ahead:
-                    until = min(self._refreshes_at, self._deadline)
-                    yield from await_change(self._session, ahead[0].key, ahead.revision, until, self._request_timeout)
+                self._enforce_deadline(f"{ahead[0].key} came earlier")
+                until = min(self._refreshes_at, self._deadline)
+                yield from await_change(self._session, ahead[0].key, ahead.revision, until, self._request_timeout)
             if now() >= self._refreshes_at and not self._is_lost:
                 yield from self._refresh_once()
+
+    def _enforce_deadline(self, reason: str) -> None:
+        if now() >= self._deadline:
+            raise TimeoutError(f"{self._path} was not free within {self.wait} s: {reason}") from None
 
     def _key_ahead(self) -> Flow[Items]:
         """The key directly before this client's, if there is one. Raises LeaseLost if the own key is gone."""
@@ -94,6 +95,10 @@ class Lock(Lease):
         if not result:
             raise LeaseLost("the key is gone", cause=self.key)
         found: Items = result.results[0]
+        if not found and now() >= self._refreshes_at:  # a new holder begins with most of its TTL
+            asked = now()
+            yield from self._refresh()
+            self._lives_from(asked)
         return found
 
     def _enqueue(self) -> Flow[None]:
@@ -104,10 +109,11 @@ class Lock(Lease):
         self.token = result.revision if result else result.results[0].create_revision
 
     def _has_key(self) -> Flow[bool]:
-        return bool((yield from transact(self._session, [self.guard], [], timeout=self._timeout(self._every))))
+        response = yield from read(self._session, key_range(self.key, prefix=False), timeout=self._timeout(self._every))
+        return any(read_item(one).create_revision == self.token for one in response.get("kvs", ()))
 
-    def _refresh(self) -> Flow[None]:
-        yield from super()._refresh()
+    def _renew(self) -> Flow[None]:
+        yield from super()._renew()
         if self.token and not (yield from self._has_key()):  # operators delete it to break a lock
             raise LeaseLost("the key was deleted", cause=self.key)
 

@@ -12,11 +12,11 @@ from typing import Final
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import EtcdError, PermissionDenied, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Call, Flow, Messages, Reply, Sleep, now
-from etcdpy.client.http import ConnectionFailed
+from etcdpy.client.http import ConnectionFailed, ConnectionLost
 from etcdpy.client.schemes import explain
 from etcdpy.client.search import LEARN_AGAIN_SECONDS, LEARN_EVERY_SECONDS, ROUND_PAUSE_SECONDS, BaseSession, Search
 from etcdpy.client.v3 import statuses
-from etcdpy.client.v3.codec import decode, encode
+from etcdpy.client.v3.codec import Damaged, decode, encode
 from etcdpy.protocol import methods
 from etcdpy.protocol.kinds import Fields
 from etcdpy.protocol.methods import Method
@@ -149,7 +149,7 @@ class Session(BaseSession):
             return Response(reply, {})
         try:
             fields = decode(request.method.response, reply.message)
-        except ValueError as error:
+        except Damaged as error:
             status, fields = Reply(INTERNAL, str(error)), {}
         else:
             if "canceled" not in fields or "compact_revision" in fields:
@@ -246,20 +246,14 @@ class Session(BaseSession):
     def belongs_to_cluster(self, endpoint: Endpoint, seconds: float) -> Flow[bool]:
         """Whether a learned URL leads to this cluster. Until then, it gets no token, password or write. Only a watch
         shows the cluster's id on all servers without a login."""
-        if endpoint.trusted:
-            return True
         request = Request(methods.WATCH, {"create_request": {"key": b"\0"}}, needs_leader=False, anonymous=True)
-        try:
-            response = yield from self.ask_member(endpoint, request, seconds)
-        except ConnectionFailed:
-            endpoint.failed(now())
-            return False
+        response = yield from self.ask_member(endpoint, request, seconds)
         if response.stream is not None:
             response.stream.close()
         cluster_id = cluster_of(response.fields)
         if not cluster_id:
-            endpoint.failed(now())
-        elif cluster_id != self._cluster_id:
+            raise ConnectionLost(response.status.text, sent=False)
+        if cluster_id != self._cluster_id:
             self.endpoints.forget(endpoint)
         else:
             endpoint.trusted = True

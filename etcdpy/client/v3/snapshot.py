@@ -11,7 +11,7 @@ from typing import Final, Self
 from etcdpy.client.errors import EtcdError, Unavailable
 from etcdpy.client.flow import Flow, Messages, Receive, now
 from etcdpy.client.http import ConnectionFailed
-from etcdpy.client.v3.codec import decode
+from etcdpy.client.v3.codec import Damaged, decode
 from etcdpy.client.v3.session import Request, Session
 from etcdpy.protocol import methods
 
@@ -71,7 +71,7 @@ class Download:
         while message := (yield Receive(stream, seconds)):
             try:
                 blob = decode(methods.SNAPSHOT.response, message).get("blob", b"")
-            except ValueError as error:
+            except Damaged as error:
                 raise ConnectionFailed(str(error), sent=True) from None
             self._add(blob)
         if message is None:

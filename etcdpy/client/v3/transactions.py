@@ -149,6 +149,8 @@ def transact(
         "success": [{f"request_{one.kind}": one.fields} for one in success],
         "failure": [{f"request_{one.kind}": one.fields} for one in failure],
     }
+    if comparisons and not success and not failure:  # etcd would answer from one member's state, which may be stale
+        fields["success"] = [{"request_range": {"key": comparisons[0].fields["key"], "count_only": True}}]
     response = yield from session.ask(Request(methods.TXN, fields, writes=writes(fields) and not idempotent), timeout)
     succeeded, revision = response.get("succeeded", False), revision_of(response)
     pairs = zip(success if succeeded else failure, response.get("responses", ()), strict=False)

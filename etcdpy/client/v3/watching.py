@@ -16,7 +16,7 @@ from typing import Final, TypeAlias
 from etcdpy.client.errors import EtcdError, HistoryCleared, PermissionDenied, Unavailable
 from etcdpy.client.flow import Flow, Messages, Receive, Sleep, now
 from etcdpy.client.http import ConnectionFailed, ConnectionLost
-from etcdpy.client.v3.codec import decode, encode
+from etcdpy.client.v3.codec import Damaged, decode, encode
 from etcdpy.client.v3.keys import Scan, read
 from etcdpy.client.v3.session import Request, Session, cluster_of
 from etcdpy.client.v3.statuses import refusal_of
@@ -166,7 +166,7 @@ def _read_response(message: bytes) -> Fields:
         raise ConnectionLost("the member has ended the watch", sent=True)
     try:
         return decode(methods.WATCH.response, message)
-    except ValueError as error:
+    except Damaged as error:
         raise ConnectionLost(str(error), sent=True) from None
 
 

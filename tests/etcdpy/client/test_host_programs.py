@@ -1,4 +1,4 @@
-"""The client inside other people's programs: forks, signal handlers, gevent and eventlet."""
+"""The client inside other people's programs: forks, signal handlers, gevent and eventlet, and systems without POSIX."""
 
 import contextlib
 import functools
@@ -8,10 +8,11 @@ import subprocess
 import sys
 import textwrap
 import threading
+from types import SimpleNamespace
 
 import pytest
 
-from etcdpy.client import Client
+from etcdpy.client import Client, v3
 from etcdpy.client.watching import SILENCE_SECONDS, Watching
 from etcdpy.testing import Cluster
 from tests.etcdpy.client.dialogue import GONE, Dialogue, file, stream
@@ -134,7 +135,103 @@ def test_green_threads(cluster, patch):
         etcd.close()
         print("done")
     """
-    run(cluster, patch, CLIENT, program)
+    run(cluster, patch, CLIENT, program, V3, V3_THREADS)
+
+
+V3 = """
+    import asyncio, os, sys, threading, time
+    from etcdpy.client.v3 import AsyncClient, Client, ClientClosed
+    etcd = Client(sys.argv[1], ca=sys.argv[2])
+"""
+
+
+def test_a_forked_child_of_a_v3_client_has_its_own_connections_and_nothing_else(cluster):
+    program = """
+        def is_closed(cache):
+            try:
+                len(cache)
+            except ClientClosed:
+                return True
+
+        with etcd.lock("/fork3", ttl=60) as lock, etcd.cache("/fork3") as cache, etcd.watch("/child") as watch:
+            if (child := os.fork()) == 0:
+                sys.exit(0 if etcd.put("/child", "1") == next(watch).revision and is_closed(cache) > lock.held else 1)
+            assert os.waitpid(child, 0)[1] == 0
+            assert lock.held and etcd.holder("/fork3").lease == lock.id and next(watch).item.text == "1"
+            cache.wait_for(etcd.put("/fork3-", ""), timeout=20)
+
+        async def main():
+            async with AsyncClient(sys.argv[1], ca=sys.argv[2]) as etcd, etcd.lock("/fork3") as lock:
+                connections = [*etcd._connections._channels.values()][0][:]
+                if (child := os.fork()) == 0:
+                    async def leave():
+                        await lock.__aexit__(None, None, None)
+                        await etcd.put("/child", "2")
+                        await etcd.close()
+                    asyncio.run(leave())
+                    os._exit(lock.held)
+                assert os.waitpid(child, 0)[1] == 0
+                assert (await etcd.get("/child")).text == "2" and await etcd.transaction(when=[lock.guard])
+                assert [*etcd._connections._channels.values()] == [connections]
+
+        asyncio.run(main())
+        print("done")
+    """
+    run(cluster, V3, program)
+
+
+V3_THREADS = """
+    def add():
+        with etcd.lock("/threads/lock", ttl=60):
+            etcd.put("/threads/n", str(int(etcd.get("/threads/n").text) + 1))
+    etcd.put("/threads/n", "0")
+    with etcd.cache("/threads/") as cache, etcd.watch("/threads/n") as watch:
+        events = []
+        threads = [threading.Thread(target=work) for work in (lambda: [events.append(one) for one in watch], add, add)]
+        [thread.start() for thread in threads]
+        while len(events) < 2:
+            time.sleep(0.01)
+        watch.close()
+        [thread.join() for thread in threads]
+        cache.wait_for(events[1].revision, timeout=20)
+        assert cache["/threads/n"].text == "2"
+"""
+
+
+def test_both_clients_work_without_what_windows_lacks(cluster, tmp_path):
+    windows = """
+        import os, select, selectors, signal, socket, sys, time
+        for module, names in {
+            os: "fork register_at_fork memfd_create getuid", select: "poll epoll", socket: "AF_UNIX TCP_KEEPIDLE",
+            signal: "pthread_sigmask SIGALRM SIGKILL", time: "clock_gettime CLOCK_BOOTTIME CLOCK_MONOTONIC",
+        }.items():
+            for name in names.split():
+                delattr(module, name)
+        socket.socketpair = lambda pair=socket.socketpair: pair(1)
+        selectors.DefaultSelector = selectors.SelectSelector
+        absent = "fcntl termios resource pwd grp uvloop aiohttp grpc google.protobuf cluster raft etcdpy.v3"
+        sys.modules.update(dict.fromkeys(absent.split()))
+    """
+    program = """
+        from etcdpy import client as v2
+
+        with v2.Client(sys.argv[1], ca=sys.argv[2]) as old, old.lock("/windows", ttl=60):
+            old.set("/windows-key", "2")
+        etcd.put("/windows-key", "3")
+
+        async def main():
+            _, url, ca = sys.argv
+            async with v2.AsyncClient(url, ca=ca) as old, AsyncClient(url, ca=ca) as new:
+                assert ((await old.get("/windows-key")).value, (await new.get("/windows-key")).text) == ("2", "3")
+
+        asyncio.run(main())
+        try:
+            Client("unix:///run/etcd.sock")
+        except ValueError:
+            print("done")
+    """
+    (ca := tmp_path / "ca.pem").write_bytes(cluster.ca.read_bytes().replace(b"\n", b"\r\n"))
+    run(SimpleNamespace(endpoints=cluster.endpoints, ca=ca), windows, V3, V3_THREADS, program)
 
 
 def raising(error, *_):
@@ -184,12 +281,20 @@ def test_the_exception_of_a_signal_handler_ends_the_wait_of_a_watch(cluster, ala
         assert etcd.set("/alarm", "1").index == next(watch).index
 
 
+def test_a_v3_watch_misses_nothing_after_the_exception_of_a_signal_handler(cluster, alarm):
+    with cluster.client_v3() as etcd, etcd.watch("/alarm") as watch:
+        with pytest.raises(TimeoutError, match="of the caller"):
+            alarm(uninstalling(TimeoutError("of the caller"))), next(watch)
+        assert etcd.put("/alarm", "1") == next(watch).revision
+
+
 @pytest.mark.parametrize(
     ("scheme", "kind"), [("http", TimeoutError), ("https", OSError), ("https", ValueError), ("http", StopIteration)]
 )
-def test_the_exception_of_a_signal_handler_ends_a_request(alarm, scheme, kind):
+@pytest.mark.parametrize("client", [Client, v3.Client], ids=["v2", "v3"])
+def test_the_exception_of_a_signal_handler_ends_a_request(alarm, scheme, kind, client):
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        etcd = Client(f"{scheme}://localhost:{silent.getsockname()[1]}", timeout=30)
+        etcd = client(f"{scheme}://localhost:{silent.getsockname()[1]}", timeout=30)
         with etcd, pytest.raises(kind, match="of the caller"):
             alarm(uninstalling(kind("of the caller"))), etcd.get("/a")
 

@@ -41,7 +41,7 @@ class Channel(asyncio.Protocol):
 
     def start(self, call: Call) -> Stream:
         stream = self.http2.start(call)
-        self.write_soon(READS_BEFORE_WRITE)
+        self._write_soon()
         if self._probing is None:
             self._probe_later()
         return stream
@@ -65,9 +65,9 @@ class Channel(asyncio.Protocol):
         if self.http2.is_retired and not self.http2.streams:
             self.close()
         elif not self._will_write and self.http2.has_output:
-            self.write_soon(0)
+            self._write_soon()
 
-    def write_soon(self, reads: int) -> None:
+    def _write_soon(self, reads: int = READS_BEFORE_WRITE) -> None:
         if not self._will_write:
             self._will_write = True
             self._loop.call_soon(self._write, reads)
@@ -88,7 +88,7 @@ class Channel(asyncio.Protocol):
         if self._transport is None or self._transport.is_closing():  # `connection_lost` follows
             return
         if reads and is_readable(self._descriptor):
-            self.write_soon(reads - 1)
+            self._write_soon(reads - 1)
             return
         self._transport.write(self.http2.take_output())
         if self.http2.is_retired:
@@ -178,6 +178,9 @@ class Channels(Connections):
         super().close()
         for channel in [channel for channels in self._channels.values() for channel in channels]:
             channel.close()
+        if self._home is not None and self._home[0] == os.getpid():
+            for task in self._connecting.values():
+                task.cancel()
 
     async def _perform(self, effect: Effect, interrupted: asyncio.Event | None) -> object:
         if type(effect) is not Call:

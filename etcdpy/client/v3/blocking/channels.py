@@ -12,6 +12,7 @@ from etcdpy.client.blocking.connections import (
     BlockingSource,
     Connection,
     Connections,
+    Interrupted,
 )
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import ClientClosed
@@ -108,15 +109,20 @@ class BlockingMessages(BlockingSource):
         self.endpoint = endpoint
         self._channel = channel
         self._stream = stream
+        self._is_interrupted = False
 
     def send(self, message: bytes) -> None:
         self._channel.http2.send(self._stream, message)
 
     def receive(self, seconds: float) -> bytes | None:
         deadline = now() + seconds
-        return self._channel.http2.take(self._stream) if self._channel.wait(self._stream, deadline, deadline) else None
+        is_ready = self._channel.wait(self._stream, deadline, deadline)
+        if self._is_interrupted:
+            raise Interrupted
+        return self._channel.http2.take(self._stream) if is_ready else None
 
     def interrupt(self) -> None:
+        self._is_interrupted = True
         self._channel.interrupt()
 
     def close(self) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from functools import partial
 from typing import NoReturn, Self, TypeVar
@@ -99,8 +100,9 @@ class Cache(BaseCache):
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._stop(self._copying)
-        self._watch.close()
+        if self._process == os.getpid():
+            self._stop(self._copying)
+            self._watch.close()
 
     def wait_for(self, revision: int, timeout: float | None = None) -> None:
         """Waits until the cache has the change with this revision. Raises TimeoutError."""

@@ -18,3 +18,9 @@ def make_client(request):
         loop = Loop()
         stack.callback(loop.close)
         yield lambda *args, **kwargs: stack.enter_context(Facade(loop, AsyncClient(*args, **kwargs)))
+
+
+@pytest.fixture(scope="module", params=["etcdpy", "3.6.5"])
+def server(request):
+    """tests/programs/test_client_v3.py has the other versions of etcd."""
+    return request.param

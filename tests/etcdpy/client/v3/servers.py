@@ -3,8 +3,6 @@
 from tests.support.cluster import Cluster
 from tests.support.etcd_data import tool
 
-SERVERS = ["etcdpy", "3.4", "3.5.36", "3.6.5"]
-
 
 def start(server, members=1, flags=(), **options):
     program = None if server == "etcdpy" else [tool("etcd", server)]

@@ -27,12 +27,7 @@ from etcdpy.client.v3 import (
 )
 from etcdpy.testing.cluster import eventually
 from tests.etcdpy.client.relay import Relay
-from tests.etcdpy.client.v3.servers import SERVERS, start
-
-
-@pytest.fixture(scope="module", params=SERVERS)
-def server(request):
-    return request.param
+from tests.etcdpy.client.v3.servers import start
 
 
 @pytest.fixture(scope="module")

@@ -1,0 +1,121 @@
+"""A gRPC server whose responses a test chooses, for what real members do too rarely."""
+
+import contextlib
+import socket
+import struct
+import threading
+from typing import NamedTuple
+
+import ngh2
+
+from etcdpy.client.v3.codec import decode, encode
+from etcdpy.protocol.framing import MessageReader, prefix
+from etcdpy.protocol.methods import METHODS
+
+BY_PATH = {method.path.encode(): method for method in METHODS}
+HEAD = [(b":status", b"200"), (b"content-type", b"application/grpc")]
+
+
+class Asked(NamedTuple):
+    """One message of a client, and the ways to respond."""
+
+    name: str
+    fields: dict
+    headers: dict
+    engine: ngh2.Connection
+    peer: socket.socket
+    stream: int
+    cluster: int
+
+    def send(self, revision=1, **fields):
+        if not self.headers.setdefault("has head", False):
+            self.headers["has head"] = True
+            self.engine.send_response(self.stream, HEAD)
+        header = {"cluster_id": self.cluster, "revision": revision}
+        message = encode(BY_PATH[self.headers[b":path"]].response, {"header": header, **fields})
+        self.engine.send_data(self.stream, prefix(len(message)) + message)
+
+    def reply(self, **fields):
+        self.send(**fields)
+        self.engine.send_trailers(self.stream, [(b"grpc-status", b"0")])
+
+    def status(self, code, text=""):
+        trailers = [(b"grpc-status", b"%d" % code), (b"grpc-message", text.encode() or b"failed")]
+        self.engine.send_response(self.stream, HEAD + trailers, end_stream=True)
+
+    def reset(self, code):
+        self.engine.reset_stream(self.stream, code)
+
+    def go_away(self, last_stream):
+        self.peer.sendall(struct.pack(">IBIII", 8 << 8 | 7, 0, 0, max(last_stream, 0), 0))
+
+    def hang_up(self):
+        self.peer.shutdown(socket.SHUT_RDWR)
+
+
+class Fake:
+    """The keyword arguments are functions for the methods, such as `Put=`. The others give empty responses."""
+
+    def __init__(self, cluster=7, urls=(), max_streams=1000, **handlers):
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
+        self.cluster = cluster
+        self.handlers = {
+            "MemberList": lambda asked: asked.reply(members=[{"ID": 1, "clientURLs": [*urls]}]),
+            "Watch": lambda asked: asked.send(created=True),
+            **handlers,
+        }
+        self.asked = []
+        self.peers = []
+        self.pings = 0
+        self.is_paused = False
+        self._max_streams = max_streams
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def calls(self, name):
+        return [asked for asked in self.asked if asked.name == name]
+
+    def _accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                self.peers.append(self._listener.accept()[0])
+                self.peers[-1].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                threading.Thread(target=self._serve, args=[self.peers[-1]], daemon=True).start()
+
+    def _serve(self, peer):
+        engine, streams = ngh2.Connection(ngh2.Role.SERVER), {}
+        engine.initiate_connection({ngh2.Setting.MAX_CONCURRENT_STREAMS: self._max_streams})
+        with contextlib.suppress(OSError):
+            while data := peer.recv(1 << 16):
+                if not self.is_paused:
+                    engine.receive_data(data)
+                    for event in engine.events():
+                        self._handle(event, engine, peer, streams)
+                    peer.sendall(engine.data_to_send())
+
+    def _handle(self, event, engine, peer, streams):
+        if isinstance(event, ngh2.PingReceived):
+            self.pings += 1
+        elif isinstance(event, ngh2.RequestReceived):
+            streams[event.stream_id] = dict(event.headers), MessageReader(1 << 30, False)
+        elif isinstance(event, ngh2.DataReceived):
+            headers, reader = streams[event.stream_id]
+            method = BY_PATH[headers[b":path"]]
+            reader.add(event.data)
+            while reader.has_message():
+                fields = decode(method.request, reader.take())
+                name = method.path.rpartition("/")[2]
+                self.asked.append(asked := Asked(name, fields, headers, engine, peer, event.stream_id, self.cluster))
+                self.handlers.get(name, Asked.reply)(asked)
+
+    def stop(self):
+        for one in (self._listener, *self.peers):
+            with contextlib.suppress(OSError):
+                one.shutdown(socket.SHUT_RDWR)
+            one.close()
+
+
+def in_turn(*handlers):
+    """The last one stays."""
+    left = [*handlers]
+    return lambda asked: (left.pop(0) if len(left) > 1 else left[0])(asked)

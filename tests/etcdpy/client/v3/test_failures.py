@@ -1,0 +1,302 @@
+"""What is retried, where the client goes on, and what it tells a member."""
+
+import asyncio
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import pytest
+
+from etcdpy.client import search
+from etcdpy.client.v3 import (
+    AsyncClient,
+    Client,
+    Delete,
+    EtcdError,
+    Get,
+    Key,
+    LeaseLost,
+    PermissionDenied,
+    Put,
+    Resync,
+    Unavailable,
+    UnknownOutcome,
+    http2,
+    watching,
+)
+from etcdpy.testing.cluster import eventually
+from tests.etcdpy.client.v3.fake import Asked, Fake, in_turn
+
+
+@pytest.fixture
+def fake(monkeypatch):
+    monkeypatch.setattr(search, "ROUND_PAUSE_SECONDS", 0.001)
+    monkeypatch.setattr(watching, "RETRY_SECONDS", 0.001)
+    with ExitStack() as stack:
+
+        def start(**options):
+            stack.callback((made := Fake(**options)).stop)
+            return made
+
+        yield start
+
+
+def event(revision, key=b"/w"):
+    return {"kv": {"key": key, "mod_revision": revision}}
+
+
+NOT_RUN = {
+    "REFUSED_STREAM": lambda asked: asked.reset(7),
+    "above GOAWAY": lambda asked: asked.go_away(asked.stream - 2),
+    "no leader": lambda asked: asked.status(14, "etcdserver: no leader"),
+    "learner": lambda asked: asked.status(14, "etcdserver: rpc not supported for learner"),
+    "learner of 3.4": lambda asked: asked.status(9, "etcdserver: rpc not supported for learner"),
+}
+UNKNOWN = {
+    "hang-up": Asked.hang_up,
+    "reset": lambda asked: asked.reset(2),
+    "below GOAWAY": lambda asked: (asked.go_away(asked.stream), asked.hang_up()),
+    "no message": lambda asked: asked.status(0),
+    "proxy": lambda asked: asked.engine.send_response(asked.stream, [(b":status", b"502")], end_stream=True),
+    "garbage": lambda asked: asked.peer.sendall(b"\xff" * 50),
+    **{f"status {code}": lambda asked, code=code: asked.status(code) for code in (1, 2, 4, 13, 14)},
+}
+
+
+@pytest.mark.parametrize("failure", NOT_RUN)
+def test_a_write_that_has_not_run_goes_to_the_next_member(make_client, fake, failure):
+    second = fake(Put=lambda asked: asked.reply(revision=9))
+    first = fake(urls=[second.url], Put=NOT_RUN[failure])
+    assert make_client(first.url).put("/a", "1") == 9
+    assert (len(first.calls("Put")), len(second.calls("Put"))) == (1, 1)
+
+
+@pytest.mark.parametrize("failure", UNKNOWN)
+def test_after_other_failures_only_reads_are_retried(make_client, fake, failure):
+    member = fake(Range=in_turn(UNKNOWN[failure], Asked.reply), Txn=UNKNOWN[failure])
+    with pytest.raises(UnknownOutcome):
+        make_client(member.url).modify("/a", lambda _: "1")
+    assert (len(member.calls("Range")), len(member.calls("Txn"))) == (2, 1)
+
+
+def test_silence_ends_with_the_timeout(make_client, fake):
+    etcd = make_client(fake(Put=print, Range=print).url)
+    etcd.members()
+    etcd.session.timeout = 0.2
+    with pytest.raises(UnknownOutcome, match="in time"):
+        etcd.put("/a", "1")
+    with pytest.raises(Unavailable, match="in time"):
+        etcd.get("/a")
+
+
+def test_no_write_is_sent_to_a_member_that_is_paused_or_has_gone(make_client, fake):
+    with socket.create_server(("127.0.0.1", 0)) as paused, pytest.raises(Unavailable):
+        make_client(f"http://127.0.0.1:{paused.getsockname()[1]}", timeout=0.05).put("/a", "1")
+    second = fake()
+    first = fake(urls=[second.url])
+    etcd = make_client(first.url)
+    etcd.put("/a", "1")
+    first.stop()
+    etcd.put("/a", "2")
+    assert len(second.calls("Put")) == 1
+
+
+def test_a_busy_event_loop_notices_a_closed_connection_before_it_writes(fake):
+    """Go's servers send a PING with a response, so a write is already scheduled when the caller goes on."""
+
+    async def scenario():
+        async with AsyncClient(member.url) as etcd:
+            await etcd.put("/a", "1")
+            member.peers[0].shutdown(socket.SHUT_RDWR)
+            return await etcd.put("/a", "2")
+
+    member = fake(Put=lambda asked: (asked.engine.ping(), asked.reply()))
+    assert asyncio.run(scenario()) == 1
+
+
+def test_a_learned_url_of_another_cluster_gets_no_secret(make_client, fake):
+    other = fake(cluster=8)
+    member = fake(urls=[other.url], Authenticate=lambda asked: asked.reply(token="t"))
+    etcd = make_client(member.url, username="ann", password="secret")
+    etcd.put("/a", "1")
+    member.stop()
+    etcd.session.timeout = 0.3
+    with pytest.raises(Unavailable):
+        etcd.put("/a", "2")
+    assert [(asked.name, b"token" in asked.headers) for asked in other.asked] == [("Watch", False)]
+
+
+def test_a_learned_url_is_compared_again_after_its_member_has_hung_up(make_client, fake):
+    learned = fake()
+    member = fake(urls=[learned.url], Put=in_turn(NOT_RUN["no leader"], Asked.reply))
+    etcd = make_client(member.url)
+    etcd.put("/a", "1")
+    learned.cluster = 8
+    learned.peers[-1].shutdown(socket.SHUT_RDWR)
+    etcd.put("/a", "2")
+    assert [asked.fields["value"] for asked in learned.calls("Put")] == [b"1"]
+
+
+def test_only_serializable_reads_and_the_calls_about_the_cluster_need_no_leader(make_client, fake):
+    member = fake()
+    etcd = make_client(member.url)
+    etcd.get("/a", quorum=False), etcd.version(), etcd.get("/a"), etcd.put("/a", ""), etcd.leases.renew(1)
+    assert [b"hasleader" in asked.headers for asked in member.asked] == [False] * 3 + [True] * 3
+
+
+def test_a_transaction_of_only_comparisons_has_a_linearizable_read(fake):
+    member = fake(Txn=lambda asked: asked.reply(succeeded=True, responses=[{"response_range": {}}]))
+    with Client(member.url) as etcd:
+        assert etcd.transaction(when=[Key("/a").version == 0]).results == []
+    assert member.calls("Txn")[0].fields["success"] == [{"request_range": {"key": b"/a", "count_only": True}}]
+
+
+@pytest.mark.parametrize(("code", "text"), [(16, "invalid auth token"), (3, "revision of auth store is old")])
+def test_a_token_that_is_always_refused_ends_as_permission_denied(make_client, fake, code, text):
+    member = fake(Put=lambda asked: asked.status(code, f"etcdserver: {text}"))
+    with pytest.raises(PermissionDenied, match=text):
+        make_client(member.url, username="ann", timeout=0.4).put("/a", "")
+    assert len(member.calls("Put")) == len(member.calls("Authenticate"))
+
+
+def test_an_overloaded_member_ends_no_lease(make_client, fake, monkeypatch):
+    monkeypatch.setattr("etcdpy.client.recipes.keeping.REFRESHES_PER_TTL", 6000)
+    monkeypatch.setattr("etcdpy.client.recipes.keeping.RETRY_SECONDS", 0.001)
+    member = fake(LeaseKeepAlive=lambda asked: asked.status(8, "etcdserver: too many requests"))
+    with make_client(member.url).lease(ttl=60) as lease:
+        eventually(lambda: len(member.calls("LeaseKeepAlive")) > 1, "second renewal")
+        assert lease.held
+
+
+def test_held_reads_the_clock(make_client, fake, monkeypatch):
+    with pytest.raises(LeaseLost), make_client(fake().url).lease(ttl=60) as lease:  # noqa: PT012
+        later = search.now() + 60
+        monkeypatch.setattr("etcdpy.client.recipes.keeping.now", lambda: later)
+        assert (lease.held, lease.wait_lost()) == (False, True)
+
+
+def test_a_cancelled_waiter_revokes_its_lease(fake):
+    async def scenario():
+        async with AsyncClient(member.url) as etcd:
+            waiting = asyncio.create_task(etcd.lock("/l").__aenter__())
+            await asyncio.to_thread(eventually, lambda: member.calls("Watch"), "wait")
+            waiting.cancel()
+            await asyncio.wait([waiting])
+
+    ahead = {"response_range": {"kvs": [{"key": "/l/1"}]}}
+    member = fake(Txn=lambda asked: asked.reply(revision=5, succeeded=True, responses=[ahead]))
+    asyncio.run(scenario())
+    assert member.calls("LeaseRevoke")[0].fields["ID"] == member.calls("LeaseGrant")[0].fields["ID"]
+
+
+# Watches
+
+
+def test_a_watch_resumes_at_its_last_event_whatever_the_headers_say(make_client, fake):
+    def first(asked):
+        asked.send(created=True, revision=50)
+        asked.send(events=[event(5), event(6)], revision=50)
+        asked.send(revision=50)
+        asked.engine.send_trailers(asked.stream, [(b"grpc-status", b"14")])
+
+    def second(asked):
+        asked.send(created=True, revision=50)
+        asked.send(events=[event(6), event(7)], revision=50)
+
+    member = fake(Watch=in_turn(first, second))
+    with make_client(member.url).watch("/w", after=5) as watch:
+        assert [next(watch).revision for _ in range(2)] == [6, 7]
+    assert [asked.fields["create_request"]["start_revision"] for asked in member.calls("Watch")] == [5, 6]
+
+
+def test_a_member_that_is_behind_causes_no_resync_but_another_cluster_does(make_client, fake):
+    def behind(asked):
+        asked.send(created=True, revision=2)
+        asked.send(events=[event(6)])
+
+    member = fake(Watch=behind, Range=lambda asked: asked.reply(revision=9))
+    with make_client(member.url).watch("/w", after=5) as watch:
+        assert next(watch).revision == 6
+        member.cluster = 8
+        member.calls("Watch")[0].hang_up()
+        assert next(watch) == Resync([], 9)
+
+
+def test_a_watch_leaves_a_member_that_stops_answering_pings(make_client, fake, monkeypatch):
+    monkeypatch.setattr(http2, "SILENCE_SECONDS", 0.01)
+    monkeypatch.setattr(http2, "PING_SECONDS", 0.1)
+    second = fake(Watch=lambda asked: (asked.send(created=True), asked.send(events=[event(2)])))
+    first = fake(urls=[second.url])
+    with ThreadPoolExecutor() as pool, make_client(first.url).watch("/w", after=1) as watch:
+        waiting = pool.submit(next, watch)
+        eventually(lambda: first.pings, "pings")
+        first.is_paused = True
+        assert waiting.result(20).revision == 2
+
+
+@pytest.mark.parametrize(
+    ("version", "is_trusted"),
+    [("3.4.30", False), ("3.4.31", True), ("3.5.12", False), ("3.5.13", True), ("3.6.0-rc.1", True), ("", False)],
+)
+def test_progress_is_trusted_by_version(version, is_trusted):
+    assert watching.has_ordered_progress(version) is is_trusted
+
+
+def test_a_server_that_refuses_its_status_is_new(fake, monkeypatch):
+    monkeypatch.setattr(watching, "PROGRESS_SECONDS", 0.001)
+    member = fake(
+        Status=lambda asked: asked.status(2, "auth: permission denied"),
+        Watch=lambda asked: asked.send(revision=9, **({"created": True} if "create_request" in asked.fields else {})),
+    )
+    with Client(member.url) as etcd, etcd.cache("/w") as cache:
+        cache.wait_for(9, timeout=20)
+
+
+def test_asyncio_shares_a_connection_until_it_has_all_the_streams_that_the_member_allows(fake):
+    async def scenario():
+        async with AsyncClient(member.url) as etcd, etcd.watch("/a"):
+            for _ in range(3):
+                await asyncio.gather(*(etcd.put("/a", "") for _ in range(9)))
+            assert len(member.peers) == 1
+            watches = [await etcd.watch("/a").__aenter__() for _ in range(12)]
+            await etcd.put("/a", "")
+            assert (len(member.peers), len(watches)) == (2, 12)
+
+    member = fake(max_streams=10)
+    asyncio.run(scenario())
+
+
+def test_a_damaged_snapshot_leaves_the_old_file(make_client, fake, tmp_path):
+    (path := tmp_path / "backup.db").write_text("old")
+    with pytest.raises(EtcdError, match="SHA-256"):
+        make_client(fake(Snapshot=lambda asked: asked.reply(blob=bytes(99))).url).snapshot(path)
+    assert [file.read_text() for file in tmp_path.iterdir()] == ["old"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "named", "call"),
+    [
+        (TypeError, "key 1", lambda etcd: etcd.get(1)),
+        (TypeError, "value None", lambda etcd: etcd.put("/a", None)),
+        (TypeError, "lease '1'", lambda etcd: etcd.put("/a", "", lease="1")),
+        (TypeError, "prefix None", lambda etcd: etcd.delete_prefix(None)),
+        (TypeError, "truth value", lambda etcd: Key("/a").version == 1 and Key("/b").version == 1),
+        (TypeError, "version '1'", lambda etcd: Key("/a").version == "1"),
+        (TypeError, r"when \[True", lambda etcd: etcd.transaction(when=[True])),
+        (TypeError, "then", lambda etcd: etcd.transaction(then=Put("/a", ""))),
+        (TypeError, "name 5", lambda etcd: etcd.call("Auth.UserGet", name=5)),
+        (ValueError, "prefix ''", lambda etcd: etcd.delete_prefix("")),
+        (ValueError, "prefix b''", lambda etcd: [Get(b"", prefix=True), Delete(b"", prefix=True)]),
+        (ValueError, "ttl 5", lambda etcd: etcd.put("/a", "", lease=1, ttl=5)),
+        (ValueError, "ttl 0", lambda etcd: etcd.lease(ttl=0)),
+        (ValueError, "page 0", lambda etcd: etcd.scan("/", page=0)),
+        (ValueError, "after -1", lambda etcd: etcd.watch("/", after=-1)),
+        (ValueError, "wait nan", lambda etcd: etcd.lock("/", wait=float("nan"))),
+        (ValueError, "method 'Watch.Watch'", lambda etcd: etcd.call("Watch.Watch")),
+        (ValueError, "field 'user'", lambda etcd: etcd.call("Auth.UserGet", user="ann")),
+        (ValueError, "action 'ON'", lambda etcd: etcd.call("Maintenance.Alarm", action="ON")),
+    ],
+)
+def test_a_bad_argument_is_named_before_anything_is_sent(kind, named, call):
+    with Client("http://127.0.0.1:1") as etcd, pytest.raises(kind, match=named):
+        call(etcd)
