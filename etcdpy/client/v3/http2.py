@@ -147,9 +147,12 @@ class Http2:
                 self._engine.reset_stream(stream.id)
 
     def _acknowledge(self, stream: Stream) -> None:
-        if stream.unread and self.failure is None:
+        if stream.unread:
             size, stream.unread = stream.unread, 0
-            self._engine.acknowledge_received_data(size, stream.id)
+            try:
+                self._engine.acknowledge_received_data(size, stream.id)
+            except ngh2.NGH2Error:  # the library's state is ahead of its events: the connection has ended
+                return
 
     def _end(self, stream: Stream, failure: ConnectionFailed) -> None:
         if stream.status is None and stream.failure is None:
@@ -188,6 +191,7 @@ class Http2:
         try:
             self._engine.receive_data(data)
         except ngh2.NGH2Error as error:
+            self._handle_events()
             self._fail_protocol(error)
         else:
             self._handle_events()

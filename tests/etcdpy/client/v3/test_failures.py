@@ -79,6 +79,18 @@ def test_after_other_failures_only_reads_are_retried(make_client, fake, failure)
     assert (len(member.calls("Range")), len(member.calls("Txn"))) == (2, 1)
 
 
+@pytest.mark.parametrize("ending", ["GOAWAY", "garbage"])
+def test_a_response_counts_if_the_connection_ends_in_the_same_packet(make_client, fake, ending):
+    def last_put(asked):
+        asked.reply(revision=9)
+        response = asked.engine.data_to_send()
+        asked.engine.send_goaway()
+        asked.peer.sendall(response + (asked.engine.data_to_send() if ending == "GOAWAY" else b"\xff" * 50))
+
+    etcd = make_client(fake(Put=last_put).url)
+    assert [etcd.put("/a", ""), etcd.put("/a", "")] == [9, 9]
+
+
 def test_silence_ends_with_the_timeout(make_client, fake):
     etcd = make_client(fake(Put=print, Range=print).url)
     etcd.members()
