@@ -29,7 +29,9 @@ def to_bytes(name: str, value: object) -> bytes:
 
 
 def encode(message: Message, fields: Mapping[str, Any]) -> bytes:
-    """A field with the value None is left out. Enums are numbers or names. Raises TypeError and ValueError."""
+    """Enums are numbers or names. Raises TypeError and ValueError.
+
+    None and default values are left out: etcd would take an empty `range_end` for "all keys from here on"."""
     known = _by_name(message)
     data = []
     for name, value in fields.items():
@@ -39,7 +41,9 @@ def encode(message: Message, fields: Mapping[str, Any]) -> bytes:
             continue
         field, tag = known[name]
         if not field.is_repeated:
-            data.append(tag + _encode_value(field, value))
+            encoded = _encode_value(field, value)
+            if encoded != b"\0" or field.oneof or isinstance(field.kind, Message):
+                data.append(tag + encoded)
         elif isinstance(value, list | tuple):
             data += [tag + _encode_value(field, one) for one in value]
         else:

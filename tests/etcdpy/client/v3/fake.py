@@ -85,7 +85,7 @@ class Fake:
     def _serve(self, peer):
         engine, streams = ngh2.Connection(ngh2.Role.SERVER), {}
         engine.initiate_connection({ngh2.Setting.MAX_CONCURRENT_STREAMS: self._max_streams})
-        with contextlib.suppress(OSError):
+        with contextlib.suppress(OSError, ngh2.ConnectionStateError):  # the second, after a GOAWAY
             while data := peer.recv(1 << 16):
                 if not self.is_paused:
                     engine.receive_data(data)

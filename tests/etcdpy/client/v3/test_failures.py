@@ -92,7 +92,7 @@ def test_a_response_counts_if_the_connection_ends_in_the_same_packet(make_client
 
 
 def test_silence_ends_with_the_timeout(make_client, fake):
-    etcd = make_client(fake(Put=print, Range=print).url)
+    etcd = make_client(fake(Put=id, Range=id).url)
     etcd.members()
     etcd.session.timeout = 0.2
     with pytest.raises(UnknownOutcome, match="in time"):

@@ -92,6 +92,11 @@ def test_prefixes_with_any_bytes(etcd):
     assert (keys(old), old.revision) == (["a", "a\udcff"], revision)
 
 
+def test_an_empty_range_end_means_one_key(etcd):
+    etcd.put("a", ""), etcd.put("b", "")
+    assert etcd.call("KV.Range", key="a", range_end="")["count"] == 1
+
+
 def test_a_scan_shows_one_revision(etcd):
     etcd.transaction(then=[Put(f"/s/{n}", "v") for n in range(7)] + [Put("/t", "")])
     scan = etcd.scan("/s/", page=2)
