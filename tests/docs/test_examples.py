@@ -21,7 +21,7 @@ import pytest
 from etcdpy.client import EtcdError
 from etcdpy.testing import Cluster
 from etcdpy.testing.ports import reserved_ports
-from tests.support import documentation
+from tests.support import documentation, etcd_data
 from tests.support.cluster import catch_up
 from tests.support.docker import Daemon, Network, why_impossible
 from tests.support.grpc_client import GrpcClient, GrpcError
@@ -87,6 +87,12 @@ def run_python(code: str) -> dict[str, Any]:
 
 def test_the_client(cluster: Cluster) -> None:
     run_python(on_free_ports(examples("docs/client.md", "python"), cluster))["etcd"].close()
+
+
+def test_the_client_for_v3_on_etcd() -> None:
+    with etcd_data.etcd("3.6.5", tls=True) as cluster:
+        code = on_free_ports(examples("docs/client.md", "python", chapter="The client for v3"), cluster)
+        run_python(code.replace("pki/ca.pem", str(cluster.ca)))
 
 
 def test_a_network_that_breaks(needs_toxiproxy: None) -> None:

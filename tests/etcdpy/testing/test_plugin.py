@@ -28,8 +28,9 @@ def test_fails_with_the_fixture(etcd):
     etcd.set("/a", "1")
     raise AssertionError("on purpose")
 
-def test_second_has_an_empty_store(etcd):
+def test_second_has_an_empty_store(etcd, etcd_v3):
     assert etcd.ls() == []
+    assert (etcd_v3.count(""), etcd_v3.put("/a", "1")) == (0, 2)
     try:
         etcd.get("/_hidden")
     except Exception as error:
