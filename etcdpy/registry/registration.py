@@ -65,7 +65,7 @@ class _Registered(Generic[AnyClient]):
         remove_after: float | None = None,
     ) -> None:
         """Without `address`, this is the address of this host that the members of the cluster can reach. `check` is
-        `tcp`, `udp`, `http:/PATH`, `https:/PATH` or `exec:COMMAND`. The default `protocol` is `tcp`, or `udp` with
+        `tcp`, `udp`, `http[s]:/PATH`, `grpc[s]` or `exec:COMMAND`. The default `protocol` is `tcp`, or `udp` with
         this check. The default `id` contains the address, because several hosts may have the same name.
 
         `format` is a list, or names with commas: at most one of `json`, `registrator` and `skydns` for a v2 key, and

@@ -47,7 +47,7 @@ SILENT_SECONDS: Final = 10.0
     help="Register only this port. For UDP, write PORT/udp. Repeat it for more ports.",
 )
 @click.option("--address", type=read_address, metavar="ADDRESS", help="Default: the one that other hosts can reach.")
-@click.option("--check", metavar="CHECK", help="tcp, udp, http:/PATH, https:/PATH or exec:COMMAND.")
+@click.option("--check", metavar="CHECK", help="tcp, udp, http:/PATH, https:/PATH, grpc, grpcs or exec:COMMAND.")
 @click.option("--interval", metavar="SECONDS", default=10.0, show_default=True, help="Time between two checks.")
 @click.option("--timeout", metavar="SECONDS", default=2.0, show_default=True, help="Time limit of one check.")
 @click.option("--passes", metavar="N", default=1, show_default=True, help="Successful checks until it is passing.")
