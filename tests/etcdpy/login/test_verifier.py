@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import threading
 from collections.abc import Callable, Coroutine
 from typing import Any
 from unittest.mock import AsyncMock
@@ -274,7 +275,10 @@ def test_an_address_with_too_many_waiting_logins_locks_out_no_other(monkeypatch:
     monkeypatch.setattr("etcdpy.login.passwords.MAX_WAITING_PER_ADDRESS", 1)
 
     async def scenario(bench: Bench) -> None:
-        crowd = [bench.ask("alice", f"wrong{number}") for number in range(3)]
+        refused = threading.Event()
+        bench.passwords._pool.submit(refused.wait, 10)  # otherwise, the first check may end before the third begins
+        crowd = [asyncio.create_task(bench.ask("alice", f"wrong{number}")) for number in range(3)]
+        crowd[-1].add_done_callback(lambda _: refused.set())
         assert await asyncio.gather(*crowd, bench.ask("alice", "right", "2.2.2.2")) == [None, None, UNKNOWN, "alice"]
 
     run(scenario)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import Any
 
@@ -13,7 +12,12 @@ from etcdpy.web.search import MAX_FOUND, SHOWN_CHARACTERS, search
 
 
 def find(store: Store, text: str, below: str = "/", may_read: Callable[[str], bool] = lambda key: True) -> Any:
-    return asyncio.run(search(store, below, text, may_read))
+    steps = search(store, below, text, may_read)
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            return end.value
 
 
 @pytest.fixture
