@@ -17,6 +17,7 @@ from rich.console import Console
 
 from tests.jepsen import elections
 from tests.jepsen.bug import BUGS
+from tests.jepsen.client_bugs import CLIENT_BUGS
 from tests.jepsen.faults import FAULTS
 from tests.jepsen.faults.noisy_client import NoisyClient
 from tests.jepsen.plans import NOISY_RUNS, NOISY_WORKLOADS, Choice, left_out, many_watchers, noisy, plans, quick
@@ -83,7 +84,9 @@ def _options(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument(
         "--fault", type=_names_of([*FAULTS, NoisyClient.name]), default=[], help="one or several, as in a,b"
     )
-    parser.add_argument("--bug", choices=BUGS, metavar="BUG", help="all members have this bug")
+    parser.add_argument(
+        "--bug", choices=[*BUGS, *CLIENT_BUGS], metavar="BUG", help="all members, or all our clients, have this bug"
+    )
     parser.add_argument("--runs", type=int)
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--watchers", type=int, default=WATCHERS, help="in the workload watch")

@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 from tests.jepsen.connection import Answer, Connection, Refused, Unknown
 from tests.jepsen.history import Outcome, Recorder
+from tests.jepsen.remote import Remote
 from tests.jepsen.v3_transports import Gateway, Grpc
 
 NO_SUCH_KEY: Final = 100
@@ -31,8 +32,10 @@ class Result:
 
 
 class Client:
-    def __init__(self, recorder: Recorder, member: str, host: str, port: int) -> None:
+    def __init__(self, recorder: Recorder, member: str, host: str, port: int, remote: Remote | None = None) -> None:
         self.member = member
+        self.remote = remote
+        """Only for the workloads of `workloads/programs.py`."""
         self.connection = Connection(host, port)
         self.grpc = Grpc(host, port)
         self.v3: Gateway | Grpc = Gateway(self.connection)
@@ -41,6 +44,8 @@ class Client:
 
     def close(self) -> None:
         self.connection.close()
+        if self.remote:
+            self.remote.close()
 
     def begin_anew(self) -> None:
         """From now on, this is another client of the same member."""

@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from tests.jepsen.bug import plant
+from tests.jepsen.bug import BUGS, plant
 from tests.jepsen.checks import judge
 from tests.jepsen.checks.members import judge_members
 from tests.jepsen.client import Client
@@ -23,10 +23,11 @@ from tests.jepsen.history import History, Recorder, read_history
 from tests.jepsen.leftovers import create_accounts, save_logs, save_states
 from tests.jepsen.nemesis import Nemesis
 from tests.jepsen.proof import judge_proof
+from tests.jepsen.remote import Remote
 from tests.jepsen.report import write_report
 from tests.jepsen.verdict import PASSED, Conclusion, Verdict, worst
 from tests.jepsen.workload import User, Workload
-from tests.support.cluster import HOST
+from tests.support.cluster import HOST, Member
 
 THINK_SECONDS: Final = 0.05
 """The longest pause between two steps of a user. Without pauses, the 1,000 events that members keep for watches would
@@ -46,7 +47,7 @@ class Plan(NamedTuple):
     least: Mapping[str, int] = {}
     """The least operations with a known outcome, by workload, if a run needs more than usual."""
     bug: str | None = None
-    """A known bug that all members have."""
+    """A known bug that all members have, or all programs with our client."""
 
 
 Show = Callable[[str], None]
@@ -64,7 +65,7 @@ def execute(plan: Plan, directory: Path, show: Show) -> dict[str, Verdict]:
                 disks=any(fault.needs_disks for fault in plan.faults),
             )
         )
-        if plan.bug:
+        if plan.bug in BUGS:
             plant(plan.bug, cluster.members)
         for fault in plan.faults:
             fault.prepare(cluster)
@@ -129,11 +130,24 @@ class _Run:
     async def live(self) -> str:
         """Users work while faults come and go. When the cluster has recovered, they read what is left. Returns the
         reason if it does not recover."""
+        bug = None if self._plan.bug in BUGS else self._plan.bug
         users = [
-            (user, Client(self._recorder, member.name, HOST, member.port))
+            (user, Client(self._recorder, member.name, HOST, member.port, Remote(self._endpoints_from(member), bug)))
             for make_users in self._plan.workloads.values()
             for user, member in zip(make_users(), itertools.cycle(self._cluster.members), strict=False)
         ]
+        try:
+            await self._work_under_faults(users)
+            self._show("waiting until all members are healthy")
+            return await asyncio.to_thread(_start, self._cluster) or await self._finish(users)
+        finally:
+            for _, client in users:
+                client.close()
+
+    def _endpoints_from(self, first: Member) -> list[str]:
+        return sorted(self._cluster.endpoints, key=lambda endpoint: endpoint != first.endpoint)
+
+    async def _work_under_faults(self, users: Sequence[tuple[User, Client]]) -> None:
         async with asyncio.TaskGroup() as tasks:
             for user, client in users:
                 tasks.create_task(self._work(user, client, random.Random(self._draw.random())))
@@ -143,8 +157,6 @@ class _Run:
             self._is_over = True
             for task in background:
                 task.cancel()
-        self._show("waiting until all members are healthy")
-        return await asyncio.to_thread(_start, self._cluster) or await self._finish(users)
 
     async def _work(self, user: User, client: Client, draw: random.Random) -> None:
         while not self._is_over:
@@ -158,9 +170,6 @@ class _Run:
                 await asyncio.gather(*(user.finish(client) for user, client in users))
         except TimeoutError:
             return f"the last operations took more than {FINISH_SECONDS:g} s"
-        finally:
-            for _, client in users:
-                client.close()
         return ""
 
     async def _show_progress(self) -> None:

@@ -23,7 +23,7 @@ LATE: Final = 1 * SECOND
 SILENCE: Final = SECOND // 5
 """If no operation succeeds for so long, there may be no leader."""
 CHANGES: Final = frozenset({"write", "create", "cas", "cas-index", "delete", "refresh"})
-LOCAL: Final = frozenset({"watch", "follow", "local-read"})
+LOCAL: Final = frozenset({"watch", "follow", "local-read", "changes", "cached", "held", "unlock"})
 """These operations succeed without a leader, too."""
 KEY_NOT_FOUND: Final = 100
 DOWN: Final = frozenset({"kill", "io-error", "power-cut", "restart", "wiped-disk"})
@@ -79,6 +79,13 @@ def _judge(sight: _Sight, changes: Sequence[Operation], time: _Time) -> Verdict:
     return PASSED
 
 
+def clocks_may_have_counted_wrong(history: History, start: float, end: float) -> bool:
+    """Whether all members may have been down after `start`, and clocks were wrong before `end`."""
+    faults = [fault for fault in history.faults if fault.start < end]
+    down = [fault.value.get("members", ()) for fault in faults if fault.name in DOWN and fault.stop > start]
+    return any(fault.name == "clock" for fault in faults) and set(history.run.get("members", ())) <= set().union(*down)
+
+
 class _Time:
     """When there was a leader, and when nobody knew the time.
 
@@ -88,14 +95,10 @@ class _Time:
         known = (op.answered for op in history.operations if op.outcome == "ok" and op.f not in LOCAL)
         full = [fault for fault in history.faults if fault.name == "disk-full"]
         self._successes = sorted(time for time in known if not any(fault.start < time < fault.stop for fault in full))
-        self._faults = history.faults
-        self._members = set(history.run.get("members", ()))
+        self._history = history
 
     def is_lost(self, start: float, end: float) -> bool:
-        """Whether all members may have been down after `start`, and clocks were wrong before `end`."""
-        faults = [fault for fault in self._faults if fault.start < end]
-        down = [fault.value.get("members", ()) for fault in faults if fault.name in DOWN and fault.stop > start]
-        return any(fault.name == "clock" for fault in faults) and self._members <= set().union(*down)
+        return clocks_may_have_counted_wrong(self._history, start, end)
 
     def time_with_leader(self, start: float, end: float) -> float:
         first, last = (bisect.bisect(self._successes, time) for time in (start, end))

@@ -1,4 +1,4 @@
-"""The workloads. Each is one module with a function `users`."""
+"""The workloads. Each is a function that returns the users of one run."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from tests.jepsen.workload import Workload
-from tests.jepsen.workloads import counter, lock, member, queue, register, sets, ttl, v3, watch
+from tests.jepsen.workloads import counter, lock, member, programs, queue, register, sets, ttl, v3, watch
 
 WORKLOADS: Final[Mapping[str, Workload]] = {
     "register": register.users,
@@ -18,4 +18,7 @@ WORKLOADS: Final[Mapping[str, Workload]] = {
     "ttl": ttl.users,
     "member": member.users,
     "v3": v3.users,
+    "client-writes": programs.writes,
+    "client-watch": programs.watches,
+    "client-lock": programs.locks,
 }
