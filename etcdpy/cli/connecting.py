@@ -13,10 +13,11 @@ from etcdpy.cli.etcdctl import program
 from etcdpy.cli.etcdctl.command import Options, read_options
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.flags import CONNECTION_FLAGS, connection_options, parameter_of
-from etcdpy.client import Client, EtcdError
+from etcdpy.cli.other_api import WITHOUT_V2
+from etcdpy.client import Client, EtcdError, NoV2Api
 
 if TYPE_CHECKING:
-    from etcdpy.client import AsyncClient
+    from etcdpy.client import AsyncClient, v3
 
 
 def with_connection_flags(command: Callable[..., None], *, taken: Sequence[str] = ()) -> Callable[..., None]:
@@ -41,6 +42,8 @@ def connects(command: Callable[..., None], *, taken: Sequence[str] = ()) -> Call
     def run(flags: Options, *args: Any, **values: Any) -> None:
         try:
             command(program.target_of(flags, os.environ, in_checkout=True), *args, **values)
+        except NoV2Api as error:
+            raise click.ClickException(f"{error}. {WITHOUT_V2}") from None
         except (EtcdError, ValueError) as error:
             raise click.ClickException(str(error)) from None
 
@@ -55,6 +58,16 @@ def async_client_of(target: Target) -> AsyncClient:
     from etcdpy.client import AsyncClient  # asyncio takes time to load
 
     return AsyncClient(target.endpoints, **_settings(target))
+
+
+def v3_client_of(target: Target, *, for_long: bool = False) -> v3.Client:
+    """As with etcdctl, a short command goes only to the given endpoints. One that runs for long also learns the other
+    members, so that it survives their failures."""
+    from etcdpy.client import v3
+
+    client = v3.Client(target.endpoints, **_settings(target))
+    client.session.learns = for_long and target.learns
+    return client
 
 
 def _settings(target: Target) -> dict[str, Any]:

@@ -6,9 +6,11 @@ import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
+from etcdpy.cli import other_api
 from etcdpy.cli.etcdctl import program
-from etcdpy.cli.etcdctl.command import BAD_ARGUMENTS, Command, read_options, take_flags
+from etcdpy.cli.etcdctl.command import BAD_ARGUMENTS, Command, Options, read_options, take_flags
 from etcdpy.cli.etcdctl.connection import Connection
+from etcdpy.client.errors import EtcdError, KeyNotFound, NoV2Api
 from etcdpy.golang.flags import FlagError, HelpRequested
 
 
@@ -31,7 +33,27 @@ def run(name: str, global_words: Sequence[str], words: Sequence[str], environmen
         print(error, file=sys.stderr)
         return BAD_ARGUMENTS
     options.program = "etcdpyctl"
-    return program.perform(command, etcd, options, name)
+    return _perform(name, command, etcd, options)
+
+
+def _perform(name: str, command: Command, etcd: Connection, options: Options) -> int:
+    """After the error of `etcdctl`, adds what helps a person who expected the keys of v3."""
+    errors: list[EtcdError] = []
+
+    def run(etcd: Connection, options: Options) -> None:
+        try:
+            command.run(etcd, options)
+        except EtcdError as error:
+            errors.append(error)
+            raise
+
+    code = program.perform(command._replace(run=run), etcd, options, name)
+    for error in errors:
+        if isinstance(error, KeyNotFound):
+            other_api.tell_if_v3_has(etcd.target, options.arguments[0])
+        elif isinstance(error, NoV2Api) and name in program.MODULES:
+            print(other_api.WITHOUT_V2, file=sys.stderr)
+    return code
 
 
 def _take_global_flags(name: str, command: Command, words: Sequence[str]) -> tuple[list[str], list[str]]:

@@ -5,7 +5,10 @@ from __future__ import annotations
 import os
 import signal
 import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from types import FrameType
+from typing import Protocol
 
 import click
 
@@ -17,36 +20,66 @@ from etcdpy.client import LeaseLost
 LOOK_EVERY_SECONDS = 0.1
 
 
+class Holding(Protocol):
+    """A lock of either API."""
+
+    @property
+    def held(self) -> bool: ...
+    @property
+    def token(self) -> int: ...
+
+
+wait_flag = click.option("--wait", type=float, help="Seconds to wait for the lock. By default, there is no limit.")
+
+
+def ttl_flag(default: int) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    text = "If this host fails, the lock is free after this number of seconds."
+    return click.option("--ttl", default=default, show_default=True, help=text)
+
+
 @click.command(cls=CommandWithChild)
 @click.argument("name")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
-@click.option(
-    "--ttl", default=15, show_default=True, help="If this host fails, the lock is free after this number of seconds."
-)
-@click.option("--wait", type=float, help="Seconds to wait for the lock. By default, there is no limit.")
+@ttl_flag(15)
+@wait_flag
 @connects
 def lock(target: Target, name: str, command: tuple[str, ...], ttl: int, wait: float | None) -> None:
     """Run COMMAND while holding the lock NAME, on any number of hosts.
 
     NAME is a key, or a name below /locks. The variable ETCDPY_LOCK_TOKEN of COMMAND contains a number that increases
     with every holder. If the lock is lost, COMMAND is stopped. The exit code is that of COMMAND.
+
+    This lock is in the keys of v2. It doesn't exclude `etcdctl lock`: `etcdpyctl v3 lock` does.
     """
     path = name if name.startswith("/") else f"/locks/{name}"
+    with client_of(target) as etcd, taking_lock(path, command), etcd.lock(path, ttl=ttl, wait=wait) as held:
+        code = run_while_held(held, command)
+    sys.exit(code)
+
+
+@contextmanager
+def taking_lock(path: str, command: tuple[str, ...]) -> Iterator[None]:
+    """Around the block of a lock. A signal leaves the queue, and failures become one line."""
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) != signal.SIG_IGN:  # `nohup` ignores SIGHUP
             signal.signal(number, _leave)
-    with client_of(target) as etcd:
-        try:
-            with etcd.lock(path, ttl=ttl, wait=wait) as held:
-                child = Child(command, {**os.environ, "ETCDPY_LOCK_TOKEN": str(held.token)})
-                while (code := child.wait(LOOK_EVERY_SECONDS)) is None:
-                    if not held.held:
-                        child.stop()
-        except TimeoutError as error:
-            raise click.ClickException(str(error)) from None
-        except LeaseLost:
-            raise click.ClickException(f"the lock {path} was lost, so the command was stopped") from None
-    sys.exit(code)
+    try:
+        yield
+    except TimeoutError as error:
+        raise click.ClickException(str(error)) from None
+    except LeaseLost:
+        raise click.ClickException(
+            f"the lock {path} was lost{', so the command was stopped' * bool(command)}"
+        ) from None
+
+
+def run_while_held(lock: Holding, command: tuple[str, ...], **variables: str) -> int:
+    """Returns the exit code of the command."""
+    child = Child(command, {**os.environ, "ETCDPY_LOCK_TOKEN": str(lock.token), **variables})
+    while (code := child.wait(LOOK_EVERY_SECONDS)) is None:
+        if not lock.held:
+            child.stop()
+    return code
 
 
 def _leave(number: int, _: FrameType | None) -> None:

@@ -11,6 +11,7 @@ import click
 from etcdpy.extras import advice
 
 MODULES: Final = {
+    "v3": "v3",
     "dev": "dev",
     "tree": "tree",
     "top": "top",
@@ -47,7 +48,7 @@ class Commands(click.Group):
             module = import_module(f"etcdpy.cli.{path}")
         except ModuleNotFoundError as missing:
             return _unavailable(name, advice(f"`{name}`", extra_of(path), missing))
-        command: click.Command = getattr(module, f"{name}_" if name in ("import", "export", "list") else name)
+        command: click.Command = getattr(module, f"{name}_" if name in ("import", "export", "list", "del") else name)
         return command
 
 

@@ -7,6 +7,7 @@ from typing import Final
 from etcdpy.cli.etcdctl import program
 
 SUBJECTS: Final = {
+    "Keys of v3": "v3 get, v3 put, v3 del, v3 watch, v3 tree, v3 lock, v3 compact, v3 alarm, v3 status",
     "Keys of v2": "get, set, mk, update, rm, ls, tree, mkdir, setdir, updatedir, rmdir, watch, exec-watch, lock",
     "Users of v2": "user, role, auth",
     "Cluster": "dev, member, cluster-health, top, pki",
@@ -16,6 +17,8 @@ SUBJECTS: Final = {
     "Shell": "completion",
 }
 GROUPS: Final = {
+    "v3": "read and change the keys of the v3 API, with the arguments of etcdctl",
+    "v3 alarm": "manage alarms, such as NOSPACE",
     "user": "manage the users of the v2 API",
     "role": "manage the roles of the v2 API",
     "auth": "switch the authentication of the v2 API on or off",
@@ -25,6 +28,16 @@ GROUPS: Final = {
     "service": "register programs under a name, and find them by it",
 }
 OWN_COMMANDS: Final = {
+    "v3 get": "print a key or a range of keys",
+    "v3 put": "set the value of a key",
+    "v3 del": "delete a key or a range of keys",
+    "v3 watch": "print each change of a key or a range of keys",
+    "v3 tree": "show keys as a tree",
+    "v3 lock": "run a command while holding a lock",
+    "v3 compact": "discard the history before a revision",
+    "v3 alarm list": "print the alarms",
+    "v3 alarm disarm": "disarm all alarms",
+    "v3 status": "print the leader, the size and the Raft index of members",
     "tree": "show a directory and everything in it",
     "lock": "run a command while holding a lock",
     "dev": "run a cluster on this machine",

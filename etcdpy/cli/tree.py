@@ -2,42 +2,71 @@
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
 import click
 
+from etcdpy.cli import other_api
 from etcdpy.cli.connecting import client_of, connects
 from etcdpy.cli.etcdctl.connection import Target
-from etcdpy.client import Node
+from etcdpy.client import KeyNotFound, Node
 
 LONGEST_VALUE = 60
+
+One = TypeVar("One")
 
 
 @click.command()
 @click.argument("key", default="/")
 @connects
 def tree(target: Target, key: str) -> None:
-    """Show a directory and everything in it."""
+    """Show a directory of v2 and everything in it. For the keys of v3, use `etcdpyctl v3 tree`."""
     with client_of(target) as etcd:
-        top = etcd.get(key, recursive=True, sorted=True)
-    click.echo(_styled(top, top.key))
-    waiting = [(node, "", node is top.nodes[-1]) for node in reversed(top.nodes)]
+        try:
+            top = etcd.get(key, recursive=True, sorted=True)
+        except KeyNotFound as error:
+            click.ClickException(str(error)).show()
+            other_api.tell_if_v3_has(target, key)
+            sys.exit(1)
+    draw(top, _styled(top, top.key), lambda node: node.nodes, lambda node: _styled(node, node.key.rpartition("/")[2]))
+    if top.dir and not top.nodes:
+        other_api.tell_if_v3_has(target, key)
+
+
+def draw(top: One, first_line: str, children: Callable[[One], Sequence[One]], line: Callable[[One], str]) -> None:
+    """Prints a tree. click removes its colours if the output is not a terminal."""
+
+    def below(parent: One, indent: str) -> list[tuple[One, str, bool]]:
+        return [(child, indent, not number) for number, child in enumerate(reversed(children(parent)))]
+
+    click.echo(first_line)
+    waiting = below(top, "")
     while waiting:
         node, indent, is_last = waiting.pop()
-        click.echo(f"{indent}{'└── ' if is_last else '├── '}{_styled(node, node.key.rpartition('/')[2])}")
-        below = indent + ("    " if is_last else "│   ")
-        waiting += [(child, below, child is node.nodes[-1]) for child in reversed(node.nodes)]
+        click.echo(f"{indent}{'└── ' if is_last else '├── '}{line(node)}")
+        waiting += below(node, indent + ("    " if is_last else "│   "))
 
 
 def _styled(node: Node, name: str) -> str:
-    """The line for a node. click removes its colours if the output is not a terminal."""
-    lifetime = "" if node.ttl is None else click.style(f"  ({node.ttl} s)", fg="yellow")
-    name = printable(name)
+    lifetime = "" if node.ttl is None else as_lifetime(f"{node.ttl} s")
     if node.dir:
-        return click.style(name, fg="blue", bold=True) + lifetime
-    value = node.value or ""
+        return as_directory(printable(name)) + lifetime
+    return f"{printable(name)} = {shortened(node.value or '')}{lifetime}"
+
+
+def as_directory(name: str) -> str:
+    return click.style(name, fg="blue", bold=True)
+
+
+def as_lifetime(text: str) -> str:
+    return click.style(f"  ({text})", fg="yellow")
+
+
+def shortened(value: str) -> str:
     text = printable(value[:LONGEST_VALUE])
-    if len(value) > LONGEST_VALUE:
-        text = f"{text}… ({len(value)} characters)"
-    return f"{name} = {text}{lifetime}"
+    return f"{text}… ({len(value)} characters)" if len(value) > LONGEST_VALUE else text
 
 
 def printable(text: str) -> str:

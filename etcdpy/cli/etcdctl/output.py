@@ -1,12 +1,16 @@
-"""Prints answers about keys in etcdctl's three formats: `simple`, `extended` and `json`."""
+"""etcdctl's output: v2's keys in the formats `simple`, `extended` and `json`, and v3's sizes and tables."""
 
 from __future__ import annotations
 
+import math
 import sys
-from typing import Any
+from collections.abc import Sequence
+from typing import Any, Final
 
 from etcdpy.client.http import Answer
 from etcdpy.golang.json_string import quote
+
+UNITS: Final = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 
 
 def print_answer(answer: Answer, output: str) -> None:
@@ -55,3 +59,21 @@ def _json(node: dict[str, Any]) -> str:
     if node.get("ttl"):
         fields.append(f'"ttl":{node["ttl"]}')
     return "{" + ",".join(fields) + "}"
+
+
+def size(number: int) -> str:
+    """Like `humanize.Bytes` in Go: two digits, or all of a larger number."""
+    power = 0 if number < 10 else min(int(math.log(number, 1000)), len(UNITS) - 1)
+    value = math.floor(number / 1000**power * 10 + 0.5) / 10
+    return f"{value:.{int(power > 0 and value < 10)}f} {UNITS[power]}"
+
+
+def table(names: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    """Headings are centred, and cells are aligned to the right."""
+    widths = [max(map(len, column)) for column in zip(names, *rows, strict=True)]
+    border = "+".join(["", *("-" * (width + 2) for width in widths), ""])
+
+    def line(cells: Sequence[str], alignment: str) -> str:
+        return "|".join(["", *(f" {text:{alignment}{width}} " for text, width in zip(cells, widths, strict=True)), ""])
+
+    return "\n".join([border, line(names, "^"), border, *(line(row, ">") for row in rows), border])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import math
 import signal
 import sys
 from collections.abc import Callable, Iterator
@@ -13,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from etcdpy.cli.etcdctl.command import Command, Failure, Flag, Options
 from etcdpy.cli.etcdctl.connection import Connection
+from etcdpy.cli.etcdctl.output import size, table
 from etcdpy.client.tls import make_context
 
 if TYPE_CHECKING:
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from etcdpy.offline.snapshot_file import Status
 
 DEFAULT_PEER_URL: Final = "http://localhost:2380"
-UNITS: Final = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 
 
 def save(etcd: Connection, options: Options) -> None:
@@ -94,12 +93,7 @@ def _json(found: Status) -> str:
 
 def _table(found: Status) -> str:
     columns = _columns(found)
-    widths = [max(len(name), len(text)) for name, text in columns.items()]
-    line = "+".join(["", *("-" * (width + 2) for width in widths), ""])
-    names = [f"{' ' * ((width - len(name)) // 2)}{name}" for name, width in zip(columns, widths, strict=True)]
-    head = "|".join(["", *(f" {name:<{width}} " for name, width in zip(names, widths, strict=True)), ""])
-    row = "|".join(["", *(f" {text:>{width}} " for text, width in zip(columns.values(), widths, strict=True)), ""])
-    return "\n".join([line, head, line, row, line])
+    return table([*columns], [[*columns.values()]])
 
 
 def _columns(found: Status) -> dict[str, str]:
@@ -123,13 +117,6 @@ FORMS: Final[dict[str, Callable[[Status], str]]] = {
     "table": _table,
     "fields": _fields,
 }
-
-
-def size(number: int) -> str:
-    """Like `humanize.Bytes` in Go: two digits, or all of a larger number."""
-    power = 0 if number < 10 else min(int(math.log(number, 1000)), len(UNITS) - 1)
-    value = math.floor(number / 1000**power * 10 + 0.5) / 10
-    return f"{value:.{int(power > 0 and value < 10)}f} {UNITS[power]}"
 
 
 def restore(_: Connection, options: Options) -> None:

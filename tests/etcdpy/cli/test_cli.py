@@ -18,6 +18,7 @@ from cluster.storage.data_dir import DataDir
 from etcdpy.cli.guard import signal_tree
 from etcdpy.cli.more import commands
 from etcdpy.client import Client
+from etcdpy.client.v3 import Put
 from etcdpy.mirror.cut_over import Outcome
 from etcdpy.mirror.mirror import Mirror
 from etcdpy.testing import Cluster
@@ -39,6 +40,12 @@ def invoke(line: str, **options: Any) -> Result:
         ("pki re", ["renew"]),
         ("member add re", []),
         ("set --sw", ["--swap-with-value", "--swap-with-index"]),
+        ("v3 al", ["alarm"]),
+        ("--debug v3 --no-sync alarm d", ["disarm"]),
+        ("v3 get --pr", ["--prefix", "--print-value-only"]),
+        ("tree --ca", ["--ca-file", "--cacert"]),
+        ("v3 get re", ["reg/", "reg0", r"re\$\(echo\ ran\)", "reg"]),
+        ("v3 del reg/", ["reg/a/", "reg/b", "nospace"]),
         ("get /dir/a", ["/dir/a1", "/dir/a2/"]),
         ("get /dir/a2", ["/dir/a2/", "nospace"]),
         ("get /dir/c", [r"/dir/c\$\(echo\ ran\)\*"]),
@@ -46,10 +53,12 @@ def invoke(line: str, **options: Any) -> Result:
         (r"get '/dir/d\,e/'", [r"/dir/d\,e/f"]),
     ],
 )
-def test_bash_completes_commands_flags_and_keys(etcd: Client, line: str, expected: list[str]) -> None:
+def test_bash_completes_commands_flags_and_keys(cluster: Cluster, etcd: Client, line: str, expected: list[str]) -> None:
     """Any client may choose the name of a key, so the shell must not run it."""
     for key in ("/dir/a1", "/dir/a2/x", "/dir/b", "/dir/c$(echo ran)*", "/dir/d,e/f"):
         etcd.set(key, "")
+    with cluster.client_v3() as v3:
+        v3.transaction(then=[Put(key, "") for key in ("reg", "reg/a/1", "reg/a/2", "reg/b", "reg0", "re$(echo ran)")])
     typed = f"COMP_WORDS=({ETCDPYCTL} {line}) COMP_CWORD={len(line.split())}"
     completing = 'compopt() { echo $2; }; _etcdpyctl; for one in "${COMPREPLY[@]}"; do echo "$one"; done'
     script = f"{invoke('completion bash').stdout}\n{typed}; {completing}"

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
+from unittest.mock import patch
 
 import click
 import pytest
 
 from etcdpy.cli.etcdctl import program
 from etcdpy.cli.more import commands
+from tests.support.canned import Reply, canned
+from tests.support.documentation import ROOT
 from tests.support.etcdctl import etcdctl, etcdpyctl
+from tests.support.forking import ETCDPYCTL, run
 
 
 def _walk(command: click.Command, words: tuple[str, ...] = ()) -> list[str]:
@@ -124,5 +128,58 @@ def test_advice_names_the_program_that_was_called(etcd, cluster) -> None:
 
 
 def test_a_flag_of_snapshot_may_stand_between_a_switch_and_the_file() -> None:
-    for run in (etcdctl, etcdpyctl):
-        assert "missing" in run("snapshot restore --skip-hash-check missing --name a").errors
+    for one in (etcdctl, etcdpyctl):
+        assert "missing" in one("snapshot restore --skip-hash-check missing --name a").errors
+
+
+NOWHERE = "--endpoints http://127.0.0.1:1"
+EXIT_CODES = {
+    "success": ({"set /a 1": 0, "member": 0}, {"v3 get missing": 0, "tree": 0}),
+    "the cluster refused": ({"get /missing": 4, "user get nobody": 1}, {"tree /missing": 1, "v3 get a --rev 999": 1}),
+    "TLS failed": ({"get /a {tls}": 4, "member list {tls}": 1}, {"tree {tls}": 1, "v3 get a {tls}": 1}),
+    "no member": (
+        {f"{line} {NOWHERE}": 2 for line in ("get /a", "member list", "user list")}
+        | {f"snapshot save file {NOWHERE}": 1, f"cluster-health {NOWHERE}": 4},
+        {f"{line} {NOWHERE}": 1 for line in ("tree", "top", "service list", "v3 get a", "v3 watch a", "v3 alarm list")},
+    ),
+    "not all members": ({"cluster-health {unhealthy}": 5}, {f"v3 status {NOWHERE}": 1}),
+    "an argument is missing": (
+        {"get": 1, "member add": 1} | {f"{name} --nonsense": 1 for name in program.command_names()},
+        {"v3 get": 2, "lock": 2} | {f"{name} --nonsense": 2 for name in _walk(commands)},
+    ),
+    "a flag before": ({"--nonsense get /a": 2, "--timeout=soon get /a": 2}, {"--nonsense v3 get a": 2}),
+    "a certificate": (
+        {"get /a --cacert no": 1},
+        {"v3 get a --cacert no": 1, "member rebuild --data-dir . --key no": 2},
+    ),
+    "there is no such": ({"member no": 3}, {"put a 1": 3, "v3 no": 2, "service no": 2, "pki no": 2}),
+    "the output": ({"ls / >": 1}, {"v3 put a 1 >": 1, "tree >": 1}),
+    "Ctrl-C": ({"get /a ^C": 130, "watch /a ^C": 0}, {"tree ^C": 1, "v3 get a ^C": 1, "v3 watch a ^C": 0}),
+}
+"""For each row of the manual's table, by its first words: command lines for both columns, and their exit codes."""
+
+
+def _exit_code(line: str) -> int:
+    if line.endswith(">"):
+        with open("/dev/full", "w") as full:
+            return run(ETCDPYCTL, *line.split()[:-1], stdout=full).returncode
+    if line.endswith("^C"):
+        with patch("socket.socket.connect", side_effect=KeyboardInterrupt):
+            return etcdpyctl(line.removesuffix("^C")).code
+    return etcdpyctl(line).code
+
+
+def test_the_table_of_exit_codes_is_true(etcd, cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    chapter = (ROOT / "docs/etcdpyctl.md").read_text().partition("## Exit codes")[2].partition("\n## ")[0]
+    rows = re.findall(r"(?m)^\| (.*) \| (\d.*) \| (\d.*) \|$", chapter)
+    monkeypatch.chdir(tmp_path)
+    tls = f"--endpoints {cluster.endpoints[0].replace('http', 'https')}"
+    with canned(Reply({"members": [{"id": "1", "name": "a", "clientURLs": [], "peerURLs": []}]})) as unhealthy:
+        for (what, *cells), (beginning, columns) in zip(rows, EXIT_CODES.items(), strict=True):
+            assert what.startswith(beginning)
+            for cell, lines in zip(cells, columns, strict=True):
+                assert {int(code) for code in re.findall(r"\b\d+\b", cell)} == {*lines.values()}, what
+                found = {
+                    one: _exit_code(one.format(tls=tls, unhealthy=f"--endpoints {unhealthy.url}")) for one in lines
+                }
+                assert found == lines

@@ -13,7 +13,7 @@ from etcdpy.client import AsyncClient, Client, NoV2Api, PermissionDenied, Unavai
 from etcdpy.client.gateway import call
 from etcdpy.testing.certificates import issue_certificates
 from tests.support.cluster import Cluster
-from tests.support.etcdctl import etcdctl
+from tests.support.etcdctl import etcdctl, etcdpyctl
 from tests.support.mirror import Mirror
 from tests.support.programs import program
 
@@ -58,6 +58,17 @@ def test_all_that_needs_v2_names_the_flag(without_v2):
         assert "--enable-v2" in etcdctl(f"--endpoints {url} {line}").errors
     for words in (["tree"], ["export"], ["mirror", url, NOWHERE]):
         assert "--enable-v2" in invoke(*words, "--endpoints", url).stderr
+
+
+def test_a_store_without_v2_leads_to_the_commands_for_v3(without_v2):
+    root = f"--endpoints {without_v2.endpoints[0]} -u root:se:cret"
+    for line in ("get a", "set a 1", "tree"):
+        assert "`etcdpyctl v3 --help`" in etcdpyctl(f"{root} {line}").errors
+    assert [etcdpyctl(f"{root} v3 {line}").output for line in ("put a 1", "tree", "del a")] == [
+        "OK\n",
+        "a = 1\n",
+        "1\n",
+    ]
 
 
 def test_members_and_health_need_no_v2(without_v2):

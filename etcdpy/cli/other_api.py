@@ -1,0 +1,49 @@
+"""Tells a person who has looked for a key in one API that the other one has it. Scripts cause no extra request."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+from contextlib import closing, suppress
+from typing import Final
+
+from etcdpy.cli.etcdctl.command import canonical
+from etcdpy.cli.etcdctl.connection import Connection, Target
+from etcdpy.client.errors import EtcdError
+
+LOOK_SECONDS: Final = 1.0
+WITHOUT_V2: Final = "`etcdpyctl v3 --help` lists the commands for the keys of v3."
+
+
+def tell_if_v3_has(target: Target, key: str) -> None:
+    """For v2, `foo` and `/foo` are one key. For v3 they are two."""
+    if not sys.stderr.isatty():
+        return
+    from etcdpy.cli.connecting import v3_client_of
+
+    with suppress(EtcdError), v3_client_of(target._replace(timeout=LOOK_SECONDS)) as etcd:
+        for name in dict.fromkeys((key, canonical(key), key.lstrip("/"))):
+            if name and etcd.call("KV.Range", key=os.fsencode(name), count_only=True).get("count"):
+                _tell("v3 has this key", "v3", "get", name)
+                return
+            directory = f"{name.rstrip('/')}/" if name else ""
+            if etcd.get_prefix(directory, limit=1, keys_only=True):
+                _tell("v3 has such keys", "v3", "tree", directory)
+                return
+
+
+def tell_if_v2_has(target: Target, key: str) -> None:
+    if not sys.stderr.isatty():
+        return
+    with suppress(EtcdError), closing(Connection(target._replace(timeout=LOOK_SECONDS, debug=False), "")) as etcd:
+        node = etcd.get(canonical(key)).json()["node"]
+        if not node.get("dir"):
+            _tell("v2 has this key", "get", canonical(key))
+        elif node.get("nodes"):
+            _tell("v2 has such keys", "tree", canonical(key))
+
+
+def _tell(fact: str, *words: str) -> None:
+    line = shlex.join(["etcdpyctl", *filter(None, words)])
+    print(f"The two APIs have separate keys, and {fact}. Try: {line}", file=sys.stderr)
