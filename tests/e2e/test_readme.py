@@ -134,7 +134,8 @@ def test_the_readme_from_make_run_to_the_last_command(tmp_path: Path) -> None:
         (tmp_path / "examples.py").write_text(user.moved("\n".join(programs)))
         assert user.run(".venv/bin/python examples.py").splitlines() == [
             "only one program runs this",
-            "set /services/web/b",
+            "/config/size",
+            "bonjour",
         ]
         for terminal in reversed(tour.terminals):
             press_ctrl_c(terminal)
