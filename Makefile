@@ -169,8 +169,9 @@ conformance-v3: .venv/ready-dev etcd-v3
 etcd-v3: $(if $(HAS_GO),build/etcd-3.5.36/etcd)
 	@test -x build/etcd-3.5.36/etcd || echo 'Go is not installed, so etcd 3.5.36 is not built.'
 
-programs: etcd-v3 $(if $(HAS_GO),$(ETCD_PROGRAMS)) $(if $(shell command -v micromamba),build/conda/bin/traefik)
-	@test -x build/conda/bin/traefik || echo 'micromamba is not installed, so Kubernetes and Traefik are missing.'
+programs: etcd-v3 $(if $(HAS_GO),$(ETCD_PROGRAMS) build/etcd-3.6.5/grpc-resolver) \
+		$(if $(shell command -v micromamba),build/conda/bin/coredns)
+	@test -x build/conda/bin/coredns || echo 'micromamba is not installed, so Kubernetes, Traefik and CoreDNS are missing.'
 
 # $(call go_build,MODULE) builds the target from one of etcd's Go modules.
 go_build = mkdir -p $(@D) && cd $(@D) && { test -f go.mod || echo 'module reference' >go.mod; } && \
@@ -184,6 +185,10 @@ build/etcd-%/etcdctl:
 
 build/etcd-%/etcdutl:
 	$(call go_build,etcdutl)
+
+# In the module of etcd, so that its packages are compiled already.
+build/etcd-%/grpc-resolver: tests/programs/grpc_resolver/main.go | build/etcd-%/etcd
+	cd $(@D) && go build -o $(@F) $(CURDIR)/$<
 
 # One Go module for each version of etcd's tests. They expect a copy of their certificates in ../fixtures.
 TESTS_MODULE := go.etcd.io/etcd/tests/v3
@@ -201,9 +206,9 @@ build/etcd-tests-%/common.test: | build/etcd-tests-%/fixtures
 build/etcd-tests-%/robustness.test: $(wildcard tests/etcd/robustness/*.go) | build/etcd-tests-%/fixtures
 	rm -f $(@D)/*.go && cp $^ $(@D) && cd $(@D) && go test -mod=mod -c -o $(@F) .
 
-build/conda/bin/traefik:
+build/conda/bin/coredns:
 	micromamba create --quiet --yes --prefix $(CURDIR)/build/conda --override-channels --channel conda-forge \
-		kubernetes-server=1.34 kubernetes-client=1.34 prometheus traefik
+		kubernetes-server=1.34 kubernetes-client=1.34 prometheus traefik coredns
 
 conformance-record: .venv/ready-dev
 	$(BIN)/python -m tests.conformance.record

@@ -115,7 +115,8 @@ class _Writer:
                 if all(one.is_current or one.errors for one in publications):  # otherwise, marks are on their way
                     while waiters:
                         waiters.pop().put(None)
-                self._log(problems)
+                if not all(one.is_over for one in publications):  # `remove` reports its own failure
+                    self._log(problems)
                 if all(one.is_current and one.may_renew() for one in publications):
                     seconds, pause = min(self._keys.renews_at - now(), self._every), FIRST_PAUSE_SECONDS
                 else:
