@@ -12,7 +12,7 @@ import click
 from etcdpy.cli.connecting import client_of, connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.service.flags import domain, prefix
-from etcdpy.client import Client, EtcdError, KeyNotFound, NotADirectory, NoV2Api, PermissionDenied
+from etcdpy.client import Client, EtcdError, KeyNotFound, NotADirectory, NoV2Api, PermissionDenied, Unavailable
 from etcdpy.registry.formats import DEFAULT_PREFIXES, V3_FORMATS, key_of
 from etcdpy.registry.maintenance import set_reason
 from etcdpy.registry.v3.clients import v3_client_like
@@ -88,10 +88,18 @@ def _places(
                 places.append(_Place(True, partial(set_v3_reason, v3, layout, name, id)))
         except EtcdError as error:  # most users of v2 have no access to v3
             errors.append(error)
-        reasons = [one for one in errors if not isinstance(one, NoV2Api)]
-        if reasons and not places:
-            raise reasons[0]
+        if not places:
+            _raise_reason(errors)
         yield places
+
+
+def _raise_reason(errors: list[EtcdError]) -> None:
+    """A store without v2 is no reason while its v3 API responds."""
+    reason = next((one for one in errors if not isinstance(one, NoV2Api)), None)
+    if isinstance(errors[0], NoV2Api) and isinstance(reason, Unavailable):
+        raise click.ClickException(f"{errors[0]}. Its v3 API failed, too: {reason}")
+    if reason:
+        raise reason
 
 
 def _is_key(name: str, id: str | None) -> bool:
