@@ -37,3 +37,8 @@ def make_context(ca: File | None, cert: File | None, key: File | None) -> ssl.SS
 def files_of(context: ssl.SSLContext) -> dict[str, str]:
     """The arguments of `make_context`, for another client. They also work in another working directory."""
     return _files[context]
+
+
+def without_alpn(context: ssl.SSLContext) -> ssl.SSLContext:
+    """The same settings as those of a context from `make_context`, for HTTP/1.1."""
+    return make_context(*map(files_of(context).get, ("ca", "cert", "key")))

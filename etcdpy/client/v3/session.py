@@ -11,10 +11,11 @@ from typing import Final
 
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import EtcdError, PermissionDenied, Unavailable, UnknownOutcome
-from etcdpy.client.flow import Call, Flow, Messages, Reply, Sleep, now
+from etcdpy.client.flow import Call, Exchange, Flow, Messages, Reply, Sleep, now
 from etcdpy.client.http import ConnectionFailed, ConnectionLost
 from etcdpy.client.schemes import explain
 from etcdpy.client.search import LEARN_AGAIN_SECONDS, LEARN_EVERY_SECONDS, ROUND_PAUSE_SECONDS, BaseSession, Search
+from etcdpy.client.session import MEMBERS_FOR_ANYBODY
 from etcdpy.client.v3 import statuses
 from etcdpy.client.v3.codec import Damaged, decode, encode
 from etcdpy.protocol import methods
@@ -250,13 +251,14 @@ class Session(BaseSession):
         response = yield from self.ask_member(endpoint, request, seconds)
         if response.stream is not None:
             response.stream.close()
-        cluster_id = cluster_of(response.fields)
+        cluster_id = b"%x" % cluster_of(response.fields) if "header" in response.fields else b""
+        if not cluster_id and response.status.code == statuses.UNAUTHENTICATED:  # etcdpy, if only v2 has authentication
+            cluster_id = (yield Exchange(endpoint, MEMBERS_FOR_ANYBODY, seconds, seconds, seconds)).cluster_id
         if not cluster_id:
             raise ConnectionLost(response.status.text, sent=False)
-        if cluster_id != self._cluster_id:
+        endpoint.trusted = cluster_id == b"%x" % self._cluster_id
+        if not endpoint.trusted:
             self.endpoints.forget(endpoint)
-        else:
-            endpoint.trusted = True
         return endpoint.trusted
 
 

@@ -7,6 +7,7 @@ from typing import Final
 from etcdpy.client.errors import EtcdError, HistoryCleared, InvalidRequest, LeaseLost, PermissionDenied
 from etcdpy.client.flow import Reply
 
+UNAUTHENTICATED: Final = 16
 LEASE_EXISTS: Final = "lease already exists"
 LEASE_NOT_FOUND: Final = "requested lease not found"
 AUTH_IS_OFF: Final = "authentication is not enabled"
@@ -43,7 +44,7 @@ def was_not_run(reply: Reply) -> bool:
 def refusal_of(reply: Reply) -> EtcdError | None:
     """The error for a status by which the cluster has refused the call. None if it is only a failure of the member."""
     kind = _BY_TEXT.get(reply.text.rpartition(": ")[2].removeprefix("authentication failed, "))
-    if reply.code == 16:
+    if reply.code == UNAUTHENTICATED:
         kind = PermissionDenied
     elif reply.code == 8 and "larger than max" in reply.text:
         kind = InvalidRequest

@@ -11,9 +11,10 @@ from typing import Final, cast
 from etcdpy.client.aio.connections import AsyncSource, Connections, connect
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import ClientClosed
-from etcdpy.client.flow import Call, Effect, Reply, now
+from etcdpy.client.flow import Call, Effect, Exchange, Reply, now
 from etcdpy.client.http import ConnectionFailed, ConnectionLost, closed_early
 from etcdpy.client.sockets import failure_of, is_readable
+from etcdpy.client.tls import without_alpn
 from etcdpy.client.v3.http2 import Http2, Stream
 
 READS_BEFORE_WRITE: Final = 2
@@ -165,7 +166,8 @@ class Channels(Connections):
     A member gets a second connection only if the first has as many streams as the member allows, or is retired."""
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
-        super().__init__("", tls)
+        super().__init__("", None)
+        self._h2_tls = tls
         if tls is not None:
             tls.set_alpn_protocols(["h2"])
         self._channels: dict[str, list[Channel]] = {}
@@ -184,6 +186,8 @@ class Channels(Connections):
 
     async def _perform(self, effect: Effect, interrupted: asyncio.Event | None) -> object:
         if type(effect) is not Call:
+            if type(effect) is Exchange and effect.endpoint.is_tls and self._h2_tls is not None:
+                self._tls = self._tls or without_alpn(self._h2_tls)
             return await super()._perform(effect, interrupted)
         deadline = now() + effect.seconds
         channel = self._find(effect.endpoint) or await self._connect_once(effect.endpoint, effect.attempt)
@@ -239,7 +243,7 @@ class Channels(Connections):
     async def _open_channel(self, endpoint: Endpoint, seconds: float) -> ConnectionFailed | None:
         deadline, channels = now() + seconds, self._channels[endpoint.url]
         try:
-            channel = await connect(partial(Channel, endpoint), endpoint, self._tls, seconds)
+            channel = await connect(partial(Channel, endpoint), endpoint, self._h2_tls, seconds)
         except ConnectionFailed as failure:
             return failure
         channels.append(channel)

@@ -16,9 +16,10 @@ from etcdpy.client.blocking.connections import (
 )
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import ClientClosed
-from etcdpy.client.flow import Call, Effect, Reply, now
+from etcdpy.client.flow import Call, Effect, Exchange, Reply, now
 from etcdpy.client.http import ConnectionFailed, ConnectionLost, closed_early
 from etcdpy.client.sockets import failure_of, is_readable
+from etcdpy.client.tls import without_alpn
 from etcdpy.client.v3.http2 import Http2, Stream
 
 TICK_SECONDS: Final = 1.0
@@ -133,12 +134,17 @@ class Channels(Connections):
     """It also performs `Call`. It sets the ALPN protocol of `tls`."""
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
-        super().__init__("", tls)
+        super().__init__("", None)
+        self._h2_tls = tls
         if tls is not None:
             tls.set_alpn_protocols(["h2"])
 
     def _perform(self, effect: Effect, interrupted: threading.Event | None) -> object:
-        return self._call(effect) if type(effect) is Call else super()._perform(effect, interrupted)
+        if type(effect) is Call:
+            return self._call(effect)
+        if type(effect) is Exchange and effect.endpoint.is_tls and self._h2_tls is not None:
+            self._tls = self._tls or without_alpn(self._h2_tls)
+        return super()._perform(effect, interrupted)
 
     def _call(self, call: Call) -> Reply:
         begin = now()
@@ -183,7 +189,7 @@ class Channels(Connections):
 
     def _connect(self, endpoint: Endpoint, seconds: float) -> Channel:
         deadline = now() + seconds
-        channel = Channel(endpoint, self._tls, seconds)
+        channel = Channel(endpoint, self._h2_tls, seconds)
         self._adopt(channel)
         try:
             channel.shake_hands(deadline)
