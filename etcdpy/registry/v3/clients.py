@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+from collections.abc import Hashable
 from typing import Any, Protocol
 
 from etcdpy.client import Client, v3
@@ -26,12 +27,17 @@ def v3_client_like(etcd: AnyClient) -> v3.Client:
     return v3.Client(**_arguments(etcd))
 
 
+def settings_of(etcd: AnyClient) -> Hashable:
+    """Equal for clients that reach the same cluster in the same way."""
+    return frozenset(_arguments(etcd).items())
+
+
 def _arguments(etcd: AnyClient) -> dict[str, Any]:
     """The two APIs can't share a TLS context, because it has the ALPN protocol."""
     session = etcd.session
     username, password = session.login or (None, None)
     return {
-        "endpoints": [one.url for one in session.endpoints.known if not one.learned],
+        "endpoints": frozenset(one.url for one in session.endpoints.known if not one.learned),
         "username": username,
         "password": password,
         "timeout": session.timeout,

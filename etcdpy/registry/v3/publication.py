@@ -1,5 +1,5 @@
-"""The v3 keys of a process. Each `Registration` and each registrar has a `Publication`. Those with the same client and
-TTL share a writer: one thread, one connection and one lease.
+"""The v3 keys of a process. Each `Registration` and each registrar has a `Publication`. Those with the same TTL, whose
+clients have the same settings, share a writer: one thread, one connection and one lease.
 
 The writer has a blocking client of its own, also in a program with asyncio. The others reach it only through a
 `SimpleQueue`, so a signal handler may remove the keys."""
@@ -21,7 +21,7 @@ from etcdpy.client.recipes.keeping import REFRESHES_PER_TTL
 from etcdpy.client.signals import start_thread
 from etcdpy.registry.entry import FIRST_PAUSE_SECONDS, REMOVE_SECONDS
 from etcdpy.registry.instance import Instance
-from etcdpy.registry.v3.clients import AnyClient, v2_client_like, v3_client_like
+from etcdpy.registry.v3.clients import AnyClient, settings_of, v2_client_like, v3_client_like
 from etcdpy.registry.v3.layouts import V3Layout, V3Settings
 from etcdpy.registry.v3.lease import LeasedKeys, Wanted
 from etcdpy.registry.v3.marks import FollowedMarks, V2Marks, V3Marks
@@ -196,11 +196,12 @@ class _Writers:
     def join(self, etcd: AnyClient, publication: Publication) -> _Writer:
         ttl = publication.settings.ttl
         every = publication.settings.refresh or ttl / REFRESHES_PER_TTL
+        shared = settings_of(etcd), ttl, every
         with self._lock:
-            if writer := self._running.get((etcd, ttl, every)):
+            if writer := self._running.get(shared):
                 writer.publications += (publication,)
             else:
-                writer = self._running[etcd, ttl, every] = _Writer(etcd, ttl, every)
+                writer = self._running[shared] = _Writer(etcd, ttl, every)
                 writer.publications = (publication,)
                 start_thread("etcdpy keeps the v3 entries", writer.run)
         return writer

@@ -1,5 +1,7 @@
 """Registrations and registrars keep v3 keys on one lease."""
 
+import asyncio
+import itertools
 import json
 import signal
 import threading
@@ -10,8 +12,8 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpy.cli.more import commands
-from etcdpy.client import Client, PermissionDenied, UnknownOutcome, v3
-from etcdpy.registry import Instance, Registration
+from etcdpy.client import AsyncClient, Client, PermissionDenied, UnknownOutcome, v3
+from etcdpy.registry import AsyncRegistration, Instance, Registration
 from etcdpy.registry.formats import Formats
 from etcdpy.registry.instance import CRITICAL
 from etcdpy.registry.v3.layouts import v3_settings
@@ -23,6 +25,7 @@ from tests.support.cluster import eventually
 
 RECORDS = "/skydns/internal/services"
 WEB = Instance("web", "a", "10.0.0.1", 80)
+TIMEOUTS = itertools.count(10)
 
 
 @pytest.fixture
@@ -45,9 +48,10 @@ def keys(store, prefix="services/"):
 
 @contextmanager
 def published(member, *instances, ttl=60, **options):
-    """Like a registrar: a client and a lease of its own."""
+    """Like a registrar, it has a lease of its own, because no other client has this timeout."""
     settings = v3_settings(Formats.parse("grpc"), "/services", None, ttl, 0.05)
-    publication = Publication(Client(member.endpoints), settings, **{"replaces": False, **options})
+    etcd = Client(member.endpoints, timeout=next(TIMEOUTS))
+    publication = Publication(etcd, settings, **{"replaces": False, **options})
     try:
         publication.set(instances)
         publication.wait(10)
@@ -71,6 +75,17 @@ def test_the_registrations_of_a_process_share_a_lease_and_leave_nothing(etcd, li
             assert [one.key for one in etcd.ls("/services")] == ["/services/web"]
         assert keys(store) == {"services/web/a"}
     assert (keys(store, ""), leases(store)) == (set(), set())
+
+
+def test_registrations_share_a_lease_also_with_clients_of_their_own(member, store):
+    options = {"port": 80, "check": "exec:true", "format": "grpc"}
+
+    async def scenario():
+        async with AsyncClient(member.endpoints) as other, AsyncRegistration(other, "c", **options):
+            return [item.lease for item in store.get_prefix("")]
+
+    with Client(member.endpoints) as own, Registration(own, "a", **options), Registration(store, "b", **options):
+        assert asyncio.run(scenario()) == 3 * [*leases(store)]
 
 
 def test_a_critical_instance_has_no_key(library, store, tmp_path):
