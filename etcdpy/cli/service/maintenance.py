@@ -33,12 +33,12 @@ def disable(target: Target, name: str, id: str | None, reason: str, prefix: str 
     It is critical until `etcdpyctl service enable`, also if it is registered again in the meantime. Its keys for
     CoreDNS and gRPC are removed.
     """
-    with _places(target, prefix, domain, name, id) as places:
+    with _places(target, prefix, domain, name, id) as (places, unknown):
         found = [one for one in places if one.has_entry]
         for place in found:
             place.set_reason(reason)
         if not found:
-            raise _unknown(name, id)
+            raise unknown
     click.echo(f"Disabled {_described(name, id)}")
 
 
@@ -50,10 +50,10 @@ def disable(target: Target, name: str, id: str | None, reason: str, prefix: str 
 @connects
 def enable(target: Target, name: str, id: str | None, prefix: str | None, domain: str | None) -> None:
     """End the maintenance of the instance ID, or of all instances of the service NAME."""
-    with _places(target, prefix, domain, name, id) as places:
+    with _places(target, prefix, domain, name, id) as (places, unknown):
         changed = [one for one in places if one.set_reason(None)]
         if not changed and not any(one.has_entry for one in places):
-            raise _unknown(name, id)
+            raise unknown
     click.echo(f"Enabled {_described(name, id)}" if changed else f"Nothing to do for {_described(name, id)}")
 
 
@@ -67,11 +67,12 @@ class _Place(NamedTuple):
 @contextlib.contextmanager
 def _places(
     target: Target, prefix: str | None, domain: str | None, name: str, id: str | None
-) -> Iterator[list[_Place]]:
-    """Those that this user may read. Raises the reason if there is none."""
+) -> Iterator[tuple[list[_Place], click.ClickException]]:
+    """Those that this user may read, and the error for a service that none has. Raises the reason if there is none."""
     layout = V3Layout.of(V3_FORMATS, prefix, domain)
     places: list[_Place] = []
     errors: list[EtcdError] = []
+    unknown = _unknown(name, id)
 
     def set_v2(directory: str, reason: str | None) -> bool:
         return etcd.run(set_reason(etcd.session, directory, name, id, reason))
@@ -88,9 +89,10 @@ def _places(
                 places.append(_Place(True, partial(set_v3_reason, v3, layout, name, id)))
         except EtcdError as error:  # most users of v2 have no access to v3
             errors.append(error)
+            unknown += f" in v2, and v3 can't be read: {error}"
         if not places:
             _raise_reason(errors)
-        yield places
+        yield places, click.ClickException(unknown)
 
 
 def _raise_reason(errors: list[EtcdError]) -> None:
@@ -122,7 +124,7 @@ def _described(name: str, id: str | None) -> str:
     return f"all instances of {name}" if id is None else f"{id} of {name}"
 
 
-def _unknown(name: str, id: str | None) -> click.ClickException:
+def _unknown(name: str, id: str | None) -> str:
     if id is None:
-        return click.ClickException(f"there is no service {name!r}")
-    return click.ClickException(f"the service {name!r} has no instance with the id {id!r}")
+        return f"there is no service {name!r}"
+    return f"the service {name!r} has no instance with the id {id!r}"

@@ -20,6 +20,8 @@ from etcdpy.registry.instance import PASSING, Instance, with_port
 
 RECORD_TTL: Final = 5
 """As in our DNS server. Without one, CoreDNS lets its clients keep an answer for 30 s or more."""
+LONGEST_TTL: Final = 9_000_000_000
+"""etcd's limit for a lease."""
 
 LONGEST_LABEL: Final = 63
 LONGEST_ID: Final = 56
@@ -91,6 +93,8 @@ def v3_settings(
         return None
     if not ttl:
         raise ValueError(f"ttl {ttl!r}: the formats coredns and grpc need a TTL, because their keys are on a lease")
+    if isinstance(ttl, int) and ttl > LONGEST_TTL:
+        raise ValueError(f"ttl {ttl}: a lease lasts at most {LONGEST_TTL:,} seconds")
     return V3Settings(V3Layout.of(formats.v3, prefix, domain), prefix if formats.v2 else None, ttl, refresh)
 
 

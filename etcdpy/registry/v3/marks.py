@@ -30,13 +30,14 @@ NOT_PERMITTED: Final = 7
 
 
 def has_v3_entry(etcd: Client, layout: V3Layout, name: str, id: str | None) -> bool:
-    """Without an id, whether the service has any. A disabled instance counts, though it has no key."""
+    """Without an id, whether the service has any. A disabled instance counts, though it has no key. Raises
+    PermissionDenied for a user who can't read the marks."""
+    item = etcd.get(_key(layout, name))
     keys = [layout.key(format, name, id or "") for format in layout.formats]
     for key in keys:
         with contextlib.suppress(PermissionDenied):  # a user may need only one of the formats
             if etcd.count(key) if id is None else etcd.get(key):
                 return True
-    item = etcd.get(_key(layout, name))
     return item is not None and (id is None or _mark(item).reason(id_label(id)) is not None)
 
 

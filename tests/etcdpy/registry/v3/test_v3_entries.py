@@ -104,6 +104,11 @@ def test_a_client_of_v3_is_enough_for_its_formats(store):
         Registration(store, "web", port=80)
 
 
+def test_a_ttl_that_no_lease_can_have_is_refused(store):
+    with pytest.raises(ValueError, match="ttl 9000000001: "):
+        Registration(store, "web", port=80, format="grpc", ttl=9_000_000_001)
+
+
 def test_sigterm_removes_the_keys_before_the_handler_of_the_program(etcd, store):
     seen = []
     before = signal.signal(signal.SIGTERM, lambda *_: seen.append(keys(store)))
@@ -231,3 +236,12 @@ def test_with_tls_and_a_login_a_refused_key_keeps_no_other_out():
             assert not keys(ann, "services/web/")
             with pytest.raises(PermissionDenied), Registration(etcd, "db", port=80, check="exec:true", format="grpc"):
                 pass
+
+            def disable(name):
+                flags = ["--endpoints", cluster.endpoints[0], "--ca-file", str(cluster.ca), "--username", "ann:secret"]
+                return CliRunner().invoke(commands, ["service", "disable", name, *flags])
+
+            with Registration(etcd, "web", port=80, check="exec:true", format="json,grpc"):
+                assert disable("web").output == "Disabled all instances of web\n"  # by its mark in v2
+                eventually(lambda: not keys(ann, "services/web/"), "removal")
+            assert "'db' in v2, and v3 can't be read: etcdserver: permission denied" in disable("db").output
