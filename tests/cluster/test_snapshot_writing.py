@@ -44,6 +44,7 @@ def test_the_file_has_all_pieces_and_the_event_loop_rests_most_of_the_time(tmp_p
     assert rests == pytest.approx([REST_FACTOR * 1.5 * STEP_SECONDS] * len(expected))
 
 
+@pytest.mark.plain
 def test_a_full_disk_leaves_no_file(tmp_path):
     class Full(RealDisk):
         def pwrite(self, handle, data, offset):

@@ -108,8 +108,7 @@ def test_a_cluster_comes_back_from_the_snapshot_of_a_busy_one(tmp_path: Path) ->
                 response = download.getresponse()
                 assert response.read(1)
                 wait_for_more(written)
-                children = Path(f"/proc/{cluster.leader.pid}/task/{cluster.leader.pid}/children")
-                assert children.read_text(), "the writes went on while another process was still encoding"
+                assert "snapshot sent" not in cluster.leader.log_text, "the writes went on during the download"
                 response.close()
             saved = save(cluster, file)
             wait_for_more(written)

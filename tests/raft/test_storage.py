@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import pytest
 
@@ -150,10 +151,13 @@ def test_a_created_snapshot_is_known_and_the_log_stays(driver: Driver) -> None:
     assert list(storage.entries(5, 6, 10)) == run(5, 5)
 
 
-def test_the_term_of_the_last_deleted_entry_is_known(driver: Driver) -> None:
+@pytest.mark.parametrize("make", [MemoryDriver, partial(DurableDriver, config=StorageConfig(catch_up_entries=0))])
+def test_the_term_of_the_last_deleted_entry_is_known(make: Callable[[], Driver]) -> None:
+    driver = make()
     driver.save(HardState(1, 2, 9), run(1, 6) + run(7, 9, term=2))
     driver.create_snapshot(7)
-    driver.storage.compact(7)
+    if isinstance(driver, MemoryDriver):  # the other one deletes them by itself
+        driver.storage.compact(7)
     storage = driver.storage
     assert (storage.first_index, storage.last_index, storage.term(7)) == (8, 9, 2)
     with pytest.raises(Compacted):
@@ -164,7 +168,8 @@ def test_the_term_of_the_last_deleted_entry_is_known(driver: Driver) -> None:
     assert all_entries(driver.storage) == run(8, 11, term=2)
 
 
-def test_only_entries_in_a_snapshot_can_be_deleted(driver: Driver) -> None:
+def test_only_entries_in_a_snapshot_can_be_deleted() -> None:
+    driver = MemoryDriver()
     driver.save(HardState(1, 2, 5), run(1, 5))
     driver.create_snapshot(3)
     with pytest.raises(StorageError):

@@ -154,8 +154,8 @@ class SavedEntries:
                         record += 1
             except OSError as error:
                 raise CorruptLog(path, 0, f"cannot be read: {error.strerror}") from error
-            except ValueError as error:
-                raise CorruptLog(path, self._offsets[record], str(error)) from error
+            except ValueError as damage:
+                raise CorruptLog(path, self._offsets[record], str(damage)) from damage
         return found
 
     def _read(self, handle: int, record: int) -> list[Entry]:

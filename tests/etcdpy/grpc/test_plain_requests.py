@@ -3,7 +3,6 @@
 import asyncio
 import json
 import ssl
-from unittest.mock import Mock
 
 import pytest
 
@@ -128,11 +127,16 @@ def test_watches_and_calls_share_a_connection_and_a_reset_ends_only_its_own():
     with_api(scenario)
 
 
+@pytest.mark.plain
 def test_a_snapshot_that_fails_does_not_look_complete(monkeypatch):
     async def scenario(api, client):
         assert (await ask(client, "POST", "/snapshot")).reset == CANCEL
 
-    monkeypatch.setattr("os.fork", Mock(side_effect=OSError("no memory")))
+    def fails_halfway(_):
+        yield bytes(1 << 20)
+        raise MemoryError
+
+    monkeypatch.setattr("etcdpy.member.state_machine.FrozenState.dump", fails_halfway)
     with_api(scenario)
 
 
