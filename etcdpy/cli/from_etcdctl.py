@@ -37,7 +37,7 @@ def run(name: str, global_words: Sequence[str], words: Sequence[str], environmen
 
 
 def _perform(name: str, command: Command, etcd: Connection, options: Options) -> int:
-    """After the error of `etcdctl`, adds what helps a person who expected the keys of v3."""
+    """To the output of `etcdctl`, adds what helps a person who expected the keys of v3."""
     errors: list[EtcdError] = []
 
     def run(etcd: Connection, options: Options) -> None:
@@ -47,7 +47,12 @@ def _perform(name: str, command: Command, etcd: Connection, options: Options) ->
             errors.append(error)
             raise
 
+    has_advice = other_api.tell_if_meant_for_v3(name, options.arguments)
     code = program.perform(command._replace(run=run), etcd, options, name)
+    if has_advice:
+        return code
+    if name == "ls" and code == 0:
+        other_api.tell_if_only_v3_has(etcd.target, options.arguments[0] if options.arguments else "/")
     for error in errors:
         if isinstance(error, KeyNotFound):
             other_api.tell_if_v3_has(etcd.target, options.arguments[0])

@@ -19,7 +19,19 @@ TWO_APIS: Final = (
 )
 OF_V2: Final = {"get": "get", "set": "put", "mk": "put", "update": "put", "rm": "del", "ls": "tree", "watch": "watch"}
 """Commands for the keys of v2, and what comes closest in v3."""
-ONLY_IN_ETCDCTL: Final = ("txn", "lease", "elect", "defrag", "move-leader", "make-mirror", "check")
+ONLY_IN_ETCDCTL: Final = (
+    "txn",
+    "lease",
+    "elect",
+    "defrag",
+    "move-leader",
+    "make-mirror",
+    "check",
+    "user",
+    "role",
+    "auth",
+)
+"""For v3. The last three exist for v2."""
 OTHER_NAMES: Final = {"compaction": "compact", "endpoint": "status", "delete": "del"}
 
 

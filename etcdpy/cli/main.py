@@ -73,6 +73,8 @@ def run_etcdpyctl(arguments: list[str], environment: Mapping[str, str]) -> int:
     if name in subjects.OWN_COMMANDS:
         from etcdpy.cli.more import commands
 
+        if name.startswith("v3 "):  # these commands read all flags themselves, by the rules of etcdctl for v3
+            commands.main([*name.split(), *global_words, *rest], prog_name="etcdpyctl")
         commands.main([*name.split(), *rest], prog_name="etcdpyctl", obj=flags)
     return from_etcdctl.run(name, global_words, rest, environment)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import sys
+from collections.abc import Sequence
 from contextlib import closing, suppress
 from typing import Final
 
@@ -13,6 +14,8 @@ from etcdpy.cli.etcdctl.connection import Connection, Target
 from etcdpy.client.errors import EtcdError
 
 LOOK_SECONDS: Final = 1.0
+WITH_RANGES: Final = {"get": "get", "ls": "get", "rm": "del", "watch": "watch"}
+FLAGS_OF_V3: Final = ("--prefix", "--from-key")
 WITHOUT_V2: Final = "`etcdpyctl v3 --help` lists the commands for the keys of v3."
 
 
@@ -29,21 +32,40 @@ def tell_if_v3_has(target: Target, key: str) -> None:
                 return
             directory = f"{name.rstrip('/')}/" if name else ""
             if etcd.get_prefix(directory, limit=1, keys_only=True):
-                _tell("v3 has such keys", "v3", "tree", directory)
+                _tell("v3 has such keys", "v3", "tree", *filter(None, [directory]))
                 return
 
 
+def tell_if_only_v3_has(target: Target, key: str) -> None:
+    if sys.stderr.isatty() and not _in_v2(target, key):
+        tell_if_v3_has(target, key)
+
+
 def tell_if_v2_has(target: Target, key: str) -> None:
-    if not sys.stderr.isatty():
-        return
+    if sys.stderr.isatty() and (found := _in_v2(target, key)):
+        _tell(*found, canonical(key))
+
+
+def tell_if_meant_for_v3(command: str, arguments: Sequence[str]) -> bool:
+    """A command for v2 ignores unknown flags after its key, as in `etcdctl`. Returns whether it has told anything."""
+    flags = [one for one in arguments if one in FLAGS_OF_V3]
+    if not (flags and command in WITH_RANGES and sys.stderr.isatty()):
+        return False
+    _tell(f"{flags[0]} is only for v3", "v3", WITH_RANGES[command], *arguments)
+    return True
+
+
+def _in_v2(target: Target, key: str) -> tuple[str, str] | None:
+    """What v2 has, and the command that shows it."""
     with suppress(EtcdError), closing(Connection(target._replace(timeout=LOOK_SECONDS, debug=False), "")) as etcd:
         node = etcd.get(canonical(key)).json()["node"]
         if not node.get("dir"):
-            _tell("v2 has this key", "get", canonical(key))
-        elif node.get("nodes"):
-            _tell("v2 has such keys", "tree", canonical(key))
+            return "v2 has this key", "get"
+        if node.get("nodes"):
+            return "v2 has such keys", "tree"
+    return None
 
 
 def _tell(fact: str, *words: str) -> None:
-    line = shlex.join(["etcdpyctl", *filter(None, words)])
+    line = shlex.join(["etcdpyctl", *words])
     print(f"The two APIs have separate keys, and {fact}. Try: {line}", file=sys.stderr)

@@ -10,12 +10,14 @@ from typing import Any, Final
 import click
 
 from etcdpy.cli.connecting import connects
+from etcdpy.cli.etcdctl.command import Flag, take_flags
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.etcdctl.program import DEFAULT_ENDPOINTS
 from etcdpy.cli.flags import in_spelling_of_click
 from etcdpy.cli.v3.output import FORMATS
 from etcdpy.client import EtcdError
 from etcdpy.client.v3.values import key_range as range_of
+from etcdpy.golang.flags import FlagError, parse_flags
 
 
 class _Number(click.ParamType[int]):
@@ -32,6 +34,10 @@ class _Number(click.ParamType[int]):
 NUMBER: Final = _Number()
 NO_END: Final = b"\0"
 """As the end of a range, all later keys. As its key, the first possible one."""
+ONLY_IN_ETCDCTL: Final = (
+    *("--insecure-skip-tls-verify", "--insecure-transport", "--keepalive-time", "--keepalive-timeout"),
+    *("-i", "--interactive", "--progress-notify"),
+)
 
 prefix = click.option("--prefix", is_flag=True, help="All keys that begin with KEY.")
 from_key = click.option("--from-key", is_flag=True, help="KEY and all keys after it.")
@@ -43,8 +49,29 @@ def number(*names: str, help: str) -> Callable[[Callable[..., Any]], Callable[..
 
 
 class GoCommand(click.Command):
+    """Reads flags as `etcdctl` does: the last value counts, except that `--endpoints` add up."""
+
+    arguments: int | None = None
+    """What follows this number of arguments is a command with its own flags."""
+
     def parse_args(self, context: click.Context, args: list[str]) -> list[str]:
-        return super().parse_args(context, in_spelling_of_click(self, args))
+        options = {name.lstrip("-"): one for one in self.params if isinstance(one, click.Option) for name in one.opts}
+        flags = [Flag((name,), bool if one.is_flag else str, "") for name, one in options.items()]
+        known, rest = take_flags(flags, args, arguments=self.arguments)
+        try:
+            given, _ = parse_flags({name: one.is_flag for name, one in options.items()}, known)
+        except FlagError as error:
+            raise click.UsageError(str(error), context) from None
+        values = {options[name].opts[0]: text for name, text in given}
+        if "--endpoints" in values:
+            values["--endpoints"] = ",".join(text for name, text in given if name == "endpoints")
+        words = in_spelling_of_click(self, [f"{name}={text}" for name, text in values.items()])
+        try:
+            return super().parse_args(context, [*words, *rest])
+        except click.NoSuchOption as error:
+            if error.option_name in ONLY_IN_ETCDCTL:
+                raise click.UsageError(f"{error.option_name} is only in etcd's own `etcdctl`", context) from None
+            raise
 
 
 def connects_v3(command: Callable[..., None]) -> Callable[..., None]:
@@ -67,8 +94,7 @@ def connects_and_prints(command: Callable[..., None]) -> Callable[..., None]:
 
     @functools.wraps(command)
     def run(target: Target, write_out: str | None, hex: bool, **values: Any) -> None:
-        earlier = click.get_current_context().obj
-        form = write_out or (earlier and earlier["output"]) or os.environ.get("ETCDCTL_WRITE_OUT") or "simple"
+        form = write_out or os.environ.get("ETCDCTL_WRITE_OUT") or "simple"
         if form not in FORMATS:
             raise click.UsageError(f"--write-out {form!r}: expected {', '.join(FORMATS)}")
         command(target, FORMATS[form](hex), **values)

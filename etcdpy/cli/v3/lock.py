@@ -12,11 +12,15 @@ from etcdpy.cli.child import CommandWithChild
 from etcdpy.cli.connecting import v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.lock import run_while_held, taking_lock, ttl_flag, wait_flag
-from etcdpy.cli.v3.flags import connects_and_prints
+from etcdpy.cli.v3.flags import GoCommand, connects_and_prints
 from etcdpy.cli.v3.output import Printer, show
 
 
-@click.command(cls=CommandWithChild)
+class _WithChild(GoCommand, CommandWithChild):
+    arguments = 1
+
+
+@click.command(cls=_WithChild)
 @click.argument("name")
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @ttl_flag(10)

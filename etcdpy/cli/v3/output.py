@@ -123,7 +123,7 @@ class _Fields(Printer):
             yield from _item_fields(item, "Prev")
 
     def event(self, header: Fields, event: Fields) -> Lines:
-        yield from _header(header)
+        yield from _named(ClusterID=header["cluster_id"], Revision=header["revision"])
         yield from _named(Type=EVENTS[event.get("type", 0)])
         yield from _item_fields(event.get("prev_kv"), "Prev")
         yield from _item_fields(event["kv"])

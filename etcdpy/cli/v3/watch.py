@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+from collections.abc import Iterator
 from contextlib import closing, suppress
 from typing import Final
 
@@ -13,7 +14,7 @@ from etcdpy.cli.connecting import v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.v3.flags import GoCommand, connects_and_prints, key_range, number, prefix
 from etcdpy.cli.v3.output import EVENTS, Printer, show
-from etcdpy.client.v3 import Event, Item, Resync
+from etcdpy.client.v3 import Client, Event, Item, Resync
 from etcdpy.client.v3.watching import Watching
 from etcdpy.golang.quote import quote
 from etcdpy.protocol.kinds import Fields
@@ -49,22 +50,29 @@ def watch(
     """
     keys = key_range(key, range_end, prefix=prefix)
     command = click.get_current_context().meta[COMMAND]
-    with (
-        suppress(KeyboardInterrupt),
-        v3_client_of(target, for_long=True) as etcd,
-        closing(Watching(etcd.session, keys, rev - 1 if rev else None, prev_kv)) as watching,
-    ):
-        etcd.call("Cluster.MemberList")  # fails if no member answers, whereas a watch waits for one
+    with suppress(KeyboardInterrupt), v3_client_of(target, for_long=True) as etcd:
+        # This fails if no member answers, whereas a watch waits for one.
+        header = etcd.call("KV.Range", key=keys["key"], count_only=True)["header"]
+        for change in _changes(etcd, keys, rev, header["revision"], prev_kv):
+            show(printer.event({"cluster_id": header["cluster_id"], "revision": change.revision}, _event(change)))
+            if command:
+                _run(command, change)
+
+
+def _changes(etcd: Client, keys: Fields, first: int, present: int, previous: bool) -> Iterator[Event]:
+    """`first` is 0 for the next change, or a revision. The client would take one in the future for a loss of data."""
+    with closing(Watching(etcd.session, keys, min(first - 1, present) if first else present, previous)) as watching:
         while True:
             change = etcd.run(watching.next())
+            if present <= change.revision < first:
+                continue
             if isinstance(change, Resync):
                 raise click.ClickException(
                     "watch was canceled: the revision that it needs has been compacted, or the store was restored."
                     f" The store is at revision {change.revision}"
                 )
-            show(printer.event({"revision": change.revision}, _event(change)))
-            if command:
-                _run(command, change)
+            first = 0
+            yield change
 
 
 def _event(change: Event) -> Fields:

@@ -4,6 +4,7 @@ import json
 import signal
 from contextlib import contextmanager
 from subprocess import PIPE
+from urllib.request import urlopen
 
 import pytest
 
@@ -50,6 +51,8 @@ def test_keys_and_values_are_bytes(v3):
         ("get a -w json --print-value-only", "--print-value-only"),
         ("get a --keys-only --count-only", "choose one"),
         ("get a --command-timeout 5", "invalid duration '5'"),
+        ("get a --limit", "needs an argument: -limit"),
+        ("get a --insecure-skip-tls-verify", "--insecure-skip-tls-verify is only in etcd's own `etcdctl`"),
         ("put a", "standard input is empty"),
         ("put a 1 --ignore-value", "choose one"),
         ("put a 1 --lease xyz", "'xyz' is no lease id"),
@@ -65,8 +68,16 @@ def test_an_invalid_command_line_names_its_mistake(line, text):
 def test_a_switch_can_be_off_and_the_format_can_come_first(v3):
     v3.put("ab", "1")
     assert etcdpyctl("v3 del a --prefix=false").output == "0\n"
+    assert etcdpyctl("v3 del a --prefix --prefix=false").output == "0\n"
     assert json.loads(etcdpyctl("-w json v3 get ab").output)["count"] == 1
     assert etcdpyctl("v3 get a --prefix=true --count-only").output == "1\n"
+
+
+@pytest.mark.parametrize("line", ["v3 status {0} {1}", "{0} v3 {1} status", "-{0} v3 status {1}"])
+def test_endpoints_add_up_as_in_etcdctl(cluster, line):
+    flags = f"--endpoints={cluster.endpoints[0]}", "--endpoints 127.0.0.1:1"
+    done = etcdpyctl(line.format(*flags).replace("---", "-"))
+    assert (done.output.startswith(cluster.endpoints[0]), "127.0.0.1:1 " in done.errors) == (True, True)
 
 
 def test_a_tree_splits_keys_at_their_slashes_and_cannot_change_the_terminal(v3):
@@ -94,7 +105,12 @@ def test_a_tree_splits_keys_at_their_slashes_and_cannot_change_the_terminal(v3):
         ("ls /dir", "etcdpyctl v3 tree /dir/"),
         ("tree /dir", "etcdpyctl v3 tree /dir/"),
         ("v3 get old/a", "etcdpyctl get /old/a"),
-        ("v3 tree /old", "etcdpyctl tree /old"),
+        ("v3 tree old", "etcdpyctl tree /old"),
+        ("get /old --prefix", "etcdpyctl v3 get /old --prefix"),
+        ("rm /old --from-key", "etcdpyctl v3 del /old --from-key"),
+        ("ls /empty", "etcdpyctl v3 tree /empty/"),
+        ("ls /old", None),
+        ("set /old/a --prefix", None),
         ("get /nowhere", None),
         ("v3 get /nowhere", None),
     ],
@@ -102,10 +118,13 @@ def test_a_tree_splits_keys_at_their_slashes_and_cannot_change_the_terminal(v3):
 def test_only_a_person_is_told_that_the_other_api_has_the_key(v3, etcd, line, advice):
     v3.put("foo", "")
     v3.put("/dir/a b", "")
+    v3.put("/empty/a", "")
+    v3.put("/old/b", "")
+    etcd.mkdir("/empty")
     etcd.set("/old/a", "")
     script, person = etcdpyctl(line), etcdpyctl(line, terminal=True)
     assert (person.code, person.output, "Try" in script.errors) == (script.code, script.output, False)
-    assert person.errors.removeprefix(script.errors).partition("Try: ")[2] == (f"{advice}\n" if advice else "")
+    assert person.errors.replace(script.errors, "").partition("Try: ")[2] == (f"{advice}\n" if advice else "")
 
 
 @pytest.mark.parametrize(
@@ -121,6 +140,7 @@ def test_only_a_person_is_told_that_the_other_api_has_the_key(v3, etcd, line, ad
         ("v3 compaction 1", "`etcdpyctl v3 compact`"),
         ("v3 member list", "`etcdpyctl member`"),
         ("v3 txn", "etcd's own `etcdctl`"),
+        ("v3 user add ann", "etcd's own `etcdctl`"),
         ("member lst", "`etcdpyctl member list`"),
     ],
 )
@@ -158,6 +178,29 @@ def test_a_watch_skips_no_compacted_change_in_silence(v3):
     v3.compact(v3.put("a", "3"))
     done = etcdpyctl(f"v3 watch a --rev {first}")
     assert (done.code, done.output, "compacted" in done.errors) == (1, "", True)
+
+
+def test_a_watch_waits_for_a_future_revision(v3, cluster):
+    def is_watching():
+        with urlopen(f"{cluster.endpoints[0]}/metrics") as metrics:
+            return b"\netcd_debugging_mvcc_watcher_total 1" in metrics.read()
+
+    first = v3.put("a", "0") + 3
+    eventually(lambda: not is_watching(), "the end of earlier watches")
+    with started("watch", "a", f"--rev={first}", "-w", "fields") as watch:
+        eventually(lambda: is_watching() or watch.poll() is not None, "the watch")
+        for value in "123":
+            v3.put("a", value)
+        cluster_id = v3.call("KV.Range", key="a")["header"]["cluster_id"]
+        assert [watch.stdout.readline() for _ in range(2)] == [
+            f'"ClusterID" : {cluster_id}\n',
+            f'"Revision" : {first}\n',
+        ]
+
+
+def test_a_lock_takes_flags_as_go_does_and_leaves_those_of_its_command_alone(v3):
+    done = run(ETCDPYCTL, "v3", "lock", "-w=json", "a", "--hex=true", "echo", "--hex=true", "--ttl", "1")
+    assert (done.stdout, done.stderr) == ("--hex=true --ttl 1\n", "")
 
 
 def test_a_command_knows_its_lock_and_gives_its_exit_code(v3):
