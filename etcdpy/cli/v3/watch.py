@@ -60,18 +60,16 @@ def watch(
 
 
 def _changes(etcd: Client, keys: Fields, first: int, present: int, previous: bool) -> Iterator[Event]:
-    """`first` is 0 for the next change, or a revision. The client would take one in the future for a loss of data."""
+    """`first` is 0 for the next change, or a revision. As in etcdctl, it may be the compacted one, or a future one."""
     with closing(Watching(etcd.session, keys, min(first - 1, present) if first else present, previous)) as watching:
+        watching.earliest = first or 1
         while True:
             change = etcd.run(watching.next())
-            if present <= change.revision < first:
-                continue
             if isinstance(change, Resync):
                 raise click.ClickException(
                     "watch was canceled: the revision that it needs has been compacted, or the store was restored."
                     f" The store is at revision {change.revision}"
                 )
-            first = 0
             yield change
 
 

@@ -58,6 +58,8 @@ class Following:
         self._shortest_request = SHORTEST_REQUEST_SECONDS
         self._asks_at = 0.0
         self._trusts_progress: bool | None = None
+        self.earliest = 1
+        """No stream begins before this revision. It is for `etcdpyctl v3 watch --rev`, which ends at a Resync."""
         self.stream: Messages | None = None
         self.error: EtcdError | None = None
 
@@ -99,7 +101,7 @@ class Following:
         return response.fields
 
     def _resume(self, timeout: float) -> Flow[Batch]:
-        first = yield from self._open(max(self._after, 1), timeout)
+        first = yield from self._open(max(self._after, self.earliest), timeout)
         try:
             is_other_store = self._cluster_id not in (0, cluster_of(first))
             if not is_other_store and revision_of(first) < self._after:  # the member is behind, or the data was lost

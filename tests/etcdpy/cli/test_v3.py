@@ -180,6 +180,12 @@ def test_a_watch_skips_no_compacted_change_in_silence(v3):
     assert (done.code, done.output, "compacted" in done.errors) == (1, "", True)
 
 
+def test_a_watch_can_begin_at_the_compacted_revision(v3):
+    v3.put("a", "1")
+    v3.compact(first := v3.put("a", "2"))
+    assert run(ETCDPYCTL, "v3", "watch", "a", f"--rev={first}", "--", "false").stdout == "PUT\na\n2\n"
+
+
 def test_a_watch_waits_for_a_future_revision(v3, cluster):
     def is_watching():
         with urlopen(f"{cluster.endpoints[0]}/metrics") as metrics:
