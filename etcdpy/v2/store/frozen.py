@@ -2,7 +2,8 @@
 
 The store has no old versions. So before it changes a node or a directory, it shows it to each `FrozenTree`, which keeps
 the first state that it sees. For example, /a/z is deleted while a snapshot is at /a/b. The frozen tree keeps the
-children of /a, with z, and the store goes on with a copy of them.
+children of /a, with z, and the store goes on with a copy of them. Nodes that are created later are not kept, so the
+memory doesn't grow with the time that a slow backup takes.
 """
 
 from __future__ import annotations
@@ -45,12 +46,12 @@ class FrozenTree:
         self._on_closed(self)
 
     def keep_children(self, directory: Directory) -> None:
-        if directory not in self._children:
+        if directory.created_index <= self.index and directory not in self._children:
             self._children[directory] = directory.children
             directory.children = directory.children.copy()
 
     def keep_node(self, node: Node) -> None:
-        if node not in self._nodes:
+        if node.created_index <= self.index and node not in self._nodes:
             self._nodes[node] = node.value if isinstance(node, File) else None, node.modified_index, node.expiration_ns
 
     def rows(self, deadlines: list[Deadline]) -> Iterator[Row]:

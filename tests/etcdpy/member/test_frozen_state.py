@@ -9,7 +9,7 @@ from cluster.state_machine import Position
 from etcdpy.etcd_snapshot import writing
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2 import commands as v2
-from etcdpy.v2.store.store import Store
+from etcdpy.v2.store.store import HISTORY_CAPACITY, Store
 from etcdpy.v3.commands import Compact, DeleteRange, LeaseGrant, LeaseRenew, LeaseRevoke, Put, Txn, UserAdd
 
 SECOND = 10**9
@@ -101,6 +101,18 @@ def test_compaction_waits_only_for_the_first_steps_and_written_values_are_let_go
     for _ in range(10):
         next(pieces)
     assert sys.getrefcount(values[0]) + 1 == sys.getrefcount(values[-1])
+
+
+@pytest.mark.parametrize("path", ["/job", "/jobs/today/first"])
+def test_a_slow_backup_keeps_no_v2_value_that_came_after_it(path):
+    member = Member(1)
+    frozen, value = member.machine.freeze(), member.random.randbytes(1000).hex()
+    unused = sys.getrefcount(value)
+    member.apply(v2.Set(path, value, False, None, False), v2.Update(path, value, None, False))
+    member.apply(v2.Delete("/" + path.split("/")[1], True, True))
+    member.apply(*[v2.Set("/other", "", False, None, False)] * HISTORY_CAPACITY)
+    assert sys.getrefcount(value) == unused
+    frozen.close()
 
 
 def test_a_member_that_installs_a_snapshot_drops_its_old_keys_first():
