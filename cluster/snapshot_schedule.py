@@ -125,10 +125,10 @@ class SnapshotSchedule:
             self._storage.create_snapshot(snapshot)
             self._last_log_bytes = log_bytes
             log.info("snapshot made", extra={"fields": {"raft_index": snapshot.index}})
-        except OSError as failure:  # a full disk, most likely
-            self._try_again_later(snapshot, failure)
         except ChildFailed as failure:
             self._files.discard(failure.pid)  # a killed child can't delete its own files
+            self._try_again_later(snapshot, failure)
+        except Exception as failure:  # a full disk, most likely. Otherwise, the next `check` would begin again at once.
             self._try_again_later(snapshot, failure)
         finally:
             if self._frozen is not None:
@@ -139,7 +139,7 @@ class SnapshotSchedule:
         """Plans another attempt. Until it succeeds, the log stays longer."""
         self._due_at_commands = 0
         self._not_before = self._runtime.monotonic() + RETRY_SECONDS
-        fields = {"raft_index": snapshot.index, "reason": str(failure)}
+        fields = {"raft_index": snapshot.index, "reason": str(failure) or type(failure).__name__}
         log.warning("snapshot failed", extra={"fields": fields})
 
     async def stop(self) -> None:

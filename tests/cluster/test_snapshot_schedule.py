@@ -150,6 +150,7 @@ def test_a_large_state_waits_for_a_log_in_proportion_unless_the_count_is_unusual
         {"no_fork": OSError(errno.EAGAIN, "Resource temporarily unavailable")},
         {"no_fork": OSError(errno.ENOMEM, "Cannot allocate memory")},
         {"failure": ChildFailed(errno.ENOSPC)},
+        {"failure": MemoryError()},
     ],
 )
 def test_a_failed_snapshot_is_repeated_early(failure: Any) -> None:
