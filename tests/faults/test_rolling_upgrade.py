@@ -144,6 +144,57 @@ def test_a_member_of_the_previous_release_joins_by_a_snapshot_of_this_one(cluste
     check_writes(cluster)
 
 
+def change_v3(member: Member, lease: int) -> None:
+    """History before and after a compaction, with a revision of several changes, a lease and a role."""
+    call(member, "lease/grant", {"ID": lease, "TTL": 600})
+    call(member, "auth/role/add", {"name": f"role{lease}"})
+    for number in range(30):
+        put = {"key": f"k{number % 7}", "value": f"{lease} {number} " * 1000, "lease": lease * (number % 2)}
+        changes = [{"request_put": put}, {"request_delete_range": {"key": f"k{(number + 3) % 7}"}}]
+        revision = call(member, "kv/txn", {"success": changes[: 1 + number % 3]})["header"]["revision"]
+        if number == 20:
+            call(member, "kv/compaction", {"revision": revision})
+
+
+def state_of_v3(member: Member, leases: Sequence[int]) -> list[object]:
+    newest = int(call(member, "kv/range", {"key": "k"})["header"]["revision"])
+    history = [call(member, "kv/range", {"key": "k", "range_end": "l", "revision": newest - age}) for age in range(10)]
+    attached = [call(member, "lease/timetolive", {"ID": lease, "keys": True}).get("keys", []) for lease in leases]
+    roles = call(member, "auth/role/list", {})["roles"]
+    return [newest, [found["kvs"] for found in history], list(map(sorted, attached)), roles]
+
+
+@pytest.mark.parametrize("release", ["0.3.0"])
+def test_both_releases_install_and_open_the_snapshots_of_the_other(cluster: Cluster, previous: Path) -> None:
+    old, new, _ = cluster.members
+    for member in cluster.members:
+        use(member, ROOT if member is new else previous)
+    cluster.start()
+    eventually(partial(has_cluster_version, new, "0.3.0"), "version of the old cluster")
+    for lease, (sender, receiver) in enumerate([(new, old), (old, new)], 1):
+        assert receiver.stop() == 0
+        eventually(lambda: cluster.leader, "a leader")
+        change_v3(sender, lease)
+        write([sender])
+        for member in cluster.members:  # after a start, the log begins at the last snapshot
+            if member is not receiver:
+                assert member.stop() == 0
+        for member in (sender, receiver):  # only the sender can win their election
+            member.start()
+        eventually(lambda: "snapshot received" in receiver.log_text, "the snapshot")  # noqa: B023
+        cluster.start()
+        assert state_of_v3(receiver, range(1, lease + 1)) == state_of_v3(sender, range(1, lease + 1))
+
+    change_v3(new, 3)
+    check_writes(cluster)
+    expected = state_of_v3(old, (1, 2, 3))
+    cluster.kill()
+    use(new, previous)
+    use(old, ROOT)
+    cluster.start()
+    assert state_of_v3(new, (1, 2, 3)) == state_of_v3(old, (1, 2, 3)) == expected
+
+
 def grant_leases(member: Member) -> range:
     """Returns those with a key. Nobody renews lease 100."""
     leases = range(1, 10)
