@@ -19,7 +19,7 @@ from etcdpy.client.http import Answer, ConnectionFailed, Request, closed_early
 from etcdpy.client.sockets import failure_of, is_for_another_name, is_readable, set_options
 
 T = TypeVar("T")
-P = TypeVar("P", bound=asyncio.Protocol)
+P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 IDLE_CONNECTIONS: Final = 256
 """The number of idle connections that are kept for each member."""

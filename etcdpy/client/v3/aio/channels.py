@@ -17,11 +17,13 @@ from etcdpy.client.sockets import failure_of, is_readable
 from etcdpy.client.tls import without_alpn
 from etcdpy.client.v3.http2 import Http2, Stream
 
+READ_BYTES: Final = 1 << 18
+"""For a plain `Protocol`, asyncio would allocate this much for each read, which costs three system calls."""
 READS_BEFORE_WRITE: Final = 2
 """A busy loop may not know yet that the member has hung up. A call that is not yet written can go to another one."""
 
 
-class Channel(asyncio.Protocol):
+class Channel(asyncio.BufferedProtocol):
     """One HTTP/2 connection. It writes once in each turn of the loop."""
 
     def __init__(self, endpoint: Endpoint) -> None:
@@ -30,6 +32,7 @@ class Channel(asyncio.Protocol):
         self._process = os.getpid()
         self._transport: asyncio.Transport | None = None
         self._descriptor = -1
+        self._buffer = memoryview(bytearray(READ_BYTES))
         self._will_write = False
         self._probing: asyncio.TimerHandle | None = None
         self.has_shaken_hands = asyncio.Event()
@@ -113,8 +116,11 @@ class Channel(asyncio.Protocol):
         self._descriptor = transport.get_extra_info("socket").fileno()
         self.tend()
 
-    def data_received(self, data: bytes) -> None:
-        self.http2.receive(data)
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self.http2.receive(self._buffer[:nbytes].tobytes())
         if self.http2.has_settings:
             self.has_shaken_hands.set()
         self.tend()
