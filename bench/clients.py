@@ -1,4 +1,5 @@
-"""`python -m bench.clients`: compares our Python client with python-etcd, and with Python's own HTTP client.
+"""`python -m bench.clients`: compares our client for v2 with python-etcd and with Python's own HTTP client, and our
+client for v3 with others (`clients_v3.py`).
 
 The cluster has three members, whose data is in memory, so that the disk does not decide. The programs take turns, and
 the result is the median of all rounds."""
@@ -12,7 +13,7 @@ import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
@@ -22,6 +23,7 @@ import etcd as python_etcd
 
 from etcdpy.client import AsyncClient, Client
 
+from . import clients_v3
 from .address import Address
 from .errors import BenchError
 from .result import ETCDPY
@@ -111,21 +113,27 @@ MEASUREMENTS: Final = {
 
 @click.command()
 @click.option("--etcdpy", default=str(Path(sys.executable).with_name("etcdpy")), help="The etcdpy program.")
-def main(etcdpy: str) -> None:
+@click.option("--api", "apis", multiple=True, type=click.Choice(["v2", "v3"]), help="Only the clients of this API.")
+def main(etcdpy: str, apis: tuple[str, ...]) -> None:
     """Compare Python clients."""
     if shutil.which(etcdpy) is None:
         raise click.ClickException(f"no `{etcdpy}`: make install")
-    found: dict[str, list[float]] = {name: [] for name in MEASUREMENTS}
+    tables = {"v2": _table, "v3": clients_v3.table}
     with tempfile.TemporaryDirectory(prefix="bench-", dir=MEMORY) as directory:
         try:
             with run(plan(Product(ETCDPY, etcdpy), Path(directory))) as cluster:
-                for _ in range(ROUNDS):
-                    for name, measure in MEASUREMENTS.items():
-                        found[name].append(measure(cluster.leader().address))
+                for api in apis or tables:
+                    for line in tables[api](cluster.leader().address, ROUNDS):
+                        click.echo(line)
+                    click.echo()
         except BenchError as error:
             raise click.ClickException(str(error)) from error
-    for name, figures in found.items():
-        click.echo(f"{name:<42} {statistics.median(figures):>10,.0f}")
+
+
+def _table(address: Address, rounds: int) -> Iterator[str]:
+    found = [{name: measure(address) for name, measure in MEASUREMENTS.items()} for _ in range(rounds)]
+    for name in MEASUREMENTS:
+        yield f"{name:<42} {statistics.median(figures[name] for figures in found):>10,.0f}"
 
 
 if __name__ == "__main__":
