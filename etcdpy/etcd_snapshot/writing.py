@@ -13,12 +13,10 @@ from etcdpy.bbolt.writer import Item
 from etcdpy.etcd_snapshot import buckets
 from etcdpy.etcd_snapshot.buckets import NUMBER, REVISION, REVISION_BYTES, SEPARATOR, TOMBSTONE
 from etcdpy.sorting import sorted_in_steps
-from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v3.auth.model import UNUSABLE_HASH, AuthState, Permission, User
 from etcdpy.v3.grpc.records import append_key_value, record_size
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, message_field, number_field
 from etcdpy.v3.state_machine import VersionedStateMachine
-from etcdpy.v3.store.frozen import FrozenKeys
 from etcdpy.v3.store.leases import Lease
 from etcdpy.v3.store.record import Record
 
@@ -30,11 +28,6 @@ Pieces: TypeAlias = Callable[[], Iterable[bytes]]
 """Returns the same dump of v2 each time. An empty piece only lets other work run."""
 
 _pack_revision: Final[Callable[..., bytes]] = REVISION.pack
-
-
-def encoded(v2: EtcdStateMachine, v3: VersionedStateMachine, now_ns: int) -> Iterator[bytes]:
-    """Like `encoded_from`, for a state that doesn't change until the last piece."""
-    return encoded_from(v2.dump, FrozenKeys(v3.store.keys).by_revision, v3, now_ns)
 
 
 def encoded_from(v2: Pieces, versions: Versions, v3: VersionedStateMachine, now_ns: int) -> Iterator[bytes]:

@@ -87,8 +87,6 @@ def _run(config: Config, connect: Connect | None) -> int:
     # No core dumps: memory can contain passwords, and a crash must not write them to a file.
     _, hard_limit = resource.getrlimit(resource.RLIMIT_CORE)
     resource.setrlimit(resource.RLIMIT_CORE, (0, hard_limit))
-    # If our parent process ignored SIGCHLD, we would inherit that, and could not wait for child processes.
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     if os.getpid() == 1:  # the first process of a container gets only signals that have a handler
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     # Imported late: `--help` and errors in flags appear without waiting for the server's modules.

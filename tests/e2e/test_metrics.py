@@ -31,7 +31,7 @@ def rises(member: Member, name: str, above: float = 0) -> None:
     eventually(lambda: total(member, name) > above, f"{name} above {above}")
 
 
-def test_snapshots_are_measured_although_a_child_process_writes_them(cluster: Cluster) -> None:
+def test_snapshots_are_measured(cluster: Cluster) -> None:
     leader = cluster.leader
     before = total(leader, "etcd_snap_fsync_duration_seconds_count")
     for number in range(110):

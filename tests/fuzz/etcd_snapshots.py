@@ -8,11 +8,11 @@ from pathlib import Path
 from etcdpy.bbolt import writer
 from etcdpy.bbolt.reader import Database
 from etcdpy.etcd_snapshot import buckets
-from etcdpy.etcd_snapshot.writing import encoded
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.offline.snapshot_file import InvalidSnapshot, dump_for_new_cluster, load_for_new_cluster, read_status
 from etcdpy.v2.store.store import Store
 from etcdpy.v3 import commands as v3
+from tests.support.etcd_format import encoded
 
 PAGE_SIZE = 512
 

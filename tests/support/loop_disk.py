@@ -58,8 +58,7 @@ class LoopDisk:
             os.close(root)
 
     def unmount(self) -> None:
-        """Waits for processes with open files, such as a child that writes a snapshot. They end soon, because they get
-        EIO."""
+        """Waits for processes with open files. They end soon, because they get EIO."""
         deadline = time.monotonic() + _BUSY_SECONDS
         while self.mount_point.is_mount():
             assert time.monotonic() < deadline, f"{self.mount_point} stays busy"

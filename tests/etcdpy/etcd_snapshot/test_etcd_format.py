@@ -17,7 +17,7 @@ from cluster.state_machine import Position
 from etcdpy.bbolt import writer
 from etcdpy.bbolt.reader import Database
 from etcdpy.etcd_snapshot import buckets
-from etcdpy.etcd_snapshot.writing import encoded, encoded_from
+from etcdpy.etcd_snapshot.writing import encoded_from
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.offline.restore import CannotRestore, restore
 from etcdpy.offline.snapshot_file import InvalidSnapshot, dump_for_new_cluster, load_for_new_cluster, read_status
@@ -26,6 +26,7 @@ from etcdpy.v3 import commands as v3
 from etcdpy.v3.auth.model import User
 from tests.support import forking
 from tests.support.cluster import clean_environment
+from tests.support.etcd_format import encoded
 
 SECOND = 10**9
 NOW = 1_800_000_000 * SECOND

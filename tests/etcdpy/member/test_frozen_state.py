@@ -11,6 +11,7 @@ from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2 import commands as v2
 from etcdpy.v2.store.store import HISTORY_CAPACITY, Store
 from etcdpy.v3.commands import Compact, DeleteRange, LeaseGrant, LeaseRenew, LeaseRevoke, Put, Txn, UserAdd
+from tests.support.etcd_format import encoded
 
 SECOND = 10**9
 NOW = 1_700_000_000 * SECOND
@@ -74,7 +75,7 @@ def test_a_snapshot_and_a_backup_have_the_state_of_their_moment(seed):
     member.change(member.random.choice((0, 30, 600, 600)))
     expected, snapshot = b"".join(machine.dump()), machine.freeze()
     member.change(20)
-    expected_backup, backup = b"".join(writing.encoded(machine.v2, machine.v3, NOW)), machine.freeze()
+    expected_backup, backup = b"".join(encoded(machine.v2, machine.v3, NOW)), machine.freeze()
     pieces = writing.encoded_from(backup.dump_v2, backup.keys.by_revision, machine.v3, NOW)
     assert member.while_changing(snapshot.dump()) == expected
     snapshot.close()

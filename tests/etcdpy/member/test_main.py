@@ -130,16 +130,6 @@ def test_other_threads_get_the_interpreter_within_a_slice_of_the_event_loop(monk
     assert sys.getswitchinterval() < 0.00025
 
 
-def test_an_inherited_sigchld_setting_is_reset(monkeypatch: pytest.MonkeyPatch) -> None:
-    serve_instead(monkeypatch, 0)
-    before = signal.signal(signal.SIGCHLD, signal.SIG_IGN)
-    try:
-        assert command.main(["--log-level", "error"]) == 0
-        assert signal.getsignal(signal.SIGCHLD) == signal.SIG_DFL
-    finally:
-        signal.signal(signal.SIGCHLD, before)
-
-
 @pytest.mark.parametrize(
     ("failure", "code", "line"),
     [

@@ -1,7 +1,7 @@
 """Python imports this module at the start of each member. From then on, the member's time of day is what a file says.
 
 The file has the seconds to add, the speed, and the time at which both began. libfaketime would do the same, but it can
-stop a forked process forever, and then members would write no snapshots."""
+stop a forked process forever."""
 
 import os
 import time
