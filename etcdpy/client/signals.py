@@ -25,7 +25,7 @@ def _has_interrupted(frame: FrameType) -> bool:
     return frame.f_back is not None and any(value is frame.f_back for value in values)
 
 
-def start_thread(name: str, work: Callable[[], None]) -> None:
+def start_thread(name: str, work: Callable[[], None]) -> threading.Thread:
     """Starts a daemon thread that leaves all signals to the program's threads.
 
     Under gevent and eventlet, the thread is a greenlet in the caller's thread. Its signal mask would be that of the
@@ -39,5 +39,7 @@ def start_thread(name: str, work: Callable[[], None]) -> None:
         is_ready.set()
         work()
 
-    threading.Thread(target=run, name=name, daemon=True).start()
+    thread = threading.Thread(target=run, name=name, daemon=True)
+    thread.start()
     is_ready.wait()
+    return thread

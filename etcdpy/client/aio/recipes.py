@@ -73,6 +73,9 @@ class AsyncHeld(Generic[Kept]):
         except LeaseLost:
             if error is None:
                 raise
+        except asyncio.CancelledError:
+            await self._remove_after_cancel(self._keeping)
+            raise
         finally:
             self._end_turn()
 
@@ -85,16 +88,19 @@ class AsyncHeld(Generic[Kept]):
         try:
             await self._connections.run(keeping.begin())
         except asyncio.CancelledError:
-            removing = asyncio.create_task(self._give_up(keeping))
-            _removing.add(removing)
-            removing.add_done_callback(_removing.discard)
-            await asyncio.wait([removing], timeout=REMOVING_SECONDS)
+            await self._remove_after_cancel(keeping)
             raise
         self._task = asyncio.create_task(self._keep(keeping))
 
     async def _keep(self, keeping: Kept) -> None:
         with contextlib.suppress(ClientClosed):
             await self._connections.run(keeping.keep())
+
+    async def _remove_after_cancel(self, keeping: Kept) -> None:
+        removing = asyncio.create_task(self._give_up(keeping))
+        _removing.add(removing)
+        removing.add_done_callback(_removing.discard)
+        await asyncio.wait([removing], timeout=REMOVING_SECONDS)
 
     async def _give_up(self, keeping: Kept) -> None:
         with contextlib.suppress(EtcdError):

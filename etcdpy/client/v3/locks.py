@@ -95,7 +95,7 @@ class Lock(Lease):
         if not result:
             raise LeaseLost("the key is gone", cause=self.key)
         found: Items = result.results[0]
-        if not found and now() >= self._refreshes_at:  # a new holder begins with most of its TTL
+        if not found and self.seconds_left <= self._ttl - self._every:  # a new holder begins with most of its TTL
             asked = now()
             yield from self._refresh()
             self._lives_from(asked)

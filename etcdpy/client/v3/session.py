@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -81,6 +82,9 @@ class Session(BaseSession):
         self._token = b""
         """Empty while authentication is off."""
         self._logins = 0
+        self._doubts_token = False
+        """After a call with it has failed. etcd waits until its log has reached the index in a simple token, and a
+        restored cluster's log begins again. So such a token gets no response, not even a refusal."""
         self._running_login: dict[int, _Login] = {}
         """By the id of the process, because a forked child must not wait for a thread of its parent."""
 
@@ -168,10 +172,17 @@ class Session(BaseSession):
         if not self._logins:
             tries = 1
             yield from self._log_in(0, request.needs_leader, deadline)
+        elif self._doubts_token and request.needs_leader:
+            self._doubts_token = False
+            with suppress(EtcdError):  # the old token may be good
+                yield from self._log_in(self._logins, True, now() + timeout / 3)
         while True:
             logins = self._logins
             try:
                 return (yield from self._search(request, max(deadline - now(), 0.001)))
+            except (Unavailable, UnknownOutcome):
+                self._doubts_token |= bool(self._token) and logins == self._logins
+                raise
             except PermissionDenied as refusal:
                 # Without a token, a certificate may have named another user. etcd 3.4 doesn't tell a watch the reason.
                 may_be_stale = not tries and (not self._token or request.method is methods.WATCH)

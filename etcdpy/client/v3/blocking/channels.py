@@ -65,6 +65,8 @@ class Channel(Connection):
             self._write(http2.take_output(), deadline)
         if http2.failure is None and not self._read(min(deadline, http2.probes_at) - now()):
             http2.probe()
+            if http2.has_output:  # the time for the PING runs, also if the caller waits no longer
+                self._write(http2.take_output(), deadline)
 
     def _write(self, data: bytes, deadline: float) -> None:
         try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import threading
 from functools import partial
-from typing import NoReturn, Self, TypeVar
+from typing import Final, NoReturn, Self, TypeVar
 
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.blocking.recipes import Held
@@ -20,6 +20,9 @@ from etcdpy.client.v3.transactions import Comparison
 from etcdpy.client.v3.values import Data, LeaseOrId, seconds_of
 
 Kept = TypeVar("Kept", bound=leases.Lease)
+
+JOIN_SECONDS: Final = 0.5
+"""The end of a cache's block waits this long for its thread. One that is connecting to a silent member ends later."""
 
 
 class Leases:
@@ -85,6 +88,7 @@ class HeldLock(HeldLease[Lock]):
 
 class Cache(BaseCache):
     _watch: Watch[NoReturn]
+    _thread: threading.Thread
 
     def __init__(self, session: Session, connections: Connections, prefix: Data) -> None:
         super().__init__(session, prefix)
@@ -96,13 +100,14 @@ class Cache(BaseCache):
         self._changed = threading.Condition()
         self._watch = Watch(self._connections, copying)
         self._open()
-        start_thread(f"etcdpy caches {self._prefix!r}", partial(self._follow, self._watch, copying))
+        self._thread = start_thread(f"etcdpy caches {self._prefix!r}", partial(self._follow, self._watch, copying))
         return self
 
     def __exit__(self, *_: object) -> None:
         if self._process == os.getpid():
             self._stop(self._copying)
             self._watch.close()
+            self._thread.join(JOIN_SECONDS)
 
     def wait_for(self, revision: int, timeout: float | None = None) -> None:
         """Waits until the cache has the change with this revision. Raises TimeoutError."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
@@ -43,6 +44,18 @@ def fake(monkeypatch):
 
 def event(revision, key=b"/w"):
     return {"kv": {"key": key, "mod_revision": revision}}
+
+
+def somebody_ahead(asked):
+    asked.reply(revision=5, succeeded=True, responses=[{"response_range": {"kvs": [{"key": "/l/1"}]}}])
+
+
+def nobody_ahead(asked):
+    asked.reply(revision=5, succeeded=True, responses=[{"response_range": {}}])
+
+
+def own_key(asked):
+    asked.reply(kvs=[{"key": asked.fields["key"], "create_revision": 5}])
 
 
 NOT_RUN = {
@@ -171,6 +184,36 @@ def test_a_token_that_is_always_refused_ends_as_permission_denied(make_client, f
     assert len(member.calls("Put")) == len(member.calls("Authenticate"))
 
 
+def test_a_token_that_gets_no_response_is_replaced(make_client, fake):
+    """A simple token has an index of the log, and etcd waits for it. After a restore, the log begins again."""
+    tokens = iter(["old.900", "new.7"])
+    member = fake(
+        Authenticate=lambda asked: asked.reply(token=next(tokens)),
+        Put=lambda asked: asked.headers[b"token"] == b"new.7" and asked.reply(revision=9),
+    )
+    etcd = make_client(member.url, username="ann")
+    etcd.members()
+    etcd.session.timeout = 0.1
+    with pytest.raises(UnknownOutcome):
+        etcd.put("/a", "")
+    etcd.session.timeout = 20
+    assert [etcd.put("/a", ""), etcd.put("/a", ""), len(member.calls("Put"))] == [9, 9, 3]
+
+
+def test_a_token_stays_in_use_if_the_login_after_a_silence_fails(make_client, fake):
+    member = fake(
+        Authenticate=in_turn(lambda asked: asked.reply(token="t"), lambda asked: asked.status(8, "too many requests")),
+        Put=in_turn(id, Asked.reply),
+    )
+    etcd = make_client(member.url, username="ann")
+    etcd.members()
+    etcd.session.timeout = 0.1
+    with pytest.raises(UnknownOutcome):
+        etcd.put("/a", "")
+    etcd.session.timeout = 20
+    assert [etcd.put("/a", ""), etcd.put("/a", ""), len(member.calls("Authenticate"))] == [1, 1, 2]
+
+
 def test_an_overloaded_member_ends_no_lease(make_client, fake, monkeypatch):
     monkeypatch.setattr("etcdpy.client.recipes.keeping.REFRESHES_PER_TTL", 6000)
     monkeypatch.setattr("etcdpy.client.recipes.keeping.RETRY_SECONDS", 0.001)
@@ -195,10 +238,45 @@ def test_a_cancelled_waiter_revokes_its_lease(fake):
             waiting.cancel()
             await asyncio.wait([waiting])
 
-    ahead = {"response_range": {"kvs": [{"key": "/l/1"}]}}
-    member = fake(Txn=lambda asked: asked.reply(revision=5, succeeded=True, responses=[ahead]))
+    member = fake(Txn=somebody_ahead)
     asyncio.run(scenario())
     assert member.calls("LeaseRevoke")[0].fields["ID"] == member.calls("LeaseGrant")[0].fields["ID"]
+
+
+def test_a_task_that_is_cancelled_while_it_leaves_a_lock_revokes_its_lease(fake):
+    async def scenario():
+        async def work():
+            async with etcd.lock("/l"):
+                pass
+
+        async with AsyncClient(member.url) as etcd:
+            leaving = asyncio.create_task(work())
+            await asyncio.to_thread(eventually, lambda: member.calls("Range"), "check of the key")
+            leaving.cancel()
+            await asyncio.wait([leaving])
+            return leaving.cancelled()
+
+    member = fake(Txn=nobody_ahead, Range=in_turn(id, own_key))
+    assert asyncio.run(scenario())
+    assert len(member.calls("LeaseRevoke")) == 1
+
+
+def test_a_waiter_whose_renewal_has_failed_renews_before_it_enters(make_client, fake, monkeypatch):
+    def after_an_outage(asked):
+        later = search.now() + 100
+        for module in ("recipes.keeping", "v3.locks"):
+            monkeypatch.setattr(f"etcdpy.client.{module}.now", lambda: later)
+        asked.send(created=True)
+        asked.send(events=[event(6)])
+
+    member = fake(
+        Txn=in_turn(nobody_ahead, somebody_ahead, nobody_ahead),
+        Watch=after_an_outage,
+        LeaseKeepAlive=in_turn(lambda asked: asked.status(8, "too many requests"), lambda asked: asked.reply(TTL=60)),
+        Range=own_key,
+    )
+    with make_client(member.url).lock("/l", ttl=60) as lock:
+        assert lock.held
 
 
 # Watches
@@ -244,6 +322,25 @@ def test_a_watch_leaves_a_member_that_stops_answering_pings(make_client, fake, m
         eventually(lambda: first.pings, "pings")
         first.is_paused = True
         assert waiting.result(20).revision == 2
+
+
+def test_a_watch_that_is_only_polled_sends_its_ping_at_once(fake, monkeypatch):
+    """Otherwise, the time for the response would be over before the next poll has sent it."""
+    monkeypatch.setattr(http2, "SILENCE_SECONDS", 0)
+    member = fake()
+    with Client(member.url) as etcd, etcd.watch("/w", timeout=0) as watch:
+        before = member.pings
+        with pytest.raises(TimeoutError):
+            next(watch)
+        eventually(lambda: member.pings > before, "ping", 5)
+
+
+def test_the_thread_of_a_cache_ends_with_its_block(fake):
+    with Client(fake().url) as etcd:
+        for _ in range(10):
+            with etcd.cache("/ends"):
+                pass
+            assert [thread for thread in threading.enumerate() if "/ends" in thread.name] == []
 
 
 @pytest.mark.parametrize(
