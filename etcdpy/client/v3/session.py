@@ -79,6 +79,8 @@ class Session(BaseSession):
     ) -> None:
         super().__init__(endpoints, username, password, timeout, learns=learns)
         self._cluster_id = 0
+        self._lacks_members = True
+        """The last request for the list of members has failed. It may need a token."""
         self._token = b""
         """Empty while authentication is off."""
         self._logins = 0
@@ -228,7 +230,7 @@ class Session(BaseSession):
             token = ""
         self._token = token.encode()
         self._logins += 1
-        if not self._cluster_id:  # the list of members may need a token
+        if self._lacks_members:
             self._learns_at = 0.0
 
     # Members
@@ -237,7 +239,7 @@ class Session(BaseSession):
         """Updates the list of members from time to time. The following request reports any errors."""
         if now() < self._learns_at or not self.learns:
             return
-        self._learns_at = now() + LEARN_AGAIN_SECONDS
+        self._learns_at, self._lacks_members = now() + LEARN_AGAIN_SECONDS, True
         endpoint = self.endpoints.choose(now())
         if endpoint is None or not endpoint.trusted:
             return
@@ -250,9 +252,11 @@ class Session(BaseSession):
             return
         endpoint.has_answered = True
         if cluster_id := cluster_of(response.fields):
-            self._cluster_id = cluster_id
+            self._cluster_id, self._lacks_members = cluster_id, False
             voters = [member for member in response.fields.get("members", ()) if not member.get("isLearner")]
             self.endpoints.learn(url for member in voters for url in member.get("clientURLs", ()))
+            self._learns_at = now() + LEARN_EVERY_SECONDS
+        elif isinstance(statuses.refusal_of(response.status), PermissionDenied):  # or until the next login
             self._learns_at = now() + LEARN_EVERY_SECONDS
 
     def belongs_to_cluster(self, endpoint: Endpoint, seconds: float) -> Flow[bool]:

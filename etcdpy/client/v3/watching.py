@@ -126,6 +126,7 @@ class Following:
         return Resync(items, scan.revision)
 
     def _receive(self, stream: Messages, deadline: float, timeout: float) -> Flow[Batch]:
+        yield from self._session.learn_members(min(timeout, 1.0))  # the client may make no other request
         message = yield Receive(stream, max(min(deadline, self._asks_at) - now(), 0.0))
         if message is None:
             if now() >= self._asks_at:

@@ -184,6 +184,19 @@ def test_a_token_that_is_always_refused_ends_as_permission_denied(make_client, f
     assert len(member.calls("Put")) == len(member.calls("Authenticate"))
 
 
+def test_a_client_whose_token_has_ended_learns_the_members_after_its_login(make_client, fake):
+    def ended(asked):
+        asked.status(16, "etcdserver: invalid auth token")
+
+    member = fake(Authenticate=lambda asked: asked.reply(token="t"), Put=in_turn(Asked.reply, ended, Asked.reply))
+    etcd = make_client(member.url, username="ann")
+    etcd.put("/a", "")
+    member.handlers["MemberList"] = in_turn(ended, lambda asked: asked.reply(members=[{"clientURLs": [fake().url]}]))
+    etcd.session._learns_at = 0
+    etcd.put("/a", "")
+    assert len(etcd.session.endpoints.known) == 2
+
+
 def test_a_token_that_gets_no_response_is_replaced(make_client, fake):
     """A simple token has an index of the log, and etcd waits for it. After a restore, the log begins again."""
     tokens = iter(["old.900", "new.7"])
@@ -322,6 +335,20 @@ def test_a_watch_leaves_a_member_that_stops_answering_pings(make_client, fake, m
         eventually(lambda: first.pings, "pings")
         first.is_paused = True
         assert waiting.result(20).revision == 2
+
+
+def test_a_client_that_only_watches_learns_of_new_members(make_client, fake):
+    second = fake(Watch=lambda asked: (asked.send(created=True), asked.send(events=[event(2)])))
+    first = fake(urls=(urls := []))
+    etcd = make_client(first.url)
+    with etcd.watch("/w", timeout=0.001) as watch:
+        urls.append(second.url)
+        etcd.session._learns_at = 0
+        with pytest.raises(TimeoutError):
+            next(watch)
+        first.stop()
+        watch._watching._timeout = 5
+        assert next(watch).revision == 2
 
 
 def test_a_watch_that_is_only_polled_sends_its_ping_at_once(fake, monkeypatch):
