@@ -14,6 +14,10 @@ from pathlib import Path
 from types import FrameType
 from typing import TypeVar
 
+import dns.exception
+import dns.message
+import dns.query
+
 from etcdpy.client import Client, EtcdError
 from etcdpy.registry import Discovery
 from examples.registry.containers import DNS_PORT, IMAGE, Containers, DockerError
@@ -24,7 +28,8 @@ CTL = ".venv/bin/etcdpyctl"
 MEMBERS = ("https://127.0.0.1:2379", "https://127.0.0.1:22379", "https://127.0.0.1:32379")
 PYTHON = ".venv/bin/python"
 NAME = "web.services.internal"
-DNS = "127.0.0.1:8600"
+DNS_PLACE = ("127.0.0.1", 8600)
+DNS = ":".join(map(str, DNS_PLACE))
 CATALOG = "127.0.0.1:8500"
 START_SECONDS = 60
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -73,6 +78,14 @@ def is_healthy(etcd: Client) -> bool:
         return False
 
 
+def is_in_dns(name: str) -> bool:
+    host, port = DNS_PLACE
+    try:
+        return bool(dns.query.udp(dns.message.make_query(name, "A"), host, timeout=1, port=port).answer)
+    except (dns.exception.Timeout, OSError):
+        return False
+
+
 def wait(look: Callable[[], Found | None], processes: Processes, subject: str) -> Found:
     """Looks until it finds something. Ends the program if that takes too long, or if another program has failed."""
     deadline = time.monotonic() + START_SECONDS
@@ -87,11 +100,11 @@ def show_containers(containers: Containers, processes: Processes, etcd: Client) 
     wait(lambda: is_healthy(etcd), processes, "the cluster")
     command = f"{CTL} registrar -internal --format json etcd:///services"
     processes.start("registrar", command, DOCKER_HOST=containers.host)
-    dns = f"{CTL} dns --listen {DNS} --listen {containers.bridge}:{DNS_PORT}"
+    server = f"{CTL} dns --listen {DNS} --listen {containers.bridge}:{DNS_PORT}"
     if containers.may_serve_dns:
-        processes.start("dns", dns)
+        processes.start("dns", server)
     else:
-        containers.run_here(dns)
+        containers.run_here(server)
     containers.run("web")
     containers.run("front", f"--dns={containers.bridge}", arguments=["80", f"http://{NAME}"])
     first = f"docker exec etcdpy-front getent hosts {NAME}"
@@ -115,6 +128,7 @@ def show(processes: Processes, etcd: Client, look: str, start_second: str, kill_
     url = f"http://{found.address}:{found.port}"
     wait(lambda: fetch(url).startswith(GREETING), processes, "`web`")
     wait(lambda: '"web"' in fetch(f"http://{CATALOG}/v1/catalog/services"), processes, "the catalog")
+    wait(lambda: is_in_dns(NAME), processes, "DNS")
     print(f"""
 `front` has found `web` by its name, and shows its page at {url}:
 
