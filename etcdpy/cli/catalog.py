@@ -15,6 +15,7 @@ from etcdpy.cli.serving import collect_garbage, listening, metrics_listen, monit
 from etcdpy.process import descriptors
 from etcdpy.registry.catalogue import read_instance
 from etcdpy.registry.consul.api import Api
+from etcdpy.registry.consul.hosts import claims_directories
 from etcdpy.registry.consul.state import State
 from etcdpy.registry.formats import skydns_directory
 from etcdpy.registry.loading import Loader
@@ -48,7 +49,9 @@ def catalog(target: Target, listen: Sequence[Listen], prefix: str, domain: str, 
 
 async def _serve(target: Target, listen: Sequence[Listen], prefixes: Sequence[str], monitor: Listen | None) -> None:
     state = State()
-    loader = Loader(state, dict.fromkeys(prefixes, read_instance), maintained=prefixes)
+    loader = Loader(
+        state, dict.fromkeys(prefixes, read_instance), maintained=prefixes, hidden=claims_directories(prefixes)
+    )
     api = Api(state, loader)
 
     def metrics() -> list[Metric]:

@@ -34,15 +34,24 @@ class Encode(Protocol):
 
 
 class Copy:
-    """Some directories of the store. Those in `maintained` also have the marks of disabled instances."""
+    """Some directories of the store. Those in `maintained` also have the marks of disabled instances. Those in `hidden`
+    only tell more about the entries, so the copy does without them if they can't be read, as it does without marks."""
 
-    def __init__(self, directories: Mapping[str, Encode], *, maintained: Collection[str] = ()) -> None:
+    def __init__(
+        self,
+        directories: Mapping[str, Encode],
+        *,
+        maintained: Collection[str] = (),
+        hidden: Mapping[str, Encode] | None = None,
+    ) -> None:
         self.directories = [Directory(path, encode) for path, encode in directories.items()]
+        self._hidden = [Directory(path, encode) for path, encode in (hidden or {}).items()]
         self.followings: dict[Following, Directory] = {}
         """Each with the directory in which it causes news."""
         self._maintained = [one for path, one in zip(directories, self.directories, strict=True) if path in maintained]
         self._of_entries: list[Following] = []
         self._of_marks: list[Following] = []
+        """And of the other hidden directories."""
 
     def connect(self, session: Session, name: str | None = None) -> None:
         """Creates the `followings`. With a name, they follow only this service."""
@@ -50,7 +59,9 @@ class Copy:
             Following(session, f"{one.path.rstrip('/')}/{name}" if name else one.path, one) for one in self.directories
         ]
         self._of_marks = [Following(session, one.marks.directory, one.marks) for one in self._maintained]
-        self.followings = dict(zip(self._of_entries + self._of_marks, self.directories + self._maintained, strict=True))
+        self._of_marks += [Following(session, one.path, one) for one in self._hidden]
+        directories = self.directories + self._maintained + self._hidden
+        self.followings = dict(zip(self._of_entries + self._of_marks, directories, strict=True))
 
     @property
     def age(self) -> float:
@@ -71,6 +82,10 @@ class Copy:
         """Whether all directories were read. Those that the user may not read don't count, unless all are so."""
         needed = [one for one in self._of_entries if one.current_at or not isinstance(one.error, PermissionDenied)]
         return bool(needed) and all(one.current_at for one in needed) and self.has_marks
+
+    @property
+    def has_news(self) -> bool:
+        return any(one.news for one in self.directories + self._hidden)
 
     @property
     def error(self) -> EtcdError | None:

@@ -104,8 +104,6 @@ def write(instance: Instance, format: Format) -> str:
         fields["registered"] = instance.registered
     if instance.unpublished:
         fields["unpublished"] = instance.unpublished
-    if instance.host_address:
-        fields["host_address"] = instance.host_address
     return json.dumps(fields, ensure_ascii=False)
 
 
@@ -141,7 +139,7 @@ def _read_json(name: str, id: str, fields: dict[str, Any]) -> Instance | None:
     address, port, protocol = fields["address"], fields.get("port"), fields.get("protocol", "tcp")
     tags, attributes = fields.get("tags") or [], fields.get("attributes") or {}
     health, host, registered = fields.get("health", PASSING), fields.get("host", ""), fields.get("registered")
-    unpublished, host_address = fields.get("unpublished") or [], fields.get("host_address")
+    unpublished = fields.get("unpublished") or []
     is_valid = (
         _are_texts(address, protocol, host)
         and _is_port(port)
@@ -156,10 +154,7 @@ def _read_json(name: str, id: str, fields: dict[str, Any]) -> Instance | None:
     if not is_valid or not address:
         return None
     place = address, fields["port"], protocol
-    host_address = host_address if isinstance(host_address, str) else ""
-    return Instance(
-        name, id, *place, tags, attributes, health, host, registered, tuple(unpublished), None, host_address
-    )
+    return Instance(name, id, *place, tags, attributes, health, host, registered, tuple(unpublished))
 
 
 def _read_skydns(name: str, id: str, fields: dict[str, Any]) -> Instance | None:

@@ -31,8 +31,6 @@ class Instance:
     """The names of the attributes that DNS and the catalog don't show."""
     maintenance: str | None = None
     """The reason why an operator has disabled the instance, which may be empty. None if it is enabled."""
-    host_address: str = ""
-    """The address of the machine, if the entry tells that it isn't `address`."""
 
     @property
     def published_attributes(self) -> dict[str, str]:
@@ -42,7 +40,7 @@ class Instance:
 def fields_of(instance: Instance) -> dict[str, Any]:
     """The fields that `etcdpyctl service` and the web UI show. Only a disabled instance has `maintenance`."""
     fields = asdict(instance)
-    del fields["unpublished"], fields["host_address"]
+    del fields["unpublished"]
     if instance.maintenance is None:
         del fields["maintenance"]
     return fields

@@ -26,9 +26,14 @@ class Loader:
     """Keeps a `Copy` up to date, and loads its news into the view in turns with the queries."""
 
     def __init__(
-        self, view: ServedView, directories: Mapping[str, Encode], *, maintained: Collection[str] = ()
+        self,
+        view: ServedView,
+        directories: Mapping[str, Encode],
+        *,
+        maintained: Collection[str] = (),
+        hidden: Mapping[str, Encode] | None = None,
     ) -> None:
-        self.copy = Copy(directories, maintained=maintained)
+        self.copy = Copy(directories, maintained=maintained, hidden=hidden)
         self.completed = asyncio.Event()
         self._view = view
 
@@ -52,7 +57,7 @@ class Loader:
                 self.completed.set()
 
     def _is_loaded(self) -> bool:
-        return self.copy.is_complete and not any(one.news for one in self.copy.directories)
+        return self.copy.is_complete and not self.copy.has_news
 
 
 async def load(directory: Directory, view: View) -> None:

@@ -26,11 +26,17 @@ class Listing:
     instance: Instance
     created: int
     modified: int
+    host_address: str = ""
+    """Empty if no registrar tells it."""
     _encoded: dict[Form, bytes] = field(default_factory=dict, compare=False)
 
     @property
     def node_name(self) -> str:
-        return self.instance.host or self.instance.address
+        return self.instance.host or self.node_address
+
+    @property
+    def node_address(self) -> str:
+        return self.host_address or self.instance.address
 
     def encoded(self, form: Form) -> bytes:
         """A change of one instance among 10,000 must not encode the others again."""
@@ -51,7 +57,7 @@ def node(listing: Listing) -> Document:
     return {
         "ID": node_id(listing.node_name),
         "Node": listing.node_name,
-        "Address": listing.instance.host_address or listing.instance.address,
+        "Address": listing.node_address,
         "Datacenter": DATACENTER,
         "TaggedAddresses": {},
         "Meta": {},

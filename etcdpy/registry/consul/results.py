@@ -93,7 +93,7 @@ def _node_services(listings: Collection[Listing], selection: Selection) -> bytes
 
 def _describing_node(listings: list[Listing]) -> Listing:
     """Of the instances on a node, one that knows the node's address."""
-    return next((one for one in listings if one.instance.host_address), listings[0])
+    return next((one for one in listings if one.host_address), listings[0])
 
 
 def _tagged(listings: Collection[Listing], selection: Selection) -> Collection[Listing]:

@@ -9,6 +9,7 @@ from collections.abc import Collection
 from typing import Final
 
 from etcdpy.registry.consul.documents import Listing
+from etcdpy.registry.consul.hosts import Claim, Hosts
 from etcdpy.registry.instance import Instance
 
 EVERYTHING: Final = ""
@@ -28,6 +29,7 @@ class State:
         self._listings: dict[str, Listing] = {}
         """By key."""
         self._services: dict[str, dict[str, Listing]] = {}
+        self._hosts = Hosts()
         self._unknown_index = _clock()
         """The index of each service that isn't in `_indexes`."""
         self._indexes = {EVERYTHING: self._unknown_index}
@@ -39,16 +41,24 @@ class State:
     def index(self, name: str = EVERYTHING) -> int:
         return self._indexes.get(name.lower(), self._unknown_index)
 
-    def put(self, key: str, entry: Instance | None) -> None:
+    def put(self, key: str, entry: Instance | frozenset[Claim] | None) -> None:
+        if isinstance(entry, Instance) or (entry is None and key not in self._hosts):
+            self._list(key, entry)
+            return
+        for claimed in self._hosts.put(key, entry or frozenset()):
+            if listing := self._listings.get(claimed):
+                self._list(claimed, listing.instance)
+
+    def _list(self, key: str, entry: Instance | None) -> None:
         old = self._listings.get(key)
-        before = old.instance if old else None
-        instance = entry or before
-        if instance is None or entry == before:
+        instance = entry or (old.instance if old else None)
+        host = self._hosts.address(key, entry) if entry else ""
+        if instance is None or (old and (old.instance, old.host_address) == (entry, host)):
             return
         name, index = instance.name.lower(), max(self.index() + 1, _clock())
         service = self._services.setdefault(name, {})
         if entry:
-            service[key] = self._listings[key] = Listing(entry, old.created if old else index, index)
+            service[key] = self._listings[key] = Listing(entry, old.created if old else index, index, host)
         else:
             del service[key], self._listings[key]
         if not service:

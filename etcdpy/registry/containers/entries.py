@@ -104,12 +104,13 @@ class Entries:
         """Removes what registrator has left behind on this host."""
         await leftovers.remove_registrators(self._etcd, self._layout.prefix, host, self._kept)
 
-    async def update(self, wanted: Collection[Instance], *, witnesses: Collection[str] = ()) -> None:
-        """Writes, changes and removes entries until there are exactly these."""
+    async def update(self, wanted: Collection[Instance], *, witnesses: Collection[str] = (), host: str = "") -> None:
+        """Writes, changes and removes entries until there are exactly these. `host` is the address of the host, if the
+        entries don't have it."""
         self._taken &= {self._key(one) for one in wanted}
         wanted = self.placed(wanted)
         values = self._values(wanted)
-        await self._claim({self._key(one): write(one, Format.REGISTRATOR) for one in wanted}, witnesses)
+        await self._claim({self._key(one): write(one, Format.REGISTRATOR) for one in wanted}, witnesses, host)
         self._kept = {key: kept for key, kept in self._kept.items() if not kept.has_ended}
         for key in self._kept.keys() - values.keys():
             self._kept[key].remove()
@@ -119,6 +120,8 @@ class Entries:
             else:
                 log.info("%s: registered as %s", key, self._claimed[key])
                 self._kept[key] = self._keep(key, value, self._may_take)
+                if host:
+                    self._kept[key].call_at_end(self._changed)  # to drop its claim
 
     def leave(self, instances: Iterable[Instance]) -> None:
         """Leaves these entries to their TTL."""
@@ -144,12 +147,16 @@ class Entries:
         """The instances with the ids of their entries."""
         return [self._moved(one) if self._key(one) in self._taken else one for one in instances]
 
-    async def _claim(self, claims: leftovers.Claims, witnesses: Collection[str]) -> None:
-        """Notes new keys before they are written. Old ones stay until then."""
+    async def _claim(self, claims: leftovers.Claims, witnesses: Collection[str], host: str) -> None:
+        """Notes new keys before they are written. Old ones stay until then. With `host`, they go with their entries,
+        because the catalog would otherwise find two hosts for a container that has moved."""
         assert self._claims is not None
-        if not claims.items() <= self._claimed.items():
-            old = {key: place for key, place in self._claimed.items() if key in self._kept and key not in self._taken}
-            self._claimed = old | claims
+        kept = {key for key, one in self._kept.items() if not one.has_ended} - self._taken
+        new = {key: place for key, place in self._claimed.items() if key in kept} | claims
+        if host:
+            new[leftovers.HOST] = host
+        if new != self._claimed and (host or not claims.items() <= self._claimed.items()):
+            self._claimed = new
             self._claims.set(json.dumps(self._claimed | dict.fromkeys(witnesses, "")))
             await self._claims.stored()
 

@@ -64,6 +64,9 @@ class Kept:
         """Leaves the key to its TTL."""
         self._task.cancel()
 
+    def call_at_end(self, callback: Callable[[], None]) -> None:
+        self._task.add_done_callback(lambda _: callback())
+
     async def stored(self) -> None:
         """Waits until the store has the value, or has refused it."""
         await self._is_stored.wait()

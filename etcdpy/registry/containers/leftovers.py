@@ -3,7 +3,8 @@
 An entry doesn't name its writer. Other programs on the same host use similar ids, and users can choose the ids of
 containers. So a registrar notes the key and the address of an entry before it writes it. These claims are in a hidden
 key. The next registrar of the same Docker daemon reads them and removes what has ended. The claims also tell a
-registrar that a key which it wants belongs to a container of another daemon.
+registrar that a key which it wants belongs to a container of another daemon, and the catalog on which host a
+container with its own address runs.
 
 registrator itself leaves no claims. Its entries are recognised by their form."""
 
@@ -26,13 +27,24 @@ log = logging.getLogger(__name__)
 DIRECTORY: Final = "_registrars"
 """The store hides keys that begin with `_` from lists and watches."""
 
+HOST: Final = "host"
+"""With `-internal`, the claims have the address of the host under this name."""
+
 Claims: TypeAlias = dict[str, str]
-"""For each key of an entry the address and the port in it. Names that don't begin with `/` are witnesses: they stand
-for running containers, by which a daemon recognises its claims under an earlier name."""
+"""For each key of an entry the address and the port in it. Other names than these and `HOST` are witnesses: they
+stand for running containers, by which a daemon recognises its claims under an earlier name."""
 
 
 def claims_key(prefix: str, daemon: str) -> str:
     return f"{prefix.rstrip('/')}/{DIRECTORY}/{daemon}"
+
+
+def claims_in(value: str | None) -> Claims:
+    try:
+        claims = json.loads(value or "{}")
+    except (ValueError, RecursionError):
+        return {}
+    return claims if isinstance(claims, dict) else {}
 
 
 async def read_claims(etcd: AsyncClient, prefix: str) -> dict[str, Claims]:
@@ -41,13 +53,13 @@ async def read_claims(etcd: AsyncClient, prefix: str) -> dict[str, Claims]:
         directory = await etcd.get(claims_key(prefix, ""), recursive=True, quorum=True)
     except KeyNotFound:
         return {}
-    return {node.key: _claims(node) for node in directory.files()}
+    return {node.key: claims_in(node.value) for node in directory.files()}
 
 
 async def remove_claimed(etcd: AsyncClient, key: str, wanted: Collection[str]) -> None:
     """Removes the entries that these claims name, unless somebody has changed them or taken them over."""
     try:
-        claims = _claims(await etcd.get(key, quorum=True))
+        claims = claims_in((await etcd.get(key, quorum=True)).value)
     except KeyNotFound:
         return
     for claimed in claims.keys() - wanted:
@@ -87,14 +99,6 @@ async def _remove(etcd: AsyncClient, node: Node) -> None:
     except (CompareFailed, KeyNotFound):
         return
     log.info("%s: removed, because an earlier registrar has left it", node.key)
-
-
-def _claims(node: Node) -> Claims:
-    try:
-        claims = json.loads(node.value or "{}")
-    except (ValueError, RecursionError):
-        return {}
-    return claims if isinstance(claims, dict) else {}
 
 
 def _instance(node: Node) -> Instance | None:

@@ -144,7 +144,8 @@ class Registrar:
 
     async def _update(self) -> None:
         self._changed.clear()
-        await self._entries.update(self._services(), witnesses=self._witnesses()[:WITNESSES])
+        host = self._rules.address if self._rules.internal else ""
+        await self._entries.update(self._services(), witnesses=self._witnesses()[:WITNESSES], host=host)
 
     def _claims_name(self, daemon: Daemon) -> str:
         """The address tells apart the daemons that have the same id. If it changes while no container runs on, the old

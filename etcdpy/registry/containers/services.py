@@ -254,7 +254,6 @@ def _instance(
         rules.host,
         container.started,
         tuple(sorted(attributes.keys() & settings.from_environment - rules.published)),
-        host_address="" if place.address == rules.address else rules.address,
     )
 
 

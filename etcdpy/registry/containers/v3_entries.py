@@ -51,10 +51,10 @@ class V3Entries:
         if self._v2:
             await self._v2.remove_registrators(host)
 
-    async def update(self, wanted: Collection[Instance], *, witnesses: Collection[str] = ()) -> None:
+    async def update(self, wanted: Collection[Instance], *, witnesses: Collection[str] = (), host: str = "") -> None:
         self._publish(wanted)
         if self._v2:
-            await self._v2.update(wanted, witnesses=witnesses)
+            await self._v2.update(wanted, witnesses=witnesses, host=host)
 
     def leave(self, instances: Iterable[Instance]) -> None:
         """A v3 key has no TTL of its own, so `update` removes it."""

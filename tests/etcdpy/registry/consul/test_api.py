@@ -11,8 +11,8 @@ from aiohttp.test_utils import TestClient, TestServer
 from etcdpy.registry.consul import api, state
 from etcdpy.registry.consul.api import Api
 from etcdpy.registry.consul.documents import node_id
+from etcdpy.registry.consul.hosts import Claim, claims_directories
 from etcdpy.registry.consul.state import State
-from etcdpy.registry.formats import Format, read, write
 from etcdpy.registry.instance import Instance
 from etcdpy.registry.loading import Loader
 from tests.support.cluster import eventually
@@ -177,14 +177,17 @@ def test_a_node_is_found_by_its_id_or_a_unique_prefix_of_it(catalog, path):
     assert catalog.ask(f"{path}/{id[:8]}")[2] not in (expected, nothing), "a name wins"
 
 
-def test_a_node_has_the_address_of_the_host(catalog):
-    value = write(replace(DB, address="172.17.0.2", host_address="10.0.0.7"), Format.JSON)
-    catalog.put(read("inner", "1", value))
-    (found,) = catalog.ask("health/service/inner")[2]
-    assert (found["Node"]["Address"], found["Service"]["Address"]) == ("10.0.0.7", "172.17.0.2")
-    assert catalog.ask("catalog/service/inner")[2][0]["Address"] == "10.0.0.7"
-    assert catalog.ask("catalog/node/one")[2]["Node"]["Address"] == "10.0.0.7", "also beside entries without it"
+def test_a_node_has_the_address_of_the_host_also_beside_entries_without_a_claim(catalog):
+    catalog.put(replace(DB, id="inner", address="172.17.0.2"))
+    catalog.state.put("claims", frozenset({Claim("db/inner", "172.17.0.2:5432", "10.0.0.7")}))
+    assert catalog.ask("catalog/node/one")[2]["Node"]["Address"] == "10.0.0.7"
     assert catalog.ask("catalog/nodes")[2][1]["Address"] == "10.0.0.7"
+
+
+def test_claims_count_only_below_their_prefix():
+    value = json.dumps({"host": "10.0.0.7", "/a/web/1": "172.17.0.2:80", "/ab/web/1": "172.17.0.2:80"})
+    found = claims_directories(["/a/"])["/a/_registrars"](["daemon"], value)
+    assert found == {Claim("/a/web/1", "172.17.0.2:80", "10.0.0.7")}
 
 
 def test_lua_can_send_back_each_index(catalog):

@@ -295,13 +295,6 @@ def test_odd_names_of_settings_stay_one_short_line():
     assert (warning.isprintable(), len(warning) < 2000) == (True, True)
 
 
-def test_an_entry_has_the_address_of_the_host_if_its_own_is_another_one():
-    assert [one.host_address for rules in (RULES, INTERNAL) for one in instances(inspected(), rules=rules)] == [
-        "",
-        "10.0.0.1",
-    ]
-
-
 ROUTER = {"traefik.enable": "true", "traefik.http.routers.shop.rule": "Host(`a.test`, `b.test`)", "other": "x"}
 PORT = "traefik.http.services.shop.loadbalancer.server.port"
 TWO_PORTS = {"80/tcp": ["0.0.0.0:8080"], "3000/tcp": ["0.0.0.0:32768"]}

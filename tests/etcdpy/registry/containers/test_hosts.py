@@ -4,21 +4,23 @@ import asyncio
 import contextlib
 import json
 import socket
+import subprocess
 import uuid
 from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
-from aiohttp import web
+from aiohttp import ClientSession, web
 
 from etcdpy.client import KeyNotFound
 from etcdpy.registry.containers.entries import Layout
 from etcdpy.registry.containers.registrar import Registrar
 from etcdpy.registry.containers.services import Rules
-from etcdpy.registry.formats import Format
+from etcdpy.registry.formats import V2_FORMATS, Format, default_prefix
 from tests.support.fake_docker import FakeDocker
+from tests.support.forking import ETCDPYCTL, Forked
 from tests.support.ports import free_port
-from tests.support.waiting import until
+from tests.support.waiting import DEADLINE_SECONDS, until
 
 LAYOUT = Layout("/services", Format.JSON, ttl=600)
 INFOS = {
@@ -50,8 +52,8 @@ class Site:
         return docker
 
     @contextlib.asynccontextmanager
-    async def registrar(self, docker, address="10.0.0.1", layout=LAYOUT, resync=0, **rules):
-        """At the end, it leaves its entries."""
+    async def registrar(self, docker, address="10.0.0.1", layout=LAYOUT, resync=0, end=Registrar.leave, **rules):
+        """By default, it leaves its entries at the end."""
         async with self._member.async_client() as client:
             registrar = Registrar(client, Rules("host", address, is_forced=True, **rules), layout)
             running = asyncio.create_task(registrar.run(f"unix://{docker.path}", resync=resync))
@@ -62,7 +64,7 @@ class Site:
             finally:
                 running.cancel()
                 await asyncio.wait([running])
-                await registrar.leave()
+                await end(registrar)
 
     def entries(self, field="address"):
         try:
@@ -336,3 +338,127 @@ def test_one_bad_response_of_docker_only_delays_a_container(site, monkeypatch, p
     monkeypatch.setattr(FakeDocker, "answer", answer)
     monkeypatch.setattr("etcdpy.registry.containers.registrar.AGAIN_SECONDS", 0.01)
     site.run(scenario)
+
+
+class Catalog:
+    def __init__(self, port):
+        self._url = f"http://127.0.0.1:{port}/v1"
+
+    async def get(self, path, index=0):
+        async with ClientSession() as http, http.get(f"{self._url}/{path}", params={"index": index}) as response:
+            return await response.json(), response.headers["X-Consul-Index"]
+
+    async def shows(self, nodes):
+        """Waits with blocking queries until the instances of `web` have these addresses of nodes, by id."""
+        found, index = None, 0
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(DEADLINE_SECONDS):
+                while found != nodes:
+                    body, index = await self.get("health/service/web", index)
+                    found = {one["Service"]["ID"]: one["Node"]["Address"] for one in body}
+        assert found == nodes
+
+
+@contextlib.contextmanager
+def running_catalog(member):
+    port = free_port()
+    command = [ETCDPYCTL, "catalog", f"--listen=127.0.0.1:{port}", "--endpoints", member.endpoints[0]]
+    with Forked(command, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            assert "serving the catalog" in process.stderr.readline()
+            yield Catalog(port)
+        finally:
+            process.kill()
+
+
+@pytest.fixture(scope="module")
+def catalog(member):
+    with running_catalog(member) as catalog:
+        yield catalog
+
+
+INNER = {"NetworkSettings": {"Ports": {"80/tcp": None}, "Networks": {"bridge": {"IPAddress": "172.17.0.2"}}}}
+PLAIN = Layout("/services", ttl=600)
+
+
+@pytest.mark.parametrize("ttl", [600, None])
+@pytest.mark.parametrize("format", V2_FORMATS)
+def test_with_internal_a_node_has_the_address_of_the_host(site, catalog, format, ttl):
+    async def scenario():
+        docker, layout = await site.daemon(), Layout(default_prefix(format), format, ttl)
+        docker.start("a", **INNER)
+        async with site.registrar(docker, layout=layout, end=Registrar.close, internal=True):
+            await catalog.shows({"host:a:80": "10.0.0.1"})
+            (node,), (flat,), whole = [
+                (await catalog.get(f"catalog/{path}"))[0] for path in ("nodes", "service/web", "node/host")
+            ]
+            assert {(one["Node"], one["Address"]) for one in (node, flat, whole["Node"])} == {("host", "10.0.0.1")}
+            assert flat["ServiceAddress"] == whole["Services"]["host:a:80"]["Address"] == "172.17.0.2"
+            (entry,) = site.etcd.get(layout.prefix, recursive=True).files()
+            assert "10.0.0.1" not in entry.value, "other readers see nothing of it"
+        assert site.etcd.ls(f"{layout.prefix}/_registrars") == []
+        await catalog.shows({})
+
+    site.run(scenario)
+
+
+def test_the_address_of_a_node_follows_its_registrar(site, catalog):
+    async def scenario():
+        docker = await site.daemon()
+        docker.start("a", **INNER, **started(1))
+        async with site.registrar(docker, layout=replace(PLAIN, refresh=0.1), internal=True):
+            await catalog.shows({"host:a:80": "10.0.0.1"})
+            site.etcd.delete("/services", recursive=True)
+            docker.start("b", **INNER)
+            await catalog.shows({"host:a:80": "10.0.0.1", "host:b:80": "10.0.0.1"})
+            docker.die("b")
+        async with site.registrar(docker, "10.0.0.2", PLAIN, internal=True):
+            await catalog.shows({"host:a:80": "10.0.0.2"})
+        (claims,) = site.etcd.ls("/services/_registrars")
+        site.etcd.set(claims.key, claims.value, ttl=1)
+        await catalog.shows({"host:a:80": "172.17.0.2"})
+
+    site.run(scenario)
+
+
+def test_a_container_with_its_own_id_and_address_moves_to_another_node(site, catalog):
+    async def scenario():
+        dockers = {address: await site.daemon() for address in ("10.0.0.1", "10.0.0.2")}
+        async with contextlib.AsyncExitStack() as stack:
+            for address, docker in dockers.items():
+                await stack.enter_async_context(site.registrar(docker, address, PLAIN, internal=True))
+            for address, docker in [*dockers.items()] * 2:
+                docker.start("a", **INNER, **labelled(SERVICE_ID="mine"))
+                await catalog.shows({"mine": address})
+                assert [one["Node"] for one in (await catalog.get("catalog/nodes"))[0]] == [address]
+                docker.die("a")
+                await catalog.shows({})
+
+    site.run(scenario)
+
+
+def test_without_internal_the_claims_have_no_address_of_the_host(site):
+    async def scenario():
+        docker = await site.daemon()
+        docker.start("a")
+        async with site.registrar(docker, layout=PLAIN):
+            (claims,) = site.etcd.ls("/services/_registrars")
+            assert json.loads(claims.value) == {"/services/web/host:a:80": "10.0.0.1:80"}
+
+    site.run(scenario)
+
+
+def test_the_first_response_has_the_nodes_of_all_claims_that_fit(site, member):
+    keys = {id: f"/services/web/{id}" for id in ("fits", "changed", "odd")}
+    for key in keys.values():
+        site.etcd.set(key, "172.17.0.2:80")
+    for name, claims in {
+        "1": {"host": "10.0.0.1", keys["fits"]: "172.17.0.2:80", keys["changed"]: "172.17.0.3:80", keys["odd"]: []},
+        "2": {"host": 5, keys["odd"]: "172.17.0.2:80"},
+        "3": ["host"],
+    }.items():
+        site.etcd.set(f"/services/_registrars/{name}", json.dumps(claims))
+    site.etcd.set("/skydns/internal/services", "a file in the place of the other prefix")
+    with running_catalog(member) as catalog:
+        found = {one["ServiceID"]: one["Address"] for one in asyncio.run(catalog.get("catalog/service/web"))[0]}
+    assert found == {"fits": "10.0.0.1", "changed": "172.17.0.2", "odd": "172.17.0.2"}
