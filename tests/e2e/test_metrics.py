@@ -65,7 +65,8 @@ def test_a_member_that_stood_still(cluster: Cluster) -> None:
     eventually(lambda: total(leader, "etcdpy_follower_lag_entries") == 0, "follower that has caught up")
     writing.join()
     assert total(leader, "etcd_server_slow_apply_total") >= 1
-    warning = r"request took too long method=PUT key=/a request_size=6 took=\d+\.\d+s expected=0\.1s\n"
+    # The warning is not repeated at once, and a slow disk may have caused it for an earlier write.
+    warning = r"request took too long method=PUT key=/a request_size=\d took=\d+\.\d+s expected=0\.1s\n"
     eventually(lambda: re.search(warning, leader.log_text), "warning")
     rises(paused, "etcdpy_event_loop_lag_seconds", 0.25)
     warning = r"the event loop was blocked took=\d\.\d+s expected=0\.25s\n"
