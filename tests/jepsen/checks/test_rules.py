@@ -256,6 +256,16 @@ def test_wrong_clocks_excuse_an_early_expiry_only_if_all_members_were_down() -> 
         assert judge(run, "ttl")["expired in time"].conclusion == expected
 
 
+def test_wrong_clocks_excuse_a_late_expiry_only_if_a_majority_was_down() -> None:
+    reads = "; ".join(f"{time / 10}-{time / 10 + 0.01} read a" for time in range(1, 31))
+    wrong = Fault("clock", 0, UNANSWERED, {"members": ["m1"]})
+    one = Fault("kill", SECOND // 5, SECOND // 2, {"members": ["m1"]})
+    two = one._replace(value={"members": ["m1", "m2"]})
+    for faults, expected in (([wrong, one], "violated"), ([two], "violated"), ([wrong, two], "passed")):
+        run = history("ttl", f"0-0.1 write a ttl=1; {reads}", *faults)._replace(run={"members": ["m1", "m2", "m3"]})
+        assert judge(run, "ttl")["expired in time"].conclusion == expected
+
+
 def test_keys_need_not_expire_while_a_disk_is_full() -> None:
     reads = "; ".join(f"{time / 10}-{time / 10 + 0.01} read a" for time in range(1, 31))
     run = history("ttl", f"0-0.1 write a ttl=1; {reads}")

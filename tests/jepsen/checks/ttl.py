@@ -73,7 +73,7 @@ def _judge(sight: _Sight, changes: Sequence[Operation], time: _Time) -> Verdict:
     if sight.is_gone and min(_earliest_end(op, newest) for op in last) > sight.until:
         return violated("expired too early", *last, sight.operation)
     end = max(_latest_end(op) for op in last)
-    is_late = not sight.is_gone or sight.at != UNANSWERED
+    is_late = (not sight.is_gone or sight.at != UNANSWERED) and not time.may_be_behind(newest, sight.until)
     if is_late and sight.since - end > LATE and time.time_with_leader(end, sight.since) > LATE:
         return violated("expired too late", *last, sight.operation)
     return PASSED
@@ -81,9 +81,17 @@ def _judge(sight: _Sight, changes: Sequence[Operation], time: _Time) -> Verdict:
 
 def clocks_may_have_counted_wrong(history: History, start: float, end: float) -> bool:
     """Whether all members may have been down after `start`, and clocks were wrong before `end`."""
+    return _down_with_wrong_clocks(history, start, end) == 1
+
+
+def _down_with_wrong_clocks(history: History, start: float, end: float) -> float:
+    """The part of the members that may have been down after `start`, or 0 if no clock was wrong before `end`."""
     faults = [fault for fault in history.faults if fault.start < end]
+    if not any(fault.name == "clock" for fault in faults):
+        return 0
     down = [fault.value.get("members", ()) for fault in faults if fault.name in DOWN and fault.stop > start]
-    return any(fault.name == "clock" for fault in faults) and set(history.run.get("members", ())) <= set().union(*down)
+    members = set(history.run.get("members", ()))
+    return len(members & set().union(*down)) / len(members) if members else 1
 
 
 class _Time:
@@ -99,6 +107,10 @@ class _Time:
 
     def is_lost(self, start: float, end: float) -> bool:
         return clocks_may_have_counted_wrong(self._history, start, end)
+
+    def may_be_behind(self, start: float, end: float) -> bool:
+        """After a majority was down, a voter has only its wall clock, and a new leader takes the earliest time."""
+        return _down_with_wrong_clocks(self._history, start, end) > 1 / 2
 
     def time_with_leader(self, start: float, end: float) -> float:
         first, last = (bisect.bisect(self._successes, time) for time in (start, end))
