@@ -102,7 +102,7 @@ test-unit: .venv/ready-dev
 	$(PYTEST) $(USUAL_TESTS) -m 'not process'
 
 test-programs: .venv/ready-dev programs
-	$(PYTEST) -n 2 --dist loadfile tests/programs
+	$(PYTEST) -n 3 --dist loadfile tests/programs
 
 test-etcd: .venv/ready-dev $(ETCD_PROGRAMS) build/etcd-3.6.5/etcdctl $(ETCD_SUITES)
 	$(PYTEST) -n $(JOBS) tests/etcd $(if $(ONLY),-k '$(ONLY)')

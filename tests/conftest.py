@@ -3,7 +3,7 @@ from __future__ import annotations
 import gc
 import signal
 import sys
-from collections import Counter
+import zlib
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
@@ -29,17 +29,25 @@ REAL_STARTS = ("docker", "faults", "jepsen", "programs", "security")
 """In these folders and files, each member is a newly started program."""
 
 LONG_FILES = (
+    "docs/test_examples.py",
+    "e2e/test_kill.py",
+    "e2e/test_mirror.py",
     "e2e/test_readme.py",
+    "e2e/test_v3.py",
+    "page/test_page.py",
+    "page/test_v3_page.py",
     "docker/test_two_hosts.py",
     "faults/test_client.py",
+    "programs/test_etcd_directory.py",
+    "programs/test_etcdctl_v3.py",
     "programs/test_installation.py",
     "programs/test_moving_kubernetes.py",
 )
-"""Each has few tests, and takes more than half a minute."""
+"""Each takes more than 20 seconds."""
 
 
 def pytest_configure(config):
-    config.option.loadscopereorder = False  # xdist keeps the order of `_begin_with_long_files`
+    config.option.loadscopereorder = False  # xdist keeps the order of `_mix_files`
 
 
 @pytest.hookimpl(wrapper=True)
@@ -59,13 +67,18 @@ def pytest_collection_modifyitems(config, items):
         if tiers.starts_a_process(item):
             item.add_marker(pytest.mark.process)
     if hasattr(config, "workerinput"):
-        _begin_with_long_files(items)
+        _mix_files(items)
 
 
-def _begin_with_long_files(items):
-    """xdist begins with the files that have the most tests. So `LONG_FILES` would run last, beside idle workers."""
-    tests = Counter(item.path for item in items)
-    items.sort(key=lambda item: (not str(item.path).endswith(LONG_FILES), -tests[item.path], item.path))
+def _mix_files(items):
+    """xdist would begin with the files that have the most tests, which compute, and end with those that wait. In a mixed
+    order, both cores are always busy. `LONG_FILES` begin in the first half, so that they don't end alone."""
+
+    def place(item):
+        file = item.nodeid.partition("::")[0]
+        return zlib.crc32(file.encode()) >> file.endswith(LONG_FILES), file
+
+    items.sort(key=place)
 
 
 @pytest.fixture(scope="module", autouse=True)
