@@ -101,6 +101,17 @@ def test_no_module_is_loaded_twice() -> None:
         assert done.stdout == f"{bool(first) and is_fresh()}\n"
 
 
+def test_etcdpyctl_reads_snapshots_with_compiled_modules() -> None:
+    code = (
+        "import atexit, sys; from importlib.metadata import entry_points;"
+        "atexit.register(lambda: print(sys.modules['etcdpy.bbolt.reader'].__file__.endswith('.so')));"
+        "entry_points(group='console_scripts')['etcdpyctl'].load()()"
+    )
+    command = [sys.executable, "-c", code, "snapshot", "status", "missing.db"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
+    assert done.stdout == f"{is_fresh()}\n", done.stderr
+
+
 def hot_sources() -> list[Path]:
     """The modules that setup.py compiles."""
     return [ROOT / file for file in runpy.run_path(str(ROOT / "setup.py"))["hot_files"](ROOT)]
