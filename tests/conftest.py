@@ -30,7 +30,6 @@ REAL_STARTS = ("docker", "faults", "jepsen", "programs", "security")
 
 LONG_FILES = (
     "docs/test_examples.py",
-    "e2e/test_kill.py",
     "e2e/test_mirror.py",
     "e2e/test_readme.py",
     "e2e/test_v3.py",
@@ -38,6 +37,9 @@ LONG_FILES = (
     "page/test_v3_page.py",
     "docker/test_two_hosts.py",
     "faults/test_client.py",
+    "faults/test_lost_data.py",
+    "faults/test_overload.py",
+    "faults/test_rolling_upgrade.py",
     "programs/test_etcd_directory.py",
     "programs/test_etcdctl_v3.py",
     "programs/test_installation.py",
@@ -71,8 +73,8 @@ def pytest_collection_modifyitems(config, items):
 
 
 def _mix_files(items):
-    """xdist would begin with the files that have the most tests, which compute, and end with those that wait. In a mixed
-    order, both cores are always busy. `LONG_FILES` begin in the first half, so that they don't end alone."""
+    """xdist would begin with the files that have the most tests, which compute, and end with those that wait. In a
+    mixed order, both cores are always busy. `LONG_FILES` begin in the first half, so that they don't end alone."""
 
     def place(item):
         file = item.nodeid.partition("::")[0]

@@ -2,36 +2,7 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-from subprocess import Popen
-from typing import BinaryIO
-
-import pytest
-
-from etcdpy.testing.process import Process
-from tests.jepsen.plans import Choice, plans
-from tests.jepsen.run import execute
-from tests.support import forking
 from tests.support.cluster import Cluster, Member
-
-
-def launch(process: Process, log: BinaryIO) -> Popen[bytes]:
-    """One member is no fork. So it has another hash seed, and its state must still be that of the others."""
-    if process.name == "m3":
-        return Popen(process.command, stdout=log, stderr=log, env=process.environment)
-    return forking.launch(process, log)
-
-
-@pytest.mark.timeout(180)
-def test_killing_members_under_load_loses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """In a short run, perhaps no local read is stale. That does not matter here."""
-    monkeypatch.setattr(Process, "_launch", launch)
-    choice = Choice(1, ["register", "set"], ["kill"], runs=1, seconds=15)
-    [plan] = plans(choice)
-    verdicts = execute(plan, tmp_path / "run", lambda _: None)
-    del verdicts["register: stale local read found"]
-    problems = [verdict.line(check) for check, verdict in verdicts.items() if verdict.conclusion != "passed"]
-    assert not problems, f"{plan.command}: {problems}"
 
 
 def test_all_data_is_still_there_after_all_members_were_killed() -> None:

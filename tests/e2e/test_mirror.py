@@ -55,7 +55,7 @@ def writing(cluster: Cluster) -> Iterator[None]:
         choose = random.Random(1)
         with cluster.client() as client:
             for number in range(1_000_000):
-                if ends.is_set():
+                if ends.wait(0.003):  # at full speed, it would leave the mirror no core to catch up
                     return
                 key = f"/busy/{choose.randrange(5)}/{choose.randrange(5)}"
                 with suppress(EtcdError):

@@ -70,7 +70,7 @@ def counting(etcd: Client) -> Iterator[list[int]]:
     ended = threading.Event()
 
     def count() -> None:
-        while not ended.is_set():
+        while not ended.wait(0.003):
             written.append(etcd.set("/count", str(len(written))).index)
 
     thread = threading.Thread(target=count)
