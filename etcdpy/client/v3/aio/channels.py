@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
+from collections.abc import Awaitable
 from functools import partial
 from typing import Final, cast
 
@@ -15,6 +16,7 @@ from etcdpy.client.flow import Call, Effect, Exchange, Reply, now
 from etcdpy.client.http import ConnectionFailed, ConnectionLost, closed_early
 from etcdpy.client.sockets import failure_of, is_readable
 from etcdpy.client.tls import without_alpn
+from etcdpy.client.v3.aio.timeouts import Timeouts, wake
 from etcdpy.client.v3.http2 import Http2, Stream
 
 READ_BYTES: Final = 1 << 18
@@ -29,6 +31,7 @@ class Channel(asyncio.BufferedProtocol):
     def __init__(self, endpoint: Endpoint) -> None:
         self.http2 = Http2(endpoint)
         self._loop = asyncio.get_running_loop()
+        self._timeouts = Timeouts(self._loop)
         self._process = os.getpid()
         self._transport: asyncio.Transport | None = None
         self._descriptor = -1
@@ -50,15 +53,11 @@ class Channel(asyncio.BufferedProtocol):
             self._probe_later()
         return stream
 
-    async def wait(self, stream: Stream, seconds: float) -> None:
+    def wait(self, stream: Stream, seconds: float) -> Awaitable[None]:
         """Until the stream is ready, or the time is over."""
         woken = self._loop.create_future()
-        stream.wake = wake = partial(_wake, woken)
-        timer = self._loop.call_later(seconds, wake)
-        try:
-            await woken
-        finally:
-            timer.cancel()
+        stream.wake = partial(wake, woken)
+        return self._timeouts.wait(woken, seconds)
 
     def cancel(self, stream: Stream) -> None:
         self.http2.cancel(stream)
@@ -132,11 +131,6 @@ class Channel(asyncio.BufferedProtocol):
         failure = closed_early() if error is None else failure_of(error, sent=True)
         self.http2.fail(failure if isinstance(failure, ConnectionFailed) else closed_early())
         self.close()
-
-
-def _wake(woken: asyncio.Future[None]) -> None:
-    if not woken.done():
-        woken.set_result(None)
 
 
 class AsyncMessages(AsyncSource):
