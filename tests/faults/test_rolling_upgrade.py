@@ -254,7 +254,9 @@ def test_a_rolling_upgrade_under_load_loses_no_write_and_no_lease(
             for member in cluster.members:
                 eventually(partial(has_cluster_version, member, __version__), "new version of the cluster")
             wait_for_writes_on_all_members()
-            eventually(lambda: call(cluster.leader, "lease/timetolive", {"ID": 100})["TTL"] == "-1", "end of a lease")
+            eventually(
+                lambda: call(cluster.leader, "lease/timetolive", {"ID": 100}).get("TTL") == "-1", "end of a lease"
+            )
             assert call(member, "kv/range", {"key": "held", "range_end": "hele"})["count"] == str(len(leases))
         finally:
             ended.set()
