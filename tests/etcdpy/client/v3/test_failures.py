@@ -197,6 +197,16 @@ def test_a_client_whose_token_has_ended_learns_the_members_after_its_login(make_
     assert len(etcd.session.endpoints.known) == 2
 
 
+def after_a_put_without_response(make_client, member):
+    etcd = make_client(member.url, username="ann")
+    etcd.members()
+    etcd.session.timeout = 0.1
+    with pytest.raises(UnknownOutcome):
+        etcd.put("/a", "")
+    etcd.session.timeout = 20
+    return etcd
+
+
 def test_a_token_that_gets_no_response_is_replaced(make_client, fake):
     """A simple token has an index of the log, and etcd waits for it. After a restore, the log begins again."""
     tokens = iter(["old.900", "new.7"])
@@ -204,12 +214,7 @@ def test_a_token_that_gets_no_response_is_replaced(make_client, fake):
         Authenticate=lambda asked: asked.reply(token=next(tokens)),
         Put=lambda asked: asked.headers[b"token"] == b"new.7" and asked.reply(revision=9),
     )
-    etcd = make_client(member.url, username="ann")
-    etcd.members()
-    etcd.session.timeout = 0.1
-    with pytest.raises(UnknownOutcome):
-        etcd.put("/a", "")
-    etcd.session.timeout = 20
+    etcd = after_a_put_without_response(make_client, member)
     assert [etcd.put("/a", ""), etcd.put("/a", ""), len(member.calls("Put"))] == [9, 9, 3]
 
 
@@ -218,12 +223,7 @@ def test_a_token_stays_in_use_if_the_login_after_a_silence_fails(make_client, fa
         Authenticate=in_turn(lambda asked: asked.reply(token="t"), lambda asked: asked.status(8, "too many requests")),
         Put=in_turn(id, Asked.reply),
     )
-    etcd = make_client(member.url, username="ann")
-    etcd.members()
-    etcd.session.timeout = 0.1
-    with pytest.raises(UnknownOutcome):
-        etcd.put("/a", "")
-    etcd.session.timeout = 20
+    etcd = after_a_put_without_response(make_client, member)
     assert [etcd.put("/a", ""), etcd.put("/a", ""), len(member.calls("Authenticate"))] == [1, 1, 2]
 
 
