@@ -30,7 +30,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled wheel sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
+.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled guided wheel sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
@@ -43,7 +43,8 @@ help:
 	@echo 'make install             install everything into .venv'
 	@echo 'make clean               delete .venv, build/ and caches, but keep ./data and ./pki'
 	@echo 'make compiled            compile the performance-critical modules into build/'
-	@echo 'make wheel               build a compiled wheel into dist/, for machines without a compiler'
+	@echo 'make guided              the same with profile-guided optimisation, in about a quarter of an hour'
+	@echo 'make wheel               pack the guided modules into a wheel in dist/, for machines without a compiler'
 	@echo 'make lock                update requirements*.txt to the newest versions'
 	@echo
 	@echo 'More tests:'
@@ -69,7 +70,7 @@ help:
 	@echo 'make restless            change containers while leader, registrar and Docker are killed; CHANGES=1000 (as root)'
 	@echo 'make fuzz                send random bytes to every parser; SECONDS=60'
 	@echo 'make powercuts           simulate power cuts while clients write (as root); SINGLE=300 CLUSTER=100'
-	@echo 'make bench               compare the performance with etcd'
+	@echo 'make bench               compare the performance with etcd, using the guided modules'
 	@echo 'make bench-quick         the same in less than two minutes, with less precise results'
 	@echo 'make bench-clients       compare the Python clients with python-etcd, python-etcd3 and aetcd'
 	@echo 'make bench-dns           measure the DNS server for registered services'
@@ -146,6 +147,9 @@ install: .venv/ready-dev compiled
 # runs as plain Python.
 compiled: .venv/ready
 	@$(COMPILE)
+
+guided: .venv/ready
+	@$(COMPILE) --guided
 
 wheel: .venv/ready
 	@$(BIN)/python -m etcdpy.wheel
@@ -233,7 +237,7 @@ restless: .venv/ready-dev
 powercuts: .venv/ready-dev
 	$(BIN)/python -m tests.faults.powercut --single $(SINGLE) --cluster $(CLUSTER)
 
-bench: .venv/ready-dev compiled programs
+bench: .venv/ready-dev guided programs
 	$(BIN)/python -m bench
 
 bench-quick: .venv/ready-dev compiled

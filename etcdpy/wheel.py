@@ -1,7 +1,8 @@
 """Builds a compiled wheel of a checkout into dist/: `python -m etcdpy.wheel`.
 
-The wheel gets the modules of build/compiled, so the compiler runs only if they are outdated. auditwheel finds out which
-C library they need, and gives the wheel the manylinux tag with which pip installs it on other machines.
+The wheel gets the modules of build/compiled, so the compiler runs only if they are outdated or not profile-guided.
+auditwheel finds out which C library they need, and gives the wheel the manylinux tag with which pip installs it on
+other machines.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import sysconfig
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from etcdpy.compile import build_with_progress, copy_sources, missing_requirement
+from etcdpy.compile import GUIDED, build_with_progress, choose_guided, copy_sources, is_built, missing_requirement
 from etcdpy.compiled import CHECKOUT, MADE_OF, directory, is_fresh
 
 _METADATA = ("pyproject.toml", "README.md", "LICENSE")
@@ -27,13 +28,20 @@ class WheelError(Exception):
 def main(checkout: Path = CHECKOUT) -> int:
     """Prints the wheel's path. Unlike `etcdpy.compile`, this fails if the machine can't compile."""
     try:
-        if not is_fresh(checkout) and (reason := missing_requirement(checkout) or build_with_progress(checkout)):
-            raise WheelError(reason)
+        _compile(checkout)
         print(os.path.relpath(pack(checkout, checkout / "dist")))
     except WheelError as error:
         print(f"No wheel was built: {error}", file=sys.stderr)
         return 1
     return 0
+
+
+def _compile(checkout: Path) -> None:
+    guided = choose_guided()
+    if is_built(checkout, guided):
+        return
+    if reason := missing_requirement(checkout) or build_with_progress(checkout, guided):
+        raise WheelError(reason)
 
 
 def pack(checkout: Path, dist: Path) -> Path:
@@ -60,6 +68,7 @@ def _copy_with_modules(checkout: Path, copy: Path) -> None:
     if not is_fresh(copy):
         raise WheelError("the sources have changed since they were compiled. Run this command again.")
     (directory(copy) / MADE_OF).unlink()
+    (directory(copy) / GUIDED).unlink(missing_ok=True)
 
 
 def _run(module: list[str], **variables: str) -> None:

@@ -17,8 +17,9 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.compile import build, dependencies
-from etcdpy.compiled import is_fresh
+from etcdpy.compile import GUIDED, build, choose_guided, dependencies, progress
+from etcdpy.compiled import directory, is_fresh
+from etcdpy.wheel import _copy_with_modules
 from tests.support.cluster import eventually
 
 ROOT = Path(__file__).parents[2]
@@ -266,3 +267,71 @@ def test_the_compiler_holds_the_lock_too(checkout: Path) -> None:
         "import os\nraise SystemExit(str([os.path.realpath(file) for file in os.scandir('/proc/self/fd')]))"
     )
     assert str(checkout / "build" / "lock") in str(build(checkout))
+
+
+RECORD = """
+    with open("../runs", "a") as runs:
+        print(os.environ["CPPFLAGS"].partition(" ")[0] or "ordinary", file=runs)
+    if "-fprofile-use" in os.environ["CPPFLAGS"]:
+        for name in {"log", "__native_etcdpy"} - set(os.listdir()):
+            print(f"{name}.c:1:1: warning: '/{name}.gcda' profile count data file not found [-Wmissing-profile]")
+"""
+"""The compiler writes its first flag into build/runs, and warns like GCC. The loader of `log` never has a profile."""
+
+TRAINING = """
+import os
+assert os.path.exists(os.environ["PYTHONPATH"] + "/build/compiled/made-of")
+print("training", file=open("../runs", "a"))
+open("__native_etcdpy", "w")
+"""
+
+
+@pytest.fixture
+def trainable(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.delenv("CPPFLAGS", raising=False)
+    (checkout / "setup.py").write_text(SETUP + RECORD)
+    (checkout / "etcdpy" / "training.py").write_text(TRAINING)
+    return checkout
+
+
+def test_a_guided_build_replaces_an_ordinary_one_and_then_serves_both(trainable: Path) -> None:
+    for guided in (False, True, True, False):
+        assert build(trainable, guided) is None
+    assert runs(trainable) == ["ordinary", "-fprofile-generate", "training", "-fprofile-use"]
+    assert progress(trainable) == "step 3 of 3, guided: checking types"
+    (trainable / "raft/log.py").write_text("")
+    assert build(trainable) is None
+    assert not (directory(trainable) / GUIDED).exists()
+
+
+@pytest.mark.parametrize(
+    ("training", "reason"),
+    [
+        ("print('log: error: x'); raise SystemExit('m1 has ended')", "the training failed: m1 has ended"),
+        ("", "the training left no profile of the compiled modules"),
+    ],
+)
+def test_without_a_profile_a_guided_build_fails(trainable: Path, training: str, reason: str) -> None:
+    (trainable / "etcdpy" / "training.py").write_text(training)
+    assert build(trainable, guided=True) == reason
+    assert not directory(trainable).exists()
+
+
+def test_a_wheel_gets_only_the_modules_of_a_guided_build(trainable: Path) -> None:
+    for name in ("pyproject.toml", "README.md", "LICENSE"):
+        (trainable / name).touch()
+    assert build(trainable, guided=True) is None
+    _copy_with_modules(trainable, trainable / "copy")
+    assert {file.suffix for file in directory(trainable / "copy").rglob("*") if file.is_file()} == {".so"}
+
+
+@pytest.mark.parametrize(
+    ("macros", "guided"), [("__GNUC__ 10", True), ("__GNUC__ 9", False), ("__GNUC__ 12 __clang__ 1", False)]
+)
+def test_only_gcc_10_or_newer_makes_a_guided_build(
+    macros: str, guided: bool, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("CC", f"echo {macros}")
+    assert choose_guided() == guided
+    line = "The build is not profile-guided, because echo is not GCC 10 or newer.\n"
+    assert capsys.readouterr().out == ("" if guided else line)
