@@ -6,11 +6,11 @@ import contextlib
 import io
 import os
 import struct
-import zlib
 from collections.abc import Generator, Iterable, Iterator
 from itertools import chain
 
 import msgpack
+from zlib_ng.zlib_ng import crc32
 
 from cluster.storage.disk import Disk
 from cluster.storage.failures import DataCorrupt
@@ -236,7 +236,7 @@ class _RawFile(io.RawIOBase):
 
 
 def _checksum(length: int, data: bytes, before: int) -> int:
-    return zlib.crc32(data, zlib.crc32(_LENGTH.pack(length), before))
+    return crc32(data, crc32(_LENGTH.pack(length), before))
 
 
 def _unpack_first(data: bytes) -> tuple[Snapshot, bytes]:

@@ -13,10 +13,11 @@ The methods of `SnapshotFiles` and `SnapshotWriter` may block, so they run in wo
 from __future__ import annotations
 
 import asyncio
-import zlib
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import BinaryIO, ParamSpec, Protocol, TypeVar
+
+from zlib_ng.zlib_ng import crc32
 
 from cluster.transport.dial import Connection, DialError, Dialler, describe, read_head
 from cluster.transport.frame import LENGTH_BYTES, FrameError, decode_message, encode_frame
@@ -115,7 +116,7 @@ async def _send_body(connection: Connection, message: Message, file: BinaryIO, s
         if not piece:
             raise SnapshotError("snapshot file is shorter than before")
         size -= len(piece)
-        checksum = zlib.crc32(piece, checksum)
+        checksum = crc32(piece, checksum)
         writer.write(piece)
         async with asyncio.timeout(PIECE_SECONDS):
             await writer.drain()
@@ -162,7 +163,7 @@ async def _receive_file(body: ByteReader, size: int, snapshot: Snapshot, files: 
         while size:
             piece = await _read(body, min(size, PIECE_BYTES))
             size -= len(piece)
-            checksum = zlib.crc32(piece, checksum)
+            checksum = crc32(piece, checksum)
             await _in_thread(file.write, piece)
         if await _read(body, CHECKSUM_BYTES) != checksum.to_bytes(CHECKSUM_BYTES, "big"):
             raise SnapshotError("checksum mismatch")

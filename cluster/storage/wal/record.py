@@ -33,12 +33,12 @@ The format makes it possible to distinguish a write that a power cut has interru
 from __future__ import annotations
 
 import struct
-import zlib
 from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
 import msgpack
+from zlib_ng.zlib_ng import crc32
 
 from cluster.storage.disk import SECTOR_BYTES
 from cluster.storage.failures import DataCorrupt
@@ -135,13 +135,13 @@ def encode_record(
         payload = _apply_mask(payload, mask)
     checked = _CHECKED_HEADER.pack(MARKER, kind | _BARRIER if barrier else kind, mask, length)
     crc = _CRC.pack(_crc_of(checked, payload, sequence, offset))
-    chain = zlib.crc32(checked + crc, chain)
+    chain = crc32(checked + crc, chain)
     padding = record_bytes(length) - HEADER_BYTES - length - len(_END)
     return b"".join((checked, crc, _CRC.pack(chain), payload, _END, _ZERO_SECTOR[:padding])), chain
 
 
 def _crc_of(checked: bytes | memoryview, payload: bytes | memoryview, sequence: int, offset: int) -> int:
-    return zlib.crc32(payload, zlib.crc32(checked, zlib.crc32(_PLACE.pack(sequence, offset))))
+    return crc32(payload, crc32(checked, crc32(_PLACE.pack(sequence, offset))))
 
 
 def _apply_mask(payload: bytes, mask: int) -> bytes:
@@ -172,7 +172,7 @@ def read_record(data: memoryview, offset: int, sequence: int, chain: int) -> Rec
     if len(header) < HEADER_BYTES:
         raise BadRecord("the file ends within a header", torn=False)
     marker, kind, mask, length, _, stated_chain = _HEADER.unpack(header)
-    if marker != MARKER or length > MAX_PAYLOAD_BYTES or zlib.crc32(header[:12], chain) != stated_chain:
+    if marker != MARKER or length > MAX_PAYLOAD_BYTES or crc32(header[:12], chain) != stated_chain:
         raise BadRecord("damaged header", torn=False)
     end = offset + HEADER_BYTES + length + len(_END)
     if end > len(data):
