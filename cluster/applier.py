@@ -245,7 +245,10 @@ class Applier:
         membership, self.stamp_ns, *version = unpack_value(saved.header)
         self._version.change(version[0] if version else str(FIRST))
         self._membership.load(membership)
-        self._state_machine.load(saved.pieces())
+        pieces = iter(saved.pieces())
+        self._state_machine.load(pieces)
+        for _ in pieces:  # the end of the file may be damaged, too
+            pass
         self.applied_index, self.applied_term = snapshot.index, snapshot.term
         self._begun, self._results = None, []
         self._proposals.never_repeat_waiting()

@@ -238,7 +238,7 @@ class DurableStorage:
     def _take_newest(self, snapshot: Snapshot) -> None:
         self._newest = snapshot
         size = self._snapshotter.size(SnapshotName.of(snapshot))
-        self.cheaper_log_bytes = max(size - SMALL_SNAPSHOT_BYTES, 0) // 2
+        self.cheaper_log_bytes = max(size - SMALL_SNAPSHOT_BYTES, 0) * 2 // 3
         """A log up to this size costs less than the snapshot: to write, to send, and to read at a start."""
 
     def create_snapshot(self, snapshot: Snapshot) -> None:
@@ -281,7 +281,7 @@ def _purge(snapshotter: Snapshotter, wal: WAL, newest: Snapshot, forgotten: int,
     newest one gets damaged. If only one snapshot is kept, it begins there. Raft may read all entries after
     `forgotten`."""
     try:
-        snapshotter.purge(newest, config.snapshots_kept)
+        snapshotter.purge(newest, config.snapshots_kept, wal.trash)
         known = [name.index for name in snapshotter.names() if name.index <= newest.index]
     except OSError as error:  # too many open files, for example
         log.warning("old snapshots could not be deleted: %s", error)
@@ -354,18 +354,23 @@ def open_storage(
     syncer: Syncer,
     pause: Callable[[], Awaitable[object]] = partial(asyncio.sleep, DISK_FULL_PAUSE_SECONDS),  # noqa: B008
     config: StorageConfig = StorageConfig(),  # noqa: B008  # immutable
+    *,
+    hopeful: bool = False,
 ) -> OpenedStorage:
     """Opens the files of a member. Removes an unfinished save from the end of the log.
 
     If the newest snapshot is damaged, it is renamed, and an older one is used with the log after it. Raises CorruptLog,
     CorruptSnapshot, DiskFull, StorageFailed and OSError.
+
+    `hopeful` saves reading the snapshot twice: only its pieces may then report its damage. After that, the caller
+    closes the storage, and opens it without `hopeful`.
     """
     refuse_etcds_log(disk, wal_dir)
     snapshotter = Snapshotter(disk, snap_dir)
     snapshotter.clean()
     snapshotter.take_back()
     directory_file = DirectoryFile(disk, directory_path(snap_dir), syncer)
-    reader, replayed, tail = _choose_snapshot(disk, wal_dir, snapshotter, config.memory_bytes)
+    reader, replayed, tail = _choose_snapshot(disk, wal_dir, snapshotter, config.memory_bytes, hopeful)
     snapshot = reader.snapshot
     wal = WAL.resume(disk, wal_dir, replayed, tail, segment_bytes=config.segment_bytes)
     keep_etcd_out(disk, snap_dir)
@@ -380,7 +385,7 @@ def open_storage(
 
 
 def _choose_snapshot(
-    disk: Disk, wal_dir: str, snapshotter: Snapshotter, memory_bytes: int
+    disk: Disk, wal_dir: str, snapshotter: Snapshotter, memory_bytes: int, hopeful: bool
 ) -> tuple[SnapshotReader, ReplayedLog, Tail]:
     """Returns the newest undamaged snapshot with a mark in the log, and the log after it. If there is one, it
     renames damaged snapshots, and deletes newer ones without a mark, because `_purge` would count them."""
@@ -397,7 +402,7 @@ def _choose_snapshot(
         if replayed.entries.first_index - 1 > name.index:
             break
         try:
-            reader = snapshotter.check(name)
+            reader = snapshotter.check(name, whole=not hopeful or bool(damaged or unmarked))
         except CorruptSnapshot as damage:
             damaged[name] = damage
             continue

@@ -41,6 +41,7 @@ from cluster.storage.snapshot_format import (
     _RawFile,
     encoded,
 )
+from cluster.storage.trash import Trash
 from raft.messages import Snapshot
 
 log = logging.getLogger(__name__)
@@ -154,14 +155,15 @@ class Snapshotter:
 
     # Reading
 
-    def check(self, name: SnapshotName) -> SnapshotReader:
-        """Checks a file by reading all of it. Raises CorruptSnapshot, also if the file can't be read."""
-        return self._check(self.path(name), name)
+    def check(self, name: SnapshotName, *, whole: bool = True) -> SnapshotReader:
+        """Checks all of a file, or only its header. Raises CorruptSnapshot, also if the file can't be read."""
+        return self._check(self.path(name), name, whole)
 
-    def _check(self, path: str, name: SnapshotName) -> SnapshotReader:
+    def _check(self, path: str, name: SnapshotName, whole: bool = True) -> SnapshotReader:
         reader = SnapshotReader(self._disk, path)
-        for _ in reader.pieces():
-            pass
+        if whole:
+            for _ in reader.pieces():
+                pass
         if SnapshotName.of(reader.snapshot) != name:
             raise CorruptSnapshot(path, len(_MAGIC), f"this is snapshot {SnapshotName.of(reader.snapshot)}")
         return reader
@@ -204,17 +206,18 @@ class Snapshotter:
         for name in names:
             self._disk.unlink(self.path(name))
 
-    def purge(self, newest: Snapshot, keep: int = SNAPSHOTS_KEPT) -> None:
-        """Deletes old snapshots, except the `keep` newest ones up to `newest`. Keeps one of them as a spare file. A
-        file that can't be deleted only takes up space."""
+    def purge(self, newest: Snapshot, keep: int = SNAPSHOTS_KEPT, trash: Trash | None = None) -> None:
+        """Deletes old snapshots, except the `keep` newest ones up to `newest`. Keeps one of them as a spare file.
+        The others go into `trash`, if there is one. A file that can't be deleted only takes up space."""
         if keep <= SNAPSHOTS_KEPT and self.size(SnapshotName.of(newest)) > LARGE_BYTES:
             keep = min(keep, 2)
         old = [name for name in self.names() if name.index <= newest.index][max(keep, 1) :]
         spared = any(_is_spare(name) for name in self._disk.listdir(self.directory))
+        delete = self._disk.unlink if trash is None else trash.put
         try:
             for name in reversed(old):
                 if spared:
-                    self._disk.unlink(self.path(name))
+                    delete(self.path(name))
                 else:
                     self._disk.rename(self.path(name), self.path(name) + _SPARE)
                     spared = True

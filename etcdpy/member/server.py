@@ -7,6 +7,8 @@ opposite order: it accepts no new connections, transfers the leadership, and clo
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import gc
 import logging
 import random
 import signal
@@ -25,6 +27,7 @@ from cluster.storage.disk import RealDisk
 from cluster.storage.durable import StorageConfig, open_storage, storage_exists
 from cluster.storage.flusher import Flusher, NoFlusher
 from cluster.storage.measured_disk import MeasuredDisk
+from cluster.storage.snapshot_format import CorruptSnapshot
 from cluster.storage.syncer import WorkerThread
 from cluster.transport.dial import Connect, Dialler
 from cluster.transport.handler import peer_handler
@@ -50,6 +53,7 @@ from etcdpy.process.garbage import GarbageCollection
 from etcdpy.process.scheduler import Share
 from etcdpy.process.systemd import notify, notify_when_ready
 from etcdpy.process.work import Work
+from etcdpy.snapshot_rows import SnapshotFormatError
 from etcdpy.v2.store.store import Store
 
 log = logging.getLogger(__name__)
@@ -97,6 +101,9 @@ async def open_server(config: Config, directory: DataDir, connect: Connect = asy
             RealDisk(), directory.wal_dir, directory.snap_dir, WorkerThread(), config=_storage_config(config)
         )
         await force_new_cluster(files, StateMachine(Store()), ClusterVersion(__version__, since))
+    with contextlib.suppress(CorruptSnapshot, SnapshotFormatError):
+        return Server(config, directory, tls, dialler, hopeful=True)
+    gc.collect()  # what was loaded before the damage
     return Server(config, directory, tls, dialler)
 
 
@@ -132,8 +139,11 @@ def _replica_config(config: Config) -> ReplicaConfig:
 class Server:
     """A replica of the store, with its ports."""
 
-    def __init__(self, config: Config, directory: DataDir, tls: MemberTls, dialler: Dialler) -> None:
-        """Opens the member's files and rebuilds its state. Raises DataCorrupt, StorageFailed, OSError."""
+    def __init__(
+        self, config: Config, directory: DataDir, tls: MemberTls, dialler: Dialler, *, hopeful: bool = False
+    ) -> None:
+        """Opens the member's files and rebuilds its state. Raises DataCorrupt, StorageFailed, OSError. `hopeful` is
+        that of `open_storage`."""
         self._config = config
         self._tls = tls
         self._dialler = dialler
@@ -143,7 +153,9 @@ class Server:
         disk = MeasuredDisk(self._sources.log_synced, self._sources.snapshot_fsyncs.observe, fsync)
         self._sources.log_bytes = lambda: disk.log_bytes_written
         syncer = WorkerThread(flusher=Flusher(self._sources.log_synced) if fsync else NoFlusher())
-        files = open_storage(disk, directory.wal_dir, directory.snap_dir, syncer, config=_storage_config(config))
+        files = open_storage(
+            disk, directory.wal_dir, directory.snap_dir, syncer, config=_storage_config(config), hopeful=hopeful
+        )
         urls = tuple(map(str, config.initial_advertise_peer_urls))
         identity = Identity(
             files.metadata.cluster_id, files.metadata.member_id, __version__, urls, config.initial_cluster_token
@@ -152,7 +164,11 @@ class Server:
         self._state_machine = StateMachine(self.store)
         self._transport = Transport(identity, dialler=dialler, snapshots=files.snapshots, random=random.Random())
         runtime = real_runtime(asyncio.get_running_loop())
-        self.replica = Replica(files, self._state_machine, self._transport, runtime, _replica_config(config))
+        try:
+            self.replica = Replica(files, self._state_machine, self._transport, runtime, _replica_config(config))
+        except BaseException:
+            files.storage.close()
+            raise
         add_regular_work(self.replica, self._state_machine, config, runtime, Work(Share()).start)
         self.node = self.replica.node
         self._data_dir = directory.path

@@ -1,6 +1,6 @@
 """The entries of the log, as raft reads them: the newest ones from memory, and older ones from their files.
 
-The log since the last snapshot may be half as large as the state, and the state has most of its data, too. So only the
+The log since the last snapshot may be two thirds as large as the state, which has most of its data. So only the
 position of each record stays in memory. The files are read at a start, and for a follower that is far behind.
 
 A record replaces the entries from its first index on. For example, the records begin with the entries 5, 9 and 12, and

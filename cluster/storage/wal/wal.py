@@ -15,8 +15,9 @@ import os
 from collections.abc import Sequence
 from typing import Final
 
-from cluster.storage.disk import Disk, shrink, sync_failure, syncing, writing
+from cluster.storage.disk import Disk, sync_failure, syncing, writing
 from cluster.storage.failures import DiskFull, StorageFailed
+from cluster.storage.trash import Trash
 from cluster.storage.wal.record import (
     FORMAT_VERSION,
     Head,
@@ -82,6 +83,7 @@ class WAL:
     ) -> None:
         self.full = False
         self.failed: StorageFailed | None = None
+        self.trash = Trash(disk)
         self._disk = disk
         self._directory = directory
         self._metadata = metadata
@@ -94,7 +96,6 @@ class WAL:
         self._next_index = next_index
         self._segment_bytes = segment_bytes
         self._unsynced = False
-        self._released: list[str] = []
 
     @classmethod
     def create(
@@ -314,30 +315,18 @@ class WAL:
             self._set_aside(str(self._segments.pop(0)))
 
     def _set_aside(self, name: str) -> None:
-        """Gives a file a temporary name, so that the next start deletes it if this one doesn't. Syncs the directory, so
-        that a power cut can't leave a gap between files."""
+        """Syncs the directory, so that a power cut can't leave a gap between files."""
         try:
             for file in self._disk.listdir(self._directory):
                 if file == name or file.startswith(f"{name}.torn-"):
-                    path = os.path.join(self._directory, file)
-                    self._disk.rename(path, path + TEMPORARY_SUFFIX)
-                    self._released.append(path + TEMPORARY_SUFFIX)
+                    self.trash.put(os.path.join(self._directory, file))
             self._disk.fsync_dir(self._directory)
         except OSError as error:
             log.warning("old log file %s could not be removed: %s", name, error)
 
     def free_space(self) -> bool:
-        """Does one step of deleting the released files. Returns whether there are more steps. Blocks. A file that can't
-        be deleted only takes up space."""
-        if not self._released:
-            return False
-        try:
-            if shrink(self._disk, self._released[-1]):
-                return True
-        except OSError as error:
-            log.warning("old log file could not be deleted: %s", error)
-        self._released.pop()
-        return bool(self._released)
+        """Does one step of deleting the files in `trash`. Returns whether there are more steps. Blocks."""
+        return self.trash.free_space()
 
     def _path(self, name: SegmentName) -> str:
         return os.path.join(self._directory, str(name))

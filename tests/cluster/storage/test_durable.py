@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import errno
+import os
 from collections.abc import Callable
 from random import Random
 from unittest.mock import Mock
 
 import pytest
 
-from cluster.storage.disk import opened
+from cluster.storage.disk import SHRINK_BYTES, opened
 from cluster.storage.durable import SMALL_SNAPSHOT_BYTES, StorageConfig, create_storage, open_storage, storage_exists
 from cluster.storage.failures import StorageFailed
 from cluster.storage.snapshot_format import CorruptSnapshot
@@ -243,7 +244,7 @@ def test_some_entries_stay_for_slow_followers() -> None:
 def test_slow_followers_get_entries_as_long_as_they_cost_less_than_the_snapshot():
     driver = grown(40, DurableDriver(config=CONFIG._replace(segments_kept=1, snapshots_kept=1, memory_bytes=0)))
     snapshot = Snapshot(39, driver.storage.term(39), VOTERS)
-    driver.snapshotter.write(snapshot, b"", [bytes(SMALL_SNAPSHOT_BYTES + 2 * 30 * 512)])
+    driver.snapshotter.write(snapshot, b"", [bytes(SMALL_SNAPSHOT_BYTES + 3 * 30 * 512 // 2)])
     driver.storage.create_snapshot(snapshot)
     driver.save(None, [entry(41)])
     assert driver.storage.first_index == 10
@@ -346,6 +347,35 @@ def test_with_one_snapshot_the_log_before_it_is_deleted() -> None:
     assert len(segments(driver)) < 4
     driver.reopen()
     assert (driver.storage.snapshot(), driver.storage.last_index) == (Snapshot(197, 1, VOTERS), 200)
+
+
+def test_an_old_snapshot_that_is_not_needed_as_a_spare_file_is_deleted_in_steps():
+    driver = grown(40, DurableDriver(config=CONFIG._replace(snapshots_kept=1)))
+    driver.create_snapshot(10)
+    driver.disk.put(snap_path(10), bytes(3 * SHRINK_BYTES))
+    driver.disk.log.clear()
+    driver.snapshotter.write(Snapshot(20, 1, VOTERS), b"", [])
+    driver.disk.put(snap_path(5) + ".spare", b"")
+    driver.storage.create_snapshot(Snapshot(20, 1, VOTERS))
+    driver.save(None, [entry(41)])
+    calls = [call.split()[0] for call in driver.disk.log if os.path.basename(snap_path(10)) in call]
+    assert [call for call in calls if call in ("truncate", "unlink")] == ["truncate", "truncate", "unlink"]
+    assert not any(snap_path(10) in path for path in driver.disk.paths())
+
+
+def test_a_hopeful_start_reads_only_the_header_of_its_snapshot_unless_it_would_remove_another():
+    driver = grown(20)
+    driver.create_snapshot(10)
+    driver.storage.close()
+    driver.disk.put(snap_path(10), driver.disk.content(snap_path(10))[:-1])
+    opened = open_storage(driver.disk, WAL_DIR, SNAP_DIR, InlineSyncer(), hopeful=True)
+    assert opened.snapshot.snapshot.index == 10
+    with pytest.raises(CorruptSnapshot):
+        list(opened.snapshot.pieces())
+    opened.storage.close()
+
+    driver.snapshotter.write(Snapshot(15, 1, VOTERS), b"header", [b"without a mark"])
+    assert open_storage(driver.disk, WAL_DIR, SNAP_DIR, InlineSyncer(), hopeful=True).snapshot.snapshot.index == 0
 
 
 def test_two_damaged_snapshots_are_an_error_with_file_and_offset() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import re
 import sys
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,7 @@ import raft.rawnode
 from cluster import Replica, open_storage
 from cluster.bootstrap import CannotJoin
 from etcdpy import __version__
+from etcdpy.client import Client, v3
 from etcdpy.compiled import is_compiled
 from etcdpy.config.config import Config
 from etcdpy.golang.url import Url
@@ -198,3 +200,29 @@ def test_a_member_measures_its_event_loop_and_begins_all_its_checks(
         assert [watch.await_count for watch in checks.values()] == [1, 1, 1]
 
     in_process.run(tmp_path, scenario, size=1)
+
+
+@pytest.mark.parametrize("has_v3_keys", [False, True])
+def test_a_member_finds_damage_while_it_loads_its_snapshot_and_starts_from_the_one_before(has_v3_keys):
+    with Cluster(1, flags=["--snapshot-count=10"]) as cluster:
+        [member] = cluster.members
+        snapshots, count = member.data_dir / "member/snap", 0
+        for place in (-1, -1000):  # in the last frame, which has no state, and in the state
+            made = member.log_text.count("snapshot made")
+            with Client([member.endpoint]) as client, v3.Client([member.endpoint]) as v3_client:
+                while member.log_text.count("snapshot made") < made + 2:
+                    count += 1
+                    client.set(f"/keys/{count}", "x" * 1000)
+                    if has_v3_keys:
+                        v3_client.put(f"{count}", "x" * 1000)
+            member.stop()
+            index = int(re.findall(r"snapshot made raft_index=(\d+)", member.log_text)[-1])
+            [newest] = snapshots.glob(f"*-{index:016x}.snap")
+            content = bytearray(newest.read_bytes())
+            content[place] ^= 1
+            newest.write_bytes(content)
+
+            member.start()
+            member.wait_until_healthy()
+            assert newest.with_suffix(".snap.broken").exists()
+            assert len(member.ask("/v2/keys/keys")["node"]["nodes"]) == count

@@ -1,0 +1,37 @@
+"""Deletes files in small steps, because freeing a large one at once would block the disk, and so the log."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+from cluster.storage.disk import Disk, shrink
+
+log = logging.getLogger(__name__)
+
+_SUFFIX: Final = ".tmp"
+
+
+class Trash:
+    """All methods block."""
+
+    def __init__(self, disk: Disk) -> None:
+        self._disk = disk
+        self._paths: list[str] = []
+
+    def put(self, path: str) -> None:
+        """Gives a file a temporary name, so that the next start deletes it if this one doesn't. Raises OSError."""
+        self._disk.rename(path, path + _SUFFIX)
+        self._paths.append(path + _SUFFIX)
+
+    def free_space(self) -> bool:
+        """Does one step. Returns whether there are more. A file that can't be deleted only takes up space."""
+        if not self._paths:
+            return False
+        try:
+            if shrink(self._disk, self._paths[-1]):
+                return True
+        except OSError as error:
+            log.warning("old log file or snapshot could not be deleted: %s", error)
+        self._paths.pop()
+        return bool(self._paths)
