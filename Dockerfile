@@ -34,12 +34,13 @@ ENTRYPOINT ["etcdpyctl", "registrar"]
 
 
 FROM source AS compiled
-# A file in dist/, from `make wheel`. By default, this stage builds the wheel in the same way.
+# A file in dist/, from `make wheel`. By default, this stage builds the wheel in the same way. If that fails, pip tries
+# an ordinary build, and then plain Python.
 ARG WHEEL
 RUN [ -n "$WHEEL" ] || command -v gcc || { apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; } \
     || echo "There is no C compiler, so members will be slower."
 RUN [ -n "$WHEEL" ] || { python -m etcdpy.wheel && WHEEL=$(echo dist/etcdpy-*.whl); } || WHEEL=.; \
-    pip install --no-cache-dir --no-build-isolation --no-deps "$WHEEL" && pip uninstall --yes $BUILD_TOOLS
+    ETCDPY_COMPILE=1 pip install --no-cache-dir --no-build-isolation --no-deps "$WHEEL" && pip uninstall --yes $BUILD_TOOLS
 
 
 FROM ${BASE} AS etcdpy
