@@ -29,9 +29,16 @@ class Trash:
         if not self._paths:
             return False
         try:
-            if shrink(self._disk, self._paths[-1]):
+            if self._step(self._paths[-1]):
                 return True
         except OSError as error:
             log.warning("old log file or snapshot could not be deleted: %s", error)
         self._paths.pop()
         return bool(self._paths)
+
+    def _step(self, path: str) -> bool:
+        try:
+            return shrink(self._disk, path)
+        except OSError:  # on a copy-on-write file system, shortening a file needs space
+            self._disk.unlink(path)
+            return False

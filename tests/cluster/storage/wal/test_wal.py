@@ -520,6 +520,17 @@ def test_a_large_old_file_is_deleted_in_steps() -> None:
     assert not any(oldest in path for path in disk.paths())
 
 
+def test_an_old_file_that_cannot_be_shortened_is_deleted_at_once():
+    disk = FakeDisk()
+    wal = filled(disk, 5)
+    oldest = segments(disk)[0]
+    disk.put(f"{DIR}/{oldest}", bytes(2 * SHRINK_BYTES))
+    wal.release(5, keep=1)
+    disk.fail = lambda name, path: errno.ENOSPC if name == "truncate" else None
+    assert not wal.free_space()
+    assert not any(oldest in path for path in disk.paths())
+
+
 @pytest.mark.parametrize("call", ["rename", "unlink"])
 def test_an_old_file_that_cannot_be_deleted_does_not_stop_the_log(call: str, caplog: pytest.LogCaptureFixture) -> None:
     disk = FakeDisk()
