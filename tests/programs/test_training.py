@@ -1,0 +1,16 @@
+"""The load of a guided build. Only `make wheel` runs all of it."""
+
+from etcdpy import training
+from etcdpy.testing import Cluster
+
+
+def test_a_member_answers_each_kind_of_request_of_the_training():
+    with Cluster(1, flags=training.FLAGS) as cluster:
+        training._load(cluster, 15)
+        training._maintain(cluster)
+        assert (cluster.directory / "backup.db").stat().st_size
+        training._require_login(cluster)
+        training._load(cluster, 2, login=True)
+        metrics = cluster.members[0]._get("/metrics")[1].decode()
+    for method in ("Put", "Range", "Txn"):
+        assert f'grpc_code="OK",grpc_method="{method}"' in metrics
