@@ -85,7 +85,7 @@ class MessageType(IntEnum):
 
 
 ONLY_COMMIT: Final = b"only commit"
-"""The context of an APP that only tells the commit index. The follower answers only if it must reject it."""
+"""The context of an APP that only tells the commit index. The follower need not acknowledge it."""
 
 
 class Message(NamedTuple):
