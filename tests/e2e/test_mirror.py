@@ -112,9 +112,11 @@ def test_a_live_cluster_moves(clusters: tuple[Cluster, Cluster]) -> None:
             with writing(source):
                 mirror.wait_until_it_follows()
                 assert contents(here, "/many") == contents(there, "/many"), "it does not leave this to the cut-over"
+                mirror.signal(signal.SIGSTOP)  # so the cut-over has changes to copy, but none comes after it
                 here.set("/_hidden/a", "2")
-                mirror.signal(signal.SIGINT)
-                eventually(lambda: "Cut-over" in mirror.log, "cut-over")
+                wait_for_writes(source, 20)
+            mirror.signal(signal.SIGINT)
+            mirror.signal(signal.SIGCONT)
             code, output = mirror.end()
         assert (code, output.startswith("Equal: ")) == (0, True), output + mirror.log
         assert contents(here) == contents(there)
