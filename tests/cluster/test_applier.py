@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
+from unittest.mock import Mock
 
 import pytest
 
@@ -244,3 +245,16 @@ def test_it_pauses_between_commands_but_not_in_the_log_from_before_the_start() -
         applier.apply([commands(2, 5, "c", "d", proposal_id=9)])
         assert (len(machine.applied), applier.applied_index, applier.is_within_entry) == expected
     assert answers == ["did c", "did d"]
+
+
+@pytest.mark.plain
+def test_damage_after_the_last_piece_that_the_state_machine_reads_is_found():
+    def pieces():
+        yield b"state"
+        raise ValueError("the end of the file is missing")
+
+    state_machine = Mock(load=lambda given: next(iter(given)))
+    saved = Mock(header=pack_value([[], 0]), pieces=pieces)
+    applier = Applier(state_machine, Mock(), Mock(), Mock(), lambda _: saved, Mock())
+    with pytest.raises(ValueError, match="the end of the file"):
+        applier.restore(Snapshot(5, 1, ConfState((1,))))
