@@ -26,6 +26,7 @@ from raft.messages import Message, MessageType, Snapshot
 
 PIECE_BYTES = 256 << 10
 PIECE_SECONDS = 30.0
+CONTESTED_SECONDS = 2.0  # for a piece, after another transfer was refused
 ANSWER_SECONDS = 120.0  # the receiver checks the file and calls fsync
 CONNECT_SECONDS = 5.0
 MAX_MESSAGE_BYTES = 64 << 10
@@ -64,6 +65,32 @@ class SnapshotError(Exception):
 class ByteReader(Protocol):
     async def readexactly(self, n: int, /) -> bytes:
         """Raises asyncio.IncompleteReadError when the body ends early."""
+
+
+class ContestedBody:
+    """The body of the transfer that is being received. Its connection may be dead without having been closed, so it
+    gets less time when another transfer waits. Only the time in which it waits for data counts."""
+
+    def __init__(self, body: ByteReader) -> None:
+        self._body = body
+        self._seconds: float | None = None
+        self._limit: asyncio.Timeout | None = None
+
+    def contest(self) -> None:
+        if self._seconds is None:
+            self._seconds = CONTESTED_SECONDS
+            if self._limit is not None:
+                self._limit.reschedule(asyncio.get_running_loop().time() + self._seconds)
+
+    async def readexactly(self, n: int, /) -> bytes:
+        """Also raises SnapshotError."""
+        try:
+            async with asyncio.timeout(self._seconds) as self._limit:
+                return await self._body.readexactly(n)
+        except TimeoutError:
+            raise SnapshotError("no data, and another snapshot waits") from None
+        finally:
+            self._limit = None
 
 
 async def send_snapshot(

@@ -20,7 +20,14 @@ from cluster.transport.inbound import InboundStream
 from cluster.transport.introduction import DataCheck, as_header, from_headers
 from cluster.transport.peer import Peer
 from cluster.transport.questions import ask_members
-from cluster.transport.snapshots import ByteReader, SnapshotError, SnapshotFiles, receive_snapshot, send_snapshot
+from cluster.transport.snapshots import (
+    ByteReader,
+    ContestedBody,
+    SnapshotError,
+    SnapshotFiles,
+    receive_snapshot,
+    send_snapshot,
+)
 from cluster.transport.stats import TransportStats
 from cluster.transport.strangers import Strangers
 from raft.messages import Message, MessageType
@@ -72,7 +79,7 @@ class Transport:
         self._versions: dict[int, str] = {}
         self._sending: dict[int, asyncio.Task[None]] = {}
         self._asking: set[asyncio.Task[None]] = set()
-        self._receiving: asyncio.Task[Any] | None = None
+        self._receiving: tuple[asyncio.Task[Any], ContestedBody] | None = None
         self._listener: TransportListener
         self._loop: asyncio.AbstractEventLoop | None = None
         self._refused: set[tuple[str | None, Refusal]] = set()
@@ -251,8 +258,11 @@ class Transport:
     async def receive_snapshot(self, sender: int, body: ByteReader, length: int) -> Refusal | None:
         """Receives a snapshot, then passes on its message. Returns the reason if that fails."""
         if self._receiving is not None:
+            self._receiving[1].contest()
             return Refusal(503, "another snapshot is being received")
-        self._receiving = asyncio.current_task()
+        task, body = asyncio.current_task(), ContestedBody(body)
+        assert task is not None
+        self._receiving = task, body
         try:
             message = await receive_snapshot(body, length, sender, self.identity.member_id, self._snapshots)
         except SnapshotError as error:
@@ -298,7 +308,7 @@ class Transport:
         self._loop = None
         tasks: list[asyncio.Task[Any]] = [*self._streams.values(), *self._sending.values(), *self._asking]
         if self._receiving is not None:
-            tasks.append(self._receiving)
+            tasks.append(self._receiving[0])
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)

@@ -132,6 +132,32 @@ def test_only_one_snapshot_is_received_at_a_time(loop: str) -> None:
     run_on(loop, test)
 
 
+@pytest.mark.parametrize("stalled_sender", [1, 3])
+@pytest.mark.parametrize("cut", [0, 2000])
+def test_a_stalled_snapshot_gives_way_to_the_next_one(
+    loop: str, stalled_sender: int, cut: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshots, "CONTESTED_SECONDS", 0.05)
+
+    async def test() -> None:
+        async with Cluster(one := Member(1), two := Member(2)):
+            two.transport.add_peer(3, ["http://127.0.0.1:9"])
+            whole = body(snap(stalled_sender, 2), bytes(5000))
+            reader, writer = await talk(two.port, post(len(whole), sender=stalled_sender))
+            await reader.readuntil(b"100 Continue\r\n\r\n")
+            writer.write(whole[:cut])
+            one.files.files[snapshot_at()] = b"other"
+            one.transport.send([snap(1, 2)])
+            assert (await until_closed(reader, writer)).startswith(b"HTTP/1.1 400 no data, and another snapshot waits")
+            await until(lambda: one.snapshots_sent == [(2, False)])
+            one.transport.send([snap(1, 2)])
+            await until(lambda: two.received == [snap(1, 2)])
+            assert two.files.files == {snapshot_at(): b"other"}
+            assert two.files.unfinished == 0
+
+    run_on(loop, test)
+
+
 def test_a_snapshot_that_cannot_be_opened_or_delivered_is_reported(loop: str) -> None:
     async def test() -> None:
         async with Cluster(one := Member(1), two := Member(2)) as cluster:
