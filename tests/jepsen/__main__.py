@@ -49,12 +49,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
         chosen += noisy(choice._replace(seed=seed + len(chosen), runs=NOISY_RUNS))
     if options.bug:
         chosen = [plan._replace(bug=options.bug, command=f"{plan.command} BUG={options.bug}") for plan in chosen]
-    verdicts = [verdict for plan in chosen for verdict in _run(plan).values()]
+    checked = [(plan.command, check, verdict) for plan in chosen for check, verdict in _run(plan).items()]
+    verdicts = [verdict for _, _, verdict in checked]
     if is_full:
         print("\nNew leaders, with the default election timeout", flush=True)
         for check, verdict in elections.measure(partitions="partition" not in impossible):
             print(verdict.line(check), flush=True)
             verdicts.append(verdict)
+    for command, check, verdict in checked:  # again, because the end of a long output is often all that is seen
+        if verdict.conclusion != "passed":
+            print(f"\n{command}\n{verdict.line(check)}")
     conclusion = worst(verdicts)
     results = [f"{len(chosen)} run{'s' * (len(chosen) > 1)}"] if chosen else []
     print(f"{conclusion}: {', '.join([*results, *(f'without {name} ({why})' for name, why in impossible.items())])}")
