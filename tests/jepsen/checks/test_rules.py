@@ -266,6 +266,20 @@ def test_wrong_clocks_excuse_a_late_expiry_only_if_a_majority_was_down() -> None
         assert judge(run, "ttl")["expired in time"].conclusion == expected
 
 
+def test_after_a_start_with_a_wrong_clock_a_ttl_may_count_only_the_time_with_a_leader() -> None:
+    wrong = Fault("clock", 0, UNANSWERED, {"members": ["m1"]})
+    kill = Fault("kill", SECOND, 3 * SECOND, {"members": ["m1"]})
+    for faults, last, expected in (
+        ([wrong, kill], 65, "passed"),
+        ([wrong, kill], 75, "violated"),
+        ([wrong], 65, "violated"),
+        ([kill], 65, "violated"),
+    ):
+        reads = "; ".join(f"{time / 10}-{time / 10 + 0.01} read a" for time in (*range(1, 10), *range(30, last)))
+        run = history("ttl", f"0-0.1 write a ttl=4; {reads}", *faults)._replace(run={"members": ["m1", "m2", "m3"]})
+        assert judge(run, "ttl")["expired in time"].conclusion == expected
+
+
 def test_keys_need_not_expire_while_a_disk_is_full() -> None:
     reads = "; ".join(f"{time / 10}-{time / 10 + 0.01} read a" for time in range(1, 31))
     run = history("ttl", f"0-0.1 write a ttl=1; {reads}")

@@ -74,6 +74,8 @@ def _judge(sight: _Sight, changes: Sequence[Operation], time: _Time) -> Verdict:
         return violated("expired too early", *last, sight.operation)
     end = max(_latest_end(op) for op in last)
     is_late = (not sight.is_gone or sight.at != UNANSWERED) and not time.may_be_behind(newest, sight.until)
+    if is_late and time.may_have_stood_still(newest, sight.until):
+        is_late = all(time.time_with_leader(op.answered, sight.since) > _ttl(op) + LATE for op in last)
     if is_late and sight.since - end > LATE and time.time_with_leader(end, sight.since) > LATE:
         return violated("expired too late", *last, sight.operation)
     return PASSED
@@ -111,6 +113,11 @@ class _Time:
     def may_be_behind(self, start: float, end: float) -> bool:
         """After a majority was down, a voter has only its wall clock, and a new leader takes the earliest time."""
         return _down_with_wrong_clocks(self._history, start, end) > 1 / 2
+
+    def may_have_stood_still(self, start: float, end: float) -> bool:
+        """The slowest clock of the voters counts the time between two leaders. It may be the wrong wall clock of one
+        that has just started, if the others are no majority: one of them may be a learner, or cut off."""
+        return _down_with_wrong_clocks(self._history, start, end) > 0
 
     def time_with_leader(self, start: float, end: float) -> float:
         first, last = (bisect.bisect(self._successes, time) for time in (start, end))
