@@ -9,7 +9,7 @@ from typing import Final
 
 from raft import candidate
 from raft.errors import InvalidMessage
-from raft.messages import NONE, ONLY_COMMIT, Message, MessageType, ReadState, Snapshot
+from raft.messages import NONE, Message, MessageType, ReadState, Snapshot
 from raft.raft import Raft
 
 APP_RESP: Final = MessageType.APP_RESP
@@ -41,8 +41,7 @@ def handle_append(raft: Raft, message: Message) -> None:
         return
     last_new = prev_index + len(message.entries)
     log.commit_to(min(message.commit, last_new))
-    if message.context != ONLY_COMMIT:
-        _acknowledge(raft, message.sender, last_new)
+    _acknowledge(raft, message.sender, last_new)
 
 
 def _acknowledge(raft: Raft, leader: int, index: int) -> None:

@@ -2,7 +2,7 @@
 
 Messages to followers are created when the caller takes a Ready. So one message contains all new entries and the newest
 commit index. `announce` says whether a new commit index alone is worth a message. A follower that waits for its own
-proposal always gets one. Such a message is usually not acknowledged.
+proposal always gets one.
 
 Source: Raft paper, sections 5.3, 5.4, 8; thesis, sections 3.10 (transfer), 4.2 (membership), 6.4 (reads).
 """
@@ -13,7 +13,7 @@ from typing import Final
 
 from raft import confchange
 from raft.errors import ConfChangeRefused, InvalidMessage, ProposalDropped
-from raft.messages import NONE, ONLY_COMMIT, Entry, EntryType, Message, MessageType, Role
+from raft.messages import NONE, Entry, EntryType, Message, MessageType, Role
 from raft.progress import Progress, ProgressState
 from raft.raft import Raft
 from raft.read_only import ReadRequest, unpack_number
@@ -320,18 +320,9 @@ def _send_append(raft: Raft, progress: Progress, shared: _Shared) -> None:
         _send_snapshot(raft, progress)
         return
     entries, size = _next_entries(raft, progress, shared)
-    context = b"" if entries or _needs_answer(raft, progress) else ONLY_COMMIT
-    message = Message(
-        APP, progress.id, raft.id, raft.term, prev_term, prev_index, entries, log.commit, False, 0, context
-    )
+    message = Message(APP, progress.id, raft.id, raft.term, prev_term, prev_index, entries, log.commit)
     _send_commit(raft, message)
     progress.sent_append(prev_index + len(entries), size, log.commit)
-
-
-def _needs_answer(raft: Raft, progress: Progress) -> bool:
-    """For a message without entries. A leader that is being removed must learn who knows that this is committed."""
-    may_leave = progress.commit < max(raft.pending_conf_index, raft.leaving_at)
-    return progress.state != REPLICATE or progress.due or may_leave
 
 
 def _next_entries(raft: Raft, progress: Progress, shared: _Shared) -> tuple[tuple[Entry, ...], int]:

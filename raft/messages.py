@@ -84,10 +84,6 @@ class MessageType(IntEnum):
     CALL_RESP = 16
 
 
-ONLY_COMMIT: Final = b"only commit"
-"""The context of an APP that only tells the commit index. The follower need not acknowledge it."""
-
-
 class Message(NamedTuple):
     """A message between two members; `sender` and `to` are their ids.
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from raft.messages import ONLY_COMMIT, Message, MessageType
+from raft.messages import Message, MessageType
 
 APP, SNAP, APP_RESP = MessageType.APP, MessageType.SNAP, MessageType.APP_RESP
 
@@ -17,10 +17,8 @@ class AppendRules:
     def __init__(self, watch: Any) -> None:
         self._world = watch.world
         self._before = (0, 0, 0, False)
-        self._answers_before = 0
 
     def stepping(self, member: Any, raft: Any, message: Message) -> None:
-        self._answers_before = len(raft.persisted_messages)
         if message.type == APP:
             log = raft.log
             held = [(log.term(entry.index), entry.term) for entry in message.entries if entry.index > log.commit]
@@ -34,18 +32,12 @@ class AppendRules:
             return
         _, last_index, commit, conflicts = self._before
         end = self._end(message)
-        log, answer = (
-            raft.log,
-            raft.persisted_messages[-1] if len(raft.persisted_messages) > self._answers_before else None,
-        )
+        log, answer = raft.log, raft.persisted_messages[-1] if raft.persisted_messages else None
         if log.commit > max(commit, end):
             self._fail(member, message, f"commits {log.commit}, but had committed {commit} and got entries up to {end}")
         if log.last_index < last_index and not conflicts:
             self._fail(member, message, f"cuts its log from {last_index} to {log.last_index} without a conflict")
-        if answer is None and message.context == ONLY_COMMIT and not message.entries:
-            if end > commit and log.term(end) != message.log_term:
-                self._fail(member, message, "does not reject it")
-        elif answer is None or answer.type != APP_RESP or answer.to != message.sender:
+        if answer is None or answer.type != APP_RESP or answer.to != message.sender:
             self._fail(member, message, "gives no answer")
         elif answer.reject:
             self._check_hint(member, raft, message, answer.reject_hint)
