@@ -222,7 +222,7 @@ def record_bytes(payload_bytes: int) -> int:
     return _aligned(HEADER_BYTES + payload_bytes + len(_END))
 
 
-def find_barrier(data: bytes, offset: int, sequence: int) -> int | None:
+def find_barrier(data: bytes | bytearray, offset: int, sequence: int) -> int | None:
     """The position of the first valid record after `offset` that has the barrier bit, or None."""
     view = memoryview(data)
     place = data.find(MARKER, offset + 1)

@@ -11,7 +11,7 @@ from __future__ import annotations
 import itertools
 import os
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from cluster.storage.disk import Disk, opened, syncing, writing
 from cluster.storage.wal.entries import MEMORY_BYTES, SavedEntries
@@ -30,6 +30,8 @@ from cluster.storage.wal.record import (
 )
 from cluster.storage.wal.segment import SUFFIX, SegmentName, room_beyond
 from raft.messages import Entry, HardState
+
+_READ_BYTES: Final = 256 << 10
 
 
 class Metadata(NamedTuple):
@@ -87,19 +89,26 @@ def read_log(disk: Disk, directory: str, after: int, memory_bytes: int = MEMORY_
         first += 1
     replay = _Replay(SavedEntries(disk, directory, after, memory_bytes))
     last: _Segment | None = None
+    buffer = bytearray()
     for name in segments[first:]:
         path = os.path.join(directory, str(name))
-        segment = _Segment(path, _read_file(disk, path), name, may_be_torn=name is segments[-1])
+        segment = _Segment(path, _read_file(disk, path, buffer), name, may_be_torn=name is segments[-1])
         _replay_segment(segment, replay, last)
         last = segment
     replay.check_commit(segment)
     return replay.result(), Tail(segments, segment.offset, segment.chain, segment.torn, segment.synced_end)
 
 
-def _read_file(disk: Disk, path: str) -> bytes:
+def _read_file(disk: Disk, path: str, buffer: bytearray) -> bytearray:
+    """Overwrites the buffer, and returns it. New memory for each file would cost more than the reading."""
     try:
         with opened(disk, path) as handle:
-            return disk.pread(handle, disk.size(handle), 0)
+            size = 0
+            while piece := disk.pread(handle, _READ_BYTES, size):
+                buffer[size : size + len(piece)] = piece
+                size += len(piece)
+            del buffer[size:]
+            return buffer
     except OSError as error:
         raise CorruptLog(path, 0, f"cannot be read: {error.strerror}") from error
 
@@ -135,7 +144,7 @@ class _Segment:
     """Iterates over the records of a segment. `offset` and `chain` belong to the position before the current record,
     and at the end to the end of the records. All records before `synced_end` were synced."""
 
-    def __init__(self, path: str, data: bytes, name: SegmentName, *, may_be_torn: bool) -> None:
+    def __init__(self, path: str, data: bytearray, name: SegmentName, *, may_be_torn: bool) -> None:
         self.path = path
         self.name = name
         self.offset = 0
@@ -146,12 +155,12 @@ class _Segment:
         self._may_be_torn = may_be_torn
 
     def __iter__(self) -> Iterator[Record]:
-        view = memoryview(self._data)
-        while (record := self._next(view)) is not None:
-            yield record
-            if record.barrier:
-                self.synced_end = self.offset
-            self.offset, self.chain = record.end, record.chain
+        with memoryview(self._data) as view:
+            while (record := self._next(view)) is not None:
+                yield record
+                if record.barrier:
+                    self.synced_end = self.offset
+                self.offset, self.chain = record.end, record.chain
 
     def _next(self, view: memoryview) -> Record | None:
         try:
@@ -235,7 +244,7 @@ class _Replay:
 def cut_torn_tail(disk: Disk, path: str, offset: int) -> str:
     """Overwrites the data after `offset` with zeros. Returns the path of a copy. If the power fails during this write,
     the rest is still a torn write."""
-    tail = _read_file(disk, path)[offset:].rstrip(b"\0")
+    tail = bytes(_read_file(disk, path, bytearray())[offset:].rstrip(b"\0"))
     copy_path = f"{path}.torn-{offset}"
     with writing(copy_path):
         copy = disk.create(copy_path)
