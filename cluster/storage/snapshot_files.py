@@ -42,6 +42,7 @@ from cluster.storage.snapshot_format import (
     encoded,
 )
 from cluster.storage.trash import Trash
+from cluster.storage.wal.segment import TEMPORARY_SUFFIX
 from raft.messages import Snapshot
 
 log = logging.getLogger(__name__)
@@ -52,7 +53,6 @@ LARGE_BYTES = 256 << 20
 _READ_BYTES = 512 << 10
 SUFFIX = ".snap"
 _RECEIVED = ".received"
-_TEMPORARY = ".tmp"
 _BROKEN = ".broken"
 _SPARE = ".spare"
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.snap")
@@ -87,11 +87,22 @@ class Snapshotter:
         self._temporary_names = itertools.count()
 
     def clean(self) -> None:
-        """Deletes unfinished files of an earlier run."""
+        """Deletes unfinished files of an earlier run. One of them may be kept as the spare file, which it probably was:
+        deleting a large one would delay the start by seconds."""
         for name in self._disk.listdir(self.directory):
-            if name.endswith((_TEMPORARY, _RECEIVED)):
+            if name.endswith((TEMPORARY_SUFFIX, _RECEIVED)):
                 with contextlib.suppress(FileNotFoundError):  # a child process of that run may delete it, too
-                    self._disk.unlink(self._join(name))
+                    self._spare_or_delete(name)
+
+    def _spare_or_delete(self, unfinished: str) -> None:
+        match = _NAME.match(unfinished)
+        if match and self._size(self._join(unfinished)) > LARGE_BYTES and not self._has_spare():
+            self._disk.rename(self._join(unfinished), self._join(match[0] + _SPARE))
+        else:
+            self._disk.unlink(self._join(unfinished))
+
+    def _has_spare(self) -> bool:
+        return any(_is_spare(name) for name in self._disk.listdir(self.directory))
 
     def discard(self, pid: int) -> None:
         """Deletes unfinished files of this child process, which has ended."""
@@ -151,7 +162,7 @@ class Snapshotter:
             self._disk.fsync_dir(self.directory)
 
     def _temporary_path(self, path: str) -> str:
-        return f"{path}.{os.getpid()}.{next(self._temporary_names)}{_TEMPORARY}"
+        return f"{path}.{os.getpid()}.{next(self._temporary_names)}{TEMPORARY_SUFFIX}"
 
     # Reading
 
@@ -170,7 +181,10 @@ class Snapshotter:
 
     def size(self, name: SnapshotName) -> int:
         """0 if the file can't be opened."""
-        with contextlib.suppress(OSError), opened(self._disk, self.path(name)) as handle:
+        return self._size(self.path(name))
+
+    def _size(self, path: str) -> int:
+        with contextlib.suppress(OSError), opened(self._disk, path) as handle:
             return self._disk.size(handle)
         return 0
 
@@ -212,7 +226,7 @@ class Snapshotter:
         if keep <= SNAPSHOTS_KEPT and self.size(SnapshotName.of(newest)) > LARGE_BYTES:
             keep = min(keep, 2)
         old = [name for name in self.names() if name.index <= newest.index][max(keep, 1) :]
-        spared = any(_is_spare(name) for name in self._disk.listdir(self.directory))
+        spared = self._has_spare()
         delete = self._disk.unlink if trash is None else trash.put
         try:
             for name in reversed(old):

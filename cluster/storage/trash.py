@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import logging
-from typing import Final
 
 from cluster.storage.disk import Disk, shrink
+from cluster.storage.wal.segment import TEMPORARY_SUFFIX
 
 log = logging.getLogger(__name__)
-
-_SUFFIX: Final = ".tmp"
 
 
 class Trash:
@@ -21,8 +19,8 @@ class Trash:
 
     def put(self, path: str) -> None:
         """Gives a file a temporary name, so that the next start deletes it if this one doesn't. Raises OSError."""
-        self._disk.rename(path, path + _SUFFIX)
-        self._paths.append(path + _SUFFIX)
+        self._disk.rename(path, path + TEMPORARY_SUFFIX)
+        self._paths.append(path + TEMPORARY_SUFFIX)
 
     def free_space(self) -> bool:
         """Does one step. Returns whether there are more. A file that can't be deleted only takes up space."""
