@@ -148,22 +148,30 @@ def is_quick(row: Any) -> bool:
     if op in _WRAPPERS:
         return is_quick(row[-2])
     if op == _DELETE_RANGE:
-        return not from_row(v3.DeleteRange, row).end
+        return not row[_END]
     if op != _TXN:
         return False
     compares, success, failure, _ = row
     if len(compares) + len(success) + len(failure) > _FEW_OPERATIONS:
         return False
     for compare in compares:
-        if from_row(Compare, compare).end:
+        if compare[_END]:
             return False
-    return all(map(is_quick, success)) and all(map(is_quick, failure))
+    return _are_quick(success) and _are_quick(failure)
+
+
+def _are_quick(rows: Sequence[Any]) -> bool:
+    for row in rows:  # noqa: SIM110 - a loop compiles to faster code
+        if not is_quick(row):
+            return False
+    return True
 
 
 _QUICK: Final = frozenset(op for op, kind in KINDS.items() if kind.cost is _small) - {v2.Op.SYNC, v3.Op.LEASE_RENEW}
 _WRAPPERS: Final = frozenset(op for op, kind in KINDS.items() if kind.cost is _wrapped)
 _DELETE_RANGE: Final = int(v3.Op.DELETE_RANGE)
 _FEW_OPERATIONS: Final = 8
+_END: Final = 1  # the place of `end` in the rows of `Compare` and `DeleteRange`
 
 
 def _cost(command: Any, stores: Stores) -> int:
