@@ -87,22 +87,11 @@ class Snapshotter:
         self._temporary_names = itertools.count()
 
     def clean(self) -> None:
-        """Deletes unfinished files of an earlier run. One of them may be kept as the spare file, which it probably was:
-        deleting a large one would delay the start by seconds."""
+        """Deletes unfinished files of an earlier run."""
         for name in self._disk.listdir(self.directory):
             if name.endswith((TEMPORARY_SUFFIX, _RECEIVED)):
                 with contextlib.suppress(FileNotFoundError):  # a child process of that run may delete it, too
-                    self._spare_or_delete(name)
-
-    def _spare_or_delete(self, unfinished: str) -> None:
-        match = _NAME.match(unfinished)
-        if match and self._size(self._join(unfinished)) > LARGE_BYTES and not self._has_spare():
-            self._disk.rename(self._join(unfinished), self._join(match[0] + _SPARE))
-        else:
-            self._disk.unlink(self._join(unfinished))
-
-    def _has_spare(self) -> bool:
-        return any(_is_spare(name) for name in self._disk.listdir(self.directory))
+                    self._disk.unlink(self._join(name))
 
     def discard(self, pid: int) -> None:
         """Deletes unfinished files of this child process, which has ended."""
@@ -181,10 +170,7 @@ class Snapshotter:
 
     def size(self, name: SnapshotName) -> int:
         """0 if the file can't be opened."""
-        return self._size(self.path(name))
-
-    def _size(self, path: str) -> int:
-        with contextlib.suppress(OSError), opened(self._disk, path) as handle:
+        with contextlib.suppress(OSError), opened(self._disk, self.path(name)) as handle:
             return self._disk.size(handle)
         return 0
 
@@ -226,7 +212,7 @@ class Snapshotter:
         if keep <= SNAPSHOTS_KEPT and self.size(SnapshotName.of(newest)) > LARGE_BYTES:
             keep = min(keep, 2)
         old = [name for name in self.names() if name.index <= newest.index][max(keep, 1) :]
-        spared = self._has_spare()
+        spared = any(_is_spare(name) for name in self._disk.listdir(self.directory))
         delete = self._disk.unlink if trash is None else trash.put
         try:
             for name in reversed(old):

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from cluster.forked import ChildFailed, run_in_child
-from cluster.storage import snapshot_files
 from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_files import SnapshotName, Snapshotter
 from cluster.storage.snapshot_format import CorruptSnapshot
@@ -265,18 +264,6 @@ def test_unfinished_files_are_deleted_at_the_start() -> None:
     disk.put(f"{DIR}/other", b"")
     snapshotter.clean()
     assert disk.paths() == [path_of(SNAPSHOT), f"{DIR}/other"]
-
-
-def test_a_large_unfinished_file_is_overwritten_and_not_deleted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshot_files, "LARGE_BYTES", 1000)
-    disk, snapshotter = written()
-    for index in (30, 40):
-        disk.put(f"{path_of(at(index))}.7.0.tmp", b"x" * 100_000)
-    snapshotter.clean()
-    assert disk.paths() == [path_of(SNAPSHOT), f"{path_of(at(30))}.spare"]
-    snapshotter.write(at(50), b"header", PIECES)
-    assert disk.paths() == [path_of(SNAPSHOT), path_of(at(50))]
-    assert list(snapshotter.check(SnapshotName.of(at(50))).pieces()) == list(PIECES)
 
 
 def test_an_unfinished_file_may_disappear_during_the_cleanup() -> None:
