@@ -26,7 +26,7 @@ from raft.messages import Message, MessageType, Snapshot
 
 PIECE_BYTES = 256 << 10
 PIECE_SECONDS = 30.0
-CONTESTED_SECONDS = 2.0  # for a piece, after another transfer was refused
+CONTESTED_SECONDS = 2.0  # for a piece, while another transfer waits
 ANSWER_SECONDS = 120.0  # the receiver checks the file and calls fsync
 CONNECT_SECONDS = 5.0
 MAX_MESSAGE_BYTES = 64 << 10
@@ -73,19 +73,17 @@ class ContestedBody:
 
     def __init__(self, body: ByteReader) -> None:
         self._body = body
-        self._seconds: float | None = None
         self._limit: asyncio.Timeout | None = None
 
     def contest(self) -> None:
-        if self._seconds is None:
-            self._seconds = CONTESTED_SECONDS
-            if self._limit is not None:
-                self._limit.reschedule(asyncio.get_running_loop().time() + self._seconds)
+        """Limits the time for the present piece. A sender that waits asks again at each heartbeat."""
+        if self._limit is not None and self._limit.when() is None:
+            self._limit.reschedule(asyncio.get_running_loop().time() + CONTESTED_SECONDS)
 
     async def readexactly(self, n: int, /) -> bytes:
         """Also raises SnapshotError."""
         try:
-            async with asyncio.timeout(self._seconds) as self._limit:
+            async with asyncio.timeout(None) as self._limit:
                 return await self._body.readexactly(n)
         except TimeoutError:
             raise SnapshotError("no data, and another snapshot waits") from None

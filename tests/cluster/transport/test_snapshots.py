@@ -113,7 +113,9 @@ def test_a_second_snapshot_to_the_same_member_is_ignored(loop: str) -> None:
     run_on(loop, test)
 
 
-def test_only_one_snapshot_is_received_at_a_time(loop: str) -> None:
+def test_only_one_snapshot_is_received_at_a_time(loop: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(snapshots, "CONTESTED_SECONDS", 60)
+
     async def test() -> None:
         async with Cluster(one := Member(1), two := Member(2)):
             two.transport.add_peer(3, ["http://127.0.0.1:9"])
@@ -147,13 +149,30 @@ def test_a_stalled_snapshot_gives_way_to_the_next_one(
             await reader.readuntil(b"100 Continue\r\n\r\n")
             writer.write(whole[:cut])
             one.files.files[snapshot_at()] = b"other"
-            one.transport.send([snap(1, 2)])
+            await until(lambda: one.transport.send([snap(1, 2)]) or two.received)  # as raft does, at each heartbeat
             assert (await until_closed(reader, writer)).startswith(b"HTTP/1.1 400 no data, and another snapshot waits")
-            await until(lambda: one.snapshots_sent == [(2, False)])
-            one.transport.send([snap(1, 2)])
-            await until(lambda: two.received == [snap(1, 2)])
             assert two.files.files == {snapshot_at(): b"other"}
-            assert two.files.unfinished == 0
+            await until(lambda: two.files.unfinished == 0)
+
+    run_on(loop, test)
+
+
+def test_a_transfer_has_its_full_time_again_when_no_other_one_waits(loop: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(snapshots, "CONTESTED_SECONDS", 60)
+
+    async def test() -> None:
+        source = asyncio.StreamReader()
+        contested = snapshots.ContestedBody(source)
+        first = asyncio.ensure_future(contested.readexactly(1))
+        await until(lambda: contested._limit)
+        contested.contest()
+        source.feed_data(b"a")
+        assert await first == b"a"
+        second = asyncio.ensure_future(contested.readexactly(1))
+        await until(lambda: contested._limit)
+        assert contested._limit.when() is None
+        source.feed_data(b"b")
+        assert await second == b"b"
 
     run_on(loop, test)
 
