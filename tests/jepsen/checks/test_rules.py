@@ -274,6 +274,7 @@ def test_after_a_start_with_a_wrong_clock_a_ttl_may_count_only_the_time_with_a_l
         ([wrong, kill], 75, "violated"),
         ([wrong], 65, "violated"),
         ([kill], 65, "violated"),
+        ([wrong._replace(value={"members": ["m2"]}), kill], 65, "violated"),
     ):
         reads = "; ".join(f"{time / 10}-{time / 10 + 0.01} read a" for time in (*range(1, 10), *range(30, last)))
         run = history("ttl", f"0-0.1 write a ttl=4; {reads}", *faults)._replace(run={"members": ["m1", "m2", "m3"]})

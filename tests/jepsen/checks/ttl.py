@@ -6,7 +6,8 @@ passed since the call, and must be gone soon after it has passed since the answe
 expire, the writes with the next smaller and larger indexes show when that was.
 
 Other successful operations show that there is a leader. If all members were down at the same time, only their clocks
-can tell for how long. So nothing is promised if these were wrong."""
+can tell for how long. So nothing is promised if these were wrong. If only one member starts with a clock that was
+wrong, TTLs may stand still while there is no leader."""
 
 from __future__ import annotations
 
@@ -117,7 +118,10 @@ class _Time:
     def may_have_stood_still(self, start: float, end: float) -> bool:
         """The slowest clock of the voters counts the time between two leaders. It may be the wrong wall clock of one
         that has just started, if the others are no majority: one of them may be a learner, or cut off."""
-        return _down_with_wrong_clocks(self._history, start, end) > 0
+        faults = [fault for fault in self._history.faults if fault.start < end]
+        wrong = {member for fault in faults if fault.name == "clock" for member in fault.value.get("members", ())}
+        down = (fault.value.get("members", ()) for fault in faults if fault.name in DOWN and fault.stop > start)
+        return any(wrong.intersection(members) for members in down)
 
     def time_with_leader(self, start: float, end: float) -> float:
         first, last = (bisect.bisect(self._successes, time) for time in (start, end))
