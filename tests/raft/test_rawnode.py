@@ -73,6 +73,16 @@ def test_with_announce_a_new_commit_index_is_sent_alone() -> None:
     assert not raw.has_ready()
 
 
+def test_a_lost_acknowledgement_is_asked_for_again_after_a_heartbeat():
+    net = Network([1, 2, 3])
+    net.elect(1)
+    net.cut(3, 1, one_way=True)
+    net.propose(1, b"a")
+    net.heal()
+    net.tick(members=[1])
+    assert net[1].status().progress[3].match == 2
+
+
 def test_a_member_that_waits_for_its_own_proposal_gets_the_commit_index_immediately() -> None:
     pair = raw, _ = lead()
     committed(pair, 1)

@@ -17,8 +17,10 @@ class AppendRules:
     def __init__(self, watch: Any) -> None:
         self._world = watch.world
         self._before = (0, 0, 0, False)
+        self._answers_before = 0
 
     def stepping(self, member: Any, raft: Any, message: Message) -> None:
+        self._answers_before = len(raft.persisted_messages)
         if message.type == APP:
             log = raft.log
             held = [(log.term(entry.index), entry.term) for entry in message.entries if entry.index > log.commit]
@@ -32,7 +34,8 @@ class AppendRules:
             return
         _, last_index, commit, conflicts = self._before
         end = self._end(message)
-        log, answer = raft.log, raft.persisted_messages[-1] if raft.persisted_messages else None
+        log = raft.log
+        answer = raft.persisted_messages[-1] if len(raft.persisted_messages) > self._answers_before else None
         if log.commit > max(commit, end):
             self._fail(member, message, f"commits {log.commit}, but had committed {commit} and got entries up to {end}")
         if log.last_index < last_index and not conflicts:
