@@ -154,6 +154,10 @@ class ClusterNode:
         return NodeStatus(self._config.member_id, raw.lead, raw.term, raw.role, raw.commit, self._applier.applied_index)
 
     @property
+    def lead(self) -> int:
+        return self._raw.lead
+
+    @property
     def term(self) -> int:
         return self._raw.term
 
@@ -295,7 +299,7 @@ class ClusterNode:
     @property
     def cluster_version(self) -> str:
         """Commands of newer versions are refused."""
-        return str(self._version.current)
+        return self._version.text
 
     def member_versions(self) -> dict[int, str | None]:
         """The version of each member's program; None for a member that is not connected."""

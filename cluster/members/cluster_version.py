@@ -46,14 +46,14 @@ def known_from_the_start(command: Any) -> Version:
 
 
 class ClusterVersion:
-    """`current` is the cluster's version after the last applied entry. `own` is the version of this program, and
-    `program` its full text."""
+    """`current` is the cluster's version after the last applied entry, and `text` the same as a text. `own` is the
+    version of this program, and `program` its full text."""
 
     def __init__(self, program: str = str(FIRST), since: Callable[[Any], Version] = known_from_the_start) -> None:
         """`since` returns the first version with a command. It raises ValueError for one that no version can apply."""
         self.program = program
         self.own = Version.parse(program)
-        self.current = FIRST
+        self.current, self.text = FIRST, str(FIRST)
         self._since = since
 
     @property
@@ -85,7 +85,7 @@ class ClusterVersion:
                 f"the cluster has version {version}, but this program has version {self.program}: install a newer one"
             )
         if version > self.current:
-            self.current = version
+            self.current, self.text = version, str(version)
 
     def explain(self, unknown: Exception) -> ProgramTooOld:
         """The error for an entry that this program doesn't know."""

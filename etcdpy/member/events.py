@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from cluster.members.membership import Member
-from etcdpy.cluster_service import Node
+from cluster.node import ClusterNode
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v3.state_machine import alarm_name
 
@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 class Events:
     """Call `check` after each `Ready`, `begin` when the member has caught up, and then `ready`."""
 
-    def __init__(self, node: Node, state: StateMachine) -> None:
+    def __init__(self, node: ClusterNode, state: StateMachine) -> None:
         self._node = node
         self._state = state
         self._has_begun = False
@@ -85,14 +85,14 @@ class Events:
                 _log(logging.WARNING, "authentication disabled", api=api)
 
     def _check_leader(self) -> None:
-        status = self._node.status
-        if status.lead == self._lead and (status.term == self._term or not status.lead):
+        lead, term = self._node.lead, self._node.term
+        if lead == self._lead and (term == self._term or not lead):
             return
-        if status.lead:
-            _log(logging.INFO, "leader elected", **self._named(status.lead), term=status.term)
+        if lead:
+            _log(logging.INFO, "leader elected", **self._named(lead), term=term)
         else:
             _log(logging.WARNING, "leader lost", **self._named(self._lead), term=self._term)
-        self._lead, self._term = status.lead, status.term
+        self._lead, self._term = lead, term
 
     def _log_alarms(self, level: int, message: str, alarms: Iterable[tuple[int, int]]) -> None:
         for member_id, kind in sorted(alarms):
