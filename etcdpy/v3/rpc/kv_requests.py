@@ -7,7 +7,18 @@ from typing import Final
 from etcdpy.protocol import methods
 from etcdpy.protocol.kinds import Fields
 from etcdpy.protocol.methods import Method
-from etcdpy.v3.commands import NO_OPERATION, Compare, CompareTarget, DeleteRange, Operation, Put, Range, Txn
+from etcdpy.v3.commands import (
+    NO_OPERATION,
+    Compare,
+    CompareTarget,
+    DeleteRange,
+    Op,
+    Operation,
+    Put,
+    Range,
+    Txn,
+    from_row,
+)
 from etcdpy.v3.errors import TOO_MANY_OPERATIONS, RequestError
 
 KEY_METHODS: Final = frozenset((methods.RANGE, methods.PUT, methods.DELETE_RANGE, methods.TXN))
@@ -15,6 +26,8 @@ KEY_METHODS: Final = frozenset((methods.RANGE, methods.PUT, methods.DELETE_RANGE
 MAX_DEPTH: Final = 128
 """The limit for nested transactions. Valid ones have fewer levels: each allows fewer operations than its parent."""
 
+_RANGE: Final = int(Op.RANGE)
+_PUT: Final = int(Op.PUT)
 _TARGETS: Final = {
     CompareTarget.VERSION: ("version", 0),
     CompareTarget.CREATE: ("create_revision", 0),
@@ -39,33 +52,37 @@ def command_of(method: Method, request: Fields) -> tuple[Operation, bool]:
 
 
 def range_of(request: Fields) -> Range:
-    given = request.get
-    return Range(
-        given("key", b""),
-        given("range_end", b""),
-        given("limit", 0),
-        given("revision", 0),
-        given("sort_order", 0),
-        given("sort_target", 0),
-        given("keys_only", False),
-        given("count_only", False),
-        given("min_mod_revision", 0),
-        given("max_mod_revision", 0),
-        given("min_create_revision", 0),
-        given("max_create_revision", 0),
+    fields = (
+        request.get("key", b""),
+        request.get("range_end", b""),
+        request.get("limit", 0),
+        request.get("revision", 0),
+        request.get("sort_order", 0),
+        request.get("sort_target", 0),
+        request.get("keys_only", False),
+        request.get("count_only", False),
+        request.get("min_mod_revision", 0),
+        request.get("max_mod_revision", 0),
+        request.get("min_create_revision", 0),
+        request.get("max_create_revision", 0),
+        _RANGE,
     )
+    command: Range = from_row(Range, fields)
+    return command
 
 
 def put_of(request: Fields) -> Put:
-    given = request.get
-    return Put(
-        given("key", b""),
-        given("value", b""),
-        given("lease", 0),
-        given("prev_kv", False),
-        given("ignore_value", False),
-        given("ignore_lease", False),
+    fields = (
+        request.get("key", b""),
+        request.get("value", b""),
+        request.get("lease", 0),
+        request.get("prev_kv", False),
+        request.get("ignore_value", False),
+        request.get("ignore_lease", False),
+        _PUT,
     )
+    command: Put = from_row(Put, fields)
+    return command
 
 
 def delete_range_of(request: Fields) -> DeleteRange:
