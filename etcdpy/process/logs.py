@@ -17,6 +17,7 @@ import os
 import queue
 import re
 import select
+import sys
 import threading
 import warnings
 from collections.abc import Mapping, Sequence
@@ -114,11 +115,18 @@ class JsonFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         head = {"level": _level(record), "ts": _time(record), "logger": record.name}
-        head |= {"caller": f"{record.filename}:{record.lineno}", "msg": record.getMessage()}
+        head |= {"caller": _caller(record), "msg": record.getMessage()}
         stacktrace = _traceback(record)
         tail = {"stacktrace": stacktrace} if stacktrace else {}
         fields = {name: value for name, value in _fields(record).items() if name not in head}
         return json.dumps({**head, **fields, **tail}, default=str, separators=(",", ":"))
+
+
+def _caller(record: logging.LogRecord) -> str:
+    """Compiled functions have no frames, so their records have the place of some function that has called them."""
+    if str(getattr(sys.modules.get(record.name), "__file__", "")).endswith(".so"):
+        return f"{record.name.rpartition('.')[2]}.py:0"
+    return f"{record.filename}:{record.lineno}"
 
 
 class ThreadHandler(logging.Handler):

@@ -13,6 +13,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -102,7 +103,8 @@ def test_levels_have_the_names_of_etcd(level: int, name: str) -> None:
     assert f"Z {name} cluster.node" in TextFormatter().format(make_record("m", level))
 
 
-def test_a_json_line() -> None:
+def test_a_json_line(monkeypatch) -> None:
+    monkeypatch.delitem(sys.modules, "cluster.node", raising=False)  # it may be compiled
     line = JsonFormatter().format(make_record("peer\nlost", logging.WARNING, peer="8e9e", attempts=3, level="forged"))
     assert json.loads(line) == {
         "caller": ":0",
@@ -114,6 +116,13 @@ def test_a_json_line() -> None:
         "attempts": 3,
     }
     assert "\n" not in line
+
+
+@pytest.mark.parametrize(("file", "caller"), [("events.py", "other.py:7"), ("events.cpython.so", "events.py:0")])
+def test_a_compiled_module_is_its_own_caller(file, caller, monkeypatch) -> None:
+    monkeypatch.setitem(sys.modules, "some.events", SimpleNamespace(__file__=file))
+    record = logging.LogRecord("some.events", logging.INFO, "other.py", 7, "elected", (), None)
+    assert json.loads(JsonFormatter().format(record))["caller"] == caller
 
 
 def test_a_traceback_cannot_forge_a_log_line() -> None:
