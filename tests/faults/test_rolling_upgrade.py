@@ -23,7 +23,7 @@ from tests.support.cluster import Cluster, Member, eventually
 from tests.support.v3 import Refused, call
 
 ROOT = Path(__file__).parents[2]
-COMMITS = {"0.1.0": "0aa309b", "0.2.0": "44ec591", "0.3.0": "70dba1b"}
+COMMITS = {"0.1.0": "0aa309b", "0.2.0": "44ec591", "0.3.0": "70dba1b", "0.4.0": "22d34bff"}
 
 
 @pytest.fixture(params=COMMITS)
@@ -164,13 +164,15 @@ def state_of_v3(member: Member, leases: Sequence[int]) -> list[object]:
     return [newest, [found["kvs"] for found in history], list(map(sorted, attached)), roles]
 
 
-@pytest.mark.parametrize("release", ["0.3.0"])
-def test_both_releases_install_and_open_the_snapshots_of_the_other(cluster: Cluster, previous: Path) -> None:
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])
+def test_both_releases_install_and_open_the_snapshots_of_the_other(
+    cluster: Cluster, previous: Path, release: str
+) -> None:
     old, new, _ = cluster.members
     for member in cluster.members:
         use(member, ROOT if member is new else previous)
     cluster.start()
-    eventually(partial(has_cluster_version, new, "0.3.0"), "version of the old cluster")
+    eventually(partial(has_cluster_version, new, release), "version of the old cluster")
     for lease, (sender, receiver) in enumerate([(new, old), (old, new)], 1):
         assert receiver.stop() == 0
         eventually(lambda: cluster.leader, "a leader")
@@ -217,7 +219,7 @@ def keep_alive(cluster: Cluster, lease: int, ended: threading.Event) -> None:
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
+@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0"])
 def test_a_rolling_upgrade_under_load_loses_no_write_and_no_lease(
     cluster: Cluster, previous: Path, release: str
 ) -> None:
