@@ -9,7 +9,7 @@ from cluster.members.cluster_version import FIRST, Version
 from etcdpy.v2.commands import Op
 from etcdpy.v3.commands import FIRST_OP
 
-OLD, NEW = "0.1.0", "0.4.0"
+OLD, NEW = "0.1.0", "0.5.0"
 NEW_COMMANDS = frozenset({Op.UPDATE})
 """Commands that count as new, only in the simulation."""
 
