@@ -55,7 +55,7 @@ help:
 	@echo 'make test-faults         test power cuts, broken disks, wrong clocks and attacks on the ports'
 	@echo 'make test-docker         test with real Docker daemons on simulated hosts (as root)'
 	@echo 'make test-platform       run the tests that depend on the versions of Python, OpenSSL and Docker'
-	@echo 'make test-debian         run the tests with compiled modules on another Debian; SUITE=trixie (as root)'
+	@echo 'make test-debian         test on another Debian: as an ordinary user, then compiled; SUITE=trixie (as root)'
 	@echo 'make test-all            all of the above, the simulator and jepsen: the check before a release (as root)'
 	@echo 'make sim                 simulate clusters with random faults; SEEDS=500 STEPS=5000, or a single SEED=7'
 	@echo 'make sim-mutants         check that the simulation finds known bugs, and write tests/sim/MUTANTS.md; RESUME=1'
@@ -129,7 +129,7 @@ test-platform: .venv/ready-dev
 		e2e/test_readme.py compatibility docker/test_two_hosts.py)
 
 test-debian:
-	.ci/debian $(SUITE) bash -c '.ci/packages && make test-compiled test'
+	.ci/debian $(SUITE) bash -c '.ci/ordinary-user test && .ci/packages && make test-compiled test'
 
 test-all: check test test-compiled test-programs test-etcd test-faults test-docker test-debian sim jepsen
 	.ci/debian $(SUITE) bash -c '.ci/packages && make test-faults test-docker'
