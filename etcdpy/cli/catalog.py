@@ -8,7 +8,8 @@ from collections.abc import Sequence
 
 import click
 
-from etcdpy.cli.connecting import async_client_of, connects
+from etcdpy.cli.clients import async_client_of
+from etcdpy.cli.connecting import connects
 from etcdpy.cli.dns import domain, prefix
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.serving import collect_garbage, listening, metrics_listen, monitored, until_stopped

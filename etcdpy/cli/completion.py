@@ -11,7 +11,7 @@ from typing import Any, Final
 import click
 
 from etcdpy.cli import subjects
-from etcdpy.cli.connecting import client_of, v3_client_of
+from etcdpy.cli.clients import client_of, v3_client_of
 from etcdpy.cli.etcdctl import program
 from etcdpy.cli.etcdctl.command import read_options
 from etcdpy.cli.etcdctl.connection import Target

@@ -5,19 +5,15 @@ from __future__ import annotations
 import functools
 import os
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from etcdpy.cli.etcdctl import program
 from etcdpy.cli.etcdctl.command import Options, read_options
-from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.flags import CONNECTION_FLAGS, connection_options, parameter_of
 from etcdpy.cli.other_api import WITHOUT_V2
-from etcdpy.client import Client, EtcdError, NoV2Api
-
-if TYPE_CHECKING:
-    from etcdpy.client import AsyncClient, v3
+from etcdpy.client import EtcdError, NoV2Api
 
 
 def with_connection_flags(command: Callable[..., None], *, taken: Sequence[str] = ()) -> Callable[..., None]:
@@ -48,34 +44,3 @@ def connects(command: Callable[..., None], *, taken: Sequence[str] = ()) -> Call
             raise click.ClickException(str(error)) from None
 
     return with_connection_flags(run, taken=taken)
-
-
-def client_of(target: Target) -> Client:
-    return Client(target.endpoints, **_settings(target))
-
-
-def async_client_of(target: Target) -> AsyncClient:
-    from etcdpy.client import AsyncClient  # asyncio takes time to load
-
-    return AsyncClient(target.endpoints, **_settings(target))
-
-
-def v3_client_of(target: Target, *, for_long: bool = False) -> v3.Client:
-    """As with etcdctl, a short command goes only to the given endpoints. One that runs for long also learns the other
-    members, so that it survives their failures."""
-    from etcdpy.client import v3
-
-    client = v3.Client(target.endpoints, **_settings(target))
-    client.session.learns = for_long and target.learns
-    return client
-
-
-def _settings(target: Target) -> dict[str, Any]:
-    return {
-        "ca": target.ca,
-        "cert": target.cert,
-        "key": target.key,
-        "username": target.user,
-        "password": target.password,
-        "timeout": target.timeout,
-    }

@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 
 import click
 
-from etcdpy.cli.connecting import async_client_of, connects
+from etcdpy.cli.clients import async_client_of
+from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.serving import collect_garbage, metrics_listen, monitored, until_stopped
 from etcdpy.client import AsyncClient

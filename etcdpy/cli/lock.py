@@ -13,7 +13,8 @@ from typing import Protocol
 import click
 
 from etcdpy.cli.child import Child, CommandWithChild
-from etcdpy.cli.connecting import client_of, connects
+from etcdpy.cli.clients import client_of
+from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.client import LeaseLost
 

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import click
 
-from etcdpy.cli.connecting import async_client_of, connects
+from etcdpy.cli.clients import async_client_of
+from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.mirror.accounts import ROOT
 from etcdpy.mirror.cut_over import Outcome

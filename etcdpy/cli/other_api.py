@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from typing import Final
 
+from etcdpy.cli.clients import v3_client_of
 from etcdpy.cli.etcdctl.command import canonical
 from etcdpy.cli.etcdctl.connection import Connection, Target
 from etcdpy.client.errors import EtcdError
@@ -23,8 +24,6 @@ def tell_if_v3_has(target: Target, key: str) -> None:
     """For v2, `foo` and `/foo` are one key. For v3 they are two."""
     if not sys.stderr.isatty():
         return
-    from etcdpy.cli.connecting import v3_client_of
-
     with suppress(EtcdError), v3_client_of(target._replace(timeout=LOOK_SECONDS)) as etcd:
         for name in dict.fromkeys((key, canonical(key), key.lstrip("/"))):
             if name and etcd.call("KV.Range", key=os.fsencode(name), count_only=True).get("count"):

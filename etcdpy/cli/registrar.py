@@ -12,7 +12,8 @@ from urllib.parse import unquote
 
 import click
 
-from etcdpy.cli.connecting import async_client_of, connects
+from etcdpy.cli.clients import async_client_of
+from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.command import Flag, take_flags
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.flags import in_spelling_of_click

@@ -13,7 +13,8 @@ from typing import IO, Any
 
 import click
 
-from etcdpy.cli.connecting import async_client_of, client_of, connects
+from etcdpy.cli.clients import async_client_of, client_of
+from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.exported_keys import read_nodes
 from etcdpy.client import Node

@@ -9,7 +9,8 @@ from typing import TypeVar
 import click
 
 from etcdpy.cli import other_api
-from etcdpy.cli.connecting import client_of, connects
+from etcdpy.cli.clients import client_of
+from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.client import KeyNotFound, Node
 

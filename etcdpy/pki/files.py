@@ -59,12 +59,6 @@ def write_pair(files: PairFiles, pair: KeyPair, replace: bool = False) -> None:
         os.replace(new, files.certificate)
 
 
-def write_certificate(path: Path, certificate: x509.Certificate) -> None:
-    """Replaces an existing file. Raises OSError."""
-    with _staged(path, certificate.public_bytes(_PEM)) as new:
-        os.replace(new, path)
-
-
 def replace_certificate(path: Path, old: x509.Certificate, new: x509.Certificate) -> None:
     """Keeps the rest of the file, such as a key or a chain, and its encoding, owner and permissions. A symbolic link
     stays, and its target changes. Raises PkiError, OSError."""

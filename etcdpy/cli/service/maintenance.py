@@ -9,13 +9,14 @@ from typing import NamedTuple
 
 import click
 
-from etcdpy.cli.connecting import client_of, connects
+from etcdpy.cli.clients import client_of
+from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.service.flags import domain, prefix
 from etcdpy.client import Client, EtcdError, KeyNotFound, NotADirectory, NoV2Api, PermissionDenied, Unavailable
+from etcdpy.client.derived import v3_client_like
 from etcdpy.registry.formats import DEFAULT_PREFIXES, V3_FORMATS, key_of
 from etcdpy.registry.maintenance import set_reason
-from etcdpy.registry.v3.clients import v3_client_like
 from etcdpy.registry.v3.layouts import V3Layout
 from etcdpy.registry.v3.marks import has_v3_entry, set_v3_reason
 

@@ -7,7 +7,8 @@ from contextlib import contextmanager
 
 import click
 
-from etcdpy.cli.connecting import client_of, connects
+from etcdpy.cli.clients import client_of
+from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.service.flags import prefix
 from etcdpy.cli.service.output import print_change, print_instances

@@ -15,7 +15,8 @@ from typing import Any, Final
 import click
 
 from etcdpy.cli.child import Child, CommandWithChild
-from etcdpy.cli.connecting import client_of, connects
+from etcdpy.cli.clients import client_of
+from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.service.flags import Port, describes_entry, domain, formats, read_address, read_port
 from etcdpy.cli.service.output import address_of

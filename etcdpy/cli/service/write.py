@@ -6,7 +6,8 @@ import time
 
 import click
 
-from etcdpy.cli.connecting import client_of, connects
+from etcdpy.cli.clients import client_of
+from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.service.flags import Place, describes_entry, prefix, read_place
 from etcdpy.cli.service.output import address_of

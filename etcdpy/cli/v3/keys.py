@@ -10,7 +10,7 @@ from typing import Any, Final
 import click
 
 from etcdpy.cli import other_api
-from etcdpy.cli.connecting import v3_client_of
+from etcdpy.cli.clients import v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.v3.flags import GoCommand, connects_and_prints, from_key, key_range, number, prefix
 from etcdpy.cli.v3.output import Printer, show

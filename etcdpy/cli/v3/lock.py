@@ -9,7 +9,7 @@ from contextlib import suppress
 import click
 
 from etcdpy.cli.child import CommandWithChild
-from etcdpy.cli.connecting import v3_client_of
+from etcdpy.cli.clients import v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.lock import run_while_held, taking_lock, ttl_flag, wait_flag
 from etcdpy.cli.v3.flags import GoCommand, connects_and_prints

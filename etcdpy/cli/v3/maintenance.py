@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import click
 
-from etcdpy.cli.connecting import v3_client_of
+from etcdpy.cli.clients import v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.v3.flags import NUMBER, GoCommand, connects_and_prints, describe
 from etcdpy.cli.v3.output import Printer, show

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import click
 
 from etcdpy.cli import other_api
-from etcdpy.cli.connecting import v3_client_of
+from etcdpy.cli.clients import v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.tree import as_directory, as_lifetime, draw, printable, shortened
 from etcdpy.cli.v3.flags import GoCommand, connects_v3

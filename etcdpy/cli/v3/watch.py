@@ -10,7 +10,7 @@ from typing import Final
 
 import click
 
-from etcdpy.cli.connecting import v3_client_of
+from etcdpy.cli.clients import v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.v3.flags import GoCommand, connects_and_prints, key_range, number, prefix
 from etcdpy.cli.v3.output import EVENTS, Printer, show

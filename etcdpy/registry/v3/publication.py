@@ -15,13 +15,13 @@ from collections.abc import Callable, Iterable, Iterator
 from queue import Empty, SimpleQueue
 from typing import Final
 
+from etcdpy.client.derived import AnyClient, settings_of, v2_client_like, v3_client_like
 from etcdpy.client.errors import EtcdError, Unavailable, UnknownOutcome
 from etcdpy.client.flow import now
 from etcdpy.client.recipes.keeping import REFRESHES_PER_TTL
 from etcdpy.client.signals import start_thread
 from etcdpy.registry.entry import FIRST_PAUSE_SECONDS, REMOVE_SECONDS
 from etcdpy.registry.instance import Instance
-from etcdpy.registry.v3.clients import AnyClient, settings_of, v2_client_like, v3_client_like
 from etcdpy.registry.v3.layouts import V3Layout, V3Settings
 from etcdpy.registry.v3.lease import LeasedKeys, Wanted
 from etcdpy.registry.v3.marks import FollowedMarks, V2Marks, V3Marks

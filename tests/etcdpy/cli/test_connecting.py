@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.cli.connecting import async_client_of, client_of
+from etcdpy.cli.clients import async_client_of, client_of
 from etcdpy.cli.etcdctl.connection import Connection, Target
 from tests.support.canned import Reply, canned
 from tests.support.certificates import Authority
