@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import shutil
 import subprocess
 import sys
 
@@ -48,6 +49,8 @@ def in_own_network(commands: str) -> str:
     ],
 )
 def test_the_address_suits_the_network(commands: str, endpoints: str, address: str) -> None:
+    if commands and shutil.which("ip") is None:
+        pytest.skip("no `ip`: apt-get install iproute2")
     try:
         in_own_network("true")
     except (OSError, subprocess.CalledProcessError) as error:
