@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 import shlex
 import sys
+from collections.abc import Iterable
 from importlib import metadata
+from importlib.util import find_spec
 from typing import Final
 
 OWN_PACKAGES: Final = ("etcdpy", "cluster", "raft")
@@ -22,8 +24,15 @@ def advice(command: str, extra: str, error: ModuleNotFoundError) -> str:
     if module in OWN_PACKAGES:
         raise error
     packages = missing(extra) or [DISTRIBUTIONS.get(module, module.replace("_", "-"))]
-    install = shlex.join([sys.executable, "-m", "pip", "install", *packages])
+    install = install_command(packages)
     return f"{command} needs packages of the extra `{extra}` that are not installed. Run: {install}"
+
+
+def install_command(packages: Iterable[str]) -> str:
+    """For this Python's environment. Those that uv makes have no pip."""
+    if find_spec("pip"):
+        return shlex.join([sys.executable, "-m", "pip", "install", *packages])
+    return shlex.join(["uv", "pip", "install", *packages, "--python", sys.executable])
 
 
 def missing(extra: str) -> list[str]:

@@ -122,7 +122,9 @@ def test_the_advice_is_enough_to_run_a_cluster_that_keeps_its_keys(place, tmp_pa
     etcdpyctl, home = place / "bin/etcdpyctl", tmp_path / "my project"
     home.mkdir()
     with reserved_ports(1) as (port,):
-        packages = shlex.split(run(etcdpyctl, "dev", f"--port={port}", cwd=home).stderr.partition(" pip install ")[2])
+        hint = run(etcdpyctl, "dev", f"--port={port}", cwd=home).stderr
+        *packages, flag, python = shlex.split(hint.partition(" uv pip install ")[2])
+        assert (flag, Path(python).parent) == ("--python", place / "bin")
         assert {"aiohttp", "msgpack", "uvloop"} <= {*packages}
         assert not any("etcdpy" in package for package in packages)
         pins = re.findall(r"^[\w.-]+==\S+", (ROOT / "requirements.txt").read_text(), re.MULTILINE)

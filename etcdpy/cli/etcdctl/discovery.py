@@ -13,7 +13,9 @@ def discover(domain: str) -> list[str]:
         from dns.exception import DNSException
         from dns.resolver import resolve
     except ModuleNotFoundError:
-        raise ValueError("--discovery-srv needs the package dnspython: pip install dnspython") from None
+        from etcdpy.extras import install_command
+
+        raise ValueError(f"--discovery-srv needs the package dnspython: {install_command(['dnspython'])}") from None
     found = []
     for scheme, service in SERVICES.items():
         try:
