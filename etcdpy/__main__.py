@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from etcdpy import compiled
+from etcdpy import compiled, own_packages
 
 if TYPE_CHECKING:
     from cluster.transport.dial import Connect
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 def main(argv: Sequence[str] | None = None, connect: Connect | None = None) -> int:
     """The arguments are those of `member.main.main`."""
     gc.disable()  # almost all objects of the start stay in memory; `GarbageCollection` enables the collector
+    own_packages.prefer()
     compiled.prefer()
     # Compiled coroutines cause this warning since Python 3.12. With `-W error`, it would replace their exceptions.
     warnings.filterwarnings("ignore", r"the \(type, exc, tb\) signature of throw")

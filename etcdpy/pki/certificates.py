@@ -18,8 +18,6 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from cluster.tls.certificate import extension
-
 MAX_COMMON_NAME = 64
 CLOCK_SKEW = datetime.timedelta(minutes=5)
 """A certificate is valid from a little before its creation, because clocks differ."""
@@ -231,12 +229,18 @@ def _sign(builder: x509.CertificateBuilder, authority: KeyPair, period: Period) 
     issuer = authority.certificate
     if issuer.not_valid_after_utc <= period.begin:
         raise PkiError("the certificate authority has expired; renew it first")
-    key_id = extension(issuer, x509.SubjectKeyIdentifier)  # other tools compute it in other ways
-    key_id = key_id or x509.SubjectKeyIdentifier.from_public_key(authority.key.public_key())
-    identifier = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(key_id)
+    identifier = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(_key_id(authority))
     builder = builder.issuer_name(issuer.subject).add_extension(identifier, critical=False)
     period = Period(period.begin, min(period.end, issuer.not_valid_after_utc))
     return _dated(builder, period).sign(authority.key, hashes.SHA256())
+
+
+def _key_id(authority: KeyPair) -> x509.SubjectKeyIdentifier:
+    """That in its certificate, if it can be read: other tools compute it in other ways."""
+    try:
+        return authority.certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+    except (x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, ValueError):
+        return x509.SubjectKeyIdentifier.from_public_key(authority.key.public_key())
 
 
 def _dated(builder: x509.CertificateBuilder, period: Period) -> x509.CertificateBuilder:

@@ -39,7 +39,7 @@ ANSWER_SECONDS: Final = 2.0
 POLL_SECONDS: Final = 0.01
 PROGRAM: Final = (sys.executable, "-P", "-m", "etcdpy")
 LAUNCHER: Final = (sys.executable, "-P", "-m", "etcdpy.testing.launcher")
-"""With `-P`, folders named `cluster` or `raft` in the user's project are not taken for ours."""
+"""With `-P`, files in the user's project are not taken for a member's libraries."""
 QUICK: Final = ("--heartbeat-interval=50", "--election-timeout=500")
 """Half of the usual times, so that tests wait less for a new leader."""
 

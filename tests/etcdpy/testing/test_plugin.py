@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 
@@ -17,7 +18,7 @@ def test_fails_without_members():
 def test_fails_with_a_cluster():
     from etcdpy.testing import Cluster
 
-    with Cluster() as cluster:
+    with Cluster(tls=True) as cluster:
         cluster.members[0].kill()
         cluster.members[0].log.write_text(" ".join(f"line{n}" for n in range(10_000)))
         raise AssertionError("on purpose")
@@ -29,6 +30,9 @@ def test_fails_with_the_fixture(etcd):
     raise AssertionError("on purpose")
 
 def test_second_has_an_empty_store(etcd, etcd_v3):
+    import cluster, raft
+
+    assert cluster.OWNER == raft.OWNER == "the user"
     assert etcd.ls() == []
     assert (etcd_v3.count(""), etcd_v3.put("/a", "1")) == (0, 2)
     try:
@@ -42,15 +46,18 @@ def test_second_has_an_empty_store(etcd, etcd_v3):
 
 @pytest.fixture(scope="module")
 def report(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """The output of pytest, in a project with folders that have our packages' names."""
+    """The output of pytest, with modules of the user on the path that have our packages' names."""
     directory = tmp_path_factory.mktemp("project")
-    for name in ("cluster", "raft"):
-        (directory / name).mkdir()
-        (directory / name / "__init__.py").write_text("raise RuntimeError('this is the user\\'s')")
+    (directory / "raft").mkdir()
+    for name in ("cluster.py", "raft/__init__.py"):
+        (directory / name).write_text("OWNER = 'the user'")
     (directory / "test_mine.py").write_text(TESTS)
     unused = [f"-pno:{plugin}" for plugin in ("cacheprovider", "hypothesispytest", "xdist")]
+    environment = os.environ | {"PYTHONPATH": str(directory)}
     command = [sys.executable, "-P", "-m", "pytest", "-rpP", "--tb=short", *unused]
-    return subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, text=True, timeout=100).stdout
+    return subprocess.run(
+        command, cwd=directory, env=environment, stdout=subprocess.PIPE, text=True, timeout=100
+    ).stdout
 
 
 def test_each_test_has_an_empty_store(report: str) -> None:
