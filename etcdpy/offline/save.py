@@ -1,31 +1,23 @@
-"""Saves a snapshot of a running cluster to a file.
-
-The file gets its name when it is complete, checked and synced. Before that, it has no name, so nothing stays if this
-process is killed. On file systems that can't do this, such as NFS, and without /proc, it has a temporary name
-instead.
-"""
+"""Saves a snapshot of a running cluster to a file, in either format."""
 
 from __future__ import annotations
 
 import base64
-import errno
 import json
-import os
-import secrets
 import ssl
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
-from typing import IO, Final
+from typing import Final
 
-from cluster.storage.disk import RealDisk
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.http import ConnectionFailed
 from etcdpy.client.schemes import explain
 from etcdpy.client.sockets import connect, failure_of
+from etcdpy.client.v3.snapshot import Download
 from etcdpy.offline.snapshot_file import InvalidSnapshot, Status, is_from_etcd, read_status
 
 PATH: Final = "/snapshot"
@@ -37,8 +29,6 @@ COUNTING_SECONDS: Final = 600.0
 """The same for etcd's format: the member goes through all keys before it sends the first byte."""
 
 PIECE_BYTES: Final = 256 << 10
-OWNER_ONLY: Final = 0o600
-OWN_FILES: Final = Path("/proc/self/fd")
 _REFUSED: Final = (401, 403)
 _FOR_ETCD: Final = "use `etcdctl snapshot save`: `etcdpyctl snapshot restore` reads its file"
 
@@ -79,15 +69,17 @@ def save(
     while attempts:
         endpoint, is_last_resort = attempts.popleft()
         try:
-            with _new_file(file) as (output, path):
+            with Download(file) as download:
                 progress(endpoint.url, 0)
-                for piece in _download(endpoint, tls, user, for_etcd, warn if is_last_resort else None):
-                    output.write(piece)
-                    progress(endpoint.url, output.tell())
-                output.flush()
-                if for_etcd and not is_from_etcd(path):
+                for piece in _pieces(endpoint, tls, user, for_etcd, warn if is_last_resort else None):
+                    download.write(piece)
+                    progress(endpoint.url, download.size)
+                received = Path(download.readable())
+                if for_etcd and not is_from_etcd(received):
                     raise _NoSnapshot("this member can't send etcd's format: upgrade it")
-                return read_status(path)
+                status = read_status(received)
+                download.keep()
+                return status
         except _Stale:
             attempts.append((endpoint, True))
         except InvalidSnapshot:
@@ -99,7 +91,7 @@ def save(
     raise CannotSave("; ".join(reasons))
 
 
-def _download(
+def _pieces(
     endpoint: Endpoint,
     tls: ssl.SSLContext | None,
     user: tuple[str, str] | None,
@@ -148,47 +140,3 @@ def _reason(response: HTTPResponse) -> str:
         text = json.loads(text)["message"]
     first_line = text.strip().partition("\n")[0]
     return f"{first_line} (status {response.status})"
-
-
-@contextmanager
-def _new_file(file: Path) -> Iterator[tuple[IO[bytes], Path]]:
-    """Yields the file, and a path to read it. It replaces an older file, unless there is an exception."""
-    temporary = file.with_name(f"{file.name}.{secrets.token_hex(4)}.part")
-    handle, path = _without_name(file.parent) or (
-        os.open(temporary, os.O_CREAT | os.O_EXCL | os.O_RDWR | os.O_CLOEXEC, OWNER_ONLY),
-        temporary,
-    )
-    try:
-        with open(handle, "r+b") as output:
-            yield output, path
-            os.fsync(handle)
-            if path != temporary:
-                _name(handle, temporary)
-        temporary.rename(file)
-        RealDisk().fsync_dir(str(file.parent))
-    except BaseException:
-        temporary.unlink(missing_ok=True)
-        raise
-
-
-def _without_name(directory: Path) -> tuple[int, Path] | None:
-    """A new file, and a path to read it. None if this system can't create such a file, or can't name it later."""
-    try:
-        handle = os.open(directory, os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, OWNER_ONLY)
-    except OSError as error:
-        if error.errno not in (errno.EOPNOTSUPP, errno.EISDIR):
-            raise
-        return None
-    if os.access(OWN_FILES / str(handle), os.R_OK):
-        return handle, OWN_FILES / str(handle)
-    os.close(handle)
-    return None
-
-
-def _name(handle: int, path: Path) -> None:
-    """Gives a file its first name (open(2), O_TMPFILE)."""
-    files = os.open(OWN_FILES, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.link(str(handle), path, src_dir_fd=files, follow_symlinks=True)
-    finally:
-        os.close(files)

@@ -1,11 +1,16 @@
-"""Downloads a snapshot. As with `etcdctl snapshot save`, the file ends with the SHA-256 of all bytes before."""
+"""Downloads a snapshot, for the clients and for `etcdpyctl snapshot save`.
+
+The file gets its name when it is complete, checked and synced. Before that, it has no name, so nothing stays if this
+process is killed. Where that is impossible, such as on NFS or without /proc, it has a temporary name instead."""
 
 from __future__ import annotations
 
+import errno
 import hashlib
 import os
-import tempfile
-from contextlib import suppress
+import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Final, Self
 
 from etcdpy.client.errors import EtcdError, Unavailable
@@ -16,16 +21,18 @@ from etcdpy.client.v3.session import Request, Session
 from etcdpy.protocol import methods
 
 DIGEST_BYTES: Final = 32
+OWNER_ONLY: Final = 0o600
+OWN_FILES: Final = "/proc/self/fd"
 
 
 class Download:
-    """A temporary file beside `path`. Only `finish` touches `path` itself."""
+    """A temporary file beside `path`. Only `finish` and `keep` touch `path` itself."""
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = os.path.abspath(path)
-        folder, name = os.path.split(self._path)
-        descriptor, self._part = tempfile.mkstemp(".part", f"{name}.", folder)
-        self._file = os.fdopen(descriptor, "wb")
+        self._part = f"{self._path}.{secrets.token_hex(4)}.part"
+        self._readable = self._part
+        self._file = open(self._part, "xb", opener=self._create)  # noqa: SIM115
         self._begin_again()
 
     def __enter__(self) -> Self:
@@ -60,12 +67,46 @@ class Download:
                 stream.close()
 
     def finish(self) -> None:
+        """After `fetch`. In etcd's format, the file ends with the SHA-256 of all bytes before."""
         if self._last != self._hash.digest():
             raise EtcdError("the snapshot's SHA-256 is wrong, so it was not saved", cause=self._path)
+        self.keep()
+
+    def write(self, data: bytes) -> None:
+        self._file.write(data)
+
+    @property
+    def size(self) -> int:
+        return self._file.tell()
+
+    def readable(self) -> str:
+        """A path to what has arrived."""
+        self._file.flush()
+        return self._readable
+
+    def keep(self) -> None:
+        """Replaces an older file. The caller has checked the content."""
         self._file.flush()
         os.fsync(self._file.fileno())
+        if self._readable != self._part:
+            with _directory(OWN_FILES) as files:  # see O_TMPFILE in open(2)
+                os.link(str(self._file.fileno()), self._part, src_dir_fd=files, follow_symlinks=True)
         self._file.close()
         os.replace(self._part, self._path)
+        with suppress(PermissionError), _directory(os.path.dirname(self._path)) as folder:  # Windows opens none
+            os.fsync(folder)
+
+    def _create(self, part: str, flags: int) -> int:
+        if hasattr(os, "O_TMPFILE") and os.access(OWN_FILES, os.R_OK):
+            try:
+                handle = os.open(os.path.dirname(part), os.O_TMPFILE | os.O_RDWR, OWNER_ONLY)
+            except OSError as error:
+                if error.errno not in (errno.EOPNOTSUPP, errno.EISDIR):
+                    raise
+            else:
+                self._readable = f"{OWN_FILES}/{handle}"
+                return handle
+        return os.open(part, flags, OWNER_ONLY)
 
     def _fetch_rest(self, stream: Messages, seconds: float) -> Flow[None]:
         while message := (yield Receive(stream, seconds)):
@@ -83,7 +124,16 @@ class Download:
         self._hash, self._last = hashlib.sha256(), b""
 
     def _add(self, blob: bytes) -> None:
-        self._file.write(blob)
+        self.write(blob)
         data = self._last + blob
         self._hash.update(data[:-DIGEST_BYTES])
         self._last = data[-DIGEST_BYTES:]
+
+
+@contextmanager
+def _directory(path: str) -> Iterator[int]:
+    handle = os.open(path, os.O_RDONLY)
+    try:
+        yield handle
+    finally:
+        os.close(handle)

@@ -128,7 +128,7 @@ def test_on_nfs_the_file_of_a_killed_run_is_no_obstacle(
     monkeypatch.setattr(os, "open", open_on_nfs)
     with monkeypatch.context() as killed, suppress(CannotSave):
         killed.setattr(os, "getpid", int)
-        killed.setattr(Path, "unlink", Mock())
+        killed.setattr(os, "remove", Mock())
         save(["http://127.0.0.1:1"], None, None, tmp_path / "file", Mock())
     with canned(Reply(snapshot)) as member:
         save([member.url], None, None, tmp_path / "file", Mock())
@@ -136,7 +136,7 @@ def test_on_nfs_the_file_of_a_killed_run_is_no_obstacle(
 
 
 def test_a_snapshot_is_saved_without_proc(snapshot: bytes, file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.offline.save.OWN_FILES", Path("/not/mounted"))
+    monkeypatch.setattr("etcdpy.client.v3.snapshot.OWN_FILES", "/not/mounted")
     with canned(Reply(snapshot)) as member:
         save([member.url], None, None, file, Mock())
     assert (list(file.parent.iterdir()), file.read_bytes(), file.stat().st_mode & 0o777) == ([file], snapshot, 0o600)
