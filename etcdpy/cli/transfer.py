@@ -20,8 +20,8 @@ from etcdpy.cli.exported_keys import read_nodes
 from etcdpy.client import Node
 from etcdpy.client.flow import now
 from etcdpy.mirror.changes import Change, Write
-from etcdpy.mirror.source import v3_keys_left
 from etcdpy.mirror.tree import entry_of, walk
+from etcdpy.mirror.v3_keys import v3_keys_left
 from etcdpy.mirror.writing import make, make_all
 
 
@@ -39,7 +39,7 @@ def export_(target: Target, key: str, output: IO[bytes]) -> None:
     """
     with client_of(target) as etcd:
         node = etcd.get(key, recursive=True, sorted=True, quorum=True)
-        left_behind = etcd.run(v3_keys_left(etcd.session))
+        left_behind = v3_keys_left(etcd)
     for one in walk(node):
         if one.key != "/":
             content: dict[str, Any] = {"dir": True} if one.dir else {"value": one.value}

@@ -1,23 +1,17 @@
-"""Calls to the JSON gateway of the v3 API. The client needs a few, for what the v2 API doesn't show."""
+"""Calls to the JSON gateway of the v3 API. The client for v2 needs them for the members of a store without v2."""
 
 from __future__ import annotations
 
 import json
-import re
-from base64 import b64encode
-from contextlib import suppress
 from typing import Any, Final
 
-from etcdpy.client.errors import EtcdError, PermissionDenied, from_body
+from etcdpy.client.errors import PermissionDenied, from_body
 from etcdpy.client.flow import Flow
 from etcdpy.client.http import JSON, Answer, Request
 from etcdpy.client.session import Session
 
 NEEDS_TOKEN: Final = ("user name is empty", "invalid auth token", "revision of auth store is old")
 """A request with one of these errors had no effect."""
-EVERYTHING: Final = b64encode(b"\0").decode()
-"""As the key and the end of a range."""
-KEYS_METRIC: Final = re.compile(r"^etcd_debugging_mvcc_keys_total (\S+)$", re.MULTILINE)
 
 
 def call(session: Session, path: str, fields: dict[str, Any], *, read_only: bool = False) -> Flow[dict[str, Any]]:
@@ -30,19 +24,6 @@ def call(session: Session, path: str, fields: dict[str, Any], *, read_only: bool
         session.token = _body((yield from session.ask(request)))["token"]
         answer = yield from _post(session, path, fields, read_only=read_only)
     return _body(answer)
-
-
-def count_keys(session: Session) -> Flow[int | None]:
-    """The number of v3 keys, or None if the store doesn't tell it. If the gateway is off or refuses the user, the
-    number comes from the metrics, which may count deleted keys, too."""
-    fields = {"key": EVERYTHING, "range_end": EVERYTHING, "count_only": True}
-    with suppress(EtcdError):
-        return int((yield from call(session, "kv/range", fields, read_only=True)).get("count", 0))
-    with suppress(EtcdError):
-        metrics = yield from session.ask(Request("GET", "/metrics"))
-        if found := KEYS_METRIC.search(metrics.text()):
-            return int(float(found[1]))
-    return None
 
 
 def _post(session: Session, path: str, fields: dict[str, Any], *, read_only: bool) -> Flow[Answer]:

@@ -21,14 +21,22 @@ class Listing(NamedTuple):
     cluster_id: int
     members: list[Fields]
 
+    @classmethod
+    def from_v3(cls, response: Fields) -> Listing:
+        return cls(int(response["header"]["cluster_id"]), [*map(in_v2_form, response["members"])])
+
 
 def listing(session: Session) -> Flow[Listing]:
     try:
         answer = yield from _ask(session, "GET", "")
     except NoV2Api:
-        body = yield from call(session, "cluster/member/list", {}, read_only=True)
-        return Listing(int(body["header"]["cluster_id"]), [*map(_in_v2_form, body["members"])])
+        return (yield from listing_with_learners(session))
     return Listing(int(answer.cluster_id, 16), _body(answer)["members"])
+
+
+def listing_with_learners(session: Session) -> Flow[Listing]:
+    """Only the gateway shows `isLearner`."""
+    return Listing.from_v3((yield from call(session, "cluster/member/list", {}, read_only=True)))
 
 
 def leader(session: Session) -> Flow[Fields]:
@@ -49,7 +57,13 @@ def add(session: Session, peer_urls: Sequence[str]) -> Flow[Fields]:
     try:
         return _body((yield from _ask(session, "POST", "", fields)))
     except NoV2Api:
-        return _in_v2_form((yield from call(session, "cluster/member/add", fields))["member"])
+        return in_v2_form((yield from call(session, "cluster/member/add", fields))["member"])
+
+
+def add_learner(session: Session, peer_urls: Sequence[str]) -> Flow[Fields]:
+    """Only the gateway can do this."""
+    added = yield from call(session, "cluster/member/add", {"peerURLs": [*peer_urls], "isLearner": True})
+    return in_v2_form(added["member"])
 
 
 def remove(session: Session, member_id: str) -> Flow[None]:
@@ -82,7 +96,7 @@ def _body(answer: Answer) -> Fields:
     return body
 
 
-def _in_v2_form(member: Fields) -> Fields:
+def in_v2_form(member: Fields) -> Fields:
     """v3 leaves out empty fields."""
     others = {name: value for name, value in member.items() if name != "ID"}
     return {"id": f"{int(member['ID']):x}", "name": "", "peerURLs": [], "clientURLs": [], **others}

@@ -13,8 +13,9 @@ from etcdpy.mirror.copying import Copying
 from etcdpy.mirror.destination import RETRY_SECONDS
 from etcdpy.mirror.logins import Logins
 from etcdpy.mirror.record import spared
-from etcdpy.mirror.source import read_tree, v3_keys_left
+from etcdpy.mirror.source import read_tree
 from etcdpy.mirror.tree import IN_ORDER_KEY, Reading, Tree
+from etcdpy.mirror.v3_keys import async_v3_keys_left
 
 
 class Outcome(NamedTuple):
@@ -57,7 +58,7 @@ async def cut_over(source: AsyncClient, copying: Copying, logins: Logins, deadli
             "If a program sorts them by name instead of createdIndex, empty its queues and locks before use"
         )
     await logins.enable()
-    left_behind = await source.run(v3_keys_left(source.session))
+    left_behind = await async_v3_keys_left(source)
     return Outcome(len(found.source), copying.seen, tuple(lines), tuple(warnings), left_behind)
 
 

@@ -21,8 +21,9 @@ from etcdpy.mirror.logins import Logins
 from etcdpy.mirror.progress import Progress
 from etcdpy.mirror.record import KEY, Record
 from etcdpy.mirror.refused import Refused
-from etcdpy.mirror.source import cluster_id, v3_keys_left
+from etcdpy.mirror.source import cluster_id
 from etcdpy.mirror.tree import tree_of
+from etcdpy.mirror.v3_keys import async_v3_keys_left
 
 ACCOUNTS_EVERY_SECONDS: Final = 30.0
 """Changes of users and roles cause no events."""
@@ -84,7 +85,7 @@ class Mirror:
         if present is not None and present.source != source:
             raise Refused(f"the destination is the mirror of another source: cluster {present.source}, not {source}")
         await self._logins.check(is_new=present is None)
-        if left_behind := await self._source.run(v3_keys_left(self._source.session)):
+        if left_behind := await async_v3_keys_left(self._source):
             self._log(f"Warning: {left_behind}")
         arrivals = await self._following.start()
         process = secrets.token_hex(8)

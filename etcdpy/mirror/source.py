@@ -8,7 +8,6 @@ from typing import Final
 
 from etcdpy.client import AsyncClient, EtcdError
 from etcdpy.client.flow import Flow
-from etcdpy.client.gateway import count_keys
 from etcdpy.client.session import MEMBERS, Session
 from etcdpy.mirror.tree import Reading, Tree, is_within, parents, read
 from etcdpy.mirror.writing import for_each
@@ -60,18 +59,6 @@ def cluster_id(session: Session) -> Flow[str]:
         urls = ",".join(one.url for one in session.endpoints.known)
         raise EtcdError(f"{urls} does not answer as etcd's v2 API does (etcd 3.4 and 3.5 need --enable-v2)")
     return answer.cluster_id.decode()
-
-
-def v3_keys_left(session: Session) -> Flow[str]:
-    """What to tell somebody who copies only v2's keys. Empty if the store has no others."""
-    count = yield from count_keys(session)
-    if count == 0:
-        return ""
-    keys = "any v3 keys, which this user can't count," if count is None else f"{count:,} v3 key{'s' * (count != 1)}"
-    return (
-        f"only v2 keys are copied, and {keys} will stay behind. "
-        "`etcdctl snapshot save` (API 3), then `etcdpyctl snapshot restore`, takes them"
-    )
 
 
 async def read_tree(client: AsyncClient, root: str) -> Reading:

@@ -41,6 +41,9 @@ def canned(*replies: Reply, tls: ssl.SSLContext | None = None) -> Iterator[Canne
         protocol_version = "HTTP/1.1"
         disable_nagle_algorithm = True
 
+        def log_message(self, *_: object) -> None:
+            """It would report each attempt with gRPC on stderr, which tests compare."""
+
         def answer(self) -> None:
             body, status, headers = replies[min(len(received), len(replies) - 1)]
             sent = self.rfile.read(int(self.headers.get("Content-Length", 0)))

@@ -121,6 +121,14 @@ def test_export_and_mirror_say_that_v3_keys_stay_behind():
         assert "will stay behind" in invoke("export", "--endpoints", source.endpoints[0]).stderr
 
 
+def test_v3_keys_are_counted_exactly_without_the_gateway():
+    with Cluster(1, flags=[*QUICK, "--enable-grpc-gateway=false"]) as source, source.client_v3() as etcd:
+        for key in "ab":
+            etcd.put(key, "")
+        etcd.delete("a")
+        assert " 1 v3 key will stay behind" in invoke("export", "--endpoints", source.endpoints[0]).stderr
+
+
 def errors_of_both_clients(url):
     async def write():
         async with AsyncClient(url) as etcd:

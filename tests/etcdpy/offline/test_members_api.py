@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import socket
-import ssl
 
 import pytest
 
+from etcdpy.client.tls import make_context
 from etcdpy.offline.members_api import ApiError, MembersApi
 from tests.support.canned import Reply, canned
-from tests.support.cluster import Cluster
+from tests.support.cluster import Cluster, reserved_ports
 from tests.support.passwords import basic
 
 NOWHERE = "http://127.0.0.1:1"
@@ -40,13 +40,27 @@ def test_a_rejected_change_is_an_error_and_is_not_sent_again() -> None:
 def test_a_member_is_added_and_removed_over_https(has_v2: str) -> None:
     urls = ("https://127.0.0.1:1", "https://127.0.0.1:2")
     with Cluster(1, tls=True, flags=[f"--enable-v2={has_v2}"]) as cluster:
-        api = MembersApi([f"{cluster.endpoints[0]}/"], ssl.create_default_context(cafile=cluster.ca))
+        api = MembersApi([f"{cluster.endpoints[0]}/"], make_context(cluster.ca, None, None))
         before, added = api.members(), api.add(urls)
         assert added.peer_urls == urls
         assert added.id in [one.id for one in api.members().members]
         api.remove(added.id)
         api.remove(added.id)  # a member that is gone counts as removed
         assert [one.id for one in api.members().members] == [one.id for one in before.members]
+
+
+@pytest.mark.parametrize("protocol", ["gRPC", "HTTP"])
+def test_a_learner_is_added_and_removed_if_the_endpoint_has_only_one_protocol(protocol: str) -> None:
+    with reserved_ports(1) as (port,):
+        for_http = f"http://127.0.0.1:{port}"
+        with Cluster(1, flags=[f"--listen-client-http-urls={for_http}"]) as cluster:
+            api = MembersApi(cluster.endpoints if protocol == "gRPC" else [for_http])
+            added = api.add([NOWHERE], is_learner=True)
+            assert (api.learners(), len(api.members().members)) == ({added.id}, 2)
+            with pytest.raises(ApiError, match=r"rejected the request to add the member: .*exists"):
+                api.add([NOWHERE])
+            api.remove(added.id)
+            assert api.learners() == set()
 
 
 def test_any_password_arrives_unchanged() -> None:
