@@ -97,10 +97,10 @@ kube: .venv/ready pki/issued
 
 # Four processes on two cores, because many tests wait. The tests of a file share their members, and stay together.
 test: .venv/ready-dev
-	$(PYTEST) $(USUAL_TESTS)
+	$(PYTEST) $(USUAL_TESTS) -m 'not long'
 
 test-unit: .venv/ready-dev
-	$(PYTEST) $(USUAL_TESTS) -m 'not process'
+	$(PYTEST) $(USUAL_TESTS) -m 'not process and not long'
 
 test-programs: .venv/ready-dev programs
 	$(PYTEST) -n 3 --dist loadfile tests/programs

@@ -14,6 +14,7 @@ import pytest
 from raft.errors import ProposalDropped
 from raft.messages import ConfChange, ConfChangeType, Entry, HardState, Message, MessageType, Ready, Role
 from tests.raft.network import Network, Node
+from tests.support.permutations import long_after
 
 STEPS = 3000
 
@@ -293,7 +294,7 @@ class Schedule:
             assert node.data[-1] == b"last", "after healing there is progress"
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", long_after(10, range(60)))
 def test_random_schedules_keep_the_properties_of_figure_3(seed: int) -> None:
     print(f"REPRODUCE: pytest 'tests/raft/test_fuzz.py::test_random_schedules_keep_the_properties_of_figure_3[{seed}]'")
     schedule = Schedule(seed)

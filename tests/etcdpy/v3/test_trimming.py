@@ -10,6 +10,7 @@ from etcdpy.v3.store import watches
 from etcdpy.v3.store.store import Store
 from etcdpy.v3.store.watcher import Watcher
 from etcdpy.v3.trimming import WATCH_GRACE_NS, Trimming
+from tests.support.permutations import long_after
 
 
 class Member:
@@ -106,7 +107,7 @@ def test_only_the_watches_that_have_saved_most_lose_their_events(monkeypatch):
         member.read(hog)
 
 
-@pytest.mark.parametrize("seed", range(25))
+@pytest.mark.parametrize("seed", long_after(3, range(25)))
 def test_a_watch_gets_the_same_events_however_late_it_reads(seed):
     """The late ones follow the chains of versions, and are saved across compactions."""
     dice, member = Random(seed), Member()

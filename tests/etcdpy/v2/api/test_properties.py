@@ -175,6 +175,7 @@ def check(bench: Bench, method: str, target: str, body: str | None, content_type
     assert bench.ask("GET", "/health", None).status == 200
 
 
+@pytest.mark.long
 @LOOK
 @given(METHODS, PLACES, NAMES, QUERIES, bodies() | st.none(), TYPES, HEADERS, st.booleans())
 def test_json_endpoints(
@@ -213,6 +214,7 @@ KEYS = st.lists(
 ).map(lambda parts: "".join("/" + part for part in parts))
 
 
+@pytest.mark.long
 @LOOK
 @given(METHODS, KEYS, PARAMETERS, PARAMETERS | st.text(max_size=20), TYPES, HEADERS, st.booleans())
 def test_keys(

@@ -16,6 +16,7 @@ from etcdpy.v2.auth.check import MAX_REMEMBERED, may_access, permissions_of
 from etcdpy.v2.auth.model import AuthState, Permissions, Role, User
 from etcdpy.v2.commands import Access
 from tests.support.http_fakes import Api, parse_answer, request_bytes, run, running_api
+from tests.support.permutations import long_after
 
 READ = {"alice": ["/app/*", "/one", "/pre*"], "writer": [], "nothing": [], "reader": ["/*"]}
 WRITE = {"alice": ["/app/*", "/two"], "writer": ["/app/*", "/one"], "nothing": [], "reader": []}
@@ -134,8 +135,8 @@ def test_wrong_passwords_count_for_the_clients_address(caplog: pytest.LogCapture
     run(scenario)
 
 
-@pytest.mark.parametrize("fast_lane", [True, False])
-@pytest.mark.parametrize("guest", ["open", "none"])
+@pytest.mark.parametrize("fast_lane", long_after(1, [True, False]))
+@pytest.mark.parametrize("guest", long_after(1, ["open", "none"]))
 def test_requests_that_get_401(guest: str, fast_lane: bool) -> None:
     async def scenario(api: Api) -> None:
         cells = 0

@@ -16,6 +16,7 @@ from etcdpy.v3.store.store import Store
 from etcdpy.v3.store.watcher import Watcher
 from tests.etcdpy.v3.store.model import Model, within
 from tests.etcdpy.v3.store.test_store import plain
+from tests.support.permutations import long_after
 
 KEYS = [b"%03d" % number for number in range(400)]
 
@@ -57,7 +58,7 @@ class Both:
         return result
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", long_after(1, range(4)))
 def test_a_read_in_slices_sees_one_revision(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(slices, "SLICE_KEYS", 9)
     both = Both(seed)
@@ -79,7 +80,7 @@ def test_a_read_in_slices_sees_one_revision(seed: int, monkeypatch: pytest.Monke
             both.store.trim(10**6)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", long_after(1, range(4)))
 def test_a_transaction_that_only_reads_compares_and_reads_one_revision(seed: int, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(slices, "SLICE_KEYS", 9)
     both, outcomes = Both(seed), set()
