@@ -48,6 +48,16 @@ class TooManyRequests(ClusterError):
     text = "etcdserver: too many requests"
 
 
+class CheckpointFailed(ClusterError):
+    """This member could not write its state to its disk. The old files are still there."""
+
+    text = "etcdserver: the snapshot could not be written"
+
+    def __init__(self, reason: str) -> None:
+        super().__init__()
+        self.args = (f"{self.text}: {reason}",)
+
+
 class NoSpace(ClusterError):
     """This member's disk is full. The request was refused before it was proposed. It had no effect."""
 

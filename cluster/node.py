@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Hashable
+from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -108,7 +108,8 @@ class ClusterNode:
         `applying` may wrap `applier`.
 
         `peer_commits` has the highest commit index in the messages of each peer. The peer had these entries on disk.
-        `postponements` counts the calls of `postpone_election`."""
+        `postponements` counts the calls of `postpone_election`. `unfit` has the members that should not lead. While
+        `lacks_room_for` is set, the commands for which it is true are refused."""
         self.membership = membership
         self.calls = Calls(config.member_id, transport, monotonic, proposals.last_id)
         self.peer_commits: dict[int, int] = {}
@@ -117,6 +118,8 @@ class ClusterNode:
         self.heartbeats_late = 0
         self.postponements = 0
         self.stopping = False
+        self.unfit: set[int] = set()
+        self.lacks_room_for: Callable[[Any], bool] | None = None
         self._config = config
         self._raw = raw
         self._storage = storage
@@ -138,6 +141,8 @@ class ClusterNode:
         self._resumption: Timer | None = None
         self._messages: list[Message] = []
         self._actions: list[Callable[[], object]] = []
+        self._own_saves: list[Callable[[], Awaitable[None]]] = []
+        self._slow_index = 0  # of the last entry of another member that may be slow
         self._ticked = False
         self._last_tick = monotonic()
         self._lead = NONE
@@ -245,7 +250,9 @@ class ClusterNode:
     def _refusal(self, command: Any) -> ClusterError | None:
         if self.stopping:
             return Stopped()
-        return self._version.refusal(command) if self._storage.has_room else NoSpace()
+        if not self._storage.has_room or (self.lacks_room_for is not None and self.lacks_room_for(command)):
+            return NoSpace()
+        return self._version.refusal(command)
 
     def publish(self, member: Member, done: Done) -> None:
         """Tells the cluster this member's name and client URLs."""
@@ -367,6 +374,15 @@ class ClusterNode:
         """Starts an election, if this member is allowed to."""
         self._do_soon(self._raw.campaign)
 
+    def abstain(self, abstains: bool) -> None:
+        """See `RawNode.abstain`."""
+        self._do_soon(partial(self._raw.abstain, abstains))
+
+    def between_saves(self, save: Callable[[], Awaitable[None]]) -> None:
+        """The task awaits `save` before its next `Ready`, because the storage takes one save at a time."""
+        self._own_saves.append(save)
+        self._wake()
+
     def postpone_election(self) -> None:
         """See `RawNode.postpone_election`."""
         self.postponements += 1
@@ -377,11 +393,11 @@ class ClusterNode:
         return self._last_tick - self._heard_at.get(member_id, float("-inf"))
 
     def transfer_leadership(self, to: int = 0) -> bool:
-        """If this member leads, asks another voter to take over: `to`, or the connected one with the newest log.
+        """If this member leads, asks another voter to take over: `to`, or the connected, fit one with the newest log.
         Returns whether there is one."""
         progress = self._raw.status().progress
         voters = set(self._raw.conf_state.voters) - {self._config.member_id}
-        voters &= {to} if to else self.reachable()
+        voters &= {to} if to else self.reachable() - self.unfit
         candidates = [(peer.match, member_id) for member_id, peer in progress.items() if member_id in voters]
         if candidates:
             self._do_soon(partial(self._raw.transfer_leader, max(candidates)[1]))
@@ -429,8 +445,11 @@ class ClusterNode:
         twice at the same time."""
         self._applier.begin_turn()
         self._take_inputs()
-        while self._raw.has_ready(announce=self._announces) and not self.stopping:
-            await self._process_one_ready()
+        while (self._own_saves or self._raw.has_ready(announce=self._announces)) and not self.stopping:
+            if self._own_saves:
+                await self._own_saves.pop(0)()
+            else:
+                await self._process_one_ready()
             if self._applier.must_pause:
                 self._call_later(0, self._wake)
                 return
@@ -445,10 +464,13 @@ class ClusterNode:
         self._announces = True
         self._wake()
 
-    async def _process_one_ready(self) -> None:
+    def _may_commit_slow_command(self) -> bool:
+        """The others must learn of that commit before this member applies the command, to do so at the same time."""
         window = self._proposals.window
-        # The others must learn of a slow command's commit before this member applies it, to do so at the same time.
-        ready = self._raw.ready(announce=self._announces or (window is not None and window.has_slow_command))
+        return (window is not None and window.has_slow_command) or self._applier.applied_index < self._slow_index
+
+    async def _process_one_ready(self) -> None:
+        ready = self._raw.ready(announce=self._announces or self._may_commit_slow_command())
         if ready.entries and self._announcement is not None:
             self._announcement.cancel()
             self._announcement = None
@@ -517,6 +539,7 @@ class ClusterNode:
         """Does nothing unless this member has just won an election."""
         if self._led_term != self._raw.term and self.is_leader:
             self._led_term = self._raw.term
+            self._slow_index = self._raw.last_index - 1
             self._clock.become_leader(self._led_term)
             if self._on_elected is not None:
                 self._on_elected()
@@ -604,7 +627,10 @@ class ClusterNode:
 
     def _can_apply(self, kind: int, body: Any) -> bool:
         if kind == Kind.COMMANDS:
-            return self._version.can_apply(body, is_current=self._applier.applied_term == self._raw.term)
+            can_apply = self._version.can_apply(body, is_current=self._applier.applied_term == self._raw.term)
+            if can_apply and self._proposals.has_slow_command(body):
+                self._slow_index = self._raw.last_index + 1
+            return can_apply
         return kind != Kind.VERSION or Version.parse(body) <= self._version.own
 
     def _refuses_promotion(self, proposer: int, conf_change: bytes) -> bool:

@@ -23,7 +23,7 @@ from typing import Any, Final
 from cluster.codec import pack_commands, pack_value
 from cluster.command_queue import Asked, CommandQueue, Done, ignore
 from cluster.errors import ClusterError, RequestTooLarge
-from cluster.window import Window
+from cluster.window import MAX_WORK_SECONDS, Window
 from raft.messages import ConfChange
 
 MAX_BATCH_BYTES: Final = 1 << 20
@@ -94,6 +94,10 @@ class Proposals:
         """The number of writes that wait for their result."""
         proposals = [*self._due, *self._waiting.values()]
         return self._asked.count + sum([len(one.times) - one.times.count(inf) for one in proposals])
+
+    def has_slow_command(self, commands: Sequence[Any]) -> bool:
+        expected = self._expected_seconds
+        return expected is not None and any(expected([command]) > MAX_WORK_SECONDS for command in commands)
 
     def next_id(self) -> int:
         self.last_id = (self.last_id + 1) % (1 << 64)

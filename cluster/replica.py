@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from cluster.applier import Applier
+from cluster.checkpoints import Checkpoints
 from cluster.clock import ClusterClock
 from cluster.data_loss import DataLossCheck
 from cluster.election_retry import ElectionRetry
@@ -33,8 +34,10 @@ from cluster.snapshot_schedule import SnapshotSchedule, head_start
 from cluster.state_machine import StateMachine
 from cluster.storage.directory_file import Origin
 from cluster.storage.durable import LAST_FIRST_INDEX, OpenedStorage
+from cluster.storage.failures import DiskFull
 from cluster.transport.introduction import DataCheck
 from cluster.transport.transport import TransportListener
+from cluster.unfit_leader import UnfitLeader
 from cluster.upgrade import Upgrade
 from cluster.window import Window
 from raft.config import Config as RaftConfig
@@ -46,6 +49,7 @@ log = logging.getLogger(__name__)
 HAND_OVER_SECONDS = 1.0
 LAST_SAVE_SECONDS = 5.0
 PUBLISH_RETRY_SECONDS = 1.0
+POLL_SECONDS = 0.005
 
 
 class ReplicaConfig(NamedTuple):
@@ -105,7 +109,7 @@ class Replica:
         self._observers: list[Callable[[], object]] = []
         self._replay_work: list[Callable[[], object]] = []
         self._synced_membership = -1
-        self._must_publish = False
+        self._must_publish = self._has_node_ended = False
         self._is_founder = files.directory_file is not None and files.directory_file.saved.origin != Origin.OTHER
 
         newest = files.snapshot.snapshot
@@ -134,7 +138,7 @@ class Replica:
         self._committed_at_start = self._raw.commit
         self._clock = ClusterClock(runtime.monotonic_ns, runtime.wall_ns, self._clock_file.load())
         self._clock.not_before(self._applier.stamp_ns)
-        self._slow_commands = SlowCommands(self._applier, self.storage, runtime.monotonic_ns, state_machine)
+        self._slow_commands = SlowCommands(self._applier, runtime.monotonic_ns)
         self.node = ClusterNode(
             NodeConfig(
                 self.id,
@@ -161,12 +165,18 @@ class Replica:
             applier=self._applier,
             state_machine=state_machine,
             storage=self.storage,
+            between_saves=self._between_saves,
             files=files.snapshots,
             conf_state=lambda: self._raw.conf_state,
             runtime=runtime,
             snapshot_count=config.snapshot_count,
             head_start=head_start(self.id, self._raw.conf_state, config.snapshot_count),
         )
+        self.checkpoints = Checkpoints(
+            self.storage, files.snapshots, self._snapshots, self._applier, state_machine, runtime, self._save_clock
+        )
+        self._adds_data: Callable[[Any], bool] | None = getattr(state_machine, "adds_data", None)
+        self._unfit_leader = UnfitLeader(self.node, config.election_ticks)
         self._first_election = FirstElection(self.node)
         self._election_retry = ElectionRetry(self.node)
         self._promotion = Promotion(self.node, self._raw)
@@ -204,7 +214,8 @@ class Replica:
                 task.result()
 
     async def stop(self) -> None:
-        """Transfers the leadership, answers all waiting requests, and closes connections and files."""
+        """Transfers the leadership, answers all waiting requests, makes a checkpoint, and closes connections and
+        files."""
         await self._hand_over()
         self._ticking.cancel()
         self.node.stop()
@@ -213,10 +224,40 @@ class Replica:
         self._work.cancel()
         await asyncio.wait([self._work, self._ticking])
         await self._snapshots.stop()
+        self._has_node_ended = True
         await self.transport.stop()
-        self._clock_file.save(self._clock.ahead_of_wall_ns)
-        self._save_peers()
+        await self.checkpoints.stop(with_checkpoint=self._has_ended_well())
+        if self.storage.missing is None:  # otherwise, the directory may be another one
+            self._save_clock()
+            self._save_peers()
         self.storage.close()
+
+    def _has_ended_well(self) -> bool:
+        """After an exception, the state may have half of a command."""
+        has_failed = self._work.cancelled() or self._work.exception() is not None or not self._ticking.cancelled()
+        return not (has_failed or self.removed or (self._data_loss is not None and self._data_loss.error))
+
+    def _save_clock(self) -> None:
+        self._clock_file.save(self._clock.ahead_of_wall_ns)
+
+    async def _between_saves(self, save: Callable[[], Awaitable[bool]]) -> bool:
+        """Raises DiskFull. Other errors of the storage end the node."""
+        if self._has_node_ended:
+            return await save()
+        results: list[bool | DiskFull] = []
+
+        async def in_node() -> None:
+            try:
+                results.append(await save())
+            except DiskFull as full:
+                results.append(full)
+
+        self.node.between_saves(in_node)
+        while not results:  # the simulator has no futures
+            await self._runtime.sleep(POLL_SECONDS)
+        if isinstance(results[0], DiskFull):
+            raise results[0]
+        return results[0]
 
     async def _hand_over(self) -> None:
         """Without this, the cluster would have no leader for an election timeout."""
@@ -225,7 +266,7 @@ class Replica:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(HAND_OVER_SECONDS):
                 while self.node.is_leader and not self.node.stopping:  # noqa: ASYNC110  # polling is good enough here
-                    await asyncio.sleep(0.005)
+                    await asyncio.sleep(POLL_SECONDS)
 
     def _publish(self) -> None:
         """Publishes at each start, as in etcd. A comparison with the membership would be wrong, because the log may
@@ -261,6 +302,9 @@ class Replica:
             self.tick()
 
     def tick(self) -> None:
+        self.checkpoints.tick()
+        self._limit_growth()
+        self._unfit_leader.tick(self.checkpoints.refuses_growth)
         self._slow_commands.check(self.node, self._config.tick_seconds)
         self.node.tick()
         self._first_election.check()
@@ -297,7 +341,11 @@ class Replica:
         if self._leaving.check():
             self.report_removed()
         self._promotion.check()
-        self._snapshots.check()
+        self.checkpoints.check()
+        self._limit_growth()
+
+    def _limit_growth(self) -> None:
+        self.node.lacks_room_for = self._adds_data if self.checkpoints.refuses_growth else None
 
     def _sync_peers(self) -> None:
         self._synced_membership = self.membership.version
@@ -321,6 +369,8 @@ class Replica:
 
     def report_snapshot(self, member_id: int, ok: bool) -> None:
         self.node.report_snapshot(member_id, ok)
+        if not ok:
+            self.checkpoints.doubt_snapshot()
 
     def report_removed(self) -> None:
         """A leader that was removed first informs a majority. Then it is no leader any more (see `Leaving`)."""

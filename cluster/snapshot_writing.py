@@ -5,7 +5,7 @@ The event loop encodes the state in short steps, and rests between them. A threa
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
@@ -22,13 +22,18 @@ MAX_REST_SECONDS: Final = 0.05
 
 
 async def write_in_steps(
-    files: Snapshotter, snapshot: Snapshot, header: bytes, state: FrozenState, runtime: Runtime
+    files: Snapshotter,
+    snapshot: Snapshot,
+    header: bytes,
+    state: FrozenState,
+    runtime: Runtime,
+    hurries: Callable[[], bool] = bool,
 ) -> None:
-    """Raises OSError. Then there is no file, and neither after a cancellation."""
+    """Raises OSError. Then there is no file, and neither after a cancellation. While `hurries`, it does not rest."""
     opened: list[WrittenSnapshot] = []
     try:
         await runtime.in_thread(lambda: opened.append(files.create(snapshot)))
-        await _fill(opened[0], encoded(snapshot, header, state.dump()), runtime)
+        await _fill(opened[0], encoded(snapshot, header, state.dump()), runtime, hurries)
     except GeneratorExit:  # the event loop has ended, and the next start deletes the file
         raise
     except BaseException:
@@ -37,7 +42,7 @@ async def write_in_steps(
         raise
 
 
-async def _fill(file: WrittenSnapshot, content: Iterator[bytes], runtime: Runtime) -> None:
+async def _fill(file: WrittenSnapshot, content: Iterator[bytes], runtime: Runtime, hurries: Callable[[], bool]) -> None:
     pieces: list[bytes] = []
     size, begun = 0, runtime.monotonic()
     for piece in content:
@@ -46,7 +51,7 @@ async def _fill(file: WrittenSnapshot, content: Iterator[bytes], runtime: Runtim
         worked = runtime.monotonic() - begun
         if worked < STEP_SECONDS and size < SYNC_EVERY_BYTES:
             continue
-        rest_ends = runtime.monotonic() + min(REST_FACTOR * worked, MAX_REST_SECONDS)
+        rest_ends = runtime.monotonic() + (0.0 if hurries() else min(REST_FACTOR * worked, MAX_REST_SECONDS))
         if size >= SYNC_EVERY_BYTES:
             await runtime.in_thread(partial(file.add, pieces))
             pieces, size = [], 0

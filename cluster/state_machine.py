@@ -34,7 +34,7 @@ class FrozenState(Protocol):
 class StateMachine(Protocol):
     """The same commands at the same positions must give the same state and results on every member.
 
-    Five more members are optional:
+    More members are optional:
 
     - `expected_seconds(commands) -> float` is a rough time for applying them to the present state. With it, slow
       commands take turns with others (`window`), and cause no election (`slow_commands`).
@@ -44,6 +44,8 @@ class StateMachine(Protocol):
     - `term_began(version)` is called at the first entry of each leader, and when the cluster's version rises. It gets
       that version, and may change the state.
     - `freeze() -> FrozenState` must be quick. With it, a snapshot needs no child process, and so no copy of the memory.
+    - `dump_bytes() -> int` is a quick estimate of a dump's size, rather too high. The member keeps room for it.
+    - `adds_data(command) -> bool`: such commands are refused when space is short, so that deletions still have room.
     """
 
     def apply(self, commands: Sequence[Any], position: Position) -> Sequence[Any]:

@@ -123,12 +123,37 @@ class Node(Protocol):
         """`done` gets None as soon as the change is applied, or a `MembershipError` or `ClusterError`."""
 
 
+class Files(Protocol):
+    """The member's data directory (`cluster.checkpoints.Checkpoints`)."""
+
+    is_full: bool
+    damage: str | None
+    damages: int
+    made: int
+
+    def ask(self, done: Callable[[Any], None]) -> None:
+        """`done` gets None after a checkpoint, or a `ClusterError`."""
+
+
+class NoFiles:
+    """The `Files` of a node that has its state only in memory."""
+
+    def __init__(self) -> None:
+        self.is_full = False
+        self.damage: str | None = None
+        self.damages = self.made = 0
+
+    def ask(self, done: Callable[[Any], None]) -> None:
+        done(None)
+
+
 class ClusterService:
     """`id` is the hexadecimal cluster id."""
 
-    def __init__(self, node: Node, wall_seconds: Callable[[], float]) -> None:
+    def __init__(self, node: Node, wall_seconds: Callable[[], float], files: Files | None = None) -> None:
         """`wall_seconds` returns the Unix time. It is part of the ids of new members, so that no id is used twice."""
         self.node = node
+        self.files: Files = NoFiles() if files is None else files
         self.id = f"{node.membership.cluster_id:x}"
         self._wall_seconds = wall_seconds
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Final
 
 from raft import confchange
-from raft.errors import ConfChangeRefused, InvalidMessage, ProposalDropped
+from raft.errors import Compacted, ConfChangeRefused, InvalidMessage, ProposalDropped
 from raft.messages import NONE, Entry, EntryType, Message, MessageType, Role
 from raft.progress import Progress, ProgressState
 from raft.raft import Raft
@@ -319,7 +319,11 @@ def _send_append(raft: Raft, progress: Progress, shared: _Shared) -> None:
     if prev_term is None or (progress.next < log.first_index):
         _send_snapshot(raft, progress)
         return
-    entries, size = _next_entries(raft, progress, shared)
+    try:
+        entries, size = _next_entries(raft, progress, shared)
+    except Compacted:  # the storage has just found that it can't read them
+        _send_snapshot(raft, progress)
+        return
     message = Message(APP, progress.id, raft.id, raft.term, prev_term, prev_index, entries, log.commit)
     _send_commit(raft, message)
     progress.sent_append(prev_index + len(entries), size, log.commit)
@@ -343,6 +347,8 @@ def _send_snapshot(raft: Raft, progress: Progress) -> None:
     tries again after the next heartbeat answer."""
     snapshot = raft.log.storage.snapshot()
     if snapshot is None or not progress.recent_active:
+        if progress.state == REPLICATE:
+            progress.become_probe()
         progress.probe_sent = True
         return
     progress.become_snapshot(snapshot.index)

@@ -84,10 +84,13 @@ class Log:
         return entries
 
     def has_conf_change(self, after: int, last: int) -> bool:
-        """Whether the entries after `after` up to `last` contain a membership change."""
+        """Whether the entries after `after` up to `last` may contain a membership change."""
         lo = max(after + 1, self.first_index)
         while lo <= last:
-            entries = self.entries(lo, last + 1, _SCANNED_BYTES)
+            try:
+                entries = self.entries(lo, last + 1, _SCANNED_BYTES)
+            except Compacted:  # the storage can't read them
+                return True
             if any(entry.type == CONF_CHANGE for entry in entries):
                 return True
             lo += len(entries)

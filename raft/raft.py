@@ -29,6 +29,7 @@ class Raft:
     """The state for the other modules of this package. Callers use `RawNode`."""
 
     __slots__ = (
+        "abstains",
         "appends_due",
         "config",
         "election_elapsed",
@@ -69,6 +70,7 @@ class Raft:
         self.saved = HardState(self.term, self.vote, hard_state.commit)
         self.role = Role.FOLLOWER
         self.lead = NONE
+        self.abstains = False
         self.received_commit = 0  # the highest commit index that another leader has sent
         self.tracker = Tracker(config)
         self.tracker.configure(conf_state, self.log.last_index + 1)
@@ -106,8 +108,8 @@ class Raft:
 
     @property
     def is_promotable(self) -> bool:
-        """Whether this member may start an election: it is a voter, and has no snapshot to save."""
-        return self.tracker.is_voter(self.id) and self.log.unstable.snapshot is None
+        """Whether this member may start an election: it is a voter, has no snapshot to save, and doesn't abstain."""
+        return self.tracker.is_voter(self.id) and self.log.unstable.snapshot is None and not self.abstains
 
     @property
     def committed_in_term(self) -> bool:

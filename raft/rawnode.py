@@ -102,6 +102,10 @@ class RawNode:
         return self._raft.log.commit
 
     @property
+    def last_index(self) -> int:
+        return self._raft.log.last_index
+
+    @property
     def received_commit(self) -> int:
         """The highest commit index that another leader has sent. A removed member may stop as soon as this index covers
         its removal, because then the others know about it."""
@@ -158,6 +162,10 @@ class RawNode:
     def campaign(self) -> None:
         """Starts an election now, if this member is allowed to."""
         candidate.campaign(self._raft)
+
+    def abstain(self, abstains: bool) -> None:
+        """While a member abstains, it starts no election, not even for a leadership transfer. It still votes."""
+        self._raft.abstains = abstains
 
     def postpone_election(self) -> None:
         """Restarts the election timeout of a follower, and a leader's check for a quorum. For a caller that knows why

@@ -9,6 +9,7 @@ Only the owner can read the directories.
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import itertools
 import logging
@@ -51,6 +52,8 @@ class DataDir:
         _make_private(path)
         locks = [_lock(path)]
         try:
+            with contextlib.suppress(OSError):  # NFS locks only files
+                locks.append(_lock(path, os.curdir, os.O_RDONLY))  # it holds also if somebody deletes the file
             for directory in (member, snap, wal):
                 _make_private(directory)
             if wal_dir:
@@ -129,8 +132,8 @@ def _move_files(source: str, target: str) -> None:
         RealDisk().fsync_dir(directory)
 
 
-def _lock(directory: str) -> int:
-    handle = os.open(os.path.join(directory, _LOCK), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+def _lock(directory: str, name: str = _LOCK, flags: int = os.O_RDWR | os.O_CREAT) -> int:
+    handle = os.open(os.path.join(directory, name), flags | os.O_CLOEXEC, 0o600)
     try:
         fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BaseException as error:

@@ -13,7 +13,7 @@ import signal
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from cluster.storage.failures import DiskFull, StorageFailed
 
@@ -23,8 +23,17 @@ SECTOR_BYTES: Final = 512
 SHRINK_BYTES: Final = 1 << 20
 """A file is deleted in steps of this size (`shrink`)."""
 
+UNLIMITED_BYTES: Final = 1 << 60
+
+_KEPT_FROM_ROOT_BYTES: Final = 16 << 20  # the most that ext4 counts as free, but needs for itself
 _FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 _OWNER_ONLY: Final = 0o600
+
+
+class FileStatus(NamedTuple):
+    device: int
+    inode: int
+    size: int
 
 
 class Disk(Protocol):
@@ -64,6 +73,12 @@ class Disk(Protocol):
         """Returns the sorted file names."""
 
     def exists(self, path: str) -> bool: ...
+
+    def status(self, file: str | int) -> FileStatus | None:
+        """Takes a path or a handle. Returns None if there is no such file or directory."""
+
+    def free_bytes(self, path: str) -> int:
+        """How much this process can still write in a directory."""
 
     def mkdir(self, path: str) -> None:
         """Creates a directory that only its owner can read, unless it exists."""
@@ -129,6 +144,20 @@ class RealDisk:
 
     def exists(self, path: str) -> bool:
         return os.path.exists(path)
+
+    def status(self, file: str | int) -> FileStatus | None:
+        try:
+            found = os.stat(file)
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+        return FileStatus(found.st_dev, found.st_ino, found.st_size)
+
+    def free_bytes(self, path: str) -> int:
+        volume = os.statvfs(path)
+        if not volume.f_blocks:  # ramfs, and some FUSE file systems
+            return UNLIMITED_BYTES
+        for_root = volume.f_bfree * volume.f_frsize - _KEPT_FROM_ROOT_BYTES if os.geteuid() == 0 else 0
+        return max(volume.f_bavail * volume.f_frsize, for_root)
 
     def mkdir(self, path: str) -> None:
         os.makedirs(path, 0o700, exist_ok=True)

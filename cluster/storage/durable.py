@@ -4,16 +4,17 @@ Raft reads it as a `raft.storage.Storage`, and the main loop saves with it as a 
 decides the order in which data becomes durable:
 
 - Each save is one record of the log. So term, vote, commit index and entries reach the disk together or not at all.
-- The file of a snapshot is complete before the log contains its mark. A file without a mark is ignored. The mark of an
-  installed snapshot is in the same record as its hard state.
-- Old data is deleted only when the mark of the snapshot that replaces it is on disk.
+- A snapshot counts when both its complete file and its mark in the log are on disk. Either alone is ignored.
+- An installed snapshot replaces the log, so its file comes first. Its mark is in the same record as its hard state.
+- This member's own snapshot gets its mark first. So it can free space also if the log has none left by then.
+- Old data is deleted only when the snapshot that replaces it counts.
 - Saved data is visible in memory only when it is on disk.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
+import errno
 import logging
 import os
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
@@ -31,15 +32,18 @@ from cluster.storage.directory_file import (
 )
 from cluster.storage.disk import Disk
 from cluster.storage.etcd_programs import keep_etcd_out, refuse_etcds_log
-from cluster.storage.failures import REBUILD, DiskFull, StorageFailed
+from cluster.storage.failures import REBUILD, DataCorrupt, DiskFull
+from cluster.storage.inspection import Inspection
+from cluster.storage.retention import Keep, purge
 from cluster.storage.snapshot_files import SNAPSHOTS_KEPT, SnapshotName, Snapshotter
 from cluster.storage.snapshot_format import CorruptSnapshot, SnapshotReader, encoded
+from cluster.storage.space import Free
 from cluster.storage.syncer import Syncer
 from cluster.storage.wal.entries import MEMORY_BYTES, SavedEntries
 from cluster.storage.wal.record import CorruptLog, Mark
 from cluster.storage.wal.repair import Metadata, ReplayedLog, Tail, read_log
 from cluster.storage.wal.wal import SEGMENT_BYTES, WAL, Batch
-from raft.errors import StorageError
+from raft.errors import Compacted, StorageError
 from raft.messages import ConfState, Entry, HardState, Snapshot
 
 log = logging.getLogger(__name__)
@@ -47,6 +51,9 @@ log = logging.getLogger(__name__)
 _HALF_LOST: Final = f"Check --data-dir and --wal-dir. If the files are lost, {REBUILD}"
 
 DISK_FULL_PAUSE_SECONDS: Final = 0.5
+
+_ALL: Final = 1 << 60
+_NO_DAMAGE: Final = (errno.EMFILE, errno.ENFILE, errno.ENOMEM)
 
 SMALL_SNAPSHOT_BYTES: Final = 8 << 20
 """A snapshot up to this size costs less than any log."""
@@ -60,7 +67,7 @@ class StorageConfig(NamedTuple):
     need older entries get the snapshot, unless that costs more. `memory_bytes` limits the entries in memory."""
 
     segment_bytes: int = SEGMENT_BYTES
-    segments_kept: int = 5
+    segments_kept: int = Keep().segments
     snapshots_kept: int = SNAPSHOTS_KEPT
     catch_up_entries: int = 5_000
     catch_up_bytes: int = 64 << 20
@@ -72,6 +79,9 @@ class DurableStorage:
 
     Only one task or thread may use it, and a save must end before the next one begins. After a StorageFailed, every
     save raises StorageFailed.
+
+    `damage` describes a file that could not be read, until a checkpoint has replaced it. The user sets `applied_index`:
+    its state has the entries up to it, so they are not lost with their file.
     """
 
     def __init__(
@@ -84,6 +94,7 @@ class DurableStorage:
         newest: Snapshot,
         pause: Callable[[], Awaitable[object]],
         config: StorageConfig,
+        inspection: Inspection,
     ) -> None:
         """While the disk is full, `pause` is awaited before each new attempt to save."""
         self._wal = wal
@@ -94,8 +105,11 @@ class DurableStorage:
         self._take_newest(newest)
         self._pause = pause
         self._config = config
-        self._created: Snapshot | None = None
-        self._making_room = False
+        self._inspection = inspection
+        self._making_room = self._looking = False
+        self.keep = Keep(config.snapshots_kept, config.segments_kept)
+        self.damage: str | None = None
+        self.applied_index = 0
 
     # Reading
 
@@ -114,10 +128,17 @@ class DurableStorage:
         return self._entries.term(index)
 
     def entries(self, lo: int, hi: int, max_bytes: int) -> Sequence[Entry]:
-        return self._entries.entries(lo, hi, max_bytes)
+        """Also raises CorruptLog, for an entry that is not applied."""
+        try:
+            return self._entries.entries(lo, hi, max_bytes)
+        except CorruptLog as damage:
+            if lo > self.applied_index:
+                raise
+            self.report(damage)
+            raise Compacted(str(damage)) from damage
 
     def snapshot(self) -> Snapshot | None:
-        return self._newest if self._newest.index else None
+        return self._newest if self._newest.index and self.damage is None else None
 
     # Saving
 
@@ -140,14 +161,14 @@ class DurableStorage:
         if hard_state is None and not entries and snapshot is None:
             return _DONE
         self._check_follows(entries, snapshot)
-        created = self._take_created() if snapshot is None else None
-        batch = self._wal.prepare(hard_state, entries, _mark_for(snapshot, created))
+        mark = None if snapshot is None else Mark(snapshot.index, snapshot.term, installed=True)
+        batch = self._wal.prepare(hard_state, entries, mark)
         written = snapshot is None and self._try_write(batch)
         if not written:
             write = partial(self._write, batch, snapshot)
-            return self._finish(self._syncer.run(write), write, hard_state, batch, snapshot, created)
-        if must_sync or entries or created is not None:
-            return self._finish(self._syncer.flush(self._wal), self._wal.sync, hard_state, batch, None, created)
+            return self._finish(self._syncer.run(write), write, hard_state, batch, snapshot)
+        if must_sync or entries:
+            return self._finish(self._syncer.flush(self._wal), self._wal.sync, hard_state, batch, None)
         self._hard_state = hard_state or self._hard_state
         return _DONE
 
@@ -172,11 +193,6 @@ class DurableStorage:
         if entries and not first <= entries[0].index <= last + 1:
             raise StorageError(f"entry {entries[0].index} does not follow {first}..{last}")
 
-    def _take_created(self) -> Snapshot | None:
-        """Returns the snapshot that waits for its mark, unless a newer one was installed since."""
-        created, self._created = self._created, None
-        return created if created is not None and created.index > self.last_snapshot.index else None
-
     def _write(self, batch: Batch, installed: Snapshot | None) -> None:
         """Runs in the worker thread. The snapshot's file comes first, because the record refers to it."""
         if installed is not None:
@@ -190,7 +206,6 @@ class DurableStorage:
         hard_state: HardState | None,
         batch: Batch,
         installed: Snapshot | None,
-        created: Snapshot | None,
     ) -> None:
         while True:
             try:
@@ -203,12 +218,14 @@ class DurableStorage:
         self._hard_state = hard_state or self._hard_state
         if installed is not None:
             self._entries.clear(installed.index, installed.term)
+        self._add(batch)
+        if installed is not None:
+            self.adopt(installed)
+            self.drop(self.keep)
+
+    def _add(self, batch: Batch) -> None:
         for entries, segment, offset, size in batch.records:
             self._entries.add(entries, segment, offset, size)
-        newest = installed if installed is not None else created
-        if newest is not None:
-            self._take_newest(newest)
-            self._purge()
         if self._wal.needs_room:
             self.probe()
 
@@ -220,10 +237,8 @@ class DurableStorage:
 
     def _make_room(self) -> None:
         """Runs in the worker thread, in small steps, so that a save waits only for one step."""
-        was_full = self._wal.full
         self._wal.make_room()
-        if self._wal.full is not was_full:
-            log.error("disk full" if self._wal.full else "the disk has free space again")
+        self._inspection.measure()
         self._making_room = False
         if self._wal.needs_room and not self._wal.full and self._wal.failed is None:
             self.probe()
@@ -237,57 +252,125 @@ class DurableStorage:
 
     def _take_newest(self, snapshot: Snapshot) -> None:
         self._newest = snapshot
-        size = self._snapshotter.size(SnapshotName.of(snapshot))
+        self.snapshot_bytes = size = self._snapshotter.size(SnapshotName.of(snapshot))
         self.cheaper_log_bytes = max(size - SMALL_SNAPSHOT_BYTES, 0) * 2 // 3
         """A log up to this size costs less than the snapshot: to write, to send, and to read at a start."""
 
-    def create_snapshot(self, snapshot: Snapshot) -> None:
-        """Call this when the file of `snapshot` is complete (`Snapshotter.write`). The next save with an fsync writes
-        its mark. Then it is the newest snapshot, and older data is deleted."""
-        if snapshot.index > self.last_snapshot.index:
-            self._created = snapshot
+    async def mark(self, snapshot: Snapshot, *, restart: bool = False) -> bool:
+        """Writes the mark of a snapshot of applied entries. It counts as a save. With `restart`, or if that soon frees
+        much space, the log begins again in a new file. Returns whether it did. Raises DiskFull instead of waiting,
+        and StorageFailed and CorruptLog."""
+        if snapshot.index < max(self._newest.index, 1):
+            return False
+        mark, part = Mark(snapshot.index, snapshot.term, installed=False), self._config.segment_bytes // 8
+        if restart or self._entries.bytes_after(snapshot.index) <= part < self._wal.offset:
+            try:
+                rest = self._entries_after(snapshot.index)
+                await self._write_once(self._wal.prepare(self._hard_state, rest, mark, restart=True))
+                return True
+            except DiskFull:
+                pass  # the current file has prepared space
+            except CorruptLog as damage:
+                if self.applied_index <= snapshot.index:
+                    raise
+                self.report(damage)
+        await self._write_once(self._wal.prepare(None, (), mark))
+        return False
 
-    def _purge(self) -> None:
-        newest, entries, config = self._newest, self._entries, self._config
-        for_slow_followers = max(
-            entries.first_within(newest.index, config.catch_up_bytes), newest.index - config.catch_up_entries + 1
-        )
-        entries.forget(min(for_slow_followers, entries.first_within(newest.index, self.cheaper_log_bytes)) - 1)
-        self._syncer.defer(partial(_purge, self._snapshotter, self._wal, newest, entries.first_index - 1, config))
+    def _entries_after(self, index: int) -> Sequence[Entry]:
+        return self._entries.entries(index + 1, self.last_index + 1, _ALL) if index < self.last_index else ()
+
+    async def _write_once(self, batch: Batch) -> None:
+        await self._syncer.run(partial(self._wal.write, batch))
+        self._add(batch)
+
+    def adopt(self, snapshot: Snapshot) -> None:
+        """Call this when the file of a marked snapshot is complete. A newer one may have been installed since."""
+        if snapshot.index >= self._newest.index:
+            self._take_newest(snapshot)
+
+    # Old files
+
+    @property
+    def log_bytes(self) -> int:
+        """The size of the log that a checkpoint would replace."""
+        return max(self._entries.bytes_after(self._newest.index), self._wal.offset)
+
+    async def make_way(self) -> None:
+        """Call this before a snapshot is written. If it is large, it takes the place of the oldest one."""
+        if self.snapshot_bytes > SMALL_SNAPSHOT_BYTES and self.damage is None and self.missing is None:
+            self.drop(self.keep._replace(snapshots=self.keep.snapshots - 1), self.last_index)
+            await self.look()
+
+    def drop(self, keep: Keep, followers_at: int = 0) -> None:
+        """Begins to delete old files. Slow followers still get some entries before `followers_at`, by default the
+        newest snapshot."""
+        newest, entries = self._newest, self._entries
+        first = self._first_for_followers(followers_at or newest.index) if keep.extras else _ALL
+        entries.forget(min(first - 1, newest.index))
+        self._syncer.defer(partial(purge, self._snapshotter, self._wal, newest, entries.first_index - 1, keep))
         self._syncer.defer(self._free_space)
+
+    def _first_for_followers(self, index: int) -> int:
+        entries, config = self._entries, self._config
+        usual = max(entries.first_within(index, config.catch_up_bytes), index - config.catch_up_entries + 1)
+        return min(usual, entries.first_within(index, self.cheaper_log_bytes))
 
     def _free_space(self) -> None:
         """Runs in the worker thread, in small steps, so that a save waits only for one step."""
         if self._wal.free_space():
             self._syncer.defer(self._free_space)
 
+    async def drop_now(self, keep: Keep) -> None:
+        """Returns when the space is free."""
+        self.drop(keep)
+        self._syncer.defer(self._wal.trash.empty)
+        self.probe()
+        await self.look()
+
+    # The state of the files
+
+    @property
+    def free(self) -> Free:
+        return self._inspection.free
+
+    @property
+    def missing(self) -> str | None:
+        """The path of a needed file that was gone at the last look."""
+        return self._inspection.missing
+
+    def look(self) -> Awaitable[None]:
+        return self._syncer.run(partial(self._look, self._newest, self.snapshot_bytes))
+
+    def look_soon(self) -> None:
+        if not self._looking:
+            self._looking = True
+            self._syncer.defer(partial(self._look, self._newest, self.snapshot_bytes))
+
+    def _look(self, newest: Snapshot, size: int) -> None:
+        self._looking = False
+        self._inspection.look(newest, size)
+
+    async def recreate(self) -> None:
+        """Makes a deleted directory ready for a checkpoint. Raises OSError and StorageFailed."""
+        await self.look()
+        await self._syncer.run(self._inspection.recreate)
+        self.raise_failure()
+
+    def report(self, damage: DataCorrupt) -> None:
+        cause = damage.__cause__
+        if not (isinstance(cause, OSError) and cause.errno in _NO_DAMAGE):
+            self.damage = self.damage or str(damage)
+
+    def raise_failure(self) -> None:
+        """Raises the StorageFailed that the next save would meet."""
+        if self._wal.failed is not None:
+            raise self._wal.failed
+
     def close(self) -> None:
-        """Waits for unfinished work, tries to write a waiting mark, and closes the files."""
+        """Waits for unfinished work, and closes the files."""
         self._syncer.close()
-        if self._created is not None:
-            with contextlib.suppress(DiskFull, StorageFailed):  # the next start then uses an older snapshot
-                self._wal.write(self._wal.prepare(None, (), _mark_for(None, self._created)))
         self._wal.close()
-
-
-def _mark_for(installed: Snapshot | None, created: Snapshot | None) -> Mark | None:
-    if installed is not None:
-        return Mark(installed.index, installed.term, installed=True)
-    return None if created is None else Mark(created.index, created.term, installed=False)
-
-
-def _purge(snapshotter: Snapshotter, wal: WAL, newest: Snapshot, forgotten: int, config: StorageConfig) -> None:
-    """Deletes old snapshots, and removes old log files. The log still begins at the second newest snapshot, in case the
-    newest one gets damaged. If only one snapshot is kept, it begins there. Raft may read all entries after
-    `forgotten`."""
-    try:
-        snapshotter.purge(newest, config.snapshots_kept, wal.trash)
-        known = [name.index for name in snapshotter.names() if name.index <= newest.index]
-    except OSError as error:  # too many open files, for example
-        log.warning("old snapshots could not be deleted: %s", error)
-        return
-    needed = 2 if config.snapshots_kept > 1 else 1
-    wal.release(min(known[needed - 1], forgotten) if len(known) >= needed else 0, config.segments_kept)
 
 
 class _Done(Awaitable[None]):
@@ -379,7 +462,10 @@ def open_storage(
         hard_state = HardState(snapshot.term)
     hard_state = hard_state._replace(commit=max(hard_state.commit, snapshot.index))
     replayed.entries.term_before = snapshot.term
-    storage = DurableStorage(wal, snapshotter, syncer, replayed.entries, hard_state, snapshot, pause, config)
+    inspection = Inspection(disk, wal, snapshotter, directory_file)
+    storage = DurableStorage(
+        wal, snapshotter, syncer, replayed.entries, hard_state, snapshot, pause, config, inspection
+    )
     clock_file = ClockFile(disk, os.path.join(os.path.dirname(snap_dir), "clock"), syncer)
     return OpenedStorage(storage, replayed.metadata, reader, snapshotter, clock_file, directory_file)
 
@@ -388,7 +474,7 @@ def _choose_snapshot(
     disk: Disk, wal_dir: str, snapshotter: Snapshotter, memory_bytes: int, hopeful: bool
 ) -> tuple[SnapshotReader, ReplayedLog, Tail]:
     """Returns the newest undamaged snapshot with a mark in the log, and the log after it. If there is one, it
-    renames damaged snapshots, and deletes newer ones without a mark, because `_purge` would count them."""
+    renames damaged snapshots, and deletes newer ones without a mark, because `purge` would count them."""
     damaged: dict[SnapshotName, CorruptSnapshot] = {}
     unmarked: list[SnapshotName] = []
     for name in snapshotter.names():

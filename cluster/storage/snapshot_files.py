@@ -47,9 +47,7 @@ from raft.messages import Snapshot
 
 log = logging.getLogger(__name__)
 
-SNAPSHOTS_KEPT = 5
-LARGE_BYTES = 256 << 20
-"""Of larger snapshots, only two are kept, unless more than `SNAPSHOTS_KEPT` are asked for."""
+SNAPSHOTS_KEPT = 2
 _READ_BYTES = 512 << 10
 SUFFIX = ".snap"
 _RECEIVED = ".received"
@@ -92,6 +90,7 @@ class Snapshotter:
             if name.endswith((TEMPORARY_SUFFIX, _RECEIVED)):
                 with contextlib.suppress(FileNotFoundError):  # a child process of that run may delete it, too
                     self._disk.unlink(self._join(name))
+        self._disk.fsync_dir(self.directory)  # that run may have ended before the name of its last snapshot was durable
 
     def discard(self, pid: int) -> None:
         """Deletes unfinished files of this child process, which has ended."""
@@ -206,15 +205,20 @@ class Snapshotter:
         for name in names:
             self._disk.unlink(self.path(name))
 
-    def purge(self, newest: Snapshot, keep: int = SNAPSHOTS_KEPT, trash: Trash | None = None) -> None:
-        """Deletes old snapshots, except the `keep` newest ones up to `newest`. Keeps one of them as a spare file.
-        The others go into `trash`, if there is one. A file that can't be deleted only takes up space."""
-        if keep <= SNAPSHOTS_KEPT and self.size(SnapshotName.of(newest)) > LARGE_BYTES:
-            keep = min(keep, 2)
+    def purge(
+        self, newest: Snapshot, keep: int = SNAPSHOTS_KEPT, trash: Trash | None = None, *, extras: bool = True
+    ) -> None:
+        """Deletes old snapshots, except the `keep` newest ones up to `newest`. With `extras`, it keeps one of them as a
+        spare file, and the damaged ones. Files go into `trash`, if there is one. A file that can't be deleted only
+        takes up space."""
         old = [name for name in self.names() if name.index <= newest.index][max(keep, 1) :]
-        spared = any(_is_spare(name) for name in self._disk.listdir(self.directory))
+        files = self._disk.listdir(self.directory)
+        spared = not extras or any(map(_is_spare, files))
         delete = self._disk.unlink if trash is None else trash.put
         try:
+            for text in files:
+                if _is_leftover(text, newest, extras):
+                    delete(self._join(text))
             for name in reversed(old):
                 if spared:
                     delete(self.path(name))
@@ -227,6 +231,16 @@ class Snapshotter:
 
     def _join(self, name: str) -> str:
         return os.path.join(self.directory, name)
+
+
+def _is_leftover(text: str, newest: Snapshot, keeps_extras: bool) -> bool:
+    stem, suffix = os.path.splitext(text)
+    name = SnapshotName.parse(stem)
+    if name is None:
+        return False
+    if suffix == _RECEIVED:  # raft has not needed it
+        return name.index < newest.index
+    return suffix in (_SPARE, _BROKEN) and not keeps_extras
 
 
 def _is_spare(name: str) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 
 from cluster.storage.disk import Disk, shrink
@@ -21,6 +22,12 @@ class Trash:
         """Gives a file a temporary name, so that the next start deletes it if this one doesn't. Raises OSError."""
         self._disk.rename(path, path + TEMPORARY_SUFFIX)
         self._paths.append(path + TEMPORARY_SUFFIX)
+
+    def empty(self) -> None:
+        """Deletes all files at once, for a caller that needs the space now."""
+        while self._paths:
+            with contextlib.suppress(OSError):
+                self._disk.unlink(self._paths.pop())
 
     def free_space(self) -> bool:
         """Does one step. Returns whether there are more. A file that can't be deleted only takes up space."""

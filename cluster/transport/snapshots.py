@@ -19,6 +19,7 @@ from typing import BinaryIO, ParamSpec, Protocol, TypeVar
 
 from zlib_ng.zlib_ng import crc32
 
+from cluster.storage.failures import DataCorrupt
 from cluster.transport.dial import Connection, DialError, Dialler, describe, read_head
 from cluster.transport.frame import LENGTH_BYTES, FrameError, decode_message, encode_frame
 from cluster.transport.handshake import SNAPSHOT_PATH, Identity, request_headers
@@ -166,6 +167,8 @@ async def receive_snapshot(body: ByteReader, length: int, sender: int, member_id
         raise SnapshotError("connection lost during the transfer") from None
     except TimeoutError:
         raise SnapshotError(f"no data for {PIECE_SECONDS:g} s") from None
+    except DataCorrupt as damage:  # the transfer's own checksum was right
+        raise SnapshotError(f"the sender's snapshot is damaged at offset {damage.offset}: {damage.reason}") from damage
     except (OSError, ValueError) as error:
         raise SnapshotError(describe(error)) from error
     return message

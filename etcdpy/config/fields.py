@@ -117,8 +117,8 @@ class Config:
         "", optional_listen_urls, "URLs to listen on for /metrics and /health only, without client certificates."
     )
     socket_reuse_port: bool = _member("false", boolean, "Let other processes listen on the same ports (SO_REUSEPORT).")
-    max_snapshots: int = _member("5", maximum, "Maximum number of snapshot files to keep (0: unlimited).")
-    max_wals: int = _member("5", maximum, "Maximum number of write-ahead log files to keep (0: unlimited).")
+    max_snapshots: int = _member("2", maximum, "Maximum number of snapshot files to keep (0: unlimited).")
+    max_wals: int = _member("2", maximum, "Maximum number of write-ahead log files to keep (0: unlimited).")
 
     initial_advertise_peer_urls: tuple[Url, ...] = _clustering(
         DEFAULT_PEER_URL, _or_peer_default(advertised_urls), "This member's peer URLs, as the other members reach them."

@@ -185,7 +185,7 @@ class Server:
         self.replica.start()
         for warning in warnings(self._config):
             log.warning(warning)
-        cluster = ClusterService(self.node, time.time)
+        cluster = ClusterService(self.node, time.time, self.replica.checkpoints)
         self._watching = [
             asyncio.create_task(CertificateExpiry(self._tls.expiries, time.time).watch()),
             asyncio.create_task(self._sources.disk_usage.watch()),

@@ -18,18 +18,20 @@ from cluster.members.cluster_version import Version
 from cluster.state_machine import Position, UnknownCommand
 from etcdpy.member.commands import Stores, expected_seconds, is_quick, named
 from etcdpy.snapshot_rows import SnapshotFormatError
+from etcdpy.v2 import quota as v2_quota
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store import snapshot
 from etcdpy.v2.store.snapshot import Summary
 from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
 from etcdpy.v3.commands import FIRST_OP, Op
 from etcdpy.v3.errors import ONLY_V2_ROOT, RequestError
-from etcdpy.v3.state_machine import VersionedStateMachine
+from etcdpy.v3.state_machine import VersionedStateMachine, needs_space
 from etcdpy.v3.store import snapshot as versioned_snapshot
 
 SEVERAL: Final = b"etcdpy state 1\n"
 _FIRST_VERSIONED_OP: Final = int(FIRST_OP)
 _ADMITTED: Final = int(Op.ADMITTED)
+_ONLY_IN_MEMORY_BYTES: Final = 260
 _LENGTH: Final = struct.Struct(">I")
 
 
@@ -83,6 +85,19 @@ class StateMachine:
     def used_bytes(self) -> int:
         """The approximate memory of both stores."""
         return self.v2.store.bytes + self.v3.store.bytes
+
+    def dump_bytes(self) -> int:
+        """With the events of v2, and without most of what the objects of v3 cost in memory."""
+        keys = self.v3.store.keys
+        return self.used_bytes() + self.v2.store.history.value_bytes() - _ONLY_IN_MEMORY_BYTES * len(keys.living)
+
+    def adds_data(self, command: Any) -> bool:
+        """Whether a full store would refuse it."""
+        if command.op < _FIRST_VERSIONED_OP:
+            return v2_quota.refusal(self.v2.store, command) is not None
+        while hasattr(command, "command"):
+            command = command.command
+        return needs_space(command)
 
     def membership_changed(self, position: Position) -> None:
         self.v2.membership_changed(position)

@@ -18,7 +18,7 @@ from urllib.parse import parse_qs
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from cluster.errors import ClusterError
+from cluster.errors import ClusterError, NoSpace
 from etcdpy.cluster_service import ClusterService
 from etcdpy.http.app import Route
 from etcdpy.http.request import Handler, Request
@@ -63,12 +63,17 @@ class Health(Collector):
 
     async def _health(self, request: Request) -> Response:
         """With `serializable=true`, only this member counts, and not the cluster. `exclude` names an alarm that
-        does not count."""
+        does not count, and NOSPACE stands for a full disk, too."""
         query = parse_qs(request.query)
-        if alarms := [name for name in self._alarms() if name not in query.get("exclude", ())]:
+        excluded = query.get("exclude", ())
+        if alarms := [name for name in self._alarms() if name not in excluded]:
             reason = f"ALARM {alarms[0]}"
+        elif self._cluster.files.is_full and "NOSPACE" not in excluded:
+            reason = f"DISK FULL:{NoSpace.text}"
         elif query.get("serializable", [""])[0] == "true":
             reason = ""
+        elif self._cluster.files.damage:  # not for liveness probes: a restart would lose the copy in memory
+            reason = "DAMAGED FILE:see the member's log"
         elif not self._cluster.node.status.lead:
             reason = "RAFT NO LEADER"
         else:

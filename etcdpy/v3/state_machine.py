@@ -54,6 +54,10 @@ class Applied(NamedTuple):
     value: Any
 
 
+def needs_space(command: Any) -> bool:
+    return command.op in _WITH_SPACE and (command.op != Op.TXN or has_put(command))
+
+
 class VersionedStateMachine:
     """`alarms` has pairs of a member's id and an `AlarmKind`. In a restored backup, `is_stopped` is true until the
     first command: then the deadlines of leases are only the time that was left."""
@@ -149,7 +153,7 @@ class VersionedStateMachine:
         kinds = {kind for _, kind in self.alarms}
         if AlarmKind.CORRUPT in kinds and command.op in _WITHOUT_CORRUPTION:
             raise RequestError(CORRUPT)
-        if AlarmKind.NOSPACE in kinds and command.op in _WITH_SPACE and (command.op != Op.TXN or has_put(command)):
+        if AlarmKind.NOSPACE in kinds and needs_space(command):
             raise RequestError(NO_SPACE)
 
     def _change_alarms(self, alarm: Alarm) -> list[tuple[int, int]]:

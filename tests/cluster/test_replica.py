@@ -150,6 +150,10 @@ def test_a_member_publishes_its_name_once_it_has_an_entry_and_until_it_succeeds(
     in_simulated_time(scenario())
 
 
+async def at_once(work: Callable[[], object]) -> None:
+    work()
+
+
 class Alone:
     """A replica on a disk in memory. This object is its transport, and the test plays the other member."""
 
@@ -170,6 +174,7 @@ class Alone:
             monotonic_ns=self.monotonic_ns,
             wall_ns=lambda: 0,
             run_in_child=self.endless_child,
+            in_thread=at_once,
         )
         files = open_storage(self.disk, WAL_DIR, SNAP_DIR, InlineSyncer())
         self.replica = Replica(files, self.machine(), self, runtime, ReplicaConfig(**config))
@@ -730,7 +735,7 @@ def test_a_follower_waits_for_a_leader_that_applies_a_slow_command(
     async def scenario() -> None:
         async with (alone := with_slow_commands()).running() as replica:
             entry = Entry(2, 2, data=with_prefix(1, pack_commands(5, [pack_value(seconds)])))
-            await alone.hear(MessageType.APP, log_term=1, index=1, entries=(entry,))
+            await alone.hear(MessageType.APP, log_term=1, index=1, entries=(entry,), commit=2)
             if not is_connected:
                 alone.active_since = lambda member_id: None
             await asyncio.sleep(5)
@@ -754,15 +759,39 @@ def test_a_leader_waits_for_followers_that_apply_a_slow_command() -> None:
     in_simulated_time(scenario())
 
 
-def test_the_estimates_of_many_slow_commands_do_not_add_up() -> None:
+def test_work_that_is_only_expected_excuses_no_silent_leader() -> None:
     """For example, when many clients delete the same keys, and the leader's disk hangs."""
 
     async def scenario() -> None:
         alone = with_slow_commands()
         alone.machine().is_divisible = True
         async with alone.running() as replica:
-            entry = Entry(2, 2, data=with_prefix(1, pack_commands(5, [pack_value(0.4)] * 40)))
+            entry = Entry(2, 2, data=with_prefix(1, pack_commands(5, [pack_value(16)] * 40)))
             await alone.hear(MessageType.APP, log_term=1, index=1, entries=(entry,))
-            await until(lambda: not replica.node.status.lead, "an election", seconds=3.6)
+            await until(lambda: not replica.node.status.lead, "an election", seconds=2.1)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("seconds", [0, 2])
+def test_all_followers_hear_of_the_commit_before_the_leader_applies_a_slow_command_of_one(seconds) -> None:
+    async def scenario() -> None:
+        alone, counter, told = Alone(names="abc"), SlowCounter(), set()
+        alone.machine = lambda: counter
+        counter.apply = lambda commands, at: [told.update(one.to for one in alone.sent if one.commit >= at[0])]
+        async with alone.running() as replica:
+            await alone.lead()
+            first, second = (voter for voter in replica.membership.voters if voter != replica.id)
+
+            async def hear(kind, sender, **fields):
+                replica.receive(Message(kind, replica.id, sender, replica.node.term, **fields))
+                await asyncio.sleep(0.01)
+
+            for follower in (first, second) * 2:
+                await hear(MessageType.APP_RESP, follower, index=replica.storage.last_index)
+            data = with_prefix(replica.node.term, pack_commands(5, [pack_value(seconds)]))
+            await hear(MessageType.PROP, first, entries=(Entry(0, 0, data=data),))
+            await hear(MessageType.APP_RESP, first, index=replica.storage.last_index)
+            assert told == ({first, second} if seconds else {first})
 
     in_simulated_time(scenario())

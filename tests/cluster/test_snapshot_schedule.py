@@ -35,7 +35,13 @@ class State:
     def dump(self) -> Iterator[bytes]:
         return iter(())
 
-    def create_snapshot(self, snapshot: Snapshot) -> None:
+    async def nothing(self, *arguments) -> None:
+        pass
+
+    mark = make_way = nothing
+    drop = look_soon = keep = Mock()
+
+    def adopt(self, snapshot: Snapshot) -> None:
         self.created.append(snapshot)
 
     def discard(self, pid: int) -> None:
@@ -87,6 +93,7 @@ def scenario(
                 applier=cast(Applier, state),
                 state_machine=cast(StateMachine, state),
                 storage=state,
+                between_saves=lambda save: save(),
                 files=cast(Snapshotter, state),
                 conf_state=lambda: members,
                 runtime=real_runtime(asyncio.get_running_loop())._replace(
@@ -232,12 +239,13 @@ def test_only_one_child_process_runs_at_a_time() -> None:
 def test_the_child_process_writes_the_state_with_pauses() -> None:
     state, parts = Mock(applied_commands=1, is_within_entry=False), Mock()
     parts.create_task.side_effect = lambda finishing: finishing.close()
-    parts.monotonic.return_value = state.applied_bytes = state.applied_entries = 0
+    parts.monotonic.return_value = state.applied_bytes = state.applied_entries = parts.cheaper_log_bytes = 0
     del state.freeze
     SnapshotSchedule(
         applier=state,
         state_machine=state,
         storage=parts,
+        between_saves=parts,
         files=parts,
         conf_state=ConfState,
         runtime=parts,

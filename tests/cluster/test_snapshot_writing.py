@@ -10,7 +10,7 @@ import pytest
 from cluster.runtime import real_runtime
 from cluster.snapshot_writing import REST_FACTOR, STEP_SECONDS, write_in_steps
 from cluster.storage.disk import RealDisk
-from cluster.storage.snapshot_files import LARGE_BYTES, SnapshotName, Snapshotter
+from cluster.storage.snapshot_files import SnapshotName, Snapshotter
 from raft.messages import ConfState, Snapshot
 from tests.support.waiting import until
 
@@ -69,11 +69,11 @@ def test_a_cancelled_snapshot_leaves_no_file(tmp_path):
     assert not list(tmp_path.iterdir())
 
 
-@pytest.mark.parametrize(("size", "kept"), [(LARGE_BYTES, 5), (LARGE_BYTES + 1, 2)])
-def test_only_two_large_snapshots_are_kept(tmp_path, size, kept):
+@pytest.mark.parametrize(("asked", "kept"), [((5,), 5), ((), 2)])
+def test_only_two_large_snapshots_are_kept_unless_more_are_asked_for(tmp_path, asked, kept):
     files = Snapshotter(RealDisk(), str(tmp_path))
     for index in range(1, 8):
         with open(files.path(SnapshotName(index, 2)), "wb") as sparse:
-            sparse.truncate(size)
-    files.purge(SNAPSHOT)
+            sparse.truncate(1 << 30)
+    files.purge(SNAPSHOT, *asked)
     assert len(files.names()) == kept

@@ -224,7 +224,7 @@ def test_a_long_log_leads_to_one_snapshot_even_if_no_write_follows(
 ) -> None:
     monkeypatch.setattr("cluster.snapshot_schedule.MAX_LOG_BYTES", 10_000)
     begun, ended = 0, 0
-    header, create_snapshot = Applier.header, DurableStorage.create_snapshot
+    header, create_snapshot = Applier.header, DurableStorage.adopt
 
     def begin(applier: Applier) -> bytes:
         nonlocal begun
@@ -237,7 +237,7 @@ def test_a_long_log_leads_to_one_snapshot_even_if_no_write_follows(
         create_snapshot(storage, snapshot)
 
     monkeypatch.setattr(Applier, "header", begin)
-    monkeypatch.setattr(DurableStorage, "create_snapshot", end)
+    monkeypatch.setattr(DurableStorage, "adopt", end)
 
     async def scenario(cluster: Cluster) -> None:
         (member,) = cluster.members

@@ -17,7 +17,7 @@ from tests.support.disk import SimDisk
 
 class DurableLog:
     """`terms` has the term of each entry after `base`. `base_term` is the term at `base`, or 0 if it is unknown.
-    `unbacked` is a mark without a durable snapshot.
+    `unbacked` is the mark of an installed snapshot that is not durable.
     """
 
     def __init__(self, disk: SimDisk, wal_dir: str, snap_dir: str) -> None:
@@ -120,9 +120,9 @@ class DurableLog:
 
     def _add_mark(self, mark: Mark) -> None:
         path = os.path.join(self._snap_dir, str(SnapshotName(mark.index, mark.term)))
-        if not self._disk.is_durable(path):
+        if mark.installed and not self._disk.is_durable(path):
             self.unbacked = mark
-        if mark.installed:
+        if mark.installed or self.base == self.last < mark.index:  # the first file may be that of a checkpoint
             self.terms.clear()
             self.base = self.last = mark.index
             self.base_term = mark.term

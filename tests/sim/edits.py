@@ -474,10 +474,24 @@ EDITS = [
     ),
     Edit(
         "marks_before_snapshots",
-        "the log refers to an unfinished snapshot",
-        "cluster.snapshot_schedule:SnapshotSchedule._finish",
-        "        await write()\n        self._storage.create_snapshot(snapshot)",
-        "        self._storage.create_snapshot(snapshot)\n        await write()",
+        "the member relies on an unfinished snapshot",
+        "cluster.snapshot_schedule:SnapshotSchedule._make_usual",
+        "    await write()\n    self._storage.adopt(snapshot)",
+        "    self._storage.adopt(snapshot)\n    await write()",
+    ),
+    Edit(
+        "checkpoints_forget_unapplied_entries",
+        "the new log file of a checkpoint lacks the entries after the snapshot",
+        "cluster.storage.durable:DurableStorage.mark",
+        "rest = self._entries_after(snapshot.index)",
+        "rest = ()",
+    ),
+    Edit(
+        "hopeful_starts_check_nothing",
+        "a hopeful start loads its snapshot without the checksums",
+        "cluster.storage.snapshot_files:Snapshotter.open_reader",
+        "self.path(SnapshotName.of(snapshot)))",
+        "self.path(SnapshotName.of(snapshot)), verifies=False)",
     ),
     Edit(
         "names_of_received_snapshots_are_not_synced",

@@ -7,6 +7,7 @@ import errno
 from random import Random
 from typing import TYPE_CHECKING
 
+from cluster.storage.snapshot_files import SnapshotName
 from raft.messages import ConfChangeType, Message, MessageType
 from tests.support.disk import SimDisk
 
@@ -237,12 +238,37 @@ class Faults:
         member = self._running(random)
         if member is None or not self._world.churn.may_lose_one():
             return
+        ending = random.choice(("", str(SnapshotName.of(member.files.storage.last_snapshot))))
         self._stop(member, random, power=True)
         if member.state == DOWN:
             member.read_disk_again()
-            where = member.disk.rot()
+            where = member.disk.rot(ending)
             member.rotten = member.disk_is_read = True
             self._world.trace(f"bit rot at {member}: {where}")
+
+    def _rot_while_running(self, random: Random) -> None:
+        """A new learner then needs the leader's files."""
+        member = self._leader(random)
+        if member is None or not self._world.churn.may_lose_one():
+            return
+        self._add_learner(random)
+        if member.state == RUNNING:
+            self._world.watch.read_disk(member)
+            ending = random.choice((".wal", str(SnapshotName.of(member.files.storage.last_snapshot))))
+            member.rotten = True
+            self._world.trace(f"bit rot at the running {member}: {member.disk.rot(ending)}")
+
+    def _checkpoint(self, random: Random) -> None:
+        """Often, the power fails during it, or soon after it."""
+        if member := self._running(random):
+            member.guarded(lambda: member.replica.checkpoints.ask(lambda failure: None))
+            if random.random() < 0.7:
+                member.disk.crash_in = random.randrange(3 * DISK_CALLS_AHEAD)
+
+    def _small_volume(self, random: Random) -> None:
+        if member := self._running(random):
+            member.disk.capacity = random.choice((40, 60, 100)) << 10
+            self._world.after(8 * SECOND, "room", None, setattr, member.disk, "capacity", 1 << 40)
 
     def _wiped_disk(self, random: Random) -> None:
         """The only founder of a cluster is spared: with an empty disk, it would be a majority without data."""

@@ -26,6 +26,7 @@ from cluster.runtime import Runtime
 from cluster.storage.directory_file import Directory, directory_path, write_directory
 from cluster.storage.durable import OpenedStorage, StorageConfig, open_storage
 from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
+from cluster.storage.snapshot_format import CorruptSnapshot
 from cluster.storage.syncer import InlineSyncer
 from cluster.transport.introduction import DataCheck
 from cluster.transport.transport import TransportListener
@@ -239,7 +240,7 @@ class SimMember:
         if self.state != DOWN:
             return
         try:
-            self._boot()
+            self._boot_as_the_server_does()
         except PowerCut:
             self.crash(power=True)
         except (StorageFailed, DiskFull, OSError) as failure:
@@ -267,7 +268,16 @@ class SimMember:
         self.durable.reset()
         self.durable.advance()
 
-    def _boot(self) -> None:
+    def _boot_as_the_server_does(self) -> None:
+        try:
+            self._boot(hopeful=True)
+        except CorruptSnapshot:
+            self.world.trace(f"{self} starts again, with the full check")
+            self.state, self.disk_is_read = DOWN, True
+            self.disk.kill_process()
+            self._boot(hopeful=False)
+
+    def _boot(self, *, hopeful: bool) -> None:
         world, plan = self.world, self.world.plan
         if not self.disk_is_read:
             self.read_disk_again()
@@ -279,6 +289,7 @@ class SimMember:
             InlineSyncer(),
             DiskFullPause,
             StorageConfig(plan.segment_bytes, 2, 3, plan.catch_up_entries, memory_bytes=plan.log_memory_bytes),
+            hopeful=hopeful,
         )
         world.watch.recovered(self, files.storage)
         self.files = files._replace(clock_file=WatchedClockFile(self, "/member/clock"))
@@ -400,10 +411,9 @@ class SimMember:
             self.world.trace(f"{self} loses power in its work")
             self.world.crashed(self, power=True)
             return
-        except (StorageFailed, DiskFull) as failure:
+        except (StorageFailed, DiskFull, DataCorrupt) as failure:
             self._work = None
-            self.world.trace(f"{self} stops: {type(failure).__name__}")
-            self.world.crashed(self, power=False)
+            self._exit(failure)
             return
         else:
             delay = self.world.disk_delay(self) if wait is None else wait
@@ -446,6 +456,14 @@ class SimMember:
         except PowerCut:
             self.world.trace(f"{self} loses power")
             self.world.crashed(self, power=True)
+        except StorageFailed as failure:
+            self._exit(failure)
+
+    def _exit(self, failure: Exception) -> None:
+        if isinstance(failure, DataCorrupt) and not self.rotten:
+            self.world.fail("no damage without a cause", f"{self}: {failure}")
+        self.world.trace(f"{self} stops: {type(failure).__name__}")
+        self.world.crashed(self, power=False)
 
     def hear_of_removal(self, life: int) -> None:
         """Another member has told this one that it was removed."""
@@ -478,10 +496,11 @@ class SimMember:
             task.close()
             return
         try:
-            task.send(None)
+            self.guarded(partial(task.send, None))
         except StopIteration:
             return
         self._create_task(task)
+        self.wake()
 
 
 class _Later:

@@ -62,6 +62,9 @@ FAULTS = {
     "add_again": 1,
     "two_changes": 2,
     "heal": 3,
+    "checkpoint": 6,
+    "small_volume": 2,
+    "rot_while_running": 1,
 }
 
 

@@ -14,6 +14,8 @@ import os
 from collections.abc import Callable
 from random import Random
 
+from cluster.storage.disk import FileStatus
+
 SECTOR = 512
 
 
@@ -87,9 +89,11 @@ class SimDisk:
         self.crash_in = None
         self.errors.clear()
 
-    def rot(self) -> str | None:
-        """Flips one bit of the written data, not of the zeros after it. Returns its place."""
+    def rot(self, ending: str = "") -> str | None:
+        """Flips one bit of the written data, not of the zeros after it. Returns its place. `ending` is that of
+        the file's name."""
         paths = [path for path in sorted(self._durable_names) if any(self._durable_names[path].durable)]
+        paths = [path for path in paths if path.endswith(ending)]
         if not paths:
             return None
         path = self._random.choice(paths)
@@ -217,6 +221,15 @@ class SimDisk:
 
     def exists(self, path: str) -> bool:
         return path in self._names or any(name.startswith(path + "/") for name in self._names)
+
+    def status(self, file: str | int) -> FileStatus | None:
+        found = self._handles[file][1] if isinstance(file, int) else self._names.get(file)
+        if found is None:
+            return FileStatus(0, 0, 0) if file == "/" or self.exists(file) else None
+        return FileStatus(0, id(found), len(found.data))
+
+    def free_bytes(self, path: str) -> int:
+        return self.capacity if self.capacity == 1 << 40 else max(self.capacity - self.used, 0)
 
     def mkdir(self, path: str) -> None:
         """A directory exists as soon as it has a file."""

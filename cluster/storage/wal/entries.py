@@ -108,6 +108,10 @@ class SavedEntries:
         record = bisect_left(self._sums, self._sums[end] - max_bytes, 0, end)
         return max(self._firsts[record], self.first_index) if record < end else last + 1
 
+    def bytes_after(self, index: int) -> int:
+        """The size of the records that begin after this entry."""
+        return self._sum - self._sums[bisect_right(self._firsts, index)]
+
     # Reading, as in `raft.storage.Storage`
 
     def term(self, index: int) -> int:

@@ -8,12 +8,14 @@ does not start, because it has acknowledged the entries after the damage (FAST'1
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import os
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from cluster.storage.disk import Disk, opened, syncing, writing
+from cluster.storage.failures import DiskFull
 from cluster.storage.wal.entries import MEMORY_BYTES, SavedEntries
 from cluster.storage.wal.record import (
     BadRecord,
@@ -28,7 +30,7 @@ from cluster.storage.wal.record import (
     find_barrier,
     read_record,
 )
-from cluster.storage.wal.segment import SUFFIX, SegmentName, room_beyond
+from cluster.storage.wal.segment import SUFFIX, SegmentName, first_needed, room_beyond
 from raft.messages import Entry, HardState
 
 _READ_BYTES: Final = 256 << 10
@@ -62,7 +64,7 @@ class Tail(NamedTuple):
 
 
 def list_segments(disk: Disk, directory: str) -> list[SegmentName]:
-    """The files of the log, in order. Raises CorruptLog if one is missing, or a name is invalid."""
+    """The files of the log, in order. Raises CorruptLog if a name is invalid."""
     segments: list[SegmentName] = []
     for text in disk.listdir(directory):
         if not text.endswith(SUFFIX):
@@ -71,11 +73,14 @@ def list_segments(disk: Disk, directory: str) -> list[SegmentName]:
         if name is None:
             raise CorruptLog(os.path.join(directory, text), 0, "invalid name for a log file")
         segments.append(name)
+    return segments
+
+
+def _refuse_gaps(directory: str, segments: list[SegmentName]) -> None:
     for before, after in itertools.pairwise(segments):
         if after.sequence != before.sequence + 1:
             missing = f"the log file before it, {before.sequence + 1:016x}, is missing"
             raise CorruptLog(os.path.join(directory, str(after)), 0, missing)
-    return segments
 
 
 def read_log(disk: Disk, directory: str, after: int, memory_bytes: int = MEMORY_BYTES) -> tuple[ReplayedLog, Tail]:
@@ -84,9 +89,8 @@ def read_log(disk: Disk, directory: str, after: int, memory_bytes: int = MEMORY_
     segments = list_segments(disk, directory)
     if not segments:
         raise CorruptLog(directory, 0, "the directory has no log files")
-    first = 0
-    while first + 1 < len(segments) and segments[first + 1].index <= after:
-        first += 1
+    first = first_needed(segments, after)
+    _refuse_gaps(directory, segments[first:])
     replay = _Replay(SavedEntries(disk, directory, after, memory_bytes))
     last: _Segment | None = None
     buffer = bytearray()
@@ -242,11 +246,11 @@ class _Replay:
 
 
 def cut_torn_tail(disk: Disk, path: str, offset: int) -> str:
-    """Overwrites the data after `offset` with zeros. Returns the path of a copy. If the power fails during this write,
-    the rest is still a torn write."""
+    """Overwrites the data after `offset` with zeros. Returns the path of a copy, which is incomplete on a full
+    disk. If the power fails during this write, the rest is still a torn write."""
     tail = bytes(_read_file(disk, path, bytearray())[offset:].rstrip(b"\0"))
     copy_path = f"{path}.torn-{offset}"
-    with writing(copy_path):
+    with contextlib.suppress(DiskFull), writing(copy_path):
         copy = disk.create(copy_path)
         try:
             disk.pwrite(copy, tail, 0)

@@ -27,7 +27,8 @@ def room_beyond(end: int) -> int:
 
 
 class SegmentName(NamedTuple):
-    """`index` is that of the first entry after the previous segment."""
+    """`index` is that of the first entry after the previous segment, or that of the snapshot with whose mark the
+    segment begins. Either way, no earlier segment is needed for the entries after it."""
 
     sequence: int
     index: int  # type: ignore[assignment]  # hides the method tuple.index, which is not used here
@@ -39,6 +40,11 @@ class SegmentName(NamedTuple):
     def parse(cls, text: str) -> SegmentName | None:
         match = _NAME.fullmatch(text)
         return cls(int(match[1], 16), int(match[2], 16)) if match else None
+
+
+def first_needed(segments: list[SegmentName], index: int) -> int:
+    """The position of the segment from which on the log has all entries after `index`, and a mark at it."""
+    return max([place for place, name in enumerate(segments) if name.index <= index], default=0)
 
 
 class SegmentFile:

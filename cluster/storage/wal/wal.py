@@ -15,7 +15,7 @@ import os
 from collections.abc import Sequence
 from typing import Final
 
-from cluster.storage.disk import Disk, sync_failure, syncing, writing
+from cluster.storage.disk import Disk, FileStatus, sync_failure, syncing, writing
 from cluster.storage.failures import DiskFull, StorageFailed
 from cluster.storage.trash import Trash
 from cluster.storage.wal.record import (
@@ -29,7 +29,14 @@ from cluster.storage.wal.record import (
     record_bytes,
 )
 from cluster.storage.wal.repair import Metadata, ReplayedLog, Tail, cut_torn_tail, list_segments, write_again
-from cluster.storage.wal.segment import ROOM_STEP_BYTES, SUFFIX, TEMPORARY_SUFFIX, SegmentFile, SegmentName
+from cluster.storage.wal.segment import (
+    ROOM_STEP_BYTES,
+    SUFFIX,
+    TEMPORARY_SUFFIX,
+    SegmentFile,
+    SegmentName,
+    first_needed,
+)
 from raft.messages import Entry, HardState
 
 log = logging.getLogger(__name__)
@@ -85,7 +92,7 @@ class WAL:
         self.failed: StorageFailed | None = None
         self.trash = Trash(disk)
         self._disk = disk
-        self._directory = directory
+        self.directory = directory
         self._metadata = metadata
         self._segments = tail.segments
         self._current = SegmentFile.open(disk, self._path(tail.segments[-1]))
@@ -154,17 +161,21 @@ class WAL:
 
     def close(self) -> None:
         self._current.close()
-        if self._next is not None:
-            self._next.close()
+        self._discard_next()
 
     # Writing.
 
-    def prepare(self, hard_state: HardState | None, entries: Sequence[Entry], mark: Mark | None = None) -> Batch:
-        """Encodes a save for `write`. The mark comes before the entries. Raises RecordTooLarge, StorageFailed."""
+    def prepare(
+        self, hard_state: HardState | None, entries: Sequence[Entry], mark: Mark | None = None, *, restart: bool = False
+    ) -> Batch:
+        """Encodes a save for `write`. The mark comes before the entries. Raises RecordTooLarge, StorageFailed.
+
+        With `restart`, the save begins a new segment, and `entries` must be all that follow the mark. Then its snapshot
+        needs no earlier segment."""
         self._check_usable()
         payloads = _payloads(hard_state, entries, mark)
         size = sum([record_bytes(len(payload)) for payload, _ in payloads])
-        segment, offset, chain, data = self._place(size)
+        segment, offset, chain, data = self._place(size, mark if restart else None)
         start = offset
         pieces = [data]
         offset += len(data)
@@ -183,13 +194,13 @@ class WAL:
         state = hard_state or self._hard_state
         return Batch(b"".join(pieces), start, new_segment, offset, chain, next_index, state, records)
 
-    def _place(self, size: int) -> tuple[SegmentName, int, int, bytes]:
+    def _place(self, size: int, restart: Mark | None) -> tuple[SegmentName, int, int, bytes]:
         """The position for records of this size: the segment, the offset, the chain value there, and the head of a new
         segment.
         """
-        if self._offset + size <= self._segment_bytes:
+        if restart is None and self._offset + size <= self._segment_bytes:
             return self._segments[-1], self._offset, self._chain, b""
-        name = SegmentName(self._segments[-1].sequence + 1, self._next_index)
+        name = SegmentName(self._segments[-1].sequence + 1, self._next_index if restart is None else restart.index)
         head, chain = _encode_head(name, self._metadata, self._chain, self._hard_state)
         return name, 0, chain, head
 
@@ -218,6 +229,11 @@ class WAL:
             raise
         self._offset, self._chain = batch.end, batch.chain
         self._next_index, self._hard_state = batch.next_index, batch.hard_state
+
+    @property
+    def offset(self) -> int:
+        """The bytes of the records in the current segment."""
+        return self._offset
 
     @property
     def handle(self) -> int:
@@ -258,12 +274,17 @@ class WAL:
     def _cut(self, batch: Batch, name: SegmentName) -> None:
         """Begins a new segment with this batch. The segment counts only when it has its final name."""
         self._current.sync(self._offset)
-        new = self._next or self._create_next()
+        if self._next is not None and not self._disk.exists(self._next.path):
+            self._discard_next()
+        new, path = self._next or self._create_next(), self._path(name)
         new.reserve(len(batch.data))
-        new.write(batch.data, 0)
-        new.sync()
-        path = self._path(name)
-        _name_durably(self._disk, new.path, path)
+        try:
+            new.write(batch.data, 0)
+            new.sync()
+            _name_durably(self._disk, new.path, path)
+        except DiskFull:
+            self._discard_next()  # another batch may come next, and needs zeros after it
+            raise
         new.path = path
         self._current.trim(self._offset)
         self._current.close()
@@ -271,8 +292,13 @@ class WAL:
         self._segments.append(name)
         self._unsynced = False
 
+    def _discard_next(self) -> None:
+        unused, self._next = self._next, None
+        if unused is not None:
+            unused.close()
+
     def _create_next(self) -> SegmentFile:
-        self._next = SegmentFile.create(self._disk, os.path.join(self._directory, f"next{SUFFIX}{TEMPORARY_SUFFIX}"))
+        self._next = SegmentFile.create(self._disk, os.path.join(self.directory, f"next{SUFFIX}{TEMPORARY_SUFFIX}"))
         return self._next
 
     # Preparing space.
@@ -282,9 +308,9 @@ class WAL:
         """Whether `make_room` should be called."""
         if self._current_is_short:
             return True
-        end = self._segment_bytes
+        end, following = self._segment_bytes, self._next
         near_end = self._offset + ROOM_AHEAD_BYTES >= end
-        return near_end and (self._next is None or self._next.allocated < min(ROOM_AHEAD_BYTES, end))
+        return near_end and (following is None or following.allocated < min(ROOM_AHEAD_BYTES, end))
 
     @property
     def _current_is_short(self) -> bool:
@@ -311,25 +337,50 @@ class WAL:
     def release(self, index: int, keep: int) -> None:
         """Removes the oldest segments while there are more than `keep`. Keeps all segments with an entry after `index`,
         or with the mark of a snapshot at `index` or later. `free_space` deletes the files."""
-        while len(self._segments) > max(keep, 1) and self._segments[1].index <= index:
-            self._set_aside(str(self._segments.pop(0)))
+        for name in self._segments[: min(first_needed(self._segments, index), max(len(self._segments) - keep, 0))]:
+            try:
+                self._set_aside(str(name))
+            except OSError as error:  # the later ones stay, too, so that there is no gap
+                log.warning("old log file %s could not be removed: %s", name, error)
+                return
+            del self._segments[0]
 
     def _set_aside(self, name: str) -> None:
         """Syncs the directory, so that a power cut can't leave a gap between files."""
-        try:
-            for file in self._disk.listdir(self._directory):
-                if file == name or file.startswith(f"{name}.torn-"):
-                    self.trash.put(os.path.join(self._directory, file))
-            self._disk.fsync_dir(self._directory)
-        except OSError as error:
-            log.warning("old log file %s could not be removed: %s", name, error)
+        for file in self._disk.listdir(self.directory):
+            if file == name or file.startswith(f"{name}.torn-"):
+                self.trash.put(os.path.join(self.directory, file))
+        self._disk.fsync_dir(self.directory)
 
     def free_space(self) -> bool:
         """Does one step of deleting the files in `trash`. Returns whether there are more steps. Blocks."""
         return self.trash.free_space()
 
+    # The files, as others see them. These methods block, and raise OSError.
+
+    def missing_file(self, index: int) -> str | None:
+        """The path of a segment that a snapshot at `index` needs, and that is gone."""
+        found = self._disk.status(self._current.path)
+        if found is None or not self._is_current(found) or found.size < self._current.allocated:
+            return self._current.path
+        paths = [self._path(name) for name in self._segments[first_needed(self._segments, index) : -1]]
+        return next((path for path in paths if self._disk.status(path) is None), None)
+
+    def _is_current(self, found: FileStatus) -> bool:
+        own = self._disk.status(self.handle)
+        return own is not None and (own.device, own.inode) == (found.device, found.inode)
+
+    def is_replaced(self) -> bool:
+        """Whether the directory has a file of another log."""
+        found = self._disk.status(self._current.path)
+        if found is not None:
+            return not self._is_current(found)
+        names = self._disk.listdir(self.directory) if self._disk.exists(self.directory) else []
+        own = set(map(str, self._segments))
+        return any(name.endswith(SUFFIX) and name not in own for name in names)
+
     def _path(self, name: SegmentName) -> str:
-        return os.path.join(self._directory, str(name))
+        return os.path.join(self.directory, str(name))
 
 
 def _encode_head(name: SegmentName, metadata: Metadata, chain: int, hard_state: HardState) -> tuple[bytes, int]:

@@ -21,6 +21,8 @@ from etcdpy.v2.store.event import Event
 
 Slot: TypeAlias = Event | None
 
+_SAMPLES = 32
+
 
 class EventHistory:
     def __init__(self, capacity: int, quirks: bool = False) -> None:
@@ -54,6 +56,16 @@ class EventHistory:
     def slots(self) -> Iterator[Slot]:
         """All slots, with the oldest first."""
         return iter(self._slots)
+
+    def value_bytes(self) -> int:
+        """The size of all values, estimated from a few events."""
+        size, step = 0, len(self._slots) // _SAMPLES | 1
+        for place in range(0, len(self._slots), step):
+            event = self._slots[place]
+            if event is not None:
+                previous = event.prev_node
+                size += len(event.node.value or "") + (0 if previous is None else len(previous.value or ""))
+        return size * step
 
     def load(self, slots: Iterable[Slot], last_index: int) -> None:
         """Replaces all slots. The last one belongs to `last_index`."""

@@ -6,7 +6,7 @@ import re
 from functools import partial
 from typing import Final
 
-from cluster.errors import ClusterError
+from cluster.errors import ClusterError, NoSpace
 from etcdpy.cluster_service import awaited
 from etcdpy.etcd_version import ETCD_VERSION
 from etcdpy.protocol.kinds import Fields
@@ -67,6 +67,7 @@ class Maintenance:
         node, machine = self._service.cluster.node, self._service.machine
         status, keys, used = node.status, machine.store.keys, self._service.quota.used_bytes()
         errors = [] if status.lead else [NO_LEADER.message]
+        errors += [NoSpace.text] if self._service.cluster.files.is_full else []
         errors += [f"memberID:{member} alarm:{alarm_name(kind)} " for member, kind in sorted(machine.alarms)]
         return {
             "header": self._service.header(),
@@ -82,8 +83,12 @@ class Maintenance:
         }
 
     async def defragment(self, request: Fields, call: Call) -> Fields:
-        """The store has no file. Afterwards, as in etcd, its size is without the compacted revisions."""
+        """Afterwards, as in etcd, the store's size and its files are without the compacted revisions."""
         await self._service.trimmed(self._service.machine.store.keys.compacted)
+        try:
+            await awaited(self._service.cluster.files.ask)
+        except ClusterError as failure:
+            raise as_request_error(failure) from None
         return {}
 
     async def hash(self, request: Fields, call: Call) -> Fields:

@@ -88,12 +88,11 @@ class DurableDriver:
         file.commit()
 
     def create_snapshot(self, index: int, conf_state: ConfState = VOTERS) -> Snapshot:
-        """Writes the file first, as a member does. A later save writes the mark."""
         snapshot = Snapshot(index, self.storage.term(index), conf_state)
+        finish(self.storage.mark(snapshot))
         self.snapshotter.write(snapshot, b"header", [b"state at %d" % index])
-        self.storage.create_snapshot(snapshot)
-        last = self.storage.last_index
-        self.save(self.storage.initial_state()[0], [self.storage.entries(last, last + 1, 1)[0]])
+        self.storage.adopt(snapshot)
+        self.storage.drop(self.storage.keep)
         return snapshot
 
 

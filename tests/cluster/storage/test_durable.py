@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import itertools
 import os
 from collections.abc import Callable
 from random import Random
@@ -12,7 +13,8 @@ import pytest
 
 from cluster.storage.disk import SHRINK_BYTES, opened
 from cluster.storage.durable import SMALL_SNAPSHOT_BYTES, StorageConfig, create_storage, open_storage, storage_exists
-from cluster.storage.failures import StorageFailed
+from cluster.storage.failures import DiskFull, StorageFailed
+from cluster.storage.retention import ONLY_NEWEST
 from cluster.storage.snapshot_format import CorruptSnapshot
 from cluster.storage.syncer import InlineSyncer
 from cluster.storage.wal.record import CorruptLog
@@ -178,44 +180,38 @@ def test_a_save_also_waits_if_the_disk_is_full_within_the_prepared_space() -> No
     assert driver.storage.last_index == 4
 
 
-def test_a_clean_stop_writes_the_mark_of_a_created_snapshot() -> None:
+@pytest.mark.parametrize("restart", [False, True])
+def test_a_created_snapshot_counts_only_when_its_mark_and_its_file_are_on_disk(restart) -> None:
     driver = grown(8)
     snapshot = Snapshot(6, 1, VOTERS)
     driver.snapshotter.write(snapshot, b"header", [b"state"])
-    driver.storage.create_snapshot(snapshot)
-    driver.reopen()
-    assert (driver.storage.snapshot(), driver.storage.first_index) == (snapshot, 7)
-
-
-def test_a_created_snapshot_counts_only_when_its_mark_is_on_disk() -> None:
-    driver = grown(8)
-    snapshot = Snapshot(6, 1, VOTERS)
-    driver.snapshotter.write(snapshot, b"header", [b"state"])
-    driver.storage.create_snapshot(snapshot)
     assert driver.storage.snapshot() is None
     driver.power_cut(seed=1)
     assert (driver.storage.snapshot(), driver.storage.first_index) == (None, 1)
-    driver.snapshotter.write(snapshot, b"header", [b"state"])
-    driver.storage.create_snapshot(snapshot)
-    saving = driver.storage.save(HardState(1, 2, 8), [entry(9)], None, must_sync=True)
+    finish(driver.storage.mark(snapshot, restart=restart))
     assert driver.storage.snapshot() is None
-    finish(saving)
-    assert driver.storage.snapshot() == snapshot
-    driver.reopen()
-    assert (driver.storage.snapshot(), driver.storage.first_index) == (snapshot, 7)
+    driver.power_cut(seed=1)
+    assert (driver.storage.snapshot(), driver.storage.first_index, driver.storage.last_index) == (None, 1, 8)
+    driver.snapshotter.write(snapshot, b"header", [b"state"])
+    driver.power_cut(seed=1)
+    assert (driver.storage.snapshot(), driver.storage.first_index, driver.storage.last_index) == (snapshot, 7, 8)
     assert list(driver.opened.snapshot.pieces()) == [b"state"]
 
 
-def test_a_snapshot_created_while_a_save_is_under_way_gets_its_mark_with_the_next() -> None:
-    driver = grown(8)
-    snapshot = Snapshot(6, 1, VOTERS)
+def test_a_snapshot_frees_space_for_a_save_that_waits_for_it() -> None:
+    driver = grown(8, DurableDriver(config=StorageConfig()))
+    driver.save(None, [entry(9, size=7 << 20)])
+    finish(driver.storage.mark(snapshot := Snapshot(9, 1, VOTERS), restart=True))
     driver.snapshotter.write(snapshot, b"header", [b"state"])
-    saving = driver.storage.save(HardState(1, 2, 8), [entry(9)], None, must_sync=True)
-    driver.storage.create_snapshot(snapshot)
-    finish(saving)
-    assert driver.storage.snapshot() is None
-    driver.save(HardState(1, 2, 9), must_sync=False)
-    assert driver.storage.snapshot() == snapshot
+    driver.disk.capacity = driver.disk.used
+    saving = driver.storage.save(None, [entry(10, size=7 << 20)], None, must_sync=True).__await__()
+    for _ in range(5):
+        next(saving)
+    driver.storage.adopt(snapshot)
+    finish(driver.storage.drop_now(ONLY_NEWEST))
+    assert len(list(itertools.islice(saving, 5))) < 5
+    driver.reopen()
+    assert (driver.storage.snapshot(), driver.storage.last_index) == (snapshot, 10)
 
 
 def test_a_created_snapshot_older_than_an_installed_one_is_ignored() -> None:
@@ -223,8 +219,9 @@ def test_a_created_snapshot_older_than_an_installed_one_is_ignored() -> None:
     driver.snapshotter.write(Snapshot(6, 1, VOTERS), b"header", [b"state"])
     driver.receive(Snapshot(50, 2, VOTERS))
     saving = driver.storage.save(HardState(2, 0, 50), (), Snapshot(50, 2, VOTERS), must_sync=True)
-    driver.storage.create_snapshot(Snapshot(6, 1, VOTERS))
     finish(saving)
+    finish(driver.storage.mark(Snapshot(6, 1, VOTERS), restart=True))
+    driver.storage.adopt(Snapshot(6, 1, VOTERS))
     driver.save(HardState(2, 0, 50), [entry(51, 2)])
     driver.reopen()
     assert driver.storage.snapshot() == Snapshot(50, 2, VOTERS)
@@ -245,7 +242,8 @@ def test_slow_followers_get_entries_as_long_as_they_cost_less_than_the_snapshot(
     driver = grown(40, DurableDriver(config=CONFIG._replace(segments_kept=1, snapshots_kept=1, memory_bytes=0)))
     snapshot = Snapshot(39, driver.storage.term(39), VOTERS)
     driver.snapshotter.write(snapshot, b"", [bytes(SMALL_SNAPSHOT_BYTES + 3 * 30 * 512 // 2)])
-    driver.storage.create_snapshot(snapshot)
+    driver.storage.adopt(snapshot)
+    driver.storage.drop(driver.storage.keep)
     driver.save(None, [entry(41)])
     assert driver.storage.first_index == 10
     assert [one.index for one in driver.storage.entries(10, 42, 1 << 30)] == list(range(10, 42))
@@ -356,8 +354,8 @@ def test_an_old_snapshot_that_is_not_needed_as_a_spare_file_is_deleted_in_steps(
     driver.disk.log.clear()
     driver.snapshotter.write(Snapshot(20, 1, VOTERS), b"", [])
     driver.disk.put(snap_path(5) + ".spare", b"")
-    driver.storage.create_snapshot(Snapshot(20, 1, VOTERS))
-    driver.save(None, [entry(41)])
+    driver.storage.adopt(Snapshot(20, 1, VOTERS))
+    driver.storage.drop(driver.storage.keep)
     calls = [call.split()[0] for call in driver.disk.log if os.path.basename(snap_path(10)) in call]
     assert [call for call in calls if call in ("truncate", "unlink")] == ["truncate", "truncate", "unlink"]
     assert not any(snap_path(10) in path for path in driver.disk.paths())
@@ -623,8 +621,9 @@ def test_the_files_are_closed_even_if_the_mark_of_the_last_snapshot_cannot_be_wr
     driver = DurableDriver()
     driver.save(HardState(1, 1, 1), [entry(1)])
     driver.snapshotter.write(snapshot := Snapshot(1, 1, VOTERS), b"header", [b"state"])
-    driver.storage.create_snapshot(snapshot)
     monkeypatch.setattr(driver.disk, "pwrite", write := Mock(side_effect=OSError(error, "failed")))
+    with pytest.raises((DiskFull, StorageFailed)):
+        finish(driver.storage.mark(snapshot, restart=True))
     driver.storage.close()
     assert (write.called, driver.disk.open_handles) == (True, 0)
 
@@ -652,20 +651,12 @@ def test_an_entry_that_an_installed_snapshot_contains_is_not_written() -> None:
     assert driver.storage.last_index == 0
 
 
-def test_a_full_disk_and_its_end_are_each_logged_once(caplog: pytest.LogCaptureFixture) -> None:
-    driver = DurableDriver(config=StorageConfig())
-    for capacity in (driver.disk.used, driver.disk.used, 1 << 40, 1 << 40):
-        driver.disk.capacity = capacity
-        driver.storage.probe()
-    assert caplog.messages == ["disk full", "the disk has free space again"]
-
-
-def test_an_older_snapshot_does_not_displace_one_that_waits_for_its_mark() -> None:
+def test_an_older_snapshot_does_not_displace_a_newer_one() -> None:
     driver = grown(5)
     older = driver.create_snapshot(3)
     driver.snapshotter.write(newer := Snapshot(5, 1, VOTERS), b"header", [])
     for snapshot in (newer, older):
-        driver.storage.create_snapshot(snapshot)
+        driver.storage.adopt(snapshot)
     driver.save(None, [entry(6)])
     assert driver.storage.snapshot() == newer
 

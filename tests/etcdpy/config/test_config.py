@@ -42,7 +42,7 @@ def test_defaults_are_the_same_as_in_etcd() -> None:
     assert config.initial_cluster == {"default": ("http://localhost:2380",)}
     assert (config.initial_cluster_state, config.initial_cluster_token) == ("new", "etcd-cluster")
     assert (config.heartbeat_interval_ms, config.election_timeout_ms) == (100, 1000)
-    assert (config.snapshot_count, config.max_snapshots, config.max_wals) == (100_000, 5, 5)
+    assert (config.snapshot_count, config.max_snapshots, config.max_wals) == (100_000, 2, 2)
     assert config.max_request_bytes == 1_572_864
     assert (config.log_level, config.log_format) == ("info", "text")
     assert config.cors == config.host_whitelist == {"*"}

@@ -136,7 +136,7 @@ def test_a_file_that_cannot_be_read() -> None:
 
 def test_other_flags_and_variables_are_ignored_with_a_warning() -> None:
     config = from_file("name: a", "--name=b", "--enable-v2", ETCD_NAME="c", ETCD_MAX_WALS="many", HOME="/")
-    assert (config.name, config.max_wals) == ("a", 5)
+    assert (config.name, config.max_wals) == ("a", 2)
     assert config.warnings == (
         "--name is ignored: there is a configuration file",
         "--enable-v2 is ignored: there is a configuration file",
@@ -170,7 +170,7 @@ def test_each_printed_line_ends_with_its_source() -> None:
 
 def test_etcd_can_read_the_types_of_printed_values() -> None:
     values = yaml.safe_load(printed("--name=5", "--quota-backend-bytes=-1", "--cert-file=c", "--key-file=k"))
-    assert (values["name"], values["max-wals"], values["quota-backend-bytes"]) == ("5", 5, -1)
+    assert (values["name"], values["max-wals"], values["quota-backend-bytes"]) == ("5", 2, -1)
     assert values["strict-reconfig-check"] is True
     assert values["client-transport-security"]["cert-file"] == "c"
 

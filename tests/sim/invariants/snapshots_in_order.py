@@ -1,5 +1,5 @@
 """Snapshots (Raft paper, section 7): an old snapshot is ignored, and a snapshot of entries in the log deletes no
-entries. The log contains the mark of a snapshot only when its file is on disk with name and content. An installed
+entries. A member relies on a snapshot only when its file is on disk with name and content. An installed
 snapshot gives the same state as that of its creator."""
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ import zlib
 from typing import Any
 
 from cluster.codec import pack_value
+from cluster.storage.snapshot_files import SnapshotName
 from raft.messages import Message, MessageType, Snapshot
 from tests.support.store_model import plain
 
@@ -20,6 +21,7 @@ class SnapshotsInOrder:
     def __init__(self, watch: Any) -> None:
         self._world = watch.world
         self._made: dict[int, int] = {}
+        self._newest: dict[tuple[Any, int], Snapshot] = {}
         self._before: tuple[int, bool, Snapshot | None] = (0, False, None)
 
     def stepping(self, member: Any, raft: Any, message: Message) -> None:
@@ -43,6 +45,11 @@ class SnapshotsInOrder:
 
     def after_step(self, member: Any, raft: Any) -> None:
         self._check_marks(member)
+        newest = member.files.storage.last_snapshot
+        if self._newest.setdefault((member, member.life), newest) is not newest:
+            self._newest[member, member.life] = newest
+            if not member.rotten and not member.disk.is_durable(member.files.snapshots.path(SnapshotName.of(newest))):
+                self._fail(member, f"relies on the snapshot at {newest.index}, which is not on its disk")
 
     def _check_marks(self, member: Any) -> None:
         if member.durable.unbacked is not None:

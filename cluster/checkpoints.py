@@ -1,0 +1,266 @@
+"""Decides when a member makes a checkpoint, and when its disk counts as full.
+
+A checkpoint is a snapshot from memory, written without rests, with a new log file after it. Afterwards, a start needs
+none of the earlier files. So the one operation frees space (`storage/space.py`), and replaces damaged or deleted files.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from cluster.applier import Applier
+from cluster.errors import ClusterError, Stopped
+from cluster.runtime import Runtime, Task
+from cluster.snapshot_schedule import RETRY_SECONDS, SnapshotSchedule
+from cluster.state_machine import StateMachine
+from cluster.storage.durable import DurableStorage
+from cluster.storage.failures import StorageFailed
+from cluster.storage.retention import ONLY_NEWEST, WITH_FALLBACK, Keep
+from cluster.storage.snapshot_files import SnapshotName, Snapshotter
+from cluster.storage.snapshot_format import CorruptSnapshot
+from cluster.storage.space import Space
+
+log = logging.getLogger(__name__)
+
+LOOK_SECONDS: Final = 0.5
+ATTEMPTS_WITHOUT_FILES: Final = 3
+"""A member exits if it can't write its deleted files again, because it would forget what it acknowledges."""
+
+LAST_SECONDS: Final = 3.0
+LAST_BYTES: Final = 1 << 30
+"""The checkpoint at a stop is given up after this time, and not begun for a larger state, or with a fork."""
+
+VERIFY_REST_FACTOR: Final = 10
+
+Done = Callable[[ClusterError | None], None]
+
+
+class Checkpoints:
+    """Call `check` after each `Ready`, and `tick` at each tick. `damage` describes a file that is not replaced yet.
+    While `is_full`, the state must not grow. `made` and `damages` count since the start."""
+
+    def __init__(
+        self,
+        storage: DurableStorage,
+        files: Snapshotter,
+        snapshots: SnapshotSchedule,
+        applier: Applier,
+        state_machine: StateMachine,
+        runtime: Runtime,
+        on_repaired: Callable[[], None],
+    ) -> None:
+        self.made = self.damages = 0
+        self.damage: str | None = None
+        self.is_full = False
+        self._storage = storage
+        self._files = files
+        self._snapshots = snapshots
+        self._applier = applier
+        self._dump_bytes: Callable[[], int] = getattr(state_machine, "dump_bytes", lambda: storage.snapshot_bytes)
+        self._missed_bytes = 0  # by the estimate for the last checkpoint
+        self._must_fork = not hasattr(state_machine, "freeze")
+        self._runtime = runtime
+        self._on_repaired = on_repaired
+        self._replayed_at = max(storage.initial_state()[0].commit, 1)
+        self._space = self._measure()  # while a snapshot is written, the space before it
+        self._asked: list[Done] = []
+        self._is_running = self._is_stopped = self._must_decide = self._has_tried_when_full = False
+        self._failures = 0
+        self._chore: Task | None = None
+        self._shed_at_index = self._made_at_index = -1
+        self._look_at = self._retry_at = self._verify_at = 0.0
+
+    @property
+    def refuses_growth(self) -> bool:
+        return self.is_full or (self.damage is not None and self._failures > 0)
+
+    def ask(self, done: Done) -> None:
+        """`done` gets None when a checkpoint of the present state has replaced the old files, or a `ClusterError`."""
+        if self._is_stopped:
+            done(Stopped())
+        elif not self._applier.applied_index:  # a new member has nothing to write yet
+            done(None)
+        else:
+            self._asked.append(done)
+            self._decide()
+
+    def tick(self) -> None:
+        """Raises StorageFailed if the member must stop."""
+        self._storage.raise_failure()
+        missing, now = self._storage.missing, self._runtime.monotonic()
+        if missing and (self._failures >= ATTEMPTS_WITHOUT_FILES or not self._applier.applied_index):
+            raise StorageFailed(missing, 0, "the file is gone, and the member could not write it again")
+        if now >= self._look_at:
+            self._look_at = now + LOOK_SECONDS
+            self._storage.look_soon()
+        self._decide()
+
+    def check(self) -> None:
+        self._storage.applied_index = self._applier.applied_index
+        if self._must_decide or self._storage.free is not self._space.free:
+            self._decide()
+        if self._space.fits and self.damage is None and self._chore is None:
+            self._snapshots.check()
+
+    def _measure(self) -> Space:
+        snapshot, log_bytes = self._storage.snapshot_bytes, self._storage.log_bytes
+        expected = min(self._dump_bytes() + self._missed_bytes, snapshot + log_bytes)
+        return Space(self._storage.free, snapshot, log_bytes, expected)
+
+    def _decide(self) -> None:
+        self._must_decide = False
+        if not self._is_running:
+            self._note_damage()
+        if self._snapshots.is_writing:
+            self._set_full(self._space.is_used_up_by(self._storage.log_bytes))
+            if self.damage or self._asked or self._space.is_short:
+                self._snapshots.hurry()
+            return
+        self._space = self._measure()
+        self._set_full(self._space.is_full)
+        if self._chore is not None:
+            return
+        if self._space.is_short and self._shed_at_index != self._storage.last_snapshot.index:
+            self._shed_at_index = self._storage.last_snapshot.index
+            self._chore = self._runtime.create_task(self._shed())
+        elif self._applier.applied_index >= self._replayed_at and (reason := self._reason()):
+            self._begin(reason)
+
+    def _note_damage(self) -> None:
+        missing = self._storage.missing
+        damage = f"{missing}: the file is gone or cut short" if missing else self._storage.damage
+        if damage and self.damage is None:
+            self.damages += 1
+            self._failures, self._retry_at = 0, 0.0
+            log.error("damaged file; the member writes its data again from memory", extra={"fields": {"file": damage}})
+        self.damage = damage
+
+    def _set_full(self, is_short: bool) -> None:
+        is_full = is_short or not self._storage.has_room
+        if is_full and not self.is_full:
+            fields = {"free_bytes": min(self._storage.free), "snapshot_bytes": self._space.next}
+            log.error("disk full: enlarge the volume, or delete keys and compact", extra={"fields": fields})
+        elif self.is_full and not is_full:
+            log.warning("the disk has free space again")
+        self.is_full = is_full
+        self._has_tried_when_full &= is_full
+
+    # The checkpoint
+
+    def _reason(self) -> str:
+        if self._runtime.monotonic() >= self._retry_at:
+            if self.damage:
+                return "damage"
+            # The size of the next snapshot is only an estimate, so a full disk is worth one attempt.
+            is_last_resort = self.is_full and not self._has_tried_when_full and self._space.has_long_log
+            if (self._space.wants_checkpoint or is_last_resort) and self._applier.applied_index > self._made_at_index:
+                return "space"
+        return "request" if self._asked else ""
+
+    def _begin(self, reason: str) -> None:
+        self._must_decide = self._applier.is_within_entry
+        if self._must_decide:
+            return
+        asked, self._asked = self._asked, []
+        self._is_running, self._has_tried_when_full = True, self.is_full
+        self._snapshots.checkpoint(self._keep(), partial(self._ended, reason, self._dump_bytes(), asked))
+
+    def _keep(self) -> Keep:
+        """Who has asked for more files than usual keeps them while there is room."""
+        wanted, usual = self._storage.keep, Keep()
+        if self._space.is_short:
+            return ONLY_NEWEST
+        if self._is_stopped and not self.damage:
+            return wanted
+        return ONLY_NEWEST._replace(
+            snapshots=wanted.snapshots if wanted.snapshots > usual.snapshots else 1,
+            segments=wanted.segments if wanted.segments > usual.segments else 1,
+        )
+
+    def _ended(self, reason: str, expected_bytes: int, asked: list[Done], failure: ClusterError | None) -> None:
+        self._is_running, self._must_decide = False, True
+        if failure is None:
+            self.made += 1
+            self._made_at_index = self._storage.last_snapshot.index
+            self._missed_bytes = max(self._storage.snapshot_bytes - expected_bytes, 0)
+            log.info("checkpoint made", extra={"fields": {"reason": reason}})
+            if self.damage is not None:
+                self._on_repaired()
+            self._failures, self.damage = 0, None
+        else:
+            self._retry_at = self._runtime.monotonic() + min(LOOK_SECONDS * 2 ** min(self._failures, 8), RETRY_SECONDS)
+            self._failures += 1
+        for done in asked:
+            done(failure)
+
+    # Files that exist already
+
+    async def _shed(self) -> None:
+        """Deletes surplus files. The second newest snapshot is the last good one unless the newest is whole."""
+        try:
+            await self._storage.drop_now(WITH_FALLBACK)
+            if self._measure().is_short and await self._is_whole():
+                await self._storage.drop_now(ONLY_NEWEST)
+        finally:
+            self._chore, self._must_decide = None, True
+
+    def doubt_snapshot(self) -> None:
+        """Call this if a peer has not taken the snapshot. Only this member can tell whether its file is the reason."""
+        if self._chore is None and not self._is_stopped and self._runtime.monotonic() >= self._verify_at:
+            self._chore = self._runtime.create_task(self._verify())
+
+    async def _verify(self) -> None:
+        begun = self._runtime.monotonic()
+        try:
+            await self._is_whole()
+        finally:
+            now = self._runtime.monotonic()
+            self._chore, self._verify_at = None, now + max(VERIFY_REST_FACTOR * (now - begun), LOOK_SECONDS)
+
+    async def _is_whole(self) -> bool:
+        newest = self._storage.last_snapshot
+        try:
+            await self._runtime.in_thread(partial(self._files.check, SnapshotName.of(newest)))
+        except CorruptSnapshot as damage:
+            if newest is self._storage.last_snapshot:
+                self._storage.report(damage)
+            return False
+        except OSError:
+            return False
+        return True
+
+    async def stop(self, *, with_checkpoint: bool) -> None:
+        """Call this when the node has ended. A checkpoint makes the next start quick, and the log dispensable."""
+        self._is_stopped = True
+        if self._chore is not None:
+            self._chore.cancel()
+            with contextlib.suppress(asyncio.CancelledError):
+                await self._chore
+        await self._snapshots.stop()
+        if with_checkpoint and not self._applier.is_within_entry:
+            await self._make_last()
+        for done in self._asked:
+            done(Stopped())
+
+    async def _make_last(self) -> None:
+        """With damaged files, it takes as long as it needs: the memory has the only copy."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(LAST_SECONDS) as limit:
+                await self._storage.look()
+                self._note_damage()
+                self._space = self._measure()
+                is_new = self._applier.applied_index > self._storage.last_snapshot.index
+                if self.damage:
+                    limit.reschedule(None)
+                elif self._must_fork or not (is_new and self._space.fits and self._space.next <= LAST_BYTES):
+                    return
+                ended = asyncio.Event()
+                self._asked.append(lambda _: ended.set())
+                self._begin("stop")
+                await ended.wait()
+        await self._snapshots.stop()

@@ -1,0 +1,55 @@
+"""Keeps the leadership away from a member that can't take writes, such as one with a full disk.
+
+All writes and lease renewals pass the leader. So an unfit leader hands over, and an unfit follower starts no election.
+It tells the leader, so that it is not chosen as a successor. But if no other member wins, it campaigns after all: its
+log may be the newest, or all disks may be full, and reads and deletions need a leader, too.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import Any, Final
+
+from cluster.calls import Respond
+from cluster.node import ClusterNode
+
+log = logging.getLogger(__name__)
+
+TOPIC: Final = "unfit"
+PATIENCE_TICKS: Final = 3
+"""A leader waits this long: deleting old files may help, or the followers may be unfit, too."""
+ELECTIONS: Final = 5
+"""For this many election timeouts, an unfit member lets the others try, and a leader rests after a failed handover."""
+
+
+class UnfitLeader:
+    """Call `tick` at each tick."""
+
+    def __init__(self, node: ClusterNode, election_ticks: int) -> None:
+        self._node = node
+        self._election_ticks = election_ticks
+        self._ticks = self._leaderless_ticks = self._unfit_leading_ticks = 0
+        self._told_at: dict[int, int] = {}
+        self._abstains = False
+        node.calls.serve(TOPIC, self._hear)
+
+    def _hear(self, member_id: Any, respond: Respond) -> None:
+        if self._node.membership.get(member_id) is not None:
+            self._told_at[member_id] = self._ticks
+        respond(None)
+
+    def tick(self, is_unfit: bool) -> None:
+        node, patience = self._node, ELECTIONS * self._election_ticks
+        self._ticks += 1
+        node.unfit = {member for member, at in self._told_at.items() if self._ticks - at <= self._election_ticks}
+        self._leaderless_ticks = 0 if node.lead else self._leaderless_ticks + 1
+        abstains = is_unfit and len(node.membership.voters) > 1 and self._leaderless_ticks < patience
+        if abstains != self._abstains:
+            self._abstains = abstains
+            node.abstain(abstains)
+        self._unfit_leading_ticks = self._unfit_leading_ticks + 1 if is_unfit and node.is_leader else 0
+        if self._unfit_leading_ticks >= PATIENCE_TICKS and node.transfer_leadership():
+            self._unfit_leading_ticks = -patience
+            log.warning("this member can't write to its disk, and hands the leadership over")
+        elif is_unfit and node.can_call and node.newest_lead not in (0, node.status.member_id):
+            node.calls.call(node.newest_lead, TOPIC, node.status.member_id, lambda response: None)
