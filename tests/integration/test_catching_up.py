@@ -173,7 +173,7 @@ def test_five_snapshots_are_kept_and_a_restart_uses_the_newest(tmp_path: Path) -
         await cluster.settle()
         assert [contents(member) for member in cluster.members] == before
 
-    run(tmp_path, scenario, snapshot_count=20)
+    run(tmp_path, scenario, snapshot_count=20, max_snapshots=5)
 
 
 def test_a_single_member_keeps_everything_too(tmp_path: Path) -> None:

@@ -49,7 +49,9 @@ def test_the_sample_of_etcd_gives_the_defaults() -> None:
     expected = dataclasses.replace(
         parse([], {}), snapshot_count=10_000, strict_reconfig_check=False, auto_compaction_retention=retention
     )
-    assert without_warnings(config) == dataclasses.replace(expected, log_format="json", log_outputs=("stderr",))
+    assert without_warnings(config) == dataclasses.replace(
+        expected, log_format="json", log_outputs=("stderr",), max_snapshots=5, max_wals=5
+    )
     warned = [re.sub(r"etcd.yml, line \d+: (\S+) is ignored: .+", r"\1", warning) for warning in config.warnings]
     assert {"enable-pprof", "proxy-failure-wait"} <= set(warned)
 
@@ -275,8 +277,8 @@ def test_a_printed_file_has_the_warnings_of_a_start_and_any_path_stays_in_its_co
         ("peer-transport-security: {server-name: a}", "unknown name server-name in peer-transport-security is ignored"),
         ("peer-transport-security:\n  peer-client-cert-auth: true", "line 2: peer-client-cert-auth is ignored"),
         ("addr: a", "line 1: addr is ignored: use advertise-client-urls"),
-        ("max-wals: 1\nmax-wals: 5", "line 2: max-wals is given twice"),
-        ("max-wals: 5\n---\nmax-wals: 1", "line 3: only the first YAML document is read"),
+        ("max-wals: 1\nmax-wals: 2", "line 2: max-wals is given twice"),
+        ("max-wals: 2\n---\nmax-wals: 1", "line 3: only the first YAML document is read"),
         ("discovery-config: {dial-timeout: 1}", "line 1: discovery-config is ignored"),
     ],
 )

@@ -1,0 +1,153 @@
+"""A checkpoint loses nothing, wherever it is interrupted, and never deletes the last good state."""
+
+import asyncio
+import errno
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.errors import CheckpointFailed
+from cluster.storage.failures import StorageFailed
+from cluster.storage.retention import ONLY_NEWEST
+from cluster.storage.snapshot_files import SnapshotName
+from cluster.storage.space import Free, Space
+from cluster.storage.wal.record import CorruptLog
+from etcdpy.cluster_service import awaited
+from raft.messages import Snapshot
+from tests.cluster.storage.storage_harness import SNAP_DIR, VOTERS, WAL_DIR, finish
+from tests.cluster.storage.test_durable import grown, segments
+from tests.cluster.test_replica import Alone, Counter
+from tests.support.disk import PowerCut
+from tests.support.simulated_time import in_simulated_time
+from tests.support.waiting import until
+
+MIB = 1 << 20
+
+
+def checkpoint(driver, index):
+    finish(driver.storage.mark(snapshot := Snapshot(index, 1, VOTERS), restart=True))
+    driver.snapshotter.write(snapshot, b"header", [b"state"])
+    driver.storage.adopt(snapshot)
+    finish(driver.storage.drop_now(ONLY_NEWEST))
+
+
+def test_a_power_cut_at_any_call_of_a_checkpoint_keeps_the_vote_and_all_entries():
+    for calls in range(1000):
+        driver = grown(18)
+        term, vote, _ = driver.storage.initial_state()[0]
+        driver.disk.crash_before = driver.disk.calls + calls
+        try:
+            checkpoint(driver, 10)
+        except PowerCut:
+            driver.power_cut(calls)
+        else:
+            break
+        assert driver.storage.initial_state()[0][:2] == (term, vote)
+        assert [entry.index for entry in driver.storage.entries(11, 19, MIB)] == list(range(11, 19))
+    assert (len(segments(driver)), len(driver.snapshotter.names())) == (1, 1)
+
+
+def test_a_log_file_that_cannot_be_removed_leaves_no_gap():
+    driver = grown(40)
+    before = segments(driver)
+    driver.disk.fail = lambda call, path: errno.EIO if call == "rename" and path.endswith(before[0]) else None
+    checkpoint(driver, 40)
+    assert segments(driver)[:-1] == before
+    driver.disk.fail = lambda call, path: None
+    checkpoint(driver, 40)
+    assert len(segments(driver)) == 1
+
+
+@pytest.mark.parametrize("is_needed", [False, True])
+def test_a_gap_prevents_a_start_only_after_the_snapshot(is_needed):
+    driver = grown(40)
+    driver.create_snapshot(3 if is_needed else 39)
+    driver.disk.unlink(f"{WAL_DIR}/{segments(driver)[1]}")
+    if is_needed:
+        with pytest.raises(CorruptLog, match="is missing"):
+            driver.reopen()
+    else:
+        driver.reopen()
+        assert driver.storage.last_index == 40
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_constant_state_gets_its_checkpoint_long_before_the_disk_is_full(seed):
+    random = Random(seed)
+    state = random.randrange(2000 * MIB)
+    room = int(state * random.uniform(1.3, 9)) + 20 * MIB
+    spaces = (Space(Free(room - log, room - log), state, log, state) for log in range(0, room, room // 200))
+    due = next(space for space in spaces if space.wants_checkpoint or space.is_full)
+    assert (due.is_full, due.is_short) == (False, True)
+    assert not due.is_used_up_by(due.log * 3 // 2), "writes go on during the checkpoint"
+    assert due.is_used_up_by(room - state)
+
+
+class FreezingCounter(Counter):
+    def freeze(self):
+        pieces = list(self.dump())
+        return SimpleNamespace(dump=lambda: iter(pieces), close=lambda: None)
+
+
+async def with_two_snapshots():
+    """Its value is 3."""
+    alone = Alone(names="a")
+    alone.machine = FreezingCounter
+    for amount in (1, 2):
+        async with alone.running() as replica:
+            await add(replica, amount)
+    return alone
+
+
+async def add(replica, amount):
+    return await awaited(lambda done: replica.node.propose(amount, done))
+
+
+def rot_the_snapshot(alone):
+    assert alone.disk.rot(str(SnapshotName.of(alone.replica.storage.last_snapshot)))
+
+
+def test_a_full_disk_keeps_the_older_snapshot_if_the_newest_is_damaged():
+    async def scenario():
+        alone = await with_two_snapshots()
+        async with alone.running() as replica:
+            await add(replica, 4)
+            rot_the_snapshot(alone)
+            alone.disk.capacity = 0
+            await until(lambda: replica.checkpoints.damage and replica.checkpoints.is_full)
+            with pytest.raises(CheckpointFailed, match="No space left"):
+                await awaited(replica.checkpoints.ask)
+            await asyncio.sleep(10)
+            assert not replica.ended.is_set(), "its memory has the best copy"
+            after_a_kill, alone.disk.capacity = alone.disk.clone(), 1 << 40
+            await until(lambda: not replica.checkpoints.damage, seconds=40)
+            assert (replica.checkpoints.damages, replica.checkpoints.made) == (1, 1)
+        alone.disk, after_a_kill.capacity = after_a_kill, 1 << 40
+        async with alone.running() as replica:
+            assert await add(replica, 0) == 7
+
+    in_simulated_time(scenario())
+
+
+def test_after_a_clean_stop_a_bad_bit_in_its_snapshot_loses_nothing():
+    async def scenario():
+        alone = await with_two_snapshots()
+        rot_the_snapshot(alone)
+        async with alone.running() as replica:
+            assert await add(replica, 0) == 3
+
+    in_simulated_time(scenario())
+
+
+def test_a_member_that_cannot_write_its_deleted_files_again_ends():
+    async def scenario():
+        alone = await with_two_snapshots()
+        async with alone.running() as replica:
+            await add(replica, 4)
+            alone.disk.unlink(f"{SNAP_DIR}/{SnapshotName.of(replica.storage.last_snapshot)}")
+            alone.disk.fail = lambda call, path: errno.EIO if call == "pwrite" and ".snap" in path else None
+            with pytest.raises(StorageFailed, match="gone"):
+                await asyncio.wait_for(replica.wait(), 5)
+
+    in_simulated_time(scenario())
