@@ -33,7 +33,7 @@ HOT = {
     "etcdpy/grpc": "call connection head header_repair hpack http2 inbox outbox pings plain_stream",
     "etcdpy/http": "boundaries client_name fast_lane guard request request_line responses stream two_threads wire",
     "etcdpy/login": "credentials policy rate_limit verifier",
-    "etcdpy/member": "commands events state_machine",
+    "etcdpy/member": "commands data_hash events state_machine",
     "etcdpy/monitoring": "sources",
     "etcdpy/process": "memory scheduler work",
     "etcdpy/protocol": "framing",

@@ -121,6 +121,8 @@ class Applier:
         self._left_ns = TURN_NS
         self._begun: tuple[int, int, Any] | None = None  # the decoded entry in which it has paused
         self._results: list[Any] = []
+        self._awaited_index = 0
+        self._on_awaited: Callable[[], object] = lambda: None
 
     @property
     def is_within_entry(self) -> bool:
@@ -131,6 +133,12 @@ class Applier:
     def must_pause(self) -> bool:
         """Whether the time since `begin_turn` is used up."""
         return self._left_ns <= 0
+
+    def at_index(self, index: int, observe: Callable[[], object]) -> None:
+        """See `Replica.at_index`."""
+        self._awaited_index, self._on_awaited = index, observe
+        if index == self.applied_index and not self.is_within_entry:
+            observe()
 
     def begin_turn(self) -> None:
         self._left_ns = TURN_NS
@@ -154,6 +162,8 @@ class Applier:
             self.applied_entries += 1
             self.applied_bytes += len(entry.data)
             self.applied_index, self.applied_term = entry.index, entry.term
+            if entry.index == self._awaited_index:
+                self._on_awaited()
             self._left_ns = min(ends_ns - self._monotonic_ns(), TURN_NS)
             if self._left_ns <= 0:
                 return

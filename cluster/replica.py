@@ -292,6 +292,11 @@ class Replica:
         """Calls `observe` from now on, whenever the leader or the replicated state may have changed."""
         self._observers.append(observe)
 
+    def at_index(self, index: int, observe: Callable[[], object]) -> None:
+        """Calls `observe` when the state has exactly the entries up to this index. That never happens if it has later
+        ones already, or if a snapshot brings the index. Each call replaces the previous one."""
+        self._applier.at_index(index, observe)
+
     def while_replaying(self, work: Callable[[], object]) -> None:
         """Calls `work` between the parts of the log that was committed before the start. No tick may come then."""
         self._replay_work.append(work)

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from etcdpy.config import checks
 from etcdpy.config.checks import ELECTION_HEARTBEATS, MAX_ELECTION_TIMEOUT_MS
 from etcdpy.config.config_file import ignored_beside_file, read_config_file
+from etcdpy.config.feature_gates import GATE_OF_FLAG
 from etcdpy.config.fields import (
     DEFAULT_CLIENT_URL,
     DEFAULT_PEER_URL,
@@ -28,6 +29,7 @@ from etcdpy.config.flag_values import (
     advertised_urls,
     boolean,
     comma_separated,
+    duration,
     optional,
     progress_interval,
     text,
@@ -72,12 +74,18 @@ class PrintRequested(Exception):
 _EXPERIMENTAL = {
     "experimental-watch-progress-notify-interval": (progress_interval, "10m"),
     "experimental-peer-skip-client-san-verification": (boolean, "false"),
+    "experimental-corrupt-check-time": (duration, "1m"),
+    "experimental-compact-hash-check-time": (duration, "1m"),
 }
 """Their names in etcd 3.6 have no prefix."""
 _OTHER_NAMES = (
     *(
         Flag(name, parse, default, "Deprecated", f"The same as --{name.removeprefix('experimental-')}.")
         for name, (parse, default) in _EXPERIMENTAL.items()
+    ),
+    *(
+        Flag(name, boolean, "", "Deprecated", f"The same as {gate} in --feature-gates.")
+        for name, gate in GATE_OF_FLAG.items()
     ),
     Flag(
         "v2-deprecation",
@@ -203,7 +211,9 @@ def _complete(given: Mapping[str, Any]) -> Config:
     """Adds defaults that depend on other flags, and values of deprecated flags."""
     given = _without_prefix(given)
     config = Config(**{field: given[flag.name] for flag, field in FIELDS.items() if flag.name in given})
+    gates = {gate: given[name] for name, gate in GATE_OF_FLAG.items() if name in given}
     changes: dict[str, Any] = {
+        "feature_gates": {**gates, **config.feature_gates},
         "data_dir": config.data_dir or f"{config.name}.etcd",
         "snapshot_count": config.snapshot_count or DEFAULT_SNAPSHOT_COUNT,
         "listen_client_urls": tuple(dict.fromkeys((*config.listen_client_urls, *config.listen_client_http_urls))),

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
+from etcdpy.config.feature_gates import COMPACT_HASH_CHECK, INITIAL_CORRUPT_CHECK, feature_gates
 from etcdpy.config.flag_values import (
     Value,
     advertised_urls,
@@ -65,6 +66,7 @@ class Section:
 
 _member = Section("Member")
 _clustering = Section("Clustering")
+_corruption = Section("Corruption checks")
 _api = Section("API")
 _grpc = Section("gRPC")
 _client_tls = Section("TLS for clients")
@@ -145,6 +147,19 @@ class Config:
     )
     strict_reconfig_check: bool = _clustering(
         "true", boolean, "Reject membership changes that would cost the cluster its quorum."
+    )
+
+    corrupt_check_time: float = _corruption(
+        "1m", duration, "Time between comparisons of the members' data (0: none). A large store takes longer."
+    )
+    compact_hash_check_time: float = _corruption(
+        "1m", duration, "Minimum time between the comparisons of CompactHashCheck."
+    )
+    feature_gates: Mapping[str, bool] = _corruption(
+        "",
+        feature_gates,
+        "InitialCorruptCheck=true: compare before serving clients, and exit at a mismatch (false: no comparison at"
+        " the start). CompactHashCheck=true: compare after compactions.",
     )
 
     quota_backend_bytes: int = _api("0", quota, "Maximum size of the store, in bytes (0: 2 GiB; below 0: unlimited).")
@@ -275,6 +290,15 @@ class Config:
     jwt: JwtOptions | None = None
     """From `--auth-token`."""
     warnings: tuple[str, ...] = ()
+
+    @property
+    def initial_corrupt_check(self) -> bool | None:
+        """None is the default: the member is compared at its start, and serves clients meanwhile."""
+        return self.feature_gates.get(INITIAL_CORRUPT_CHECK)
+
+    @property
+    def compact_hash_check(self) -> bool:
+        return self.feature_gates.get(COMPACT_HASH_CHECK, False)
 
     @property
     def watch_progress_notify_interval(self) -> float:

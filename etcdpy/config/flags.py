@@ -13,6 +13,7 @@ import difflib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from etcdpy.config.feature_gates import feature_gates
 from etcdpy.config.flag_values import Adjusted, boolean, flag_or_text
 from etcdpy.golang.quote import quote
 
@@ -84,6 +85,8 @@ def read_flags(flags: Iterable[Flag], arguments: Sequence[str], environment: Map
     known = list(flags)
     given = Given({}, [])
     for flag, name, text in _split(known, arguments):
+        if flag.parse is feature_gates and name in given.settings:  # as in etcd, repeated gates add up
+            text = f"{given.settings[name].text},{text}"
         _take(given, flag, name, text, f"--{name}", f"flag -{name}")
     _read_environment(known, environment, given)
     return given

@@ -20,13 +20,11 @@ _PROXY = "proxy mode is not supported"
 _ROTATION = "use logrotate with copytruncate"
 _BBOLT = "it tunes etcd's database file, and here the keys are in memory"
 _TRACING = "distributed tracing is not supported"
-_CORRUPTION = "members verify checksums of their files, but don't compare their stores"
 _LEASES = "leases always keep their remaining time"
 
 _TEXTS = {
     _BBOLT: "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type backend-*"
     " bootstrap-defrag-threshold-megabytes compaction-batch-limit compaction-sleep-interval compaction-*",
-    _CORRUPTION: "compact-hash-check-time corrupt-check-time",
     _DISCOVERY: "discovery-cacert discovery-cert discovery-config discovery-dial-timeout discovery-fallback"
     " discovery-keepalive-time discovery-keepalive-timeout discovery-key discovery-password discovery-proxy"
     " discovery-request-timeout discovery-user",
@@ -38,7 +36,6 @@ _TEXTS = {
     "connections between members have fixed timeouts": "raft-read-timeout raft-write-timeout",
     "downgrades are not supported": "downgrade-check-time",
     "generated certificates last ten years": "self-signed-cert-validity",
-    "it is experimental in etcd": "feature-gates",
     "OpenSSL chooses the curve": "listen-curve-preferences",
     "see --log-level": "log-package-levels",
     "see --max-wals": "snapshot-catchup-entries",
@@ -49,7 +46,6 @@ _TEXTS = {
 }
 _BOOLEANS = {
     _BBOLT: "memory-mlock stop-grpc-service-on-defrag txn-mode-write-with-shared-buffer",
-    _CORRUPTION: "compact-hash-check-enabled initial-corrupt-check",
     _DISCOVERY: "discovery-insecure-skip-tls-verify discovery-insecure-transport",
     _LEASES: "enable-lease-checkpoint enable-lease-checkpoint-persist",
     _ROTATION: "enable-log-rotation",
@@ -109,7 +105,7 @@ _IGNORED = [
 FOREIGN = (
     *(Flag(name, text) for name in FIRST_START),
     *sorted(_IGNORED, key=lambda flag: flag.name.endswith("*")),
-    *_ignored({"its name has no prefix": "log-output log-outputs logger"}, text, "experimental-"),
+    *_ignored({"its name has no prefix": "feature-gates log-output log-outputs logger"}, text, "experimental-"),
     Flag("experimental-*", text, ignored="it is experimental in etcd"),
     Flag("socket-options", text, ignored="see --socket-reuse-port"),
     *(Flag(name, text, removed=f"use --{new}") for name, new in _RENAMED.items()),

@@ -41,9 +41,10 @@ from etcdpy.etcd_directory.files import CannotImport
 from etcdpy.member.commands import since
 from etcdpy.member.etcd_import import open_data_dir
 from etcdpy.member.events import Events
+from etcdpy.member.initial_check import DataDiffers
 from etcdpy.member.ports import Peers, Ports, open_ports
 from etcdpy.member.state_machine import StateMachine
-from etcdpy.member.ticks import add_regular_work
+from etcdpy.member.ticks import add_corruption_checks, add_regular_work
 from etcdpy.monitoring.sources import Sources
 from etcdpy.pki.expiry import CertificateExpiry
 from etcdpy.pki.member_tls import MemberTls, make_tls, warnings
@@ -85,6 +86,9 @@ async def serve(config: Config, connect: Connect = asyncio.open_connection) -> i
             await server.stop()
     except (CannotJoin, NoPeerAnswers) as reason:
         log.error("cannot join the cluster", extra={"fields": {"reason": str(reason)}})
+        return 1
+    except DataDiffers as reason:
+        log.critical("member stopped", extra={"fields": {"reason": str(reason)}})
         return 1
     finally:
         directory.close()
@@ -170,6 +174,9 @@ class Server:
             files.storage.close()
             raise
         add_regular_work(self.replica, self._state_machine, config, runtime, Work(Share()).start)
+        self._initial_check = add_corruption_checks(self.replica, self._state_machine, config, runtime)
+        self._sources.compared_at = lambda: self._initial_check.compared_at
+        self._sources.hash_seconds = lambda: self._initial_check.hasher.seconds
         self.node = self.replica.node
         self._data_dir = directory.path
         self._events = Events(self.node, self._state_machine)
@@ -192,6 +199,8 @@ class Server:
             asyncio.create_task(self._sources.probes.watch(cluster, self._dialler.get)),
         ]
         await self._listen(cluster)
+        if self.replica.ended.is_set():
+            return
         identity = self._transport.identity
         fields = {"member": f"{identity.member_id:x}", "cluster": f"{identity.cluster_id:x}"}
         more = {"name": self._config.name, "compiled": is_compiled(raft.rawnode)}
@@ -218,6 +227,13 @@ class Server:
         self._ports = clients, peers, metrics = open_ports(config, cluster, self._state_machine, others, self._sources)
         for url in config.listen_peer_urls:
             await self._acceptor.listen(url, peers.protocol, self._tls.peers, limit_for_peers())
+        if self._initial_check.holds_clients:
+            log.info("starting initial corruption check")
+            await self._acceptor.start()
+        while self._initial_check.holds_clients:
+            if self.replica.ended.is_set():
+                return
+            await asyncio.sleep(POLL_SECONDS)
         for url in config.listen_client_urls:
             protocol = clients.http if clients.http and url in config.listen_client_http_urls else clients.protocol
             await self._acceptor.listen(url, protocol, self._tls.clients, limit_for_clients())

@@ -17,6 +17,7 @@ from typing import Any, Final
 from cluster.members.cluster_version import Version
 from cluster.state_machine import Position, UnknownCommand
 from etcdpy.member.commands import Stores, expected_seconds, is_quick, named
+from etcdpy.member.data_hash import DataHash
 from etcdpy.snapshot_rows import SnapshotFormatError
 from etcdpy.v2 import quota as v2_quota
 from etcdpy.v2.state_machine import EtcdStateMachine
@@ -42,6 +43,7 @@ class StateMachine:
         self.is_divisible = True
         self.v2 = EtcdStateMachine(store)
         self.v3 = VersionedStateMachine()
+        self._hash: DataHash | None = None
 
     def apply(self, rows: Sequence[Any], position: Position) -> list[Any]:
         """Applies them in order, because the users of v2 can decide about a command of v3."""
@@ -109,6 +111,11 @@ class StateMachine:
         """The present state. Files that leave the cluster lack the secret that signs tokens."""
         return FrozenState(self.v2, self.v3, with_secret)
 
+    def begin_hash(self) -> DataHash:
+        """A hash of the present state. `load` closes it, so that the memory needn't hold two states."""
+        self._hash = DataHash(self.v2, self.v3)
+        return self._hash
+
     def dump(self) -> Iterator[bytes]:
         return self._dump(with_secret=True)
 
@@ -128,6 +135,8 @@ class StateMachine:
 
     def load(self, pieces: Iterable[bytes]) -> None:
         """Raises SnapshotFormatError."""
+        if self._hash is not None:
+            self._hash.close()
         reader = _Reader(pieces)
         if reader.has_several_parts:
             self.v3.store.make_room()

@@ -1,4 +1,4 @@
-"""The work that the stores need without a request: ending TTLs and leases, compacting, and renewing the secret.
+"""The work without a request: ending TTLs and leases, compacting, renewing the secret, and comparing members.
 
 The server and the simulator both add it to their replica.
 """
@@ -8,6 +8,9 @@ from __future__ import annotations
 from cluster.replica import Replica
 from cluster.runtime import Runtime
 from etcdpy.config.config import Config
+from etcdpy.member.corruption_check import CorruptionCheck
+from etcdpy.member.hasher import Hasher
+from etcdpy.member.initial_check import InitialCheck
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2.expiry import Expiry
 from etcdpy.v3.auth.secret_renewal import SecretRenewal
@@ -32,3 +35,12 @@ def add_regular_work(
         LeaseExpiry(replica.node, state.v3.store, election_seconds, tick_seconds, runtime.call_later).check
     )
     replica.at_each_tick(SecretRenewal(replica.node, state.v3.auth).check)
+
+
+def add_corruption_checks(replica: Replica, state: StateMachine, config: Config, runtime: Runtime) -> InitialCheck:
+    hasher = Hasher(replica, state, runtime)
+    initial = InitialCheck(replica.node, hasher, config, runtime)
+    replica.at_each_tick(hasher.tick)
+    replica.at_each_tick(CorruptionCheck(replica.node, state.v3, hasher, config, runtime.monotonic).tick)
+    replica.at_each_tick(initial.tick)
+    return initial

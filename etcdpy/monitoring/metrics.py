@@ -39,6 +39,7 @@ class MemberMetrics(Collector):
         yield from self._of_versions()
         yield from self._of_disk()
         yield from self._of_process()
+        yield from self._of_corruption_checks()
 
     def _of_raft(self) -> Iterator[Family]:
         node = self._cluster.node
@@ -58,6 +59,16 @@ class MemberMetrics(Collector):
         yield GaugeMetricFamily("etcd_server_proposals_pending", "Proposals that wait.", node.proposals_pending)
         yield CounterMetricFamily("etcd_server_proposals_failed", "Proposals that failed.", node.proposals_failed)
         yield CounterMetricFamily("etcd_server_leader_changes_seen", "Leader changes seen.", node.leader_changes)
+
+    def _of_corruption_checks(self) -> Iterator[Family]:
+        yield GaugeMetricFamily(
+            "etcdpy_corruption_check_timestamp_seconds",
+            "When this member's data was last compared with other members, since the Unix epoch.",
+            self._sources.compared_at(),
+        )
+        yield CounterMetricFamily(
+            "etcdpy_corruption_check_seconds", "Time spent on hashing this member's data.", self._sources.hash_seconds()
+        )
 
     def _of_versions(self) -> Iterator[Family]:
         node = self._cluster.node

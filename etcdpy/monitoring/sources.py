@@ -35,6 +35,8 @@ class Sources:
         self.fsyncs = Histogram(DISK_BUCKETS)
         self.snapshot_fsyncs = Histogram(DISK_BUCKETS)
         self.log_bytes: Callable[[], int] = int
+        self.compared_at: Callable[[], float] = float
+        self.hash_seconds: Callable[[], float] = float
         self.disk_usage = DiskUsage(log_directory, snapshot_directory)
         self.event_loop = EventLoopLag(tick_seconds, time.monotonic)
         self.probes = PeerProbes()

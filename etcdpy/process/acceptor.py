@@ -63,7 +63,7 @@ class Acceptor:
             port.is_plain = True
 
     async def start(self) -> None:
-        """Raises OSError."""
+        """May be called again after further calls of `listen`. Raises OSError."""
         for (_, protocol), port in list(self._ports.items()):
             if other := other_wildcard(port.bound, (address for address, _ in self._ports)):
                 self._ports[other, protocol] = port.copy_for(bind(other, self._reuse_port))
@@ -102,6 +102,8 @@ class _Port:
 
     async def start(self) -> None:
         """The event loop's server accepts faster than we do. But it would begin every connection with TLS, or none."""
+        if self._server is not None:
+            return
         if self.tls is None:
             loop = asyncio.get_running_loop()
             protocol = partial(FirstByte, self._protocol, self._silent, self._descriptors, self._refuses_tls)

@@ -30,7 +30,7 @@ from cluster.storage.snapshot_format import CorruptSnapshot
 from cluster.storage.syncer import InlineSyncer
 from cluster.transport.introduction import DataCheck
 from cluster.transport.transport import TransportListener
-from etcdpy.member.ticks import add_regular_work
+from etcdpy.member.ticks import add_corruption_checks, add_regular_work
 from etcdpy.v2.service import Service
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store.store import Store
@@ -315,6 +315,7 @@ class SimMember:
         self.service = Service(self.node, self.store)
         election_seconds = plan.config.election_timeout_ms / 1000
         self.renewals = Renewals(self.node, self.v3.store, lambda login, id: None, self._call_later, election_seconds)
+        add_corruption_checks(self.replica, machine, plan.config, self._runtime())
         self.replica.connect()
 
     def _start_steps(self, steps: Iterator[None], done: Callable[[None], object]) -> None:

@@ -23,6 +23,7 @@ from raft.messages import NONE, ReadState
 
 from .editing import edited, find, replaced
 from .edits import EDITS, Edit
+from .hash_edits import HASH_EDITS
 from .v3_edits import V3_EDITS
 
 Put = Callable[[Any, str, Any], None]
@@ -399,4 +400,4 @@ def deleted_history_gives_no_error(put: Put) -> None:
     )
 
 
-MUTANTS.extend(Mutant(edit.name, edit.bug, edit, edit.seeds) for edit in [*EDITS, *V3_EDITS])
+MUTANTS.extend(Mutant(edit.name, edit.bug, edit, edit.seeds) for edit in [*EDITS, *V3_EDITS, *HASH_EDITS])

@@ -113,6 +113,7 @@ class Plan:
             election_timeout_ms=self.election_ticks * self.tick_ns // MILLISECOND,
             auto_compaction_mode="revision",
             auto_compaction_retention=(20, 0.0),
+            corrupt_check_time=random.choice((0.2, 0.2, 2.0)),
         )
         self.faults = _schedule(Random(f"{seed}/faults"), steps, loses_data=seed % DATA_LOSS_EVERY == 0)
 

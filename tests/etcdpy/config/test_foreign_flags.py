@@ -12,9 +12,8 @@ from etcdpy.config.foreign_flags import FOREIGN
     "flag",
     [
         "--backend-batch-limit 1",
-        "--experimental-initial-corrupt-check",
-        "--experimental-compact-hash-check-enabled",
-        "--experimental-corrupt-check-time 10m",
+        "--experimental-memory-mlock",
+        "--experimental-downgrade-check-time 10m",
         "--initial-election-tick-advance=false",
         "--enable-log-rotation",
         "--log-package-levels etcdmain=DEBUG",

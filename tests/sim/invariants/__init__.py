@@ -26,6 +26,7 @@ from .linearizability import Linearizability
 from .log_matching import LogMatching
 from .match_index import MatchIndex
 from .never_back import NeverBack
+from .no_false_alarm import NoFalseAlarm
 from .no_refusals import NoRefusals
 from .one_change import OneChange
 from .promises_kept import PromisesKept
@@ -81,5 +82,6 @@ ALL: list[type[Any]] = [
     LeaseDeadlines,
     HeldRenewals,
     V3Compaction,
+    NoFalseAlarm,
     Linearizability,
 ]
