@@ -4,7 +4,7 @@ Members that have applied the same log must get the same hash. So it leaves out:
 
 - what depends on a member's flags or past: v2's event history and statistics, and versions that are compacted but not
   yet freed;
-- the deadlines of leases, the alarms and the secret of tokens. If deadlines or alarms differ, the keys soon differ, too.
+- the deadlines of leases, the alarms and the secret of tokens. If deadlines or alarms differ, the keys soon do, too.
 
 Members of different releases compare these hashes. Another content or encoding needs a new topic (`hasher.HASH`).
 """

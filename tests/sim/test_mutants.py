@@ -30,6 +30,7 @@ QUICK = {
     "v3_renewed_leases_expire": "v3 leases",
     "v3_renewals_are_confirmed_early": "lease deadlines",
     "v3_compacted_revisions_are_read": "v3 compaction",
+    "hashes_begin_late": "no false alarm",
 }
 
 
