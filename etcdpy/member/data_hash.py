@@ -68,8 +68,10 @@ class DataHash:
         return self._v3.keys.compacted > self._oldest
 
     def step(self) -> None:
-        """Takes about a millisecond at most. The last step closes the hash."""
-        if next(self._steps, True):
+        """Takes about a millisecond. The last step closes the hash. It also ends, without a result, rather than delay
+        a defragmentation or a physical compaction."""
+        is_in_the_way = self._v3.trim_waiters and self._v3.keys.compacted > self._oldest
+        if is_in_the_way or next(self._steps, True):
             self.close()
 
     def close(self) -> None:

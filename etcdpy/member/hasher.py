@@ -33,7 +33,7 @@ class Stage(IntEnum):
     BEHIND = 0
     HASHING = 1
     DONE = 2
-    MISSED = 3  # the member was past the index, or has installed a snapshot
+    MISSED = 3  # the member was past the index, or its hash has ended early
 
 
 class Report(NamedTuple):

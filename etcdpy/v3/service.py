@@ -117,8 +117,13 @@ class Service:
 
     async def trimmed(self, revision: int) -> None:
         """Returns when `Upkeep` has freed the memory of a compaction at this revision."""
-        while not self.machine.store.is_trimmed(revision):  # noqa: ASYNC110
-            await asyncio.sleep(POLL_SECONDS)
+        store = self.machine.store
+        store.trim_waiters += 1
+        try:
+            while not store.is_trimmed(revision):  # noqa: ASYNC110
+                await asyncio.sleep(POLL_SECONDS)
+        finally:
+            store.trim_waiters -= 1
 
 
 def result_of(result: Any) -> Any:

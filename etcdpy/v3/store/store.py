@@ -41,6 +41,7 @@ class Store:
         self.keys = Keyspace()
         self.watches = Watches()
         self.counters = Counters()
+        self.trim_waiters = 0  # requests that wait for `trim`; background work gives up its pin for them
         self._pins: dict[int, int] = {}
 
     @property

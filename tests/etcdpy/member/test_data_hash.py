@@ -1,5 +1,6 @@
 """Equal data has equal hashes, whatever a member's past is. Any other data has another hash."""
 
+import asyncio
 from random import Random
 from types import SimpleNamespace
 
@@ -13,6 +14,7 @@ from etcdpy.member.state_machine import StateMachine
 from etcdpy.v2 import commands as v2
 from etcdpy.v2.store.store import Store
 from etcdpy.v3 import commands as v3
+from etcdpy.v3.service import Service
 from tests.etcdpy.member.commands import SECOND, Commands
 
 NOW = 1_700_000_000 * SECOND
@@ -71,6 +73,23 @@ def test_flags_snapshots_compactions_and_later_writes_do_not_change_a_hash(seed,
 def test_a_difference_changes_the_hash_of_its_part(part, commands):
     one, other = (finished(machine_with(*commands(n)).begin_hash())[1] for n in (1, 2))
     assert [name for name, a, b in zip(data_hash.PARTS, one, other, strict=True) if a != b] == [part]
+
+
+def test_a_hash_gives_way_to_a_request_that_waits_for_compacted_memory():
+    machine = machine_with(v3.Put(b"a"), v3.Put(b"a"))
+    found, store = machine.begin_hash(), machine.v3.store
+    store.compact(3)
+
+    async def defragment():
+        waiting = asyncio.create_task(Service.trimmed(SimpleNamespace(machine=machine.v3), 3))
+        await asyncio.sleep(0)
+        found.step()
+        assert (found.is_complete, store.may_trim(3)) == (False, True)
+        store.trim(100)
+        await waiting
+
+    asyncio.run(defragment())
+    assert store.trim_waiters == 0
 
 
 def test_an_installed_snapshot_ends_the_hash_without_a_result():
