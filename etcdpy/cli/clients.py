@@ -29,6 +29,7 @@ def v3_client_of(target: Target, *, for_long: bool = False) -> v3.Client:
 
     client = v3.Client(target.endpoints, **_settings(target))
     client.session.learns = for_long and target.learns
+    client.session.waits = False
     return client
 
 
@@ -40,4 +41,5 @@ def _settings(target: Target) -> dict[str, Any]:
         "username": target.user,
         "password": target.password,
         "timeout": target.timeout,
+        "discover": target.learns,
     }

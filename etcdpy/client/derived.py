@@ -24,7 +24,9 @@ def v2_client_like(etcd: AnyClient) -> Client:
 
 
 def v3_client_like(etcd: AnyClient) -> v3.Client:
-    return v3.Client(**_arguments(etcd))
+    client = v3.Client(**_arguments(etcd))
+    client.session.waits = False  # its users report an outage at once
+    return client
 
 
 def settings_of(etcd: AnyClient) -> Hashable:
@@ -37,9 +39,10 @@ def _arguments(etcd: AnyClient) -> dict[str, Any]:
     session = etcd.session
     username, password = session.login or (None, None)
     return {
-        "endpoints": frozenset(one.url for one in session.endpoints.known if not one.learned),
+        "endpoints": frozenset(one.url for one in session.endpoints.given),
         "username": username,
         "password": password,
         "timeout": session.timeout,
+        "discover": session.learns,
         **(files_of(etcd.tls) if etcd.tls else {}),
     }

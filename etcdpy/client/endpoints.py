@@ -6,13 +6,18 @@ from __future__ import annotations
 import random
 import re
 from collections.abc import Collection, Iterable
+from functools import partial
+from math import inf
 from typing import Final
 from urllib.parse import urlsplit
 
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 UNIX_URL: Final = re.compile(r"(?P<scheme>unixs?):(?://(?P<path>[^\0]+)|(?P<short>(?!//|\d+$)[^\0]+))")
-FIRST_PAUSE_SECONDS: Final = 0.5
-LONGEST_PAUSE_SECONDS: Final = 15.0
+FIRST_BACKOFF_SECONDS: Final = 0.1
+LONGEST_BACKOFF_SECONDS: Final = 1.0
+
+jitter: Final = partial(random.SystemRandom().uniform, 0.5, 1.0)
+"""The workers of uWSGI would all get the same numbers from `random` itself."""
 
 
 class Endpoint:
@@ -37,8 +42,17 @@ class Endpoint:
         self.learned = learned
         self.trusted = not learned
         self.has_answered = False
+        self.member = ""
+        """The id of the member that was last seen behind a given URL."""
+        self.failed_at = 0.0
+        """0 if it has served a request since."""
         self.failures = 0
-        self.avoided_until = 0.0
+        """The attempts in a row that got no response."""
+        self._tried_at = self._backoff = 0.0
+        self.address: object = None
+        """Which of its name's addresses was tried last."""
+        self.failed_addresses: list[object] = []
+        """The latest failure is the last."""
 
     @property
     def tls_names(self) -> tuple[str, ...]:
@@ -51,17 +65,35 @@ class Endpoint:
         scheme = self.url.partition(":")[0]
         return scheme[:-1] if self.is_tls else f"{scheme}s"
 
-    def failed(self, now: float) -> None:
-        """Avoids the URL for some time, which is longer after each failure in a row. A learned URL must prove again
-        that it leads to the cluster."""
+    def is_due(self, now: float, patience: float) -> bool:
+        """Whether the backoff is over, or has lasted for `patience` seconds."""
+        return not self.failures or now >= self._tried_at + min(self._backoff, patience)
+
+    def claim(self, now: float) -> None:
+        """One caller tries it. For the others, the backoff lasts until there is a result."""
+        self._tried_at, self._backoff = now, inf
+
+    def avoid(self, now: float) -> None:
+        """Other members come first. A learned URL must prove again that it leads to the cluster."""
         self.trusted = not self.learned
-        self.avoided_until = now + min(FIRST_PAUSE_SECONDS * 2 ** min(self.failures, 10), LONGEST_PAUSE_SECONDS)
-        self.failures += 1
+        self.failed_at = now
+
+    def failed(self, now: float) -> None:
+        """It is avoided, and its backoff doubles. Calls that fail together count once."""
+        self.avoid(now)
+        if not self.failures or self._backoff == inf:
+            self._backoff = min(FIRST_BACKOFF_SECONDS * 2 ** min(self.failures, 10), LONGEST_BACKOFF_SECONDS) * jitter()
+            self._tried_at = now
+            self.failures += 1
+            self.address_failed(self.address)
+
+    def address_failed(self, address: object) -> None:
+        self.failed_addresses = [*(one for one in self.failed_addresses[-32:] if one != address), address]
 
     def answered(self) -> None:
         self.has_answered = True
         self.failures = 0
-        self.avoided_until = 0.0
+        self.failed_at = 0.0
 
 
 def _parse(url: str) -> tuple[str, str, int]:
@@ -87,41 +119,41 @@ class Endpoints:
     def __init__(self, urls: str | Iterable[str]) -> None:
         """Raises ValueError if there are no URLs, or for an invalid one."""
         texts = split_urls(urls) if isinstance(urls, str) else urls
-        self._given = [Endpoint(text.strip()) for text in texts]
-        if not self._given:
+        self.given = [Endpoint(text.strip()) for text in texts]
+        if not self.given:
             raise ValueError("endpoints: at least one URL is needed")
-        random.shuffle(self._given)  # distributes clients with the same list over the members
+        random.shuffle(self.given)  # distributes clients with the same list over the members
         self._learned: list[Endpoint] = []
-        self._current = self._given[0]
+        self.current = self.given[0]
 
     @property
     def have_tls(self) -> bool:
         """Whether any URL of the caller uses TLS."""
-        return any(one.is_tls for one in self._given)
+        return any(one.is_tls for one in self.given)
 
     @property
     def known(self) -> list[Endpoint]:
-        return self._given + self._learned
+        return self.given + self._learned
 
-    def choose(self, now: float, tried: Collection[Endpoint] = ()) -> Endpoint | None:
+    def choose(self, excluded: Collection[Endpoint] = ()) -> Endpoint | None:
         """Returns the member that answered last, unless it has failed since. Then it returns the one whose last failure
-        is the longest ago. None if all were tried."""
-        if not tried and self._current.avoided_until <= now:
-            return self._current
-        left = [one for one in self.known if one not in tried]
-        return min(left, key=lambda one: (max(one.avoided_until, now), one.learned), default=None)
+        is the longest ago."""
+        if not self.current.failed_at and self.current not in excluded:
+            return self.current
+        left = [one for one in self.known if one not in excluded]
+        return min(left, key=lambda one: (one.failed_at, one.learned), default=None)
 
     def answered(self, endpoint: Endpoint) -> None:
         endpoint.answered()
-        self._current = endpoint
+        self.current = endpoint
 
     def learn(self, urls: Iterable[str]) -> None:
         """Replaces the learned URLs. If the caller uses TLS, URLs without TLS are ignored, so that an attacker can't
         switch it off. If the caller doesn't, URLs with TLS are ignored, because the client knows no authority.
         Unix sockets count only if the caller uses one, too: others are on another machine."""
-        is_local = any(one.path for one in self._given)
+        is_local = any(one.path for one in self.given)
         known = {one.url: one for one in self._learned}
-        given = {one.url for one in self._given}
+        given = {one.url for one in self.given}
         learned = {}
         for url in urls:
             try:
@@ -131,7 +163,9 @@ class Endpoints:
             if endpoint.url not in given and endpoint.is_tls == self.have_tls and (is_local or not endpoint.path):
                 learned[endpoint.url] = known.get(endpoint.url, endpoint)
         self._learned = list(learned.values())
+        if self.current not in self.known:
+            self.current = self.given[0]
 
     def forget(self, endpoint: Endpoint) -> None:
         """Removes a learned URL that leads to another cluster."""
-        self._learned = [one for one in self._learned if one is not endpoint]
+        self.learn([one.url for one in self._learned if one is not endpoint])

@@ -10,7 +10,8 @@ from collections.abc import Generator
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from etcdpy.client.endpoints import Endpoint
-from etcdpy.client.http import Answer, Request
+from etcdpy.client.errors import EtcdError
+from etcdpy.client.http import Answer, ConnectionFailed, Request
 
 T = TypeVar("T")
 
@@ -37,17 +38,34 @@ class Messages(Source, Protocol):
         """The message leaves during the next `Receive`, at the latest."""
 
 
+class Pending(Source, Protocol):
+    """A request without a response so far. `Receive` gives the result of its effect, or None."""
+
+    @property
+    def silent_since(self) -> float:
+        """The time of an unanswered PING on its connection, or infinity. 0 for HTTP/1.1, which has no PING."""
+
+
+class Overdue(ConnectionFailed):
+    """The request is still open, and the flow must close it."""
+
+    def __init__(self, pending: Pending) -> None:
+        super().__init__("no answer in time", sent=True, silent=True)
+        self.pending = pending
+
+
 class Exchange(NamedTuple):
     """Sends a request and waits for the whole `Answer`.
 
     It raises ConnectionFailed if there is no connection within `attempt` seconds, no first byte of an answer within
-    `first_byte` seconds, or no complete answer within `seconds`."""
+    `first_byte` seconds, or no complete answer within `seconds`. If it `lingers`, the second is an Overdue."""
 
     endpoint: Endpoint
     request: Request
     attempt: float
     first_byte: float
     seconds: float
+    lingers: bool = False
 
 
 class Open(NamedTuple):
@@ -60,7 +78,8 @@ class Open(NamedTuple):
 
 class Call(NamedTuple):
     """One gRPC call. The result is a `Reply`: after the whole response, or with `streams_responses` after its first
-    message. The three timeouts are those of `Exchange`. Raises ConnectionFailed."""
+    message. With only `streams_requests`, the call ends after that message. The three timeouts and `lingers` are those
+    of `Exchange`. Raises ConnectionFailed."""
 
     endpoint: Endpoint
     path: str
@@ -71,6 +90,7 @@ class Call(NamedTuple):
     metadata: tuple[tuple[bytes, bytes], ...] = ()
     streams_requests: bool = False
     streams_responses: bool = False
+    lingers: bool = False
     most_bytes: int = 1 << 62
     """In all messages of the response, for a server that isn't trusted."""
 
@@ -116,6 +136,8 @@ class WatchFlows(Protocol[Change_co]):
 
     @property
     def stream(self) -> Source | None: ...
+    @property
+    def error(self) -> EtcdError | None: ...
     def begin(self) -> Flow[None]: ...
     def next(self) -> Flow[Change_co]: ...
     def close(self) -> None: ...

@@ -41,6 +41,13 @@ class ConnectionLost(ConnectionFailed):
     """A connection or a stream has ended after the member had accepted it. So a new one may well work."""
 
 
+class Postponed(ConnectionFailed):
+    """The request has not left the client's own queue. This says nothing about the member."""
+
+    def __init__(self) -> None:
+        super().__init__("too many requests at the same time", sent=False, silent=True)
+
+
 class WrongScheme(ConnectionFailed):
     """The URL has TLS and the port doesn't, or the reverse. So the member has understood no request."""
 
@@ -51,6 +58,10 @@ class WrongScheme(ConnectionFailed):
             else "TLS was sent to a plain HTTP port: use http:// (or unix://)"
         )
         super().__init__(reason, sent=False, refused=True)
+
+
+def timed_out() -> ConnectionFailed:
+    return ConnectionFailed("no answer in time", sent=True, silent=True)
 
 
 def closed_early() -> ConnectionFailed:

@@ -1,4 +1,4 @@
-"""The search for a member that responds. The sessions of v2 and v3 share it."""
+"""What a client knows, and the wait of one request for a member. The sessions of v2 and v3 share it."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ from abc import abstractmethod
 from collections.abc import Iterable
 from typing import Final
 
+from etcdpy.client.discovery import Discovery
 from etcdpy.client.endpoints import Endpoint, Endpoints
 from etcdpy.client.errors import EtcdError, Unavailable
 from etcdpy.client.flow import Flow, Sleep, now
-from etcdpy.client.http import ConnectionFailed, ConnectionLost
+from etcdpy.client.http import ConnectionFailed, ConnectionLost, Postponed, timed_out
+from etcdpy.client.manager import Manager
 
 LEARN_EVERY_SECONDS: Final = 30.0
 LEARN_AGAIN_SECONDS: Final = 2.0
@@ -44,6 +46,14 @@ class BaseSession:
         self.login = None if username is None else (username, password or "")
         self.learns = learns
         self._learns_at = 0.0
+        self.manager = Manager(self.endpoints)
+        self._discovery = Discovery(self.endpoints)
+
+    def ready_member(self) -> Endpoint | None:
+        """The usual case: the last member still works, and the list of members is recent."""
+        endpoint = self.endpoints.current
+        is_ready = not endpoint.failed_at and endpoint.trusted and (not self.learns or now() < self._learns_at)
+        return endpoint if is_ready else None
 
     @abstractmethod
     def learn_members(self, seconds: float) -> Flow[None]: ...
@@ -54,59 +64,94 @@ class BaseSession:
 
 
 class Search:
-    """The search for a member that answers. It tries all members repeatedly, as long as one of them may recover."""
+    """One request gets members from the manager until its deadline, as long as one of them may recover.
 
-    def __init__(self, session: BaseSession, timeout: float) -> None:
+    If it `waits`, that includes a member whose port is closed. Otherwise, its first round ignores the backoff, so that
+    it can fail at once."""
+
+    def __init__(self, session: BaseSession, timeout: float, waits: bool = False) -> None:
         self.deadline = now() + timeout
         self._timeout = timeout
         self.attempt = min(timeout / 3, FIRST_ATTEMPT_SECONDS)
-        """The time to wait for one member before the next one is asked. It doubles after each round over all members,
-        because a large answer may take long."""
+        """The time after which a silent member is left. It doubles after each round with such a member."""
         self._session = session
+        self._waits = self._obeys_backoff = waits
         self._tried: list[Endpoint] = []
-        self._failures: dict[str, str] = {}
-        self._unreachable: set[str] = set()
-        self._is_worth_waiting = False
+        self._failures: dict[str, tuple[str, bool]] = {}
+        """For each URL the reason, and whether it was unreachable."""
+        self._is_worth_waiting = self._met_silence = False
 
     def next_member(self) -> Flow[Endpoint]:
-        """Raises Unavailable with the reasons for all tried members."""
+        """Raises Unavailable with the reasons for all members."""
         session = self._session
-        yield from session.learn_members(self.attempt)
         while now() < self.deadline:
-            endpoint = session.endpoints.choose(now(), self._tried)
+            if not self._tried:
+                yield from session.learn_members(min(self.attempt, self.seconds_left()))
+            if now() >= self.deadline:
+                break
+            endpoint = session.manager.admit(self._tried, self.attempt if self._obeys_backoff else 0.0)
             if endpoint is None:
-                if self._is_hopeless:
-                    break
-                self._tried.clear()
-                self.attempt = min(2 * self.attempt, self._timeout)
-                yield Sleep(ROUND_PAUSE_SECONDS)
+                yield from self._wait()
                 continue
             self._tried.append(endpoint)
+            seconds = min(self.attempt, self.seconds_left())
             try:
-                if endpoint.trusted or (yield from session.belongs_to_cluster(endpoint, self.attempt)):
+                if endpoint.trusted or (yield from session.belongs_to_cluster(endpoint, seconds)):
                     return endpoint
             except ConnectionFailed as failure:
                 self.lost(endpoint, failure)
         raise self._error()
+
+    def _wait(self) -> Flow[None]:
+        if self._tried and not self._is_hopeless:
+            if self._met_silence:
+                self.attempt = min(2 * self.attempt, self._timeout)
+            self._tried.clear()
+            self._obeys_backoff, self._met_silence = True, False
+            yield Sleep(min(ROUND_PAUSE_SECONDS, self.seconds_left()))
+        elif self._session.endpoints.choose(self._tried) is None:
+            raise self._error()
+        else:
+            yield from self._session.manager.pause(self.deadline)
 
     @property
     def _is_hopeless(self) -> bool:
         return not self._is_worth_waiting
 
     def _error(self) -> EtcdError:
-        return Unavailable("no member answered", reasons=self._failures, unreachable=self._unreachable)
+        failures = self._failures.copy()
+        for one in self._session.endpoints.known:  # other callers may have made the attempts
+            if loss := self._session.manager.losses.get(one.url):
+                failures.setdefault(one.url, (str(loss), not loss.refused))
+        return Unavailable(
+            "no member answered",
+            reasons={url: reason for url, (reason, _) in failures.items()},
+            unreachable=[url for url, (_, is_unreachable) in failures.items() if is_unreachable],
+        )
 
     def seconds_left(self) -> float:
         """Always above 0, because sockets refuse other timeouts."""
         return max(self.deadline - now(), 0.001)
 
     def lost(self, endpoint: Endpoint, failure: ConnectionFailed) -> None:
-        self.failed(endpoint, str(failure), worth_waiting=failure.silent or isinstance(failure, ConnectionLost))
-        if not failure.refused:
-            self._unreachable.add(endpoint.url)
+        self._session.manager.lost(endpoint, failure)
+        may_start = self._waits and (failure.hung_up or not failure.refused)  # a mapped port accepts, and hangs up
+        self._is_worth_waiting |= may_start or failure.silent or isinstance(failure, ConnectionLost)
+        self._met_silence |= failure.silent and not isinstance(failure, Postponed)
+        self._note(endpoint, str(failure), not failure.refused)
 
-    def failed(self, endpoint: Endpoint, reason: str, *, worth_waiting: bool) -> None:
-        endpoint.failed(now())
-        self._unreachable.discard(endpoint.url)
-        self._failures[endpoint.url] = reason
+    def overdue(self, endpoint: Endpoint) -> None:
+        """The request stays open there, and the next member gets it, too."""
+        endpoint.avoid(now())
+        self._is_worth_waiting = self._met_silence = True
+        self._note(endpoint, str(timed_out()), True)
+
+    def failed(self, endpoint: Endpoint, reason: str, *, worth_waiting: bool, is_lost: bool = False) -> None:
+        self._session.manager.declined(endpoint, reason, is_lost=is_lost)
         self._is_worth_waiting |= worth_waiting
+        self._note(endpoint, reason, False)
+
+    def _note(self, endpoint: Endpoint, reason: str, is_unreachable: bool) -> None:
+        self._tried.append(endpoint)
+        if now() < self.deadline or endpoint.url not in self._failures:  # the last attempt may have had no time
+            self._failures[endpoint.url] = reason, is_unreachable

@@ -11,7 +11,8 @@ from typing import Any, Final
 
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import EtcdError, NoV2Api, UnknownOutcome, from_body
-from etcdpy.client.flow import Exchange, Flow, Open, Stream, now
+from etcdpy.client.flow import Exchange, Flow, Open, Overdue, Stream, now
+from etcdpy.client.hedging import Overtaken, Race
 from etcdpy.client.http import Answer, ConnectionFailed, Request
 from etcdpy.client.schemes import explain
 from etcdpy.client.search import LEARN_AGAIN_SECONDS, LEARN_EVERY_SECONDS, BaseSession, Search
@@ -55,30 +56,38 @@ class Session(BaseSession):
         """Returns the first answer of a member. Raises Unavailable, UnknownOutcome, NoV2Api, or the error of a refused
         write."""
         search = _Search(self, self.timeout if timeout is None else timeout)
+        return (yield from self._ask(request, search, self.ready_member()))
+
+    def _ask(self, request: Request, search: _Search, ready: Endpoint | None = None) -> Flow[Answer]:
+        reads = not request.writes
+        answer: Answer | Overtaken[Answer]
         while True:
-            endpoint = yield from search.next_member()
+            endpoint, ready = ready or (yield from search.next_member()), None
             left = search.seconds_left()
             attempt = min(search.attempt, left)
             try:
-                answer: Answer = yield Exchange(endpoint, request, attempt, left if request.writes else attempt, left)
+                try:
+                    answer = yield Exchange(endpoint, request, attempt, attempt if reads else left, left, reads)
+                except Overdue as overdue:  # without a PING, a slow response looks like a dead connection
+                    search.overdue(endpoint)
+                    race = Race(self.manager, overdue.pending, search.deadline)
+                    answer = yield from race.against(self._ask(request, search))
             except ConnectionFailed as unexplained:
                 failure = yield from explain(endpoint, unexplained)
-                if failure.sent and request.writes:
-                    endpoint.failed(now())
-                    raise UnknownOutcome("the write may have happened", cause=f"{endpoint.url}: {failure}") from None
                 search.lost(endpoint, failure)
+                if failure.sent and request.writes:
+                    raise UnknownOutcome("the write may have happened", cause=f"{endpoint.url}: {failure}") from None
                 continue
+            if isinstance(answer, Overtaken):
+                return answer.result
             if search.lacks_v2(endpoint, request, answer):
                 continue
             if answer.status < 500:
-                self.endpoints.answered(endpoint)
+                self.manager.answered(endpoint)
                 return answer
             error = from_body(answer.status, answer.json())
-            if request.writes and any(text in f"{error.message} {error.cause}" for text in REFUSALS):
-                raise error
             if request.writes:
-                cause = error.cause or error.message
-                raise UnknownOutcome("the write may have happened", error.code, cause, error.index)
+                raise _of_failed_write(error)
             search.failed(endpoint, str(error), worth_waiting=True)
 
     def ask_json(self, request: Request) -> Flow[Any]:
@@ -103,7 +112,7 @@ class Session(BaseSession):
                 stream.close()
                 continue
             if stream.answer.status < 500:
-                self.endpoints.answered(endpoint)
+                self.manager.answered(endpoint)
                 return stream
             stream.close()
             search.failed(endpoint, f"HTTP status {stream.answer.status}", worth_waiting=True)
@@ -114,21 +123,22 @@ class Session(BaseSession):
         if now() < self._learns_at or not self.learns:
             return
         self._learns_at = now() + LEARN_AGAIN_SECONDS
-        endpoint = self.endpoints.choose(now())
+        endpoint = self.endpoints.choose()
         if endpoint is None or not endpoint.trusted:
             return
         try:
             answer: Answer = yield Exchange(endpoint, MEMBERS, seconds, seconds, seconds)
-        except ConnectionFailed:
-            endpoint.failed(now())
+        except ConnectionFailed as failure:
+            self.manager.lost(endpoint, failure)
             return
         endpoint.has_answered = True
         members = answer.json()
-        if answer.status != 200 or not isinstance(members, dict) or not answer.cluster_id:
-            endpoint.failed(now())  # this is no member of a cluster
+        if answer.status != 200 or not isinstance(members, dict) or "members" not in members or not answer.cluster_id:
+            endpoint.avoid(now())  # this is no member of a cluster
             return
         self._cluster_id = answer.cluster_id
-        self.endpoints.learn(url for member in members["members"] for url in member["clientURLs"] or ())
+        urls = {member.get("id", ""): member["clientURLs"] or () for member in members["members"]}
+        yield from self._discovery.learn(endpoint, None, urls, seconds)
         self._learns_at = now() + LEARN_EVERY_SECONDS
 
     def belongs_to_cluster(self, endpoint: Endpoint, seconds: float) -> Flow[bool]:
@@ -143,6 +153,12 @@ class Session(BaseSession):
         if not endpoint.trusted:
             self.endpoints.forget(endpoint)
         return endpoint.trusted
+
+
+def _of_failed_write(error: EtcdError) -> EtcdError:
+    if any(text in f"{error.message} {error.cause}" for text in REFUSALS):
+        return error
+    return UnknownOutcome("the write may have happened", error.code, error.cause or error.message, error.index)
 
 
 class _Search(Search):

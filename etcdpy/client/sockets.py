@@ -8,11 +8,14 @@ import re
 import select
 import socket
 import ssl
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from etcdpy.client.endpoints import Endpoint
+from etcdpy.client.flow import now
 from etcdpy.client.http import ConnectionFailed, WrongScheme
 from etcdpy.client.signals import is_from_signal_handler
+from etcdpy.client.tls import for_connection
 from etcdpy.golang.openssl import describe
 
 _KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 5, "TCP_KEEPALIVE": 5, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 3}
@@ -26,13 +29,13 @@ _CERTIFICATE_ALERT: Final = re.compile(r"ALERT_(\w*CERTIFICATE|UNKNOWN_CA)")
 _HOSTNAME_MISMATCH: Final = (62, 64)
 
 
-def connect(endpoint: Endpoint, tls: ssl.SSLContext | None, seconds: float) -> socket.socket:
+def connect(endpoint: Endpoint, tls: ssl.SSLContext | None, seconds: float, alpn: str = "") -> socket.socket:
     """Returns a blocking socket, after the TLS handshake if the URL has TLS. Raises OSError, and ValueError for an
     invalid host name."""
     if not endpoint.is_tls:
         return _connect(endpoint, seconds)
     assert tls is not None
-    *names, last = endpoint.tls_names
+    tls, (*names, last) = for_connection(tls, endpoint, alpn)
     for name in names:
         try:
             return _shake_hands(_connect(endpoint, seconds), tls, name)
@@ -58,14 +61,30 @@ def _connect(endpoint: Endpoint, seconds: float) -> socket.socket:
     """`socket.create_connection` would take the exception of a signal handler for the failure of one address."""
     if endpoint.path:
         return _connect_to(socket.AF_UNIX, endpoint.path, seconds)
-    *others, last = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
-    for family, *_, address in others:
+    failure = OSError("the name has no address")
+    found = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
+    for family, address, share in addresses(endpoint, found, seconds):
         try:
-            return _connect_to(family, address, seconds)
+            connection = _connect_to(family, address, share)
         except OSError as error:
             if is_from_signal_handler(error):
                 raise
-    return _connect_to(last[0], last[-1], seconds)
+            failure = error
+        else:
+            connection.settimeout(seconds)
+            return connection
+    raise failure
+
+
+def addresses(endpoint: Endpoint, found: Sequence[Any], seconds: float) -> Iterator[tuple[int, Any, float]]:
+    """Yields the results of `getaddrinfo` with their share of the time, until the caller stops. Those that have failed
+    before come last."""
+    deadline = now() + seconds
+    ranks = {address: rank for rank, address in enumerate(endpoint.failed_addresses)}
+    for done, (family, *_, address) in enumerate(sorted(found, key=lambda one: ranks.get(one[-1], -1))):
+        endpoint.address = address
+        yield family, address, max(deadline - now(), 0.001) / (len(found) - done)
+        endpoint.address_failed(address)
 
 
 def _connect_to(family: int, address: Any, seconds: float) -> socket.socket:

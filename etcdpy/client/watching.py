@@ -12,12 +12,13 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-from etcdpy.client.errors import HistoryCleared, KeyNotFound, Unavailable, from_body
+from etcdpy.client.errors import EtcdError, HistoryCleared, KeyNotFound, Unavailable, from_body
 from etcdpy.client.flow import Flow, Receive, Sleep, Stream, now
 from etcdpy.client.http import ConnectionFailed, Request
 from etcdpy.client.keys import get, path_of
 from etcdpy.client.session import Session
 from etcdpy.client.values import Event, Node, Resync, read_event
+from etcdpy.client.witness import Witness
 
 REMOVALS: Final = ("delete", "expire", "compareAndDelete")
 SILENCE_SECONDS: Final = 15.0
@@ -63,12 +64,16 @@ class Watching:
         """For how long earlier calls of `next` have waited for a line of this stream."""
         self._state: Contents | None = None
         """The watched keys after the last event, if they are known."""
+        self._witness = Witness(session)
+        self._was_interrupted = False
+        self.error: EtcdError | None = None
 
     def begin(self) -> Flow[None]:
         """Finds the first index, unless the caller gave it."""
         if self._after < 0:
             node, self._after = yield from self._read(recursive=False)
             self._newest = self._after
+            self._witness.choose(node, self._recursive)
             self._state = None if self._recursive else _contents(node, recursive=False)
 
     def next(self) -> Flow[Event | Resync]:
@@ -79,14 +84,17 @@ class Watching:
             try:
                 stream = self.stream
                 found = yield from (self._open() if stream is None else self._receive(stream))
-            except (ConnectionFailed, Unavailable):
+            except (ConnectionFailed, Unavailable) as error:
                 self.close()
+                self._was_interrupted = True
+                interrupted = Unavailable(f"the watch was interrupted: {error}", reasons={})
+                self.error = error if isinstance(error, Unavailable) else interrupted
                 self._shortest_request = min(2 * self._shortest_request, self._session.timeout)
-                yield Sleep(min(RETRY_SECONDS, self._seconds_left))
+                yield from self._session.manager.back_off(RETRY_SECONDS, self._deadline)
                 if not self._seconds_left:
                     raise self._timed_out() from None
             else:
-                self._shortest_request = SHORTEST_REQUEST_SECONDS
+                self._shortest_request, self.error = SHORTEST_REQUEST_SECONDS, None
                 if found is not None:
                     return found
 
@@ -117,7 +125,8 @@ class Watching:
             raise
         self.stream, self._is_in_the_past = stream, False
         self._after = self._newest = index
-        self._state = None
+        self._state, self._was_interrupted = None, False
+        self._witness.choose(node, self._recursive)
         return Resync(node, index)
 
     def close(self) -> None:
@@ -140,6 +149,8 @@ class Watching:
             self._was_cut_short = True  # or there are no more events: the next stream shows it
         elif line is None:
             return (yield from self._replace(stream))
+        else:
+            self._was_interrupted = not self._session.has_short_streams
         self.close()
         return None
 
@@ -158,6 +169,7 @@ class Watching:
         if not self._is_about(event.node.key):
             return None
         present = None if event.action in REMOVALS else event.node
+        self._witness.changed(event.node.key, present)
         self._state = None if self._recursive else _contents(present, recursive=False)
         return event
 
@@ -172,7 +184,10 @@ class Watching:
         self._is_in_the_past = False
         if stream.answer.status == 200:
             self.stream = stream
-            return (yield from self._begin_again()) if stream.answer.store_index < self._newest else None
+            if stream.answer.store_index < self._newest and (resync := (yield from self._begin_again())):
+                self._was_interrupted = False
+                return resync
+            return (yield from self._verify_store()) if self._was_interrupted else None
         error = from_body(stream.answer.status, (yield from read_rest(stream)))
         if not isinstance(error, HistoryCleared):
             raise error
@@ -191,6 +206,16 @@ class Watching:
             query += "&stream=true"
         return Request("GET", f"{self._path}?{query}")
 
+    def _verify_store(self) -> Flow[Resync | None]:
+        try:
+            if (yield from self._witness.contradicts(self._after, self._request_timeout)):
+                return (yield from self.restart())
+        except BaseException:
+            self.close()
+            raise
+        self._was_interrupted = False
+        return None
+
     def _begin_again(self) -> Flow[Resync | None]:
         """This member's index is smaller than an earlier one. Either the member is behind the others, or the cluster
         has lost its data and counts from 1 again. Then the watch does the same."""
@@ -199,6 +224,7 @@ class Watching:
             return None
         self.close()
         self._after = self._newest = index
+        self._witness.choose(node, self._recursive)
         return Resync(node, index)
 
     def _replace(self, silent: Stream) -> Flow[Event | Resync | None]:

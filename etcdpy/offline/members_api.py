@@ -130,8 +130,8 @@ class MembersApi:
     def _client(self, timeout: float) -> v3.Client:
         name, password = self._session.login or (None, None)
         files: dict[str, Any] = files_of(self._tls) if self._tls else {}
-        etcd = v3.Client(self._endpoints, username=name, password=password, timeout=timeout, **files)
-        etcd.session.learns = False
+        etcd = v3.Client(self._endpoints, username=name, password=password, timeout=timeout, discover=False, **files)
+        etcd.session.waits = False
         return etcd
 
     def _run(self, purpose: str, flow: Flow[Result]) -> Result:

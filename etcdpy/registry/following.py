@@ -60,7 +60,8 @@ class Following:
         """Waits for the next change, which is for `apply`. Returns None after an error. After a lost connection, it
         reads the directory again."""
         if self.error:
-            yield Sleep(RETRY_SECONDS if isinstance(self.error, Unavailable) else REFUSED_SECONDS)
+            seconds = RETRY_SECONDS if isinstance(self.error, Unavailable) else REFUSED_SECONDS
+            yield from self._session.manager.back_off(seconds)
         try:
             if self._watching:
                 with contextlib.suppress(ConnectionFailed):

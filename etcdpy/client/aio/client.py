@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import Iterable
 from functools import partial
@@ -28,7 +27,10 @@ class AsyncClient:
 
     `endpoints` are the client URLs of one or more members, in a list or separated by commas. The client learns the
     other URLs from the cluster, and asks another member if one doesn't answer. Errors are `EtcdError`s (see
-    `errors.py`): `Unavailable` if the request had no effect, and `UnknownOutcome` if a write may have had an effect."""
+    `errors.py`): `Unavailable` if the request had no effect, and `UnknownOutcome` if a write may have had an effect.
+
+    With `discover=False`, it uses only the given URLs. `server_name` is the name in the members' certificates, if it is
+    not that in the URLs."""
 
     def __init__(
         self,
@@ -40,10 +42,12 @@ class AsyncClient:
         username: str | None = None,
         password: str | None = None,
         timeout: float = 5.0,
+        discover: bool = True,
+        server_name: str | None = None,
     ) -> None:
-        self.session = Session(endpoints, username, password, timeout)
+        self.session = Session(endpoints, username, password, timeout, learns=discover)
         """For flows of other packages, such as `etcdpy.registry`. See `flow.py`."""
-        self.tls = make_context(ca, cert, key) if self.session.endpoints.have_tls else None
+        self.tls = make_context(ca, cert, key, server_name) if self.session.endpoints.have_tls else None
         self._connections = Connections(self.session.credentials, self.tls)
         self.run = self._connections.run
         """Runs a flow."""
@@ -52,8 +56,8 @@ class AsyncClient:
         self.auth = AsyncAuth(self.session, self._connections)
 
     async def close(self) -> None:
-        self._connections.close()
-        await asyncio.sleep(0)  # asyncio closes the sockets in the next iteration of its loop
+        self.session.manager.is_closed = True
+        await self._connections.close()
 
     async def __aenter__(self) -> Self:
         return self

@@ -4,28 +4,31 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import os
 import ssl
 from abc import abstractmethod
 from collections import defaultdict, deque
-from collections.abc import Callable
 from typing import Final, TypeVar, cast
-from weakref import WeakKeyDictionary, WeakSet
+from weakref import WeakKeyDictionary
 
+from etcdpy.client.aio.pools import Pool, Pools
+from etcdpy.client.aio.sockets import connect
+from etcdpy.client.candidates import Candidates
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import ClientClosed
-from etcdpy.client.flow import Effect, Exchange, Flow, Open, Receive, Sleep, now
+from etcdpy.client.flow import Effect, Exchange, Flow, Open, Overdue, Receive, Sleep, now
 from etcdpy.client.http import Answer, ConnectionFailed, Request, closed_early
-from etcdpy.client.sockets import failure_of, is_for_another_name, is_readable, set_options
+from etcdpy.client.sockets import failure_of, is_readable
 
 T = TypeVar("T")
-P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 IDLE_CONNECTIONS: Final = 256
 """The number of idle connections that are kept for each member."""
 
 REQUESTS_AT_ONCE: Final = 256
-"""More requests wait, because a process can open only a limited number of connections, often 1024."""
+"""More requests wait, because a process can open only a limited number of connections, often 1024. As many
+again may be overdue."""
 
 
 beginning_watches: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, set[asyncio.Task[None]]]] = WeakKeyDictionary()
@@ -58,9 +61,13 @@ class Connection(asyncio.Protocol):
             return False
         return self._transport is not None and not self._transport.is_closing()
 
+    @property
+    def is_here(self) -> bool:
+        return self._process == os.getpid() and not self._loop.is_closed()
+
     def has_ended(self) -> bool:
         """Whether an idle connection has ended. asyncio doesn't know this yet if its loop was busy."""
-        return self._process != os.getpid() or not self.is_usable or is_readable(self._descriptor)
+        return not self.is_usable or is_readable(self._descriptor)
 
     def send(self, data: bytes, answer: Answer) -> None:
         """Raises ConnectionFailed."""
@@ -136,14 +143,14 @@ class AsyncSource:
     """The asyncio side of a `Source`."""
 
     @abstractmethod
-    async def receive(self, seconds: float) -> bytes | None: ...
+    async def receive(self, seconds: float) -> object: ...
 
 
 class AsyncStream(AsyncSource):
-    def __init__(self, connections: Connections, endpoint: Endpoint, connection: Connection, answer: Answer) -> None:
+    def __init__(self, pool: HttpPool, endpoint: Endpoint, connection: Connection, answer: Answer) -> None:
         self.answer = answer
         self.endpoint = endpoint
-        self._connections = connections
+        self._pool = pool
         self._connection: Connection | None = connection
         self._lines = deque(answer.take_lines())
         connection.is_stream = True
@@ -157,7 +164,7 @@ class AsyncStream(AsyncSource):
             if self.answer.is_complete:
                 self.close()
                 return b""
-            if self._connection is None:
+            if self._connection is None or not self._connection.is_here:
                 raise ConnectionFailed("closed by the caller", sent=True)
             try:
                 await self._connection.receive(deadline - now())
@@ -171,19 +178,75 @@ class AsyncStream(AsyncSource):
         """After a complete answer, the connection can be used for another request."""
         connection, self._connection = self._connection, None
         if connection is not None:
-            self._connections.keep(self.endpoint, connection, self.answer)
+            self._pool.keep(self.endpoint, connection, self.answer)
+
+
+class PendingAnswer(AsyncSource):
+    silent_since = 0.0
+
+    def __init__(
+        self, pool: HttpPool, endpoint: Endpoint, connection: Connection, answer: Answer, deadline: float
+    ) -> None:
+        self.endpoint = endpoint
+        self._pool = pool
+        self._connection = connection
+        self._answer = answer
+        self._deadline = deadline
+        pool.overdue += 1
+
+    async def receive(self, seconds: float) -> Answer | None:
+        try:
+            await self._connection.receive(seconds)
+        except ConnectionFailed as failure:
+            if failure.silent:
+                return None
+            raise
+        while not self._answer.is_complete:
+            await _receive(self._connection, self._deadline - now())
+        return self._answer
+
+    def close(self) -> None:
+        self._pool.overdue -= 1
+        self._pool.keep(self.endpoint, self._connection, self._answer)
+
+
+class HttpPool(Pool):
+    def __init__(self) -> None:
+        super().__init__(REQUESTS_AT_ONCE)
+        self._idle: defaultdict[tuple[str, bool], list[Connection]] = defaultdict(list)
+        self.overdue = 0
+
+    def take(self, endpoint: Endpoint, request: Request) -> Connection | None:
+        idle = self._idle[endpoint.url, request.is_fast]
+        while idle:
+            connection = idle.pop()
+            if not connection.has_ended():
+                return connection
+            connection.close()
+        return None
+
+    def keep(self, endpoint: Endpoint, connection: Connection, answer: Answer) -> None:
+        """Keeps the connection for another request, if possible."""
+        idle = self._idle[endpoint.url, connection.is_fast]
+        if answer.keeps_connection and connection.is_usable and len(idle) < IDLE_CONNECTIONS:
+            connection.is_reused = True
+            connection.is_stream = False
+            idle.append(connection)
+        else:
+            connection.close()
 
 
 class Connections:
-    """The idle connections of one client, and the runner of its flows."""
+    """The connections of one client, and the runner of its flows."""
 
     def __init__(self, credentials: str, tls: ssl.SSLContext | None) -> None:
         self._credentials = credentials
         self._tls = tls
-        self._idle: defaultdict[tuple[str, bool], list[Connection]] = defaultdict(list)
-        self._all: WeakSet[Connection] = WeakSet()
-        self._loop: asyncio.AbstractEventLoop | None = None
-        self._slots = asyncio.Semaphore(REQUESTS_AT_ONCE)
+        self._start()
+
+    def _start(self) -> None:
+        self.candidates = Candidates()
+        self._pools = Pools(HttpPool)
         self._is_closed = False
 
     async def run(self, flow: Flow[T], interrupted: asyncio.Event | None = None) -> T:
@@ -205,21 +268,21 @@ class Connections:
         finally:
             flow.close()
 
-    def keep(self, endpoint: Endpoint, connection: Connection, answer: Answer) -> None:
-        """Keeps the connection for another request, if possible."""
-        idle = self._idle[endpoint.url, connection.is_fast]
-        if answer.keeps_connection and connection.is_usable and not self._is_closed and len(idle) < IDLE_CONNECTIONS:
-            connection.is_reused = True
-            connection.is_stream = False
-            idle.append(connection)
-        else:
-            connection.close()
+    async def close(self) -> None:
+        """Closes all connections, also those of streams. Then it removes the keys of the candidates."""
+        self._close_pools()
+        if withdrawal := self.candidates.withdraw():
+            spare = copy.copy(self)
+            spare._start()
+            try:
+                await spare.run(withdrawal)
+            finally:
+                spare._close_pools()
+        await asyncio.sleep(0)  # asyncio closes the sockets in the next iteration of its loop
 
-    def close(self) -> None:
-        """Closes all connections, also those of streams."""
+    def _close_pools(self) -> None:
         self._is_closed = True
-        for connection in [*self._all]:
-            connection.close()
+        self._pools.close()
 
     async def _perform(self, effect: Effect, interrupted: asyncio.Event | None) -> object:
         match effect:
@@ -231,59 +294,69 @@ class Connections:
                 assert isinstance(effect.stream, AsyncSource)
                 return await effect.stream.receive(effect.seconds)
             case Sleep():
+                if self._is_closed:
+                    raise ClientClosed("this client is closed")
                 await _sleep(effect.seconds, interrupted)
                 return None
         raise TypeError(f"this client can't perform {type(effect).__name__}")
 
     async def _exchange(self, effect: Exchange) -> Answer:
-        loop = asyncio.get_running_loop()
-        if effect.request.writes and (beginning := beginning_watches.get(loop)):
-            await asyncio.wait(beginning, timeout=effect.seconds)
-        if loop is not self._loop:
-            self._loop, self._slots = loop, asyncio.Semaphore(REQUESTS_AT_ONCE)
-        slots = self._slots
-        if slots.locked():
-            try:
-                async with asyncio.timeout(effect.seconds):
-                    await slots.acquire()
-            except TimeoutError:
-                raise ConnectionFailed("too many requests at the same time", sent=False, silent=True) from None
-        else:
-            await slots.acquire()
-        try:
-            return await self._exchange_now(effect)
-        finally:
-            slots.release()
-
-    async def _exchange_now(self, effect: Exchange) -> Answer:
-        endpoint, request, attempt, first_byte, seconds = effect
+        endpoint, request, attempt, first_byte, seconds, lingers = effect
+        pool = self._pools.here()
+        if request.writes and (beginning := beginning_watches.get(pool.loop)):
+            await asyncio.wait(beginning, timeout=seconds)
         deadline = now() + seconds
-        connection, answer = await self._begin(endpoint, request, attempt, first_byte)
-        while not answer.is_complete:
-            await _receive(connection, deadline - now())
-        self.keep(endpoint, connection, answer)
-        return answer
+        if pool.free_slots:
+            pool.free_slots -= 1
+        else:
+            await pool.await_slot(endpoint, deadline)
+            first_byte = min(first_byte, deadline - now())
+        try:
+            connection, answer = await self._begin(
+                pool, endpoint, request, attempt, first_byte, deadline if lingers else 0.0
+            )
+            while not answer.is_complete:
+                await _receive(connection, deadline - now())
+            pool.keep(endpoint, connection, answer)
+            return answer
+        finally:
+            pool.release_slot()
 
     async def _open(self, effect: Open) -> AsyncStream:
         endpoint, request, seconds = effect
-        deadline = now() + seconds
-        connection, answer = await self._begin(endpoint, request, seconds, seconds)
+        pool, deadline = self._pools.here(), now() + seconds
+        connection, answer = await self._begin(pool, endpoint, request, seconds, seconds, 0.0)
         while not answer.has_head:
             await _receive(connection, deadline - now())
-        return AsyncStream(self, endpoint, connection, answer)
+        return AsyncStream(pool, endpoint, connection, answer)
 
     async def _begin(
-        self, endpoint: Endpoint, request: Request, attempt: float, first_byte: float
+        self,
+        pool: HttpPool,
+        endpoint: Endpoint,
+        request: Request,
+        attempt: float,
+        first_byte: float,
+        lingers_until: float,
     ) -> tuple[Connection, Answer]:
         """Sends a request and waits for the first bytes of the answer."""
         data = request.encode(endpoint.name, self._credentials)
         while True:
-            connection = self._take(endpoint, request) or await self._connect(endpoint, attempt)
+            connection = pool.take(endpoint, request) or await self._connect(endpoint, attempt)
             connection.is_fast = request.is_fast
             answer = Answer()
             try:
                 connection.send(data, answer)
-                await connection.receive(first_byte)
+                try:
+                    await connection.receive(first_byte)
+                except ConnectionFailed as failure:
+                    if not (lingers_until and failure.silent and connection.is_usable):
+                        raise
+                    if pool.overdue < REQUESTS_AT_ONCE:
+                        raise Overdue(PendingAnswer(pool, endpoint, connection, answer, lingers_until)) from None
+                    await connection.receive(min(attempt - first_byte, lingers_until - now()))
+            except Overdue:
+                raise
             except BaseException as failure:
                 connection.close()
                 if connection.is_reused and isinstance(failure, ConnectionFailed) and failure.had_no_effect(request):
@@ -291,57 +364,14 @@ class Connections:
                 raise
             return connection, answer
 
-    def _take(self, endpoint: Endpoint, request: Request) -> Connection | None:
-        if self._is_closed:
-            raise ClientClosed("this client is closed")
-        idle = self._idle[endpoint.url, request.is_fast]
-        while idle:
-            connection = idle.pop()
-            if not connection.has_ended():
-                return connection
-            connection.close()
-        return None
-
     async def _connect(self, endpoint: Endpoint, seconds: float) -> Connection:
-        connection = await connect(Connection, endpoint, self._tls, seconds)
+        pool = self._pools.here()
+        connection, plain = await connect(Connection, endpoint, self._tls, seconds)
         if self._is_closed:  # `close` was called in the meantime
             connection.close()
             raise ClientClosed("this client is closed")
-        self._all.add(connection)
+        pool.sockets[connection] = plain
         return connection
-
-
-async def connect(make: Callable[[], P], endpoint: Endpoint, tls: ssl.SSLContext | None, seconds: float) -> P:
-    """Raises ConnectionFailed."""
-    try:
-        async with asyncio.timeout(seconds):
-            transport, protocol = await _connect(make, endpoint, tls)
-    except TimeoutError:
-        raise ConnectionFailed("no connection in time", sent=False, silent=True) from None
-    except (OSError, ValueError) as error:
-        raise failure_of(error, sent=False) from None
-    with contextlib.suppress(OSError):  # the connection has already ended, as its first use will show
-        if connection := transport.get_extra_info("socket"):
-            set_options(connection)
-    return protocol
-
-
-async def _connect(
-    make: Callable[[], P], endpoint: Endpoint, tls: ssl.SSLContext | None
-) -> tuple[asyncio.Transport, P]:
-    loop = asyncio.get_running_loop()
-    if not endpoint.path:
-        return await loop.create_connection(make, endpoint.host, endpoint.port, ssl=tls if endpoint.is_tls else None)
-    if not endpoint.is_tls:
-        return await loop.create_unix_connection(make, endpoint.path)
-    *names, last = endpoint.tls_names
-    for name in names:
-        try:
-            return await loop.create_unix_connection(make, endpoint.path, ssl=tls, server_hostname=name)
-        except ssl.SSLError as error:
-            if not is_for_another_name(error):
-                raise
-    return await loop.create_unix_connection(make, endpoint.path, ssl=tls, server_hostname=last)
 
 
 async def _receive(connection: Connection, seconds: float) -> None:

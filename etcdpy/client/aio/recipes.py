@@ -85,11 +85,20 @@ class AsyncHeld(Generic[Kept]):
 
     async def _begin(self) -> None:
         self._keeping = keeping = self._make()
+        candidates = self._connections.candidates
+        candidates.add(keeping)
         try:
             await self._connections.run(keeping.begin())
         except asyncio.CancelledError:
             await self._remove_after_cancel(keeping)
             raise
+        except Exception as error:
+            if not isinstance(error, ClientClosed):  # `close` removes the key
+                candidates.take(keeping)
+            raise
+        if not candidates.take(keeping):
+            self._keeping = self._make()
+            raise ClientClosed("this client is closed")
         self._task = asyncio.create_task(self._keep(keeping))
 
     async def _keep(self, keeping: Kept) -> None:
@@ -105,6 +114,7 @@ class AsyncHeld(Generic[Kept]):
     async def _give_up(self, keeping: Kept) -> None:
         with contextlib.suppress(EtcdError):
             await self._connections.run(keeping.end())
+        self._connections.candidates.take(keeping)
 
 
 class AsyncHeldLock(AsyncHeld[Lock]):

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Generic, Self
 
 from etcdpy.client.aio.connections import Connections, Interrupted, beginning_watches
-from etcdpy.client.errors import ClientClosed
+from etcdpy.client.errors import ClientClosed, EtcdError
 from etcdpy.client.flow import Change_co, WatchFlows
 from etcdpy.client.values import Event, Resync
 from etcdpy.client.watching import Watching
@@ -30,6 +30,11 @@ class AsyncChanges(Generic[Change_co]):
         self._turn = asyncio.Lock()
         self._connections = connections
         self._watching = watching
+
+    @property
+    def error(self) -> EtcdError | None:
+        """Why the watch doesn't follow the store, or None. It changes while a caller waits for the next change."""
+        return self._watching.error
 
     def __aiter__(self) -> Self:
         return self

@@ -26,7 +26,10 @@ class Client:
 
     `endpoints` are the client URLs of one or more members, in a list or separated by commas. The client learns the
     other URLs from the cluster, and asks another member if one doesn't answer. Errors are `EtcdError`s (see
-    `errors.py`): `Unavailable` if the request had no effect, and `UnknownOutcome` if a write may have had an effect."""
+    `errors.py`): `Unavailable` if the request had no effect, and `UnknownOutcome` if a write may have had an effect.
+
+    With `discover=False`, it uses only the given URLs. `server_name` is the name in the members' certificates, if it is
+    not that in the URLs."""
 
     def __init__(
         self,
@@ -38,10 +41,12 @@ class Client:
         username: str | None = None,
         password: str | None = None,
         timeout: float = 5.0,
+        discover: bool = True,
+        server_name: str | None = None,
     ) -> None:
-        self.session = Session(endpoints, username, password, timeout)
+        self.session = Session(endpoints, username, password, timeout, learns=discover)
         """For flows of other packages, such as `etcdpy.registry`. See `flow.py`."""
-        self.tls = make_context(ca, cert, key) if self.session.endpoints.have_tls else None
+        self.tls = make_context(ca, cert, key, server_name) if self.session.endpoints.have_tls else None
         self._connections = Connections(self.session.credentials, self.tls)
         self.run = self._connections.run
         """Runs a flow."""
@@ -50,6 +55,7 @@ class Client:
         self.auth = Auth(self.session, self._connections)
 
     def close(self) -> None:
+        self.session.manager.is_closed = True
         self._connections.close()
 
     def __enter__(self) -> Self:

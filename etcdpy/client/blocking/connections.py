@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import _socket
 import contextlib
+import copy
 import os
 import socket
 import ssl
@@ -13,9 +14,10 @@ from collections import defaultdict, deque
 from typing import Final, TypeVar
 from weakref import WeakSet
 
+from etcdpy.client.candidates import Candidates
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import ClientClosed
-from etcdpy.client.flow import Effect, Exchange, Flow, Open, Receive, Sleep, now
+from etcdpy.client.flow import Effect, Exchange, Flow, Open, Overdue, Receive, Sleep, now
 from etcdpy.client.http import Answer, ConnectionFailed, Request, closed_early
 from etcdpy.client.signals import is_from_signal_handler
 from etcdpy.client.sockets import connect, failure_of, is_readable
@@ -35,19 +37,23 @@ class Interrupted(Exception):
 class Connection:
     """One connection to a member, used by one request at a time."""
 
+    alpn = ""
+
     def __init__(self, endpoint: Endpoint, tls: ssl.SSLContext | None, seconds: float) -> None:
         """Raises ConnectionFailed."""
         self.is_reused = False
         self.is_fast = False
+        self._process = os.getpid()
         try:
-            self._socket = connect(endpoint, tls, seconds)
+            self._socket = connect(endpoint, tls, seconds, self.alpn)
         except (OSError, ValueError) as error:
             raise failure_of(error, sent=False) from None
         self._is_tls = endpoint.is_tls
 
     def is_usable(self) -> bool:
         """Whether the connection is still open. On an idle connection, only its end can arrive."""
-        return not is_readable(self._socket.fileno())
+        descriptor = self._socket.fileno()
+        return descriptor >= 0 and not is_readable(descriptor)
 
     def send(self, data: bytes, seconds: float) -> None:
         sent = 0
@@ -72,6 +78,8 @@ class Connection:
 
     def interrupt(self) -> None:
         """Ends a `receive` that waits in another thread; that thread closes the connection."""
+        if self._process != os.getpid():  # it would end the parent's connection, too
+            return
         is_native = isinstance(self._socket, _socket.socket)  # those of gevent and eventlet are not
         try:
             if is_native:
@@ -90,7 +98,7 @@ class BlockingSource:
     """The blocking side of a `Source`."""
 
     @abstractmethod
-    def receive(self, seconds: float) -> bytes | None: ...
+    def receive(self, seconds: float) -> object: ...
 
     @abstractmethod
     def interrupt(self) -> None:
@@ -134,12 +142,46 @@ class BlockingStream(BlockingSource):
             self._connections.keep(self.endpoint, connection, self.answer)
 
 
+class PendingAnswer(BlockingSource):
+    silent_since = 0.0
+
+    def __init__(self, connections: Connections, endpoint: Endpoint, connection: Connection, deadline: float) -> None:
+        self.endpoint = endpoint
+        self._connections = connections
+        self._connection = connection
+        self._deadline = deadline
+        self._answer = Answer()
+
+    def receive(self, seconds: float) -> Answer | None:
+        try:
+            self._connection.receive(self._answer, seconds)
+        except ConnectionFailed as failure:
+            if failure.silent:
+                return None
+            raise
+        while not self._answer.is_complete:
+            _receive(self._connection, self._answer, self._deadline - now())
+        return self._answer
+
+    def interrupt(self) -> None:
+        self._connection.interrupt()
+
+    def close(self) -> None:
+        self._connections.keep(self.endpoint, self._connection, self._answer)
+
+
 class Connections:
     """The idle connections of one client, and the runner of its flows."""
 
     def __init__(self, credentials: str, tls: ssl.SSLContext | None) -> None:
         self._credentials = credentials
         self._tls = tls
+        self._start()
+
+    def _start(self) -> None:
+        self.candidates = Candidates()
+        self._process = os.getpid()
+        self._fork_locks: dict[int, threading.RLock] = {}
         self._idle: defaultdict[tuple[str, object], list[Connection]] = defaultdict(list)
         self._all: WeakSet[Connection] = WeakSet()
         self._all_lock = threading.Lock()
@@ -153,6 +195,8 @@ class Connections:
             while True:
                 if interrupted is not None and interrupted.is_set():
                     raise Interrupted
+                if self._process != os.getpid():  # uWSGI forks without Python's hooks
+                    self.forget_inherited()
                 try:
                     result = self._perform(effect, interrupted)
                 except ConnectionFailed as failure:
@@ -177,7 +221,8 @@ class Connections:
             connection.close()
 
     def close(self) -> None:
-        """Closes all connections, also those that other threads use."""
+        """Closes all connections, also those that other threads use. Then it removes the keys of the candidates."""
+        self.forget_inherited()
         with self._all_lock:
             self._is_closed = True
             connections = [*self._all]
@@ -187,13 +232,21 @@ class Connections:
             with contextlib.suppress(IndexError):  # another thread may take the last one
                 while True:
                     idle.pop().close()
+        if withdrawal := self.candidates.withdraw():
+            with contextlib.closing(copy.copy(self)) as spare:
+                spare._start()
+                spare.run(withdrawal)
 
     def forget_inherited(self) -> None:
         """After a fork, the child must not use its parent's connections: each could get the answers for the other."""
-        for connection in [*self._all]:
-            connection.close()
-        self._idle.clear()
-        self._all_lock = threading.Lock()  # a thread of the parent may have held the old one
+        process = os.getpid()
+        with self._fork_locks.setdefault(process, threading.RLock()):
+            if self._process != process:
+                for connection in [*self._all]:
+                    connection.close()
+                self._idle.clear()
+                self._all_lock = threading.Lock()  # a thread of the parent may have held the old one
+                self._process = process
 
     def _perform(self, effect: Effect, interrupted: threading.Event | None) -> object:
         match effect:
@@ -205,14 +258,16 @@ class Connections:
                 assert isinstance(effect.stream, BlockingSource)
                 return effect.stream.receive(effect.seconds)
             case Sleep():
+                if self._is_closed:
+                    raise ClientClosed("this client is closed")
                 (interrupted or threading.Event()).wait(effect.seconds)
                 return None
         raise TypeError(f"this client can't perform {type(effect).__name__}")
 
     def _exchange(self, effect: Exchange) -> Answer:
-        endpoint, request, attempt, first_byte, seconds = effect
+        endpoint, request, attempt, first_byte, seconds, lingers = effect
         deadline = now() + seconds
-        connection, answer = self._begin(endpoint, request, attempt, first_byte)
+        connection, answer = self._begin(endpoint, request, attempt, first_byte, deadline if lingers else 0.0)
         while not answer.is_complete:
             _receive(connection, answer, deadline - now())
         self.keep(endpoint, connection, answer)
@@ -227,18 +282,21 @@ class Connections:
         return BlockingStream(self, endpoint, connection, answer)
 
     def _begin(
-        self, endpoint: Endpoint, request: Request, attempt: float, first_byte: float
+        self, endpoint: Endpoint, request: Request, attempt: float, first_byte: float, lingers_until: float = 0.0
     ) -> tuple[Connection, Answer]:
         """Sends a request and waits for the first bytes of the answer."""
         data = request.encode(endpoint.name, self._credentials)
         while True:
             connection = self._take(endpoint, request, attempt)
             connection.is_fast = request.is_fast
-            answer = Answer()
+            answer, is_sent = Answer(), False
             try:
                 connection.send(data, attempt)
+                is_sent = True
                 connection.receive(answer, first_byte)
             except BaseException as failure:
+                if lingers_until and is_sent and isinstance(failure, ConnectionFailed) and failure.silent:
+                    raise Overdue(PendingAnswer(self, endpoint, connection, lingers_until)) from None
                 connection.close()
                 if connection.is_reused and isinstance(failure, ConnectionFailed) and failure.had_no_effect(request):
                     continue
@@ -273,6 +331,7 @@ _in_this_process: Final[WeakSet[Connections]] = WeakSet()
 
 
 def _forget_inherited() -> None:
+    """Greenlets survive a fork in the middle of a read."""
     for connections in [*_in_this_process]:
         connections.forget_inherited()
 

@@ -70,13 +70,21 @@ class Held(Generic[Kept]):
 
     def _begin(self) -> None:
         self._keeping, self._ended = self._make(), threading.Event()
+        candidates = self._connections.candidates
+        candidates.add(self._keeping)
         try:
             self._connections.run(self._keeping.begin())
+        except ClientClosed:  # `close` removes the key
+            raise
         except BaseException as error:
             if not isinstance(error, Exception) or is_from_signal_handler(error):  # such as Ctrl-C
                 with contextlib.suppress(EtcdError):
                     self._connections.run(self._keeping.end())
+            candidates.take(self._keeping)
             raise
+        if not candidates.take(self._keeping):
+            self._keeping = self._make()
+            raise ClientClosed("this client is closed")
         start_thread(f"etcdpy keeps {self._keeping.key}", partial(self._keep, self._keeping, self._ended))
 
     def _keep(self, keeping: Kept, ended: threading.Event) -> None:

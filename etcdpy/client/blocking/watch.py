@@ -6,7 +6,7 @@ import threading
 from typing import Generic, Self
 
 from etcdpy.client.blocking.connections import BlockingSource, Connections, Interrupted
-from etcdpy.client.errors import ClientClosed
+from etcdpy.client.errors import ClientClosed, EtcdError
 from etcdpy.client.flow import Change_co, WatchFlows
 from etcdpy.client.signals import is_from_signal_handler
 
@@ -21,6 +21,11 @@ class Watch(Generic[Change_co]):
         self._connections = connections
         self._watching = watching
         connections.run(watching.begin())
+
+    @property
+    def error(self) -> EtcdError | None:
+        """Why the watch doesn't follow the store, or None. It changes while a caller waits for the next change."""
+        return self._watching.error
 
     def __iter__(self) -> Self:
         return self

@@ -58,6 +58,10 @@ class Keeping:
     def _remove(self) -> Flow[None]:
         """Raises KeyNotFound if the key is lost."""
 
+    def withdraw(self, timeout: float) -> Flow[None]:
+        """One attempt to remove the key of an unfinished `begin`, if others would wait for it."""
+        yield from ()
+
     def keep(self) -> Flow[None]:
         """Refreshes the key until it is lost."""
         while not self._is_lost:

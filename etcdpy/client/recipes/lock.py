@@ -36,11 +36,14 @@ class Lock(Keeping):
         self._entry = ""
         self._may_have_doubles = False
         self._deadline = float("inf")
+        self._is_queued = False
         self.token = 0
 
     @property
     def _request_timeout(self) -> float:
-        """The time for one request. A member without an answer must not use much more than the time of `wait`."""
+        """The time for one request. `wait` shortens it only after the lock was found taken."""
+        if not self._is_queued:
+            return self._session.timeout
         return min(max(self._deadline - now(), SHORTEST_REQUEST_SECONDS), self._session.timeout)
 
     @property
@@ -55,6 +58,7 @@ class Lock(Keeping):
         yield from self._enter()
         while (ahead := (yield from self._entry_ahead())) is not None or now() >= self._ends_at:
             if ahead is not None:
+                self._is_queued = True
                 if now() >= self._deadline:
                     with contextlib.suppress(EtcdError):  # its TTL removes the entry, too
                         yield from self._remove()
@@ -83,7 +87,7 @@ class Lock(Keeping):
         """The entry directly before this client's, or None if this client is the first."""
         while True:
             try:
-                line = yield from self._line()
+                line = yield from self._line(self._request_timeout)
                 own = next((node for node in line if node.value == self._value), None)
                 if own is not None:
                     self._entry, self.token = own.key, own.created_index
@@ -96,9 +100,9 @@ class Lock(Keeping):
                     raise TimeoutError(f"{self._path}: no member answered within {self.wait} s: {error}") from None
                 yield Sleep(RETRY_SECONDS)
 
-    def _line(self) -> Flow[list[Node]]:
+    def _line(self, timeout: float) -> Flow[list[Node]]:
         try:
-            directory = yield from get(self._session, self._path, quorum=True, timeout=self._request_timeout)
+            directory = yield from get(self._session, self._path, quorum=True, timeout=timeout)
         except KeyNotFound:
             return []
         return sorted((node for node in directory.nodes if not node.dir), key=_created)
@@ -107,13 +111,16 @@ class Lock(Keeping):
         yield from refresh(self._session, self._entry, self._ttl, timeout=self._every)
 
     def _remove(self) -> Flow[None]:
+        return self.withdraw(self._session.timeout)
+
+    def withdraw(self, timeout: float) -> Flow[None]:
         if self._may_have_doubles:
-            for node in (yield from self._line()):
+            for node in (yield from self._line(min(timeout, self._request_timeout))):
                 if node.value == self._value and node.key != self._entry:
                     with contextlib.suppress(KeyNotFound):
-                        yield from delete(self._session, node.key)
+                        yield from delete(self._session, node.key, timeout)
         if self._entry:
-            yield from delete(self._session, self._entry)
+            yield from delete(self._session, self._entry, timeout)
 
 
 def _created(node: Node) -> int:

@@ -22,13 +22,20 @@ if TYPE_CHECKING:
         UnknownOutcome,
     )
     from etcdpy.client.v3.aio.client import AsyncClient
+    from etcdpy.client.v3.aio.recipes import AsyncCache, AsyncHeldLease, AsyncHeldLock, AsyncWatch
     from etcdpy.client.v3.blocking.client import Client
-    from etcdpy.client.v3.transactions import Comparison, Delete, Get, Key, Put, TransactionResult
+    from etcdpy.client.v3.blocking.recipes import Cache, HeldLease, HeldLock, Watch
+    from etcdpy.client.v3.transactions import Comparison, Delete, Get, Key, Operation, Put, TransactionResult
     from etcdpy.client.v3.values import Event, Item, Items, Resync
     from etcdpy.client.values import Member
 
 __all__ = [
+    "AsyncCache",
     "AsyncClient",
+    "AsyncHeldLease",
+    "AsyncHeldLock",
+    "AsyncWatch",
+    "Cache",
     "Client",
     "ClientClosed",
     "CompareFailed",
@@ -37,6 +44,8 @@ __all__ = [
     "EtcdError",
     "Event",
     "Get",
+    "HeldLease",
+    "HeldLock",
     "HistoryCleared",
     "InvalidRequest",
     "Item",
@@ -46,27 +55,33 @@ __all__ = [
     "KeyNotFound",
     "LeaseLost",
     "Member",
+    "Operation",
     "PermissionDenied",
     "Put",
     "Resync",
     "TransactionResult",
     "Unavailable",
     "UnknownOutcome",
+    "Watch",
 ]
 
 _MODULES = {
     "AsyncClient": "v3.aio.client",
     "Client": "v3.blocking.client",
     "Member": "values",
-    **dict.fromkeys(("Comparison", "Delete", "Get", "Key", "Put", "TransactionResult"), "v3.transactions"),
+    **dict.fromkeys(("AsyncCache", "AsyncHeldLease", "AsyncHeldLock", "AsyncWatch"), "v3.aio.recipes"),
+    **dict.fromkeys(("Cache", "HeldLease", "HeldLock", "Watch"), "v3.blocking.recipes"),
+    **dict.fromkeys(("Comparison", "Delete", "Get", "Key", "Operation", "Put", "TransactionResult"), "v3.transactions"),
     **dict.fromkeys(("Event", "Item", "Items", "Resync"), "v3.values"),
 }
 """A module is loaded when its name is first used. So only `AsyncClient` loads asyncio."""
 
 
-def __getattr__(name: str) -> Any:
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value = getattr(import_module(f"etcdpy.client.{_MODULES.get(name, 'errors')}"), name)
-    globals()[name] = value
-    return value
+if not TYPE_CHECKING:  # a type checker would accept any name
+
+    def __getattr__(name: str) -> Any:
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        value = getattr(import_module(f"etcdpy.client.{_MODULES.get(name, 'errors')}"), name)
+        globals()[name] = value
+        return value

@@ -5,32 +5,42 @@ from __future__ import annotations
 import os
 import threading
 from abc import abstractmethod
+from collections import deque
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
-from typing import Final, NoReturn
+from contextlib import contextmanager
+from typing import Final, TypeAlias
 
-from etcdpy.client.errors import ClientClosed, EtcdError
+from etcdpy.client.errors import ClientClosed, EtcdError, HistoryCleared
 from etcdpy.client.flow import Flow, Sleep
+from etcdpy.client.log import logger
 from etcdpy.client.v3.codec import to_bytes
 from etcdpy.client.v3.session import Session
-from etcdpy.client.v3.values import Data, Item, Resync, key_range
+from etcdpy.client.v3.values import Data, Event, Item, Resync, key_range
 from etcdpy.client.v3.watching import Batch, Following
+
+OnChange: TypeAlias = Callable[[Event | Resync], object]
 
 REFUSED_SECONDS: Final = 1.0
 """The backoff after a refusal. The user may get the permission back."""
 
 
 class Copying(Following):
-    """The flows of a cache. `begin` fills it, and `next` never returns."""
+    """The flows of a cache. `begin` fills it. If it `reports`, `next` returns each applied change, and else never."""
 
-    def __init__(self, session: Session, prefix: Data, apply: Callable[[Batch, int], None]) -> None:
+    def __init__(
+        self, session: Session, prefix: Data, apply: Callable[[Batch, int], None], items: dict[str, Item], reports: bool
+    ) -> None:
         super().__init__(session, key_range(prefix, prefix=True), None)
         self._apply = apply
+        self._items = items
+        self._reports = reports
+        self._applied: deque[Event | Resync] = deque()
 
     def begin(self) -> Flow[None]:
         self._apply((yield from self._resync()), self._after)
 
-    def next(self) -> Flow[NoReturn]:
-        while True:
+    def next(self) -> Flow[Event | Resync]:
+        while not self._applied:
             try:
                 batch = yield from self._step(float("inf"))
             except EtcdError:
@@ -39,17 +49,33 @@ class Copying(Following):
             if isinstance(batch, list) and batch:
                 self._after = batch[-1].revision
             self._apply(batch, self._after)
+            if self._reports:
+                self._applied += batch if isinstance(batch, list) else [batch]
+        return self._applied.popleft()
+
+    def _has_other_past(self, timeout: float) -> Flow[bool]:
+        if self.error is None:  # the keys were just read
+            return False
+        try:
+            items = yield from self._read_all(self._after)
+        except HistoryCleared:
+            return True
+        return len(items) != len(self._items) or any(self._items.get(item.key) != item for item in items)
 
 
 class BaseCache(Mapping[str, Item]):
     """A read-only mapping from key to `Item`, inside its `with` block. It reads from memory, also while no member
     answers. `keys()`, `values()` and `items()` are sorted copies of one revision."""
 
-    def __init__(self, session: Session, prefix: Data) -> None:
+    def __init__(self, session: Session, prefix: Data, on_change: OnChange | None) -> None:
+        if on_change is not None and not callable(on_change):
+            raise TypeError(f"on_change {on_change!r}: expected a function")
+        self._reports = on_change is not None
+        self._on_change: OnChange = (lambda _: None) if on_change is None else on_change
         self._session = session
         self._prefix = prefix
-        self._copying = Copying(session, prefix, self._apply)
         self._items: dict[str, Item] = {}
+        self._copying = Copying(session, prefix, self._apply, self._items, self._reports)
         self._lock = threading.RLock()
         """Nobody sees a part of a transaction."""
         self._process = 0
@@ -101,7 +127,7 @@ class BaseCache(Mapping[str, Item]):
         if self._process == os.getpid():
             raise RuntimeError("this cache is already inside a `with` block")
         self._lock = threading.RLock()  # a thread of a parent process may have held the old one
-        self._copying = Copying(self._session, self._prefix, self._apply)
+        self._copying = Copying(self._session, self._prefix, self._apply, self._items, self._reports)
         return self._copying
 
     def _open(self) -> None:
@@ -115,7 +141,8 @@ class BaseCache(Mapping[str, Item]):
     def _apply(self, batch: Batch, revision: int) -> None:
         with self._lock:
             if isinstance(batch, Resync):
-                self._items = {item.key: item for item in batch.items}
+                self._items.clear()
+                self._items.update((item.key, item) for item in batch.items)
             else:
                 for event in batch:
                     if event.action == "put":
@@ -124,6 +151,13 @@ class BaseCache(Mapping[str, Item]):
                         self._items.pop(event.item.key, None)
             self.revision = revision
         self._notify()
+
+    @contextmanager
+    def _logging_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception:
+            logger().exception("on_change of the cache of %r has failed; the cache goes on", self._prefix)
 
     @abstractmethod
     def _notify(self) -> None:

@@ -6,8 +6,7 @@ from typing import Final
 
 from etcdpy.client.errors import EtcdError, PermissionDenied, Unavailable
 from etcdpy.client.flow import Flow
-from etcdpy.client.v3 import transactions
-from etcdpy.client.v3.session import Request, Session
+from etcdpy.client.v3.session import Request, Session, has_writes
 from etcdpy.client.v3.values import validate_number
 from etcdpy.client.values import Member
 from etcdpy.protocol import methods
@@ -35,7 +34,7 @@ def call(session: Session, name: str, fields: Fields) -> Flow[Fields]:
 def _writes(method: Method, fields: Fields) -> bool:
     """Whether a second attempt could do harm."""
     if method is methods.TXN:
-        return transactions.writes(fields)
+        return has_writes(fields)
     if method is methods.ALARM:
         return fields.get("action") not in (None, 0, "GET")
     return method.changes or method in (methods.DEFRAGMENT, methods.DOWNGRADE)

@@ -7,11 +7,14 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
+from functools import lru_cache
+from math import ceil, inf
 from typing import Any, Final
 from urllib.parse import unquote
 
 import ngh2
 
+from etcdpy import __version__
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.flow import Call, Messages, Reply, now
 from etcdpy.client.http import NEEDS_TLS, TLS_RECORDS, ConnectionFailed, ConnectionLost, WrongScheme
@@ -22,6 +25,7 @@ SILENCE_SECONDS: Final = 6.0
 """Then a PING asks whether the member lives: a paused one still answers TCP's keep-alives. etcd hangs up on PINGs that
 are less than 5 s apart, or that come without an open stream."""
 PING_SECONDS: Final = 3.0
+USER_AGENT: Final = f"etcdpy/{__version__}".encode()
 
 STREAM_WINDOW: Final = 256 << 10
 CONNECTION_WINDOW: Final = (1 << 31) - 1
@@ -35,9 +39,22 @@ _CONFIGURATION: Final = ngh2.Configuration(auto_window_update=False)
 class Stream:
     """The state of one call. It ends with either `status` or `failure`. `wake` is called after each change."""
 
-    __slots__ = ("failure", "has_head", "id", "is_unary", "messages", "reader", "room", "status", "unread", "wake")
+    __slots__ = (
+        "failure",
+        "has_head",
+        "id",
+        "is_sending",
+        "is_unary",
+        "messages",
+        "reader",
+        "room",
+        "status",
+        "unread",
+        "wake",
+    )
 
-    def __init__(self, number: int, is_unary: bool, room: int = 0) -> None:
+    def __init__(self, number: int, is_unary: bool, room: int = 0, is_sending: bool = False) -> None:
+        self.is_sending = is_sending
         self.id = number
         self.room = room
         """The bytes that may still arrive."""
@@ -75,6 +92,9 @@ class Http2:
         self._last_started = self._last_sent = 0
         self._heard_at = now()
         self._pinged_at: float | None = None
+        self._may_ping_at = 0.0
+        self.is_suspect = False
+        """Nothing has arrived during a whole call. It takes no new calls until something does."""
         self.reads = 0
         """How often data has arrived."""
         self.has_settings = False
@@ -84,18 +104,20 @@ class Http2:
 
     @property
     def has_room(self) -> bool:
-        return not self.is_retired and len(self.streams) < self._max_streams
+        return not self.is_retired and not self.is_suspect and len(self.streams) < self._max_streams
 
     # Calls
 
-    def start(self, call: Call) -> Stream:
-        """Raises ConnectionFailed."""
+    def start(self, call: Call, seconds: float) -> Stream:
+        """`seconds` are left of the call's time. Raises ConnectionFailed."""
         headers = (
             *self._pseudo_headers,
             (b":path", call.path.encode()),
             (b"content-type", b"application/grpc"),
             (b"te", b"trailers"),
+            (b"user-agent", USER_AGENT),
             *call.metadata,
+            *(() if call.streams_responses or seconds > 1e7 else _timeout_header(ceil(seconds * 100))),
         )
         data = prefix(len(call.message)) + call.message
         try:
@@ -106,7 +128,9 @@ class Http2:
             raise ConnectionLost(f"the connection takes no more calls: {error}", sent=False) from None
         if not self.streams:
             self._heard_at, self._pinged_at = now(), None
-        self.streams[number] = stream = Stream(number, not call.streams_responses, call.most_bytes)
+        self.streams[number] = stream = Stream(
+            number, not call.streams_responses, call.most_bytes, call.streams_requests
+        )
         return stream
 
     def send(self, stream: Stream, message: bytes) -> None:
@@ -182,6 +206,7 @@ class Http2:
     def receive(self, data: bytes) -> None:
         self._heard_at, self._pinged_at = now(), None
         self.reads += 1
+        self.is_suspect = False
         if self.reads == 1 and data.startswith((*TLS_RECORDS, b"HTTP/")):
             needs_tls = data.startswith(TLS_RECORDS) or NEEDS_TLS.search(data)
             no_grpc = ConnectionFailed("the server speaks HTTP/1, and not gRPC", sent=False, refused=True)
@@ -199,7 +224,17 @@ class Http2:
     @property
     def probes_at(self) -> float:
         """When to call `probe`, while there are streams."""
-        return self._heard_at + SILENCE_SECONDS if self._pinged_at is None else self._pinged_at + PING_SECONDS
+        silent_at = self._heard_at + SILENCE_SECONDS
+        return silent_at if self._pinged_at is None else max(self._pinged_at, silent_at) + PING_SECONDS
+
+    @property
+    def silent_since(self) -> float:
+        return inf if self._pinged_at is None else self._pinged_at
+
+    def ping_early(self) -> None:
+        """For an overdue call. etcd allows one after each response."""
+        if self._pinged_at is None and now() >= self._may_ping_at:
+            self._ping()
 
     def probe(self) -> None:
         """Sends a PING after a silence, and fails without a response. Call it only if there is nothing to read."""
@@ -208,7 +243,10 @@ class Http2:
         if self._pinged_at is not None:
             self.fail(ConnectionFailed("no response to a PING", sent=True, silent=True))
             return
-        self._pinged_at = now()
+        self._ping()
+
+    def _ping(self) -> None:
+        self._pinged_at, self._may_ping_at = now(), now() + SILENCE_SECONDS
         with suppress(ngh2.NGH2Error):
             self._engine.ping()
 
@@ -237,6 +275,7 @@ class Http2:
         stream = self.streams.get(event.stream_id)
         if stream is None or stream.status is not None:
             return
+        self._may_ping_at = 0.0
         is_first, stream.has_head = not stream.has_head, True
         headers: Headers = event.headers
         if is_first and headers[0][1] == b"200" and not event.end_stream:  # type: ignore[union-attr]
@@ -261,7 +300,18 @@ class Http2:
         stream.unread += len(data)
         if stream.is_unary or not stream.messages:
             self._acknowledge(stream)
+            if stream.is_sending and stream.messages:
+                self._finish(stream)
         elif stream.wake is not None:
+            stream.wake()
+
+    def _finish(self, stream: Stream) -> None:
+        """Half-closes a stream after its one response. If that comes earlier, etcd's grpc-proxy sends none."""
+        stream.status = 0, ""
+        self.streams.pop(stream.id, None)
+        with suppress(ngh2.NGH2Error):
+            self._engine.send_data(stream.id, b"", end_stream=True)
+        if stream.wake is not None:
             stream.wake()
 
     def _read_messages(self, stream: Stream, data: bytes) -> None:
@@ -305,6 +355,13 @@ _HANDLERS: Final[dict[type, Callable[[Http2, Any], None]]] = {
     ngh2.GoAwayReceived: Http2._go_away_received,
     ngh2.ConnectionClosed: Http2._connection_closed,
 }
+
+
+@lru_cache(64)
+def _timeout_header(centiseconds: int) -> Headers:
+    """It is rounded up, so most calls have the same one, which HPACK sends as one byte. It has at most 8 digits."""
+    value = b"%dm" % max(10 * centiseconds, 1) if centiseconds < 10**7 else b"%dS" % ceil(centiseconds / 100)
+    return ((b"grpc-timeout", value),)
 
 
 def _status_of(headers: dict[bytes, bytes]) -> tuple[int, str]:

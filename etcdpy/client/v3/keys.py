@@ -39,11 +39,11 @@ def get(session: Session, key: Data, revision: int | None = None, quorum: bool =
     return read_item(found[0]) if found else None
 
 
-def get_prefix(
-    session: Session, prefix: Data, limit: int | None, keys_only: bool, revision: int | None, quorum: bool
+def get_all(
+    session: Session, keys: Fields, limit: int | None, keys_only: bool, revision: int | None, quorum: bool
 ) -> Flow[Items]:
     validate_number("limit", limit)
-    fields = {**key_range(prefix, prefix=True), "limit": limit, "keys_only": keys_only}
+    fields = {**keys, "limit": limit, "keys_only": keys_only}
     response = yield from read(session, fields, revision, quorum)
     return Items(map(read_item, response.get("kvs", ())), revision or revision_of(response))
 

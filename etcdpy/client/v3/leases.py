@@ -47,8 +47,8 @@ def time_to_live(session: Session, lease: LeaseOrId) -> Flow[int | None]:
     return seconds if seconds >= 0 else None
 
 
-def revoke(session: Session, lease: LeaseOrId, timeout: float | None = None) -> Flow[None]:
-    request = Request(methods.LEASE_REVOKE, {"ID": lease_id(lease)}, repeated_success=LEASE_NOT_FOUND)
+def revoke(session: Session, lease: LeaseOrId, timeout: float | None = None, waits: bool = True) -> Flow[None]:
+    request = Request(methods.LEASE_REVOKE, {"ID": lease_id(lease)}, repeated_success=LEASE_NOT_FOUND, waits=waits)
     yield from session.ask(request, timeout)
 
 
@@ -73,6 +73,9 @@ class Lease(Keeping):
         if self._is_lost and not self._is_inherited:  # the lease may exist: a renewal can fail for other reasons
             yield from self._abandon()
         yield from super().end()
+
+    def withdraw(self, timeout: float) -> Flow[None]:
+        return revoke(self._session, self.id, self._timeout(timeout), waits=False)
 
     def _timeout(self, seconds: float) -> float:
         """For a request that should end within these seconds, so that a silent member leaves time for the others."""
@@ -108,4 +111,4 @@ class Lease(Keeping):
 
     def _abandon(self) -> Flow[None]:
         with suppress(EtcdError):  # its TTL removes it, too
-            yield from revoke(self._session, self.id, self._timeout(self._every))
+            yield from self.withdraw(self._every)

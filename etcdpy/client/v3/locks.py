@@ -32,6 +32,8 @@ class Lock(Lease):
         self._value = to_bytes("value", value)
         self._patience = seconds_of("wait", wait)
         self._deadline = float("inf")
+        self._is_queued = False
+        """Another key was ahead. Until then, `wait` doesn't shorten any request: the lock may be free."""
         self.token = 0
         """0 while this client has no key."""
 
@@ -47,7 +49,7 @@ class Lock(Lease):
         """Waits until this client's key is the oldest. Raises TimeoutError, and Unavailable if no member answers at the
         beginning."""
         self._deadline = now() + self._patience
-        yield from self._grant(self._timeout(self._patience))
+        yield from self._grant(None)
         try:
             yield from self._wait()
         except (EtcdError, TimeoutError):
@@ -57,7 +59,10 @@ class Lock(Lease):
 
     @property
     def _request_timeout(self) -> float:
-        return self._timeout(min(self._deadline - now(), self._every))
+        left = self._deadline - now()
+        if not self._is_queued and left < self._session.timeout:  # there may be no time for a second attempt
+            return self._session.timeout
+        return self._timeout(min(left, self._every))
 
     def _wait(self) -> Flow[None]:
         while True:
@@ -70,6 +75,7 @@ class Lock(Lease):
             else:
                 if not ahead:
                     return
+                self._is_queued = True
                 self._enforce_deadline(f"{ahead[0].key} came earlier")
                 until = min(self._refreshes_at, self._deadline)
                 yield from await_change(self._session, ahead[0].key, ahead.revision, until, self._request_timeout)

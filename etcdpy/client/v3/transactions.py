@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Final, NoReturn, TypeAlias
+from typing import Any, Final, NoReturn
 
 from etcdpy.client.flow import Flow
 from etcdpy.client.v3.codec import to_bytes
-from etcdpy.client.v3.session import Request, Session
+from etcdpy.client.v3.session import Request, Session, has_writes
 from etcdpy.client.v3.values import Data, Item, Items, LeaseOrId, key_range, lease_id, read_item, revision_of
 from etcdpy.protocol import methods
 from etcdpy.protocol.kinds import Fields
@@ -74,7 +75,17 @@ class Key:
         self.lease = Attribute(name, "lease")
 
 
-class Put:
+class Operation(ABC):
+    """A `Put`, a `Get` or a `Delete`."""
+
+    kind: str
+    fields: Fields
+
+    @abstractmethod
+    def result(self, response: Fields, revision: int) -> object: ...
+
+
+class Put(Operation):
     """Its result is the revision."""
 
     kind = "put"
@@ -88,7 +99,7 @@ class Put:
         return revision
 
 
-class Get:
+class Get(Operation):
     """Its result is an `Item` or None, and with `prefix` all `Items`."""
 
     kind = "range"
@@ -101,7 +112,7 @@ class Get:
         return Items(items, revision_of(response) or revision) if "range_end" in self.fields else next(items, None)
 
 
-class Delete:
+class Delete(Operation):
     """Its result is whether the key existed, and with `prefix` the number of deleted keys."""
 
     kind = "delete_range"
@@ -114,9 +125,6 @@ class Delete:
     def result(self, response: Fields, revision: int) -> int:
         deleted: int = response.get("deleted", 0)
         return deleted if "range_end" in self.fields else deleted > 0
-
-
-Operation: TypeAlias = Put | Get | Delete
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,16 +159,13 @@ def transact(
     }
     if comparisons and not success and not failure:  # etcd would answer from one member's state, which may be stale
         fields["success"] = [{"request_range": {"key": comparisons[0].fields["key"], "count_only": True}}]
-    response = yield from session.ask(Request(methods.TXN, fields, writes=writes(fields) and not idempotent), timeout)
+    response = yield from session.ask(
+        Request(methods.TXN, fields, writes=has_writes(fields) and not idempotent), timeout
+    )
     succeeded, revision = response.get("succeeded", False), revision_of(response)
     pairs = zip(success if succeeded else failure, response.get("responses", ()), strict=False)
     results = [one.result(fields.get(f"response_{one.kind}", {}), revision) for one, fields in pairs]
     return TransactionResult(succeeded, revision, results)
-
-
-def writes(transaction: Fields) -> bool:
-    operations = (*(transaction.get("success") or ()), *(transaction.get("failure") or ()))
-    return any(one.keys() != {"request_range"} for one in operations)
 
 
 def _listed(name: str, values: Any, kind: Any, expected: str) -> list[Any]:

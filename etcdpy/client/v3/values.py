@@ -92,6 +92,10 @@ def key_range(key: Data, *, prefix: bool) -> Fields:
     return {"key": begin or b"\0", "range_end": stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"}
 
 
+def between(start: Data, end: Data) -> Fields:
+    return {"key": to_bytes("start", start) or b"\0", "range_end": to_bytes("end", end) or b"\0"}
+
+
 def lease_id(lease: LeaseOrId) -> int:
     """0 for None."""
     number = 0 if lease is None else getattr(lease, "id", lease)

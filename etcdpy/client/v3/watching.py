@@ -9,6 +9,7 @@ Only events move that revision, and the responses to progress requests. Other he
 from __future__ import annotations
 
 import re
+from abc import abstractmethod
 from collections import deque
 from contextlib import suppress
 from typing import Final, TypeAlias
@@ -16,8 +17,9 @@ from typing import Final, TypeAlias
 from etcdpy.client.errors import EtcdError, HistoryCleared, PermissionDenied, Unavailable
 from etcdpy.client.flow import Flow, Messages, Receive, Sleep, now
 from etcdpy.client.http import ConnectionFailed, ConnectionLost
-from etcdpy.client.v3.codec import Damaged, decode, encode
+from etcdpy.client.v3.codec import Damaged, encode
 from etcdpy.client.v3.keys import Scan, read
+from etcdpy.client.v3.sample import Sample
 from etcdpy.client.v3.session import Request, Session, cluster_of
 from etcdpy.client.v3.statuses import refusal_of
 from etcdpy.client.v3.values import (
@@ -78,7 +80,7 @@ class Following:
         except ConnectionFailed as failure:
             assert stream is not None
             if self.stream is stream:  # otherwise, the caller has closed it
-                stream.endpoint.failed(now())
+                self._session.manager.lost(stream.endpoint, failure)
             self.error = Unavailable("the watch was interrupted", reasons={stream.endpoint.url: str(failure)})
         except (Unavailable, HistoryCleared) as error:  # the second, if a compaction overtakes the pages of a resync
             self.error = error
@@ -91,12 +93,13 @@ class Following:
             self._shortest_request = SHORTEST_REQUEST_SECONDS
             return batch
         self.close()
-        yield Sleep(min(RETRY_SECONDS, max(deadline - now(), 0.0)))
+        yield from self._session.manager.back_off(RETRY_SECONDS, deadline)
         return []
 
     def _open(self, start: int, timeout: float | None) -> Flow[Fields]:
         fields = {**self._keys, "start_revision": start, "prev_kv": self._previous}
-        response = yield from self._session.open(Request(methods.WATCH, {"create_request": fields}), timeout)
+        request = Request(methods.WATCH, {"create_request": fields}, waits=not start)  # `_step` waits, with an `error`
+        response = yield from self._session.open(request, timeout)
         self.stream, self._trusts_progress, self._asks_at = response.stream, None, now() + PROGRESS_SECONDS
         return response.fields
 
@@ -106,12 +109,17 @@ class Following:
             is_other_store = self._cluster_id not in (0, cluster_of(first))
             if not is_other_store and revision_of(first) < self._after:  # the member is behind, or the data was lost
                 is_other_store = (yield from self._present_revision(timeout)) < self._after
-            batch: Batch = (yield from self._resync()) if is_other_store or "compact_revision" in first else []
+            has_gap = is_other_store or "compact_revision" in first or (yield from self._has_other_past(timeout))
+            batch: Batch = (yield from self._resync()) if has_gap else []
         except BaseException:
             self.close()
             raise
         self._cluster_id, self.error = cluster_of(first), None
         return batch
+
+    @abstractmethod
+    def _has_other_past(self, timeout: float) -> Flow[bool]:
+        """Whether the store's keys at the last revision are not those that were seen."""
 
     def _present_revision(self, timeout: float | None) -> Flow[int]:
         fields = {"key": self._keys["key"], "count_only": True}
@@ -119,11 +127,17 @@ class Following:
 
     def _resync(self) -> Flow[Resync]:
         self.close()
+        items = yield from self._read_all(0)
+        self._after = items.revision
+        return Resync(items, items.revision)
+
+    def _read_all(self, revision: int) -> Flow[Items]:
         scan, items = Scan(self._session, self._keys, RESYNC_PAGE), Items()
+        scan.revision = revision
         while scan.has_more:
             items += yield from scan.next_page()
-        self._after = items.revision = scan.revision
-        return Resync(items, scan.revision)
+        items.revision = scan.revision
+        return items
 
     def _receive(self, stream: Messages, deadline: float, timeout: float) -> Flow[Batch]:
         yield from self._session.learn_members(min(timeout, 1.0))  # the client may make no other request
@@ -132,7 +146,7 @@ class Following:
             if now() >= self._asks_at:
                 yield from self._ask_for_progress(stream, timeout)
             return []
-        response = _read_response(message)
+        response = _read_response(self._session, message)
         if "compact_revision" in response:
             return (yield from self._resync())
         if "canceled" in response:  # if it is a refusal, the next stream gets it, too
@@ -164,11 +178,11 @@ def has_ordered_progress(version: str) -> bool:
     return numbers >= (3, 5, 13) or (3, 4, 31) <= numbers < (3, 5)
 
 
-def _read_response(message: bytes) -> Fields:
+def _read_response(session: Session, message: bytes) -> Fields:
     if not message:
         raise ConnectionLost("the member has ended the watch", sent=True)
     try:
-        return decode(methods.WATCH.response, message)
+        return session.decode(methods.WATCH, message)
     except Damaged as error:
         raise ConnectionLost(str(error), sent=True) from None
 
@@ -185,6 +199,10 @@ class Watching(Following):
         self._key = keys["key"].decode("utf-8", "backslashreplace")
         self._timeout = seconds_of("timeout", timeout)
         self._pending: deque[Event] = deque()
+        self._sample = Sample(session, keys)
+
+    def _has_other_past(self, timeout: float) -> Flow[bool]:
+        return self._sample.differs(self._after, timeout)
 
     def begin(self) -> Flow[None]:
         """Finds the first revision, unless the caller gave it. The stream's member may be behind the others."""
@@ -192,6 +210,8 @@ class Watching(Following):
             present = yield from self._present_revision(None)
             first = yield from self._open(0, None)
             self._after, self._cluster_id = max(present, revision_of(first)), cluster_of(first)
+            with suppress(EtcdError):  # the watch has begun, and its next stream takes the sample
+                yield from self._sample.differs(self._after, None)
 
     def next(self) -> Flow[Event | Resync]:
         """Raises only refusals, such as PermissionDenied. After TimeoutError, it can be called again."""
@@ -203,8 +223,10 @@ class Watching(Following):
             had_stream = self.stream is not None
             batch = yield from self._step(deadline)
             if isinstance(batch, Resync):
+                self._sample.replace(batch.items)
                 return batch
             if batch:
+                self._sample.apply(batch)
                 self._pending, self._after = deque(batch), batch[-1].revision
                 return self._pending.popleft()
             if now() >= deadline and (had_stream or self.stream is None):
@@ -219,9 +241,9 @@ def await_change(session: Session, key: str, after: int, until: float, timeout: 
         stream = (yield from session.open(Request(methods.WATCH, fields), timeout)).stream
         assert stream is not None
         yield Receive(stream, max(until - now(), 0.0))
-    except (Unavailable, ConnectionFailed):
-        if stream is not None:
-            stream.endpoint.failed(now())
+    except (Unavailable, ConnectionFailed) as failure:
+        if stream is not None and isinstance(failure, ConnectionFailed):
+            session.manager.lost(stream.endpoint, failure)
         yield Sleep(RETRY_SECONDS)
     finally:
         if stream is not None:

@@ -53,7 +53,7 @@ class Publication:
         """Whether the store has had the wanted keys at the writer's last attempt, except for refused ones."""
         self.instances: tuple[Instance, ...] = ()
         self.is_over = False
-        self._writer = _writers.join(etcd, self)
+        self._writer = _writers().join(etcd, self)
 
     def set(self, instances: Iterable[Instance]) -> None:
         self.instances = tuple(instances)
@@ -85,7 +85,7 @@ class Publication:
 
     def leave(self) -> None:
         """Call it at the end. The last publication of a writer leaves what it hasn't removed to the lease."""
-        _writers.leave(self._writer, self)
+        _writers().leave(self._writer, self)
 
 
 class _Writer:
@@ -182,14 +182,9 @@ class _Writer:
 
 
 class _Writers:
-    """The writers of this process."""
+    """The writers of one process."""
 
     def __init__(self) -> None:
-        self.forget()
-        os.register_at_fork(after_in_child=self.forget)
-
-    def forget(self) -> None:
-        """A forked child has none of the threads."""
         self._lock = threading.Lock()
         self._running: dict[object, _Writer] = {}
 
@@ -213,4 +208,9 @@ class _Writers:
         writer.wake()
 
 
-_writers: Final = _Writers()
+_by_process: Final[dict[int, _Writers]] = {}
+
+
+def _writers() -> _Writers:
+    """A forked child has none of the threads. uWSGI forks without Python's hooks."""
+    return _by_process.setdefault(os.getpid(), _Writers())

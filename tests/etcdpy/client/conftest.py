@@ -66,7 +66,6 @@ def unreliable(etcd: Client, make_client: Callable[..., Client], relay: Relay) -
     """A client that uses only the relay: it doesn't learn the server's own URL."""
     client = make_client(relay.url)
     client.get("/")
-    client.session.endpoints.learn([])  # the facade passes this on to the asyncio client
     return client
 
 

@@ -5,14 +5,16 @@ from __future__ import annotations
 import contextlib
 import socket
 import threading
+import time
 from typing import Self
 from urllib.parse import urlsplit
 
 
 class Relay:
     def __init__(self, url: str) -> None:
-        parts = urlsplit(url)
-        self._target = (parts.hostname, parts.port)
+        self.lead_to(url)
+        self.latency = 0.0
+        """Of all that the server sends."""
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
         self._pairs: list[tuple[socket.socket, socket.socket]] = []
@@ -22,6 +24,10 @@ class Relay:
         self.gate = threading.Lock()
         """While a test holds this, new connections must wait."""
         threading.Thread(target=self._accept, daemon=True).start()
+
+    def lead_to(self, url: str) -> None:
+        parts = urlsplit(url)
+        self._target = (parts.hostname, parts.port)
 
     def cut(self) -> None:
         """Ends all connections; new ones work."""
@@ -58,6 +64,8 @@ class Relay:
                 elif self._swallowing:
                     self._swallowing = False
                     break
+                if is_answer and self.latency:
+                    time.sleep(self.latency)
                 if source not in self._silent:
                     target.sendall(data)
             target.shutdown(socket.SHUT_WR)

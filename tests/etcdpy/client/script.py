@@ -32,7 +32,7 @@ def answer(body: Any, status: int = 200, cluster: str = CLUSTER, index: int = 7)
 
 
 def members(*urls: str) -> Answer:
-    return answer({"members": [{"id": "1", "name": "a", "peerURLs": [], "clientURLs": [url]} for url in urls]})
+    return answer({"members": [{"id": url, "name": "a", "peerURLs": [], "clientURLs": [url]} for url in urls]})
 
 
 REFUSED = ConnectionFailed("connection refused", sent=False)

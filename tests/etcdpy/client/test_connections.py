@@ -77,7 +77,7 @@ def test_an_answer_without_an_end_reaches_the_deadline() -> None:
 
 
 def test_one_client_in_several_event_loops(etcdpy_url: str) -> None:
-    """In its own process, because asyncio warns that the first loop has left a connection open."""
+    """In its own process, to see the warnings at its end."""
     program = """
 import asyncio, sys
 from etcdpy.client import AsyncClient
@@ -86,7 +86,9 @@ for value in "12":
     print(asyncio.run(etcd.set("/a", value)).node.value)
 asyncio.run(etcd.close())
 """
-    ended = subprocess.run([sys.executable, "-c", program, etcdpy_url], capture_output=True, text=True, timeout=30)
+    ended = subprocess.run(
+        [sys.executable, "-Wdefault", "-c", program, etcdpy_url], capture_output=True, text=True, timeout=30
+    )
     assert (ended.stdout, ended.stderr) == ("1\n2\n", "")
 
 
@@ -105,7 +107,7 @@ def test_many_requests_at_once_need_few_connections(etcdpy_url: str) -> None:
     async def work() -> None:
         async with AsyncClient(etcdpy_url, timeout=30.0) as etcd:
             await asyncio.gather(*(etcd.get("/") for _ in range(600)))
-            assert len(etcd._connections._all) <= 2 * REQUESTS_AT_ONCE
+            assert len(etcd._connections._pools.here().sockets) <= 2 * REQUESTS_AT_ONCE
 
     asyncio.run(work())
 
@@ -115,7 +117,7 @@ def test_a_cancelled_call_loses_no_line() -> None:
         answer, connection = Answer(), Connection()
         answer.feed(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
         connection._answer = answer
-        stream = AsyncStream(Connections("", None), Endpoint("http://a"), connection, answer)
+        stream = AsyncStream(Mock(), Endpoint("http://a"), connection, answer)
         task = asyncio.create_task(stream.receive(5.0))
         await asyncio.sleep(0)
         connection.data_received(b"4\r\none\n\r\n")
@@ -133,7 +135,7 @@ def test_an_abandoned_watch_closes_its_connection(etcdpy_url: str) -> None:
             async for _ in etcd.watch("/a", after=index - 1):
                 break
             await asyncio.sleep(0)
-            assert [one for one in etcd._connections._all if one.is_stream and one.is_usable] == []
+            assert [one for one in etcd._connections._pools.here().sockets if one.is_stream and one.is_usable] == []
 
     asyncio.run(work())
 
@@ -202,7 +204,7 @@ def test_events_that_nobody_reads_stay_on_the_server() -> None:
     async def scenario() -> None:
         transport = Mock()
         connection = connected(transport)
-        AsyncStream(Connections("", None), Endpoint("http://a"), connection, Answer())
+        AsyncStream(Mock(), Endpoint("http://a"), connection, Answer())
         connection.data_received(b"HTTP/1.1")
         transport.pause_reading.assert_called_once()
 

@@ -38,41 +38,39 @@ def test_clients_with_the_same_list_begin_with_different_members() -> None:
     assert len({Endpoints("http://a,http://b").known[0].url for _ in range(100)}) == 2
 
 
-def test_the_pause_after_a_failure_doubles_up_to_a_limit_until_the_member_answers() -> None:
-    endpoints = Endpoints("http://a")
-    (endpoint,) = endpoints.known
-
-    def pause() -> float:
-        endpoint.failed(100.0)
-        return endpoint.avoided_until - 100.0
-
-    assert [pause() for _ in range(6)] == [0.5, 1, 2, 4, 8, 15]
-    assert {pause() for _ in range(2000)} == {15}
-    endpoints.answered(endpoint)
-    assert endpoint.avoided_until < 100.0
-    assert pause() == 0.5
+def test_the_backoff_doubles_up_to_a_limit_until_the_member_answers() -> None:
+    endpoint = Endpoint("http://a")
+    for _ in range(2):
+        for longest in (0.1, 0.2, 0.4, 0.8, *[1.0] * 2000):
+            endpoint.claim(100.0)
+            endpoint.failed(100.0)
+            endpoint.failed(100.0)
+            assert [endpoint.is_due(100 + part * longest, 9) for part in (0.49, 1.01)] == [False, True]
+        assert endpoint.is_due(100.2, 0.1), "for a caller with a short timeout"
+        endpoint.answered()
+        assert endpoint.is_due(100.0, 9)
 
 
 def test_the_member_that_answered_is_chosen_until_it_fails() -> None:
     endpoints = Endpoints("http://a,http://b")
     first, second = endpoints.known
     endpoints.answered(second)
-    assert endpoints.choose(100.0) is second
+    assert endpoints.choose() is second
     second.failed(100.0)
-    assert endpoints.choose(100.0) is first
+    assert endpoints.choose() is first
     first.failed(100.1)
-    assert endpoints.choose(100.2) is second, "its failure is longer ago"
-    assert endpoints.choose(100.2, [second]) is first
-    assert endpoints.choose(200.0, [first, second]) is None
+    assert endpoints.choose() is second, "its failure is longer ago"
+    assert endpoints.choose([second]) is first
+    assert endpoints.choose([first, second]) is None
 
 
-def test_a_given_url_that_has_recovered_comes_before_a_learned_one() -> None:
+def test_a_given_url_comes_before_a_learned_one_unless_it_has_failed() -> None:
     endpoints = Endpoints("http://a,http://b")
     endpoints.learn(["http://c"])
     first, second, learned = endpoints.known
+    assert endpoints.choose([first]) is second
     second.failed(100.0)
-    assert endpoints.choose(100.0, [first]) is learned
-    assert endpoints.choose(200.0, [first]) is second
+    assert endpoints.choose([first]) is learned
 
 
 def test_learned_urls_are_replaced_and_given_ones_stay() -> None:

@@ -162,7 +162,7 @@ def test_a_forked_child_of_a_v3_client_has_its_own_connections_and_nothing_else(
 
         async def main():
             async with AsyncClient(sys.argv[1], ca=sys.argv[2]) as etcd, etcd.lock("/fork3") as lock:
-                connections = [*etcd._connections._channels.values()][0][:]
+                connections = [*etcd._connections._channels.here().sockets]
                 if (child := os.fork()) == 0:
                     async def leave():
                         await lock.__aexit__(None, None, None)
@@ -172,9 +172,31 @@ def test_a_forked_child_of_a_v3_client_has_its_own_connections_and_nothing_else(
                     os._exit(lock.held)
                 assert os.waitpid(child, 0)[1] == 0
                 assert (await etcd.get("/child")).text == "2" and await etcd.transaction(when=[lock.guard])
-                assert [*etcd._connections._channels.values()] == [connections]
+                assert [*etcd._connections._channels.here().sockets] == connections
 
         asyncio.run(main())
+        print("done")
+    """
+    run(cluster, V3, program)
+
+
+def test_a_fork_without_the_hooks_of_python_shares_no_connection(cluster):
+    """uWSGI forks like this."""
+    program = """
+        import ctypes
+        from etcdpy import client as v2
+
+        old = v2.Client(sys.argv[1], ca=sys.argv[2])
+        old.set("/raw", "0"), etcd.put("/raw", "0")
+        watch = etcd.watch("/raw")
+        stream = watch._watching.stream
+        for work in (watch.close, etcd.close, old.close, lambda: (old.get("/raw"), etcd.get("/raw"))):
+            if (child := ctypes.PyDLL(None).fork()) == 0:
+                work()
+                os._exit(0)
+            assert os.waitpid(child, 0)[1] == 0
+            assert old.set("/raw", "1") and etcd.put("/raw", "1") == next(watch).revision
+        assert watch._watching.stream is stream
         print("done")
     """
     run(cluster, V3, program)

@@ -158,6 +158,7 @@ def test_a_cancelled_task_does_not_wait_for_a_silent_member_and_frees_its_lock_o
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("etcdpy.client.aio.recipes.REMOVING_SECONDS", 0)
+    monkeypatch.setattr("etcdpy.client.candidates.REQUEST_SECONDS", 0.01)
 
     async def work(member: Listener) -> None:
         async with AsyncClient(member.url, timeout=1000) as etcd:

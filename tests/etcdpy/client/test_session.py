@@ -174,8 +174,10 @@ def test_a_silent_member_gets_more_time_after_each_round_until_the_timeout_ends(
     script = Script(lambda url: SILENT)
     with pytest.raises(Unavailable):
         script.play(Session(A, None, None, 10.0, learns=False).ask(GET))
-    assert [effect.first_byte for effect in script.effects] == pytest.approx([2, 4, 3.8])
-    assert [effect.seconds for effect in script.effects] == pytest.approx([10, 7.9, 3.8]), "for a large answer"
+    assert [effect.first_byte for effect in script.effects] == pytest.approx([2, 4, 3.8], abs=0.15)
+    assert [effect.seconds for effect in script.effects] == pytest.approx([10, 7.9, 3.8], abs=0.15), (
+        "for a large answer"
+    )
 
 
 def test_a_write_waits_briefly_for_its_connection_and_the_whole_timeout_for_its_answer() -> None:

@@ -297,6 +297,12 @@ def test_an_invalid_index_is_refused(etcd: Client, after: Any) -> None:
         etcd.watch("/a", after=after)
 
 
+@pytest.fixture
+def same_store(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The watch doesn't read a key after an interruption. test_witness.py covers that."""
+    monkeypatch.setattr(watching.Witness, "contradicts", lambda *_: iter(()))
+
+
 class Watched(Dialogue):
     def __init__(self, *steps: Step, key: str = "/a", recursive: bool = False, after: int | None = None) -> None:
         super().__init__(*steps)
@@ -389,6 +395,7 @@ def test_another_refusal_ends_the_watch(steps: Callable[[], list[Step]]) -> None
     member.take(0)
 
 
+@pytest.mark.usefixtures("same_store")
 def test_a_watch_asks_again_after_a_pause_and_begins_after_the_last_event_that_it_saw() -> None:
     first = stream(change(1, "/ab"), change(2, "/a", "delete"), change(3, "/abc"), BROKEN, index=0)
     member = Watched(REFUSED, first, stream(*(change(index, "/ab") for index in (1, 3, 9))), key="ab/", after=0)
@@ -402,6 +409,7 @@ def test_a_slash_at_the_end_hides_no_events(key: str) -> None:
 
 
 @pytest.mark.parametrize(("end", "second", "has_bug"), [(None, 7, True), (None, 8, False), (END, 7, False)])
+@pytest.mark.usefixtures("same_store")
 def test_a_server_that_stalls_after_an_old_event_gets_a_request_for_each_event(
     end: bytes | None, second: int, has_bug: bool
 ) -> None:
@@ -445,6 +453,7 @@ def test_a_silent_stream_is_replaced_at_the_same_index() -> None:
 
 
 @pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.usefixtures("same_store")
 def test_only_the_stream_of_an_old_event_is_replaced_soon(restarts: bool) -> None:
     member = Watched(stream(change(6), END), stream(None), *[state()] * (1 + restarts), stream(change(8)), after=5)
     member.play(member.watch.next())

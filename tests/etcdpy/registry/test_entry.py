@@ -138,6 +138,8 @@ def test_an_entry_without_a_ttl_is_looked_after(etcd: Client) -> None:
 
 
 def test_while_no_member_answers_the_pauses_grow_and_there_is_one_warning(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("ERROR", "etcdpy.client")
+    caplog.set_level("INFO", "etcdpy.registry")
     entry = Entry(Session(OTHER_URL, None, None, 5.0), KEY, ttl=15)
     entry.value = "10.0.0.1:80"
     pauses = [Script(lambda url: REFUSED).play(entry.update()) for _ in range(10)]

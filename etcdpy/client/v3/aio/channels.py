@@ -9,18 +9,24 @@ from collections.abc import Awaitable
 from functools import partial
 from typing import Final, cast
 
-from etcdpy.client.aio.connections import AsyncSource, Connections, connect
+from etcdpy.client.aio.connections import AsyncSource, Connections
+from etcdpy.client.aio.pools import Pool, Pools
+from etcdpy.client.aio.sockets import connect
+from etcdpy.client.aio.timeouts import Timeouts, wake
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import ClientClosed
-from etcdpy.client.flow import Call, Effect, Exchange, Reply, now
-from etcdpy.client.http import ConnectionFailed, ConnectionLost, closed_early
+from etcdpy.client.flow import Call, Effect, Exchange, Overdue, Reply, now
+from etcdpy.client.http import ConnectionFailed, ConnectionLost, closed_early, timed_out
 from etcdpy.client.sockets import failure_of, is_readable
 from etcdpy.client.tls import without_alpn
-from etcdpy.client.v3.aio.timeouts import Timeouts, wake
 from etcdpy.client.v3.http2 import Http2, Stream
+from etcdpy.protocol import methods
 
 READ_BYTES: Final = 1 << 18
 """For a plain `Protocol`, asyncio would allocate this much for each read, which costs three system calls."""
+READS_AT_ONCE: Final = 1000
+"""More wait in the client, where their time in the queue doesn't count against the member."""
+_READS: Final = (methods.RANGE.path, methods.TXN.path)
 READS_BEFORE_WRITE: Final = 2
 """A busy loop may not know yet that the member has hung up. A call that is not yet written can go to another one."""
 
@@ -46,8 +52,8 @@ class Channel(asyncio.BufferedProtocol):
         """A client may outlive an `asyncio.run`, and a forked child shares the selector of its parent's loop."""
         return self._process == os.getpid() and not self._loop.is_closed()
 
-    def start(self, call: Call) -> Stream:
-        stream = self.http2.start(call)
+    def start(self, call: Call, seconds: float) -> Stream:
+        stream = self.http2.start(call, seconds)
         self._write_soon()
         if self._probing is None:
             self._probe_later()
@@ -65,7 +71,7 @@ class Channel(asyncio.BufferedProtocol):
 
     def tend(self) -> None:
         """Call it after each change of `http2`."""
-        if self.http2.is_retired and not self.http2.streams:
+        if (self.http2.is_retired or self.http2.is_suspect) and not self.http2.streams:
             self.close()
         elif not self._will_write and self.http2.has_output:
             self._write_soon()
@@ -160,61 +166,111 @@ class AsyncMessages(AsyncSource):
             self._channel.cancel(self._stream)
 
 
-class Channels(Connections):
-    """It also performs `Call`. It sets the ALPN protocol of `tls`.
+class PendingReply(AsyncSource):
+    """A call from its start to its `Reply`."""
 
-    A member gets a second connection only if the first has as many streams as the member allows, or is retired."""
+    def __init__(self, channel: Channel, call: Call, deadline: float) -> None:
+        self.endpoint = call.endpoint
+        self._channel = channel
+        self._deadline = deadline
+        self._reads = channel.http2.reads
+        self._stream = channel.start(call, deadline - now())
+        self._is_late = self._is_streaming = False
 
-    def __init__(self, tls: ssl.SSLContext | None) -> None:
-        super().__init__("", None)
-        self._h2_tls = tls
-        if tls is not None:
-            tls.set_alpn_protocols(["h2"])
-        self._channels: dict[str, list[Channel]] = {}
-        self._connecting: dict[str, asyncio.Task[ConnectionFailed | None]] = {}
-        self._home: tuple[int, asyncio.AbstractEventLoop] | None = None
-        self._inherited: list[object] = []
-        """The finalizers of a parent's transports would remove them from the selector that it shares with us."""
+    @property
+    def silent_since(self) -> float:
+        return self._channel.http2.silent_since
+
+    async def receive(self, seconds: float) -> Reply | None:
+        channel, stream = self._channel, self._stream
+        if seconds and not stream.is_ready:
+            await channel.wait(stream, seconds)
+        if not stream.is_ready:
+            if stream.has_head:
+                await channel.wait(stream, self._deadline - now())
+            self._is_late = not stream.is_ready
+            if self._is_late:
+                return None
+        reply = channel.http2.reply(stream, None if stream.is_unary else AsyncMessages(self.endpoint, channel, stream))
+        self._is_streaming = reply.stream is not None
+        return reply
 
     def close(self) -> None:
-        super().close()
-        for channel in [channel for channels in self._channels.values() for channel in channels]:
-            channel.close()
-        if self._home is not None and self._home[0] == os.getpid():
-            for task in self._connecting.values():
-                task.cancel()
+        channel = self._channel
+        if not self._is_streaming and channel.is_here:
+            if self._is_late and channel.http2.reads == self._reads:
+                channel.http2.is_suspect = True
+            channel.cancel(self._stream)
+
+
+class Channels(Connections):
+    """It also performs `Call`. It sets the ALPN protocol of `tls`."""
+
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        self._h2_tls = tls
+        super().__init__("", None)
+
+    def _start(self) -> None:
+        super()._start()
+        self._channels = Pools(partial(ChannelPool, self._h2_tls))
+
+    def _close_pools(self) -> None:
+        super()._close_pools()
+        self._channels.close()
 
     async def _perform(self, effect: Effect, interrupted: asyncio.Event | None) -> object:
         if type(effect) is not Call:
             if type(effect) is Exchange and effect.endpoint.is_tls and self._h2_tls is not None:
                 self._tls = self._tls or without_alpn(self._h2_tls)
             return await super()._perform(effect, interrupted)
-        deadline = now() + effect.seconds
-        channel = self._find(effect.endpoint) or await self._connect_once(effect.endpoint, effect.attempt)
-        http2, reads = channel.http2, channel.http2.reads
-        stream = channel.start(effect)
-        reply: Reply | None = None
+        pool, endpoint, deadline = self._channels.here(), effect.endpoint, now() + effect.seconds
+        needs_slot = effect.lingers and effect.path in _READS
+        if needs_slot and pool.free_slots:
+            pool.free_slots -= 1
+        elif needs_slot:
+            await pool.await_slot(endpoint, deadline)
+        pending = None
         try:
-            await channel.wait(stream, min(effect.first_byte, deadline - now()))
-            if not stream.is_ready and stream.has_head:
-                await channel.wait(stream, deadline - now())
-            if not stream.is_ready:
-                http2.is_retired |= http2.reads == reads  # the connection may be dead
-                raise ConnectionFailed("no answer in time", sent=True, silent=True)
-            reply = http2.reply(stream, None if stream.is_unary else AsyncMessages(effect.endpoint, channel, stream))
-            return reply
+            channel = pool.find(endpoint) or await pool.connect_once(endpoint, min(effect.attempt, deadline - now()))
+            pending = PendingReply(channel, effect, deadline)
+            if reply := await pending.receive(min(effect.first_byte, deadline - now())):
+                return reply
+            if not effect.lingers:
+                raise timed_out()
+            channel.http2.ping_early()
+            channel.tend()
+            overdue, pending = pending, None
+            raise Overdue(overdue)
         finally:
-            if (reply is None or reply.stream is None) and channel.is_here:
-                channel.cancel(stream)
+            if pending is not None:
+                pending.close()
+            if needs_slot:
+                pool.release_slot()
 
-    def _find(self, endpoint: Endpoint) -> Channel | None:
+
+class ChannelPool(Pool):
+    """A member gets a second connection only if the first takes no more calls."""
+
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        super().__init__(READS_AT_ONCE)
+        self._tls = tls
+        self._channels: dict[str, list[Channel]] = {}
+        self._connecting: dict[str, asyncio.Task[ConnectionFailed | None]] = {}
+        self._is_closed = False
+
+    def close(self) -> None:
+        self._is_closed = True
+        super().close()
+
+    def _close_connections(self) -> None:
+        super()._close_connections()
+        if not self.loop.is_closed():
+            for task in self._connecting.values():
+                task.cancel()
+
+    def find(self, endpoint: Endpoint) -> Channel | None:
         if self._is_closed:
             raise ClientClosed("this client is closed")
-        home = os.getpid(), asyncio.get_running_loop()
-        if home != self._home:
-            if self._home is not None and self._home[0] != home[0]:
-                self._inherited.append((self._channels, self._connecting))
-            self._home, self._channels, self._connecting = home, {}, {}
         channels = self._channels.setdefault(endpoint.url, [])
         for channel in channels:
             if channel.http2.has_room and channel.http2.has_settings:
@@ -225,7 +281,7 @@ class Channels(Connections):
                 raise ConnectionLost("the member has closed the connection", sent=False)
         return None
 
-    async def _connect_once(self, endpoint: Endpoint, seconds: float) -> Channel:
+    async def connect_once(self, endpoint: Endpoint, seconds: float) -> Channel:
         """All callers wait for the same attempt. Raises ConnectionFailed."""
         deadline = now() + seconds
         while True:
@@ -233,7 +289,7 @@ class Channels(Connections):
             if task is None or task.done():
                 task = self._connecting[endpoint.url] = asyncio.create_task(self._open_channel(endpoint, seconds))
             await asyncio.wait([task], timeout=deadline - now())
-            if channel := self._find(endpoint):
+            if channel := self.find(endpoint):
                 return channel
             if task.done() and not task.cancelled() and (failure := task.result()):
                 raise failure.with_traceback(None)
@@ -243,10 +299,11 @@ class Channels(Connections):
     async def _open_channel(self, endpoint: Endpoint, seconds: float) -> ConnectionFailed | None:
         deadline, channels = now() + seconds, self._channels[endpoint.url]
         try:
-            channel = await connect(partial(Channel, endpoint), endpoint, self._h2_tls, seconds)
+            channel, plain = await connect(partial(Channel, endpoint), endpoint, self._tls, seconds, "h2")
         except ConnectionFailed as failure:
             return failure
         channels.append(channel)
+        self.sockets[channel] = plain
         try:
             if not self._is_closed:
                 await asyncio.wait_for(channel.has_shaken_hands.wait(), deadline - now())

@@ -8,16 +8,16 @@ from collections.abc import AsyncIterator, Iterable
 from functools import partial
 from typing import Any, Self
 
-from etcdpy.client.aio.watch import AsyncChanges
 from etcdpy.client.tls import make_context
 from etcdpy.client.v3 import cluster, keys, locks
 from etcdpy.client.v3.aio.channels import Channels
-from etcdpy.client.v3.aio.recipes import AsyncCache, AsyncHeldLease, AsyncHeldLock, AsyncLeases
+from etcdpy.client.v3.aio.recipes import AsyncCache, AsyncHeldLease, AsyncHeldLock, AsyncLeases, AsyncWatch
+from etcdpy.client.v3.cache import OnChange
 from etcdpy.client.v3.leases import Lease
 from etcdpy.client.v3.session import Session
 from etcdpy.client.v3.snapshot import Download
 from etcdpy.client.v3.transactions import Comparison, Operation, TransactionResult, transact
-from etcdpy.client.v3.values import Data, Event, Item, Items, LeaseOrId, Resync, key_range
+from etcdpy.client.v3.values import Data, Item, Items, LeaseOrId, between, key_range
 from etcdpy.client.v3.watching import Watching
 from etcdpy.client.values import Member
 
@@ -28,7 +28,10 @@ class AsyncClient:
 
     `endpoints` are the client URLs of one or more members, in a list or separated by commas. The client learns the
     other URLs from the cluster, and asks another member if one doesn't answer. Errors are `EtcdError`s: `Unavailable`
-    if the request had no effect, and `UnknownOutcome` if a write may have had an effect."""
+    if the request had no effect, and `UnknownOutcome` if a write may have had an effect.
+
+    With `discover=False`, it uses only the given URLs. `server_name` is the name in the members' certificates, if it is
+    not that in the URLs. `namespace` is put before all keys, and is hidden in results."""
 
     def __init__(
         self,
@@ -40,18 +43,21 @@ class AsyncClient:
         username: str | None = None,
         password: str | None = None,
         timeout: float = 5.0,
+        discover: bool = True,
+        server_name: str | None = None,
+        namespace: Data = "",
     ) -> None:
-        self.session = Session(endpoints, username, password, timeout)
+        self.session = Session(endpoints, username, password, timeout, learns=discover, namespace=namespace)
         """For flows of other packages, such as `etcdpy.registry`. See `../flow.py`."""
-        self.tls = make_context(ca, cert, key) if self.session.endpoints.have_tls else None
+        self.tls = make_context(ca, cert, key, server_name) if self.session.endpoints.have_tls else None
         self._connections = Channels(self.tls)
         self.run = self._connections.run
         """Runs a flow."""
         self.leases = AsyncLeases(self.session, self._connections)
 
     async def close(self) -> None:
-        self._connections.close()
-        await asyncio.sleep(0)  # asyncio closes the sockets in the next iteration of its loop
+        self.session.manager.is_closed = True
+        await self._connections.close()
 
     async def __aenter__(self) -> Self:
         return self
@@ -75,7 +81,22 @@ class AsyncClient:
         quorum: bool = True,
     ) -> Items:
         """Returns a list in the order of the keys, with the attribute `revision`."""
-        return await self.run(keys.get_prefix(self.session, prefix, limit, keys_only, revision, quorum))
+        return await self.run(
+            keys.get_all(self.session, key_range(prefix, prefix=True), limit, keys_only, revision, quorum)
+        )
+
+    async def get_range(
+        self,
+        start: Data,
+        end: Data,
+        *,
+        limit: int | None = None,
+        keys_only: bool = False,
+        revision: int | None = None,
+        quorum: bool = True,
+    ) -> Items:
+        """Like `get_prefix`, for the keys from `start` up to `end`, which is excluded. An empty `end` means none."""
+        return await self.run(keys.get_all(self.session, between(start, end), limit, keys_only, revision, quorum))
 
     def scan(
         self, prefix: Data, *, page: int = 1000, start: Data | None = None, keys_only: bool = False
@@ -131,22 +152,24 @@ class AsyncClient:
         after: int | None = None,
         previous: bool = False,
         timeout: float | None = None,
-    ) -> AsyncChanges[Event | Resync]:
+    ) -> AsyncWatch:
         """Returns all changes in order: after a revision, or from `async with` on, or else from the first step on. The
         watch waits out any outage. If a compaction has removed changes that it needs, it yields a `Resync`.
 
         With `timeout`, a wait for the next change raises TimeoutError after this number of seconds. The watch stays
         usable, and misses nothing."""
         watched = key_range(key, prefix=prefix or key in ("", b""))
-        return AsyncChanges(self._connections, Watching(self.session, watched, after, previous, timeout))
+        return AsyncWatch(self._connections, Watching(self.session, watched, after, previous, timeout))
 
-    def cache(self, prefix: Data) -> AsyncCache:
-        """Inside its `async with` block, a read-only mapping of the keys below the prefix. A watch updates it."""
-        return AsyncCache(self.session, self._connections, prefix)
+    def cache(self, prefix: Data, *, on_change: OnChange | None = None) -> AsyncCache:
+        """Inside its `async with` block, a read-only mapping of the keys below the prefix. A watch updates it.
+
+        `on_change` gets each `Event` and `Resync` after the cache has applied it. It may be a coroutine function."""
+        return AsyncCache(self.session, self._connections, prefix, on_change)
 
     # Leases, locks and elections
 
-    def lease(self, ttl: int = 15) -> AsyncHeldLease[Lease]:
+    def lease(self, ttl: int = 15) -> AsyncHeldLease:
         """A lease that is renewed inside its `async with` block, and revoked at the end.
 
         If the client is paused or disconnected for longer than `ttl`, the lease expires. Then `held` is false, and the

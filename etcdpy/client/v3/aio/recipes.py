@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import os
-from typing import NoReturn, Self, TypeVar
+from typing import Self, TypeVar
 
 from etcdpy.client.aio.connections import Connections
 from etcdpy.client.aio.recipes import AsyncHeld
 from etcdpy.client.aio.watch import AsyncChanges
 from etcdpy.client.flow import now
 from etcdpy.client.v3 import leases
-from etcdpy.client.v3.cache import BaseCache, Copying
+from etcdpy.client.v3.cache import BaseCache, Copying, OnChange
 from etcdpy.client.v3.locks import Lock
 from etcdpy.client.v3.session import Session
 from etcdpy.client.v3.transactions import Comparison
-from etcdpy.client.v3.values import Data, LeaseOrId, seconds_of
+from etcdpy.client.v3.values import Data, Event, LeaseOrId, Resync, seconds_of
 
 Kept = TypeVar("Kept", bound=leases.Lease)
 
@@ -44,7 +45,7 @@ class AsyncLeases:
         await self._run(leases.revoke(self._session, id))
 
 
-class AsyncHeldLease(AsyncHeld[Kept]):
+class _Leased(AsyncHeld[Kept]):
     @property
     def id(self) -> int:
         return self._keeping.id
@@ -61,7 +62,11 @@ class AsyncHeldLease(AsyncHeld[Kept]):
         return True
 
 
-class AsyncHeldLock(AsyncHeldLease[Lock]):
+class AsyncHeldLease(_Leased[leases.Lease]):
+    """The result of `AsyncClient.lease`."""
+
+
+class AsyncHeldLock(_Leased[Lock]):
     @property
     def key(self) -> str:
         return self._keeping.key
@@ -77,17 +82,21 @@ class AsyncHeldLock(AsyncHeldLease[Lock]):
         return self._keeping.guard
 
 
+class AsyncWatch(AsyncChanges[Event | Resync]):
+    """The result of `AsyncClient.watch`."""
+
+
 class AsyncCache(BaseCache):
     _task: asyncio.Task[None]
 
-    def __init__(self, session: Session, connections: Connections, prefix: Data) -> None:
-        super().__init__(session, prefix)
+    def __init__(self, session: Session, connections: Connections, prefix: Data, on_change: OnChange | None) -> None:
+        super().__init__(session, prefix, on_change)
         self._connections = connections
         self._changed = asyncio.Event()
 
     async def __aenter__(self) -> Self:
         copying = self._start_copying()
-        watch = await AsyncChanges(self._connections, copying).__aenter__()
+        watch = await AsyncWatch(self._connections, copying).__aenter__()
         self._open()
         self._task = asyncio.create_task(self._follow(watch, copying))
         return self
@@ -108,9 +117,12 @@ class AsyncCache(BaseCache):
         except TimeoutError:
             raise self._timed_out(revision, timeout) from None
 
-    async def _follow(self, watch: AsyncChanges[NoReturn], copying: Copying) -> None:
+    async def _follow(self, watch: AsyncWatch, copying: Copying) -> None:
         try:
-            await anext(watch, None)
+            async for change in watch:
+                with self._logging_errors():
+                    if inspect.isawaitable(result := self._on_change(change)):
+                        await result
         finally:
             watch.close()
             self._stop(copying)

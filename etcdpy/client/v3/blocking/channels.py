@@ -16,13 +16,13 @@ from etcdpy.client.blocking.connections import (
 )
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import ClientClosed
-from etcdpy.client.flow import Call, Effect, Exchange, Reply, now
-from etcdpy.client.http import ConnectionFailed, ConnectionLost, closed_early
+from etcdpy.client.flow import Call, Effect, Exchange, Overdue, Reply, now
+from etcdpy.client.http import ConnectionFailed, ConnectionLost, closed_early, timed_out
 from etcdpy.client.sockets import failure_of, is_readable
 from etcdpy.client.tls import without_alpn
 from etcdpy.client.v3.http2 import Http2, Stream
 
-TICK_SECONDS: Final = 1.0
+TICK_SECONDS: Final = 0.75
 """The usual timeout of the socket. Longer waits consist of several, because a change of it costs a system call."""
 SMALL_BYTES: Final = 4096
 """This much always fits into the socket's buffer."""
@@ -30,6 +30,8 @@ SMALL_BYTES: Final = 4096
 
 class Channel(Connection):
     """One HTTP/2 connection. The errors of its socket end the calls in `http2`."""
+
+    alpn = "h2"
 
     def __init__(self, endpoint: Endpoint, tls: ssl.SSLContext | None, seconds: float) -> None:
         super().__init__(endpoint, tls, seconds)
@@ -47,7 +49,9 @@ class Channel(Connection):
 
     def is_usable(self) -> bool:
         """An idle connection gets frames, too: PING, SETTINGS, GOAWAY."""
-        while not self.http2.is_retired and is_readable(self._socket.fileno()) and self._read(0.0):
+        if (descriptor := self._socket.fileno()) < 0:
+            return False
+        while not self.http2.is_retired and is_readable(descriptor) and self._read(0.0):
             pass
         return not self.http2.is_retired
 
@@ -58,6 +62,10 @@ class Channel(Connection):
             if now() >= (deadline if stream.has_head else first_byte):
                 return stream.is_ready
         return True
+
+    def flush(self) -> None:
+        if self.http2.has_output:
+            self._write(self.http2.take_output(), 0.0)
 
     def _step(self, deadline: float) -> None:
         http2 = self.http2
@@ -132,14 +140,42 @@ class BlockingMessages(BlockingSource):
         self._channel.close()
 
 
+class PendingReply(BlockingSource):
+    def __init__(
+        self, channels: Channels, endpoint: Endpoint, channel: Channel, stream: Stream, deadline: float
+    ) -> None:
+        self.endpoint = endpoint
+        self._channels = channels
+        self._channel = channel
+        self._stream = stream
+        self._deadline = deadline
+        self._has_replied = False
+
+    @property
+    def silent_since(self) -> float:
+        return self._channel.http2.silent_since
+
+    def receive(self, seconds: float) -> Reply | None:
+        if not self._channel.wait(self._stream, now() + seconds, self._deadline):
+            return None
+        reply = self._channels.finish(self.endpoint, self._channel, self._stream)
+        self._has_replied = True
+        return reply
+
+    def interrupt(self) -> None:
+        self._channel.interrupt()
+
+    def close(self) -> None:
+        if not self._has_replied:
+            self._channel.close()
+
+
 class Channels(Connections):
     """It also performs `Call`. It sets the ALPN protocol of `tls`."""
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         super().__init__("", None)
         self._h2_tls = tls
-        if tls is not None:
-            tls.set_alpn_protocols(["h2"])
 
     def _perform(self, effect: Effect, interrupted: threading.Event | None) -> object:
         if type(effect) is Call:
@@ -149,21 +185,32 @@ class Channels(Connections):
         return super()._perform(effect, interrupted)
 
     def _call(self, call: Call) -> Reply:
-        begin = now()
-        idle = self._idle[call.endpoint.url, Channel]
-        channel = self._take_idle(call.endpoint, idle) or self._connect(call.endpoint, call.attempt)
-        http2 = channel.http2
+        endpoint, deadline = call.endpoint, now() + call.seconds
+        idle = self._idle[endpoint.url, Channel]
+        channel = self._take_idle(endpoint, idle) or self._connect(endpoint, call.attempt)
         try:
-            stream = http2.start(call)
-            if not channel.wait(stream, min(now() + call.first_byte, begin + call.seconds), begin + call.seconds):
-                raise ConnectionFailed("no answer in time", sent=True, silent=True)
-            reply = http2.reply(stream, None if stream.is_unary else BlockingMessages(call.endpoint, channel, stream))
-            if reply.stream is not None:
-                return reply
-            http2.cancel(stream)
+            begin = now()
+            stream = channel.http2.start(call, deadline - begin)
+            if channel.wait(stream, min(begin + call.first_byte, deadline), deadline):
+                return self.finish(endpoint, channel, stream)
+            if not call.lingers:
+                raise timed_out()
+            channel.http2.ping_early()
+            channel.flush()
         except BaseException:
             channel.close()
             raise
+        raise Overdue(PendingReply(self, endpoint, channel, stream, deadline))
+
+    def finish(self, endpoint: Endpoint, channel: Channel, stream: Stream) -> Reply:
+        """The result of a call that is ready. Unless this raises, the channel is no longer the caller's."""
+        reply = channel.http2.reply(stream, None if stream.is_unary else BlockingMessages(endpoint, channel, stream))
+        if reply.stream is not None:
+            return reply
+        channel.http2.cancel(stream)
+        if stream.is_sending:
+            channel.flush()
+        idle = self._idle[endpoint.url, Channel]
         if self._is_closed or len(idle) >= IDLE_CONNECTIONS:
             channel.close()
         else:

@@ -7,16 +7,16 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any, Self
 
-from etcdpy.client.blocking.watch import Watch
 from etcdpy.client.tls import make_context
 from etcdpy.client.v3 import cluster, keys, locks
 from etcdpy.client.v3.blocking.channels import Channels
-from etcdpy.client.v3.blocking.recipes import Cache, HeldLease, HeldLock, Leases
+from etcdpy.client.v3.blocking.recipes import Cache, HeldLease, HeldLock, Leases, Watch
+from etcdpy.client.v3.cache import OnChange
 from etcdpy.client.v3.leases import Lease
 from etcdpy.client.v3.session import Session
 from etcdpy.client.v3.snapshot import Download
 from etcdpy.client.v3.transactions import Comparison, Operation, TransactionResult, transact
-from etcdpy.client.v3.values import Data, Event, Item, Items, LeaseOrId, Resync, key_range
+from etcdpy.client.v3.values import Data, Item, Items, LeaseOrId, between, key_range
 from etcdpy.client.v3.watching import Watching
 from etcdpy.client.values import Member
 
@@ -26,7 +26,10 @@ class Client:
 
     `endpoints` are the client URLs of one or more members, in a list or separated by commas. The client learns the
     other URLs from the cluster, and asks another member if one doesn't answer. Errors are `EtcdError`s: `Unavailable`
-    if the request had no effect, and `UnknownOutcome` if a write may have had an effect."""
+    if the request had no effect, and `UnknownOutcome` if a write may have had an effect.
+
+    With `discover=False`, it uses only the given URLs. `server_name` is the name in the members' certificates, if it is
+    not that in the URLs. `namespace` is put before all keys, and is hidden in results."""
 
     def __init__(
         self,
@@ -38,16 +41,20 @@ class Client:
         username: str | None = None,
         password: str | None = None,
         timeout: float = 5.0,
+        discover: bool = True,
+        server_name: str | None = None,
+        namespace: Data = "",
     ) -> None:
-        self.session = Session(endpoints, username, password, timeout)
+        self.session = Session(endpoints, username, password, timeout, learns=discover, namespace=namespace)
         """For flows of other packages, such as `etcdpy.registry`. See `../flow.py`."""
-        self.tls = make_context(ca, cert, key) if self.session.endpoints.have_tls else None
+        self.tls = make_context(ca, cert, key, server_name) if self.session.endpoints.have_tls else None
         self._connections = Channels(self.tls)
         self.run = self._connections.run
         """Runs a flow."""
         self.leases = Leases(self.session, self._connections)
 
     def close(self) -> None:
+        self.session.manager.is_closed = True
         self._connections.close()
 
     def __enter__(self) -> Self:
@@ -72,7 +79,20 @@ class Client:
         quorum: bool = True,
     ) -> Items:
         """Returns a list in the order of the keys, with the attribute `revision`."""
-        return self.run(keys.get_prefix(self.session, prefix, limit, keys_only, revision, quorum))
+        return self.run(keys.get_all(self.session, key_range(prefix, prefix=True), limit, keys_only, revision, quorum))
+
+    def get_range(
+        self,
+        start: Data,
+        end: Data,
+        *,
+        limit: int | None = None,
+        keys_only: bool = False,
+        revision: int | None = None,
+        quorum: bool = True,
+    ) -> Items:
+        """Like `get_prefix`, for the keys from `start` up to `end`, which is excluded. An empty `end` means none."""
+        return self.run(keys.get_all(self.session, between(start, end), limit, keys_only, revision, quorum))
 
     def scan(
         self, prefix: Data, *, page: int = 1000, start: Data | None = None, keys_only: bool = False
@@ -127,7 +147,7 @@ class Client:
         after: int | None = None,
         previous: bool = False,
         timeout: float | None = None,
-    ) -> Watch[Event | Resync]:
+    ) -> Watch:
         """Returns all changes in order, from now on or after a revision. The watch waits out any outage. If a
         compaction has removed changes that it needs, it yields a `Resync`.
 
@@ -136,13 +156,15 @@ class Client:
         watched = key_range(key, prefix=prefix or key in ("", b""))
         return Watch(self._connections, Watching(self.session, watched, after, previous, timeout))
 
-    def cache(self, prefix: Data) -> Cache:
-        """Inside its `with` block, a read-only mapping of the keys below the prefix. A watch updates it."""
-        return Cache(self.session, self._connections, prefix)
+    def cache(self, prefix: Data, *, on_change: OnChange | None = None) -> Cache:
+        """Inside its `with` block, a read-only mapping of the keys below the prefix. A watch updates it.
+
+        `on_change` gets each `Event` and `Resync` after the cache has applied it, in the cache's thread."""
+        return Cache(self.session, self._connections, prefix, on_change)
 
     # Leases, locks and elections
 
-    def lease(self, ttl: int = 15) -> HeldLease[Lease]:
+    def lease(self, ttl: int = 15) -> HeldLease:
         """A lease that is renewed inside its `with` block, and revoked at the end.
 
         If the client is paused or disconnected for longer than `ttl`, the lease expires. Then `held` is false, and the

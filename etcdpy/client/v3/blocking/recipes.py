@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
+import inspect
 import os
 import threading
 from functools import partial
-from typing import Final, NoReturn, Self, TypeVar
+from typing import Final, Self, TypeVar
 
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.blocking.recipes import Held
-from etcdpy.client.blocking.watch import Watch
+from etcdpy.client.blocking.watch import Watch as Changes
 from etcdpy.client.flow import now
 from etcdpy.client.signals import start_thread
 from etcdpy.client.v3 import leases
-from etcdpy.client.v3.cache import BaseCache, Copying
+from etcdpy.client.v3.cache import BaseCache, Copying, OnChange
 from etcdpy.client.v3.locks import Lock
 from etcdpy.client.v3.session import Session
 from etcdpy.client.v3.transactions import Comparison
-from etcdpy.client.v3.values import Data, LeaseOrId, seconds_of
+from etcdpy.client.v3.values import Data, Event, LeaseOrId, Resync, seconds_of
 
 Kept = TypeVar("Kept", bound=leases.Lease)
 
@@ -49,7 +50,7 @@ class Leases:
         self._run(leases.revoke(self._session, id))
 
 
-class HeldLease(Held[Kept]):
+class _Leased(Held[Kept]):
     @property
     def id(self) -> int:
         return self._keeping.id
@@ -70,7 +71,11 @@ class HeldLease(Held[Kept]):
             ended.set()
 
 
-class HeldLock(HeldLease[Lock]):
+class HeldLease(_Leased[leases.Lease]):
+    """The result of `Client.lease`."""
+
+
+class HeldLock(_Leased[Lock]):
     @property
     def key(self) -> str:
         return self._keeping.key
@@ -86,12 +91,18 @@ class HeldLock(HeldLease[Lock]):
         return self._keeping.guard
 
 
+class Watch(Changes[Event | Resync]):
+    """The result of `Client.watch`."""
+
+
 class Cache(BaseCache):
-    _watch: Watch[NoReturn]
+    _watch: Watch
     _thread: threading.Thread
 
-    def __init__(self, session: Session, connections: Connections, prefix: Data) -> None:
-        super().__init__(session, prefix)
+    def __init__(self, session: Session, connections: Connections, prefix: Data, on_change: OnChange | None) -> None:
+        if inspect.iscoroutinefunction(on_change):
+            raise TypeError(f"on_change {on_change!r}: a coroutine function needs an AsyncClient")
+        super().__init__(session, prefix, on_change)
         self._connections = connections
         self._changed = threading.Condition()
 
@@ -118,9 +129,11 @@ class Cache(BaseCache):
             if not self._changed.wait_for(partial(self._has_reached, revision), seconds):
                 raise self._timed_out(revision, timeout)
 
-    def _follow(self, watch: Watch[NoReturn], copying: Copying) -> None:
+    def _follow(self, watch: Watch, copying: Copying) -> None:
         try:
-            next(watch, None)
+            for change in watch:
+                with self._logging_errors():
+                    self._on_change(change)
         finally:
             self._stop(copying)
 

@@ -74,11 +74,11 @@ def test_waiting_has_an_end_while_no_member_answers() -> None:
         Script(lambda url: next(replies, REFUSED)).play(flow)
 
 
-def test_a_silent_member_does_not_make_waiting_longer() -> None:
+def test_a_silent_member_ends_a_short_wait_after_one_attempt() -> None:
     script = Script(lambda url: SILENT)
     with pytest.raises(TimeoutError):
         script.play(Lock(Session(["http://a:2379"], None, None, 5.0), "/locks/a", "name", ttl=10, wait=0.1).begin())
-    assert max(effect.seconds for effect in script.effects) <= 1.0
+    assert sum(effect.request.writes for effect in script.effects) == 1
 
 
 def test_an_interrupted_entry_leaves_nothing(etcd: Client) -> None:
@@ -264,11 +264,11 @@ def test_waiting_has_an_end_while_no_entry_arrives() -> None:
         Contender(wait=0).begin(BROKEN, GONE)
 
 
-def test_a_short_wait_leaves_a_request_one_second_and_a_long_one_the_timeout() -> None:
-    for wait, seconds in ((0, 1), (3, 3), (None, 5)):
+def test_a_short_wait_does_not_shorten_the_requests_for_a_free_lock() -> None:
+    for wait in (0, 3, None):
         client = Contender(wait)
         client.begin(Slow(BROKEN, 60), client.line(own=(1,)))
-        assert client.seconds == seconds
+        assert client.seconds == 5
 
 
 @pytest.mark.parametrize(("before", "request_"), [([], "GET /l?quorum=true"), ([entry(1)], "DELETE /l/1")])

@@ -4,8 +4,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from etcdpy.client.v3 import AsyncClient, Client
+from etcdpy.client import endpoints, search
+from etcdpy.client.v3 import AsyncClient, Client, watching
 from tests.etcdpy.client.asyncio_facade import Facade, Loop
+from tests.etcdpy.client.v3.fake import Fake
 
 
 @pytest.fixture(params=["blocking", "asyncio"])
@@ -24,3 +26,17 @@ def make_client(request):
 def server(request):
     """tests/programs/test_client_v3.py has the other versions of etcd."""
     return request.param
+
+
+@pytest.fixture
+def fake(monkeypatch):
+    monkeypatch.setattr(search, "ROUND_PAUSE_SECONDS", 0.001)
+    monkeypatch.setattr(endpoints, "FIRST_BACKOFF_SECONDS", 0.001)
+    monkeypatch.setattr(watching, "RETRY_SECONDS", 0.001)
+    with ExitStack() as stack:
+
+        def start(**options):
+            stack.callback((made := Fake(**options)).stop)
+            return made
+
+        yield start

@@ -56,8 +56,8 @@ class Asked(NamedTuple):
 class Fake:
     """The keyword arguments are functions for the methods, such as `Put=`. The others give empty responses."""
 
-    def __init__(self, cluster=7, urls=(), max_streams=1000, **handlers):
-        self._listener = socket.create_server(("127.0.0.1", 0))
+    def __init__(self, cluster=7, urls=(), max_streams=1000, port=0, **handlers):
+        self._listener = socket.create_server(("127.0.0.1", port))
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
         self.cluster = cluster
         self.handlers = {
@@ -68,6 +68,7 @@ class Fake:
         self.asked = []
         self.peers = []
         self.pings = 0
+        self.half_closed = set()
         self.is_paused = False
         self._max_streams = max_streams
         threading.Thread(target=self._accept, daemon=True).start()
@@ -101,6 +102,8 @@ class Fake:
         elif isinstance(event, ngh2.DataReceived):
             headers, reader = streams[event.stream_id]
             method = BY_PATH[headers[b":path"]]
+            if event.end_stream:
+                self.half_closed.add(event.stream_id)
             reader.add(event.data)
             while reader.has_message():
                 fields = decode(method.request, reader.take())

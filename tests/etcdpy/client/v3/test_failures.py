@@ -4,7 +4,6 @@ import asyncio
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 
 import pytest
 
@@ -26,20 +25,7 @@ from etcdpy.client.v3 import (
     watching,
 )
 from etcdpy.testing.cluster import eventually
-from tests.etcdpy.client.v3.fake import Asked, Fake, in_turn
-
-
-@pytest.fixture
-def fake(monkeypatch):
-    monkeypatch.setattr(search, "ROUND_PAUSE_SECONDS", 0.001)
-    monkeypatch.setattr(watching, "RETRY_SECONDS", 0.001)
-    with ExitStack() as stack:
-
-        def start(**options):
-            stack.callback((made := Fake(**options)).stop)
-            return made
-
-        yield start
+from tests.etcdpy.client.v3.fake import Asked, in_turn
 
 
 def event(revision, key=b"/w"):
@@ -191,7 +177,9 @@ def test_a_client_whose_token_has_ended_learns_the_members_after_its_login(make_
     member = fake(Authenticate=lambda asked: asked.reply(token="t"), Put=in_turn(Asked.reply, ended, Asked.reply))
     etcd = make_client(member.url, username="ann")
     etcd.put("/a", "")
-    member.handlers["MemberList"] = in_turn(ended, lambda asked: asked.reply(members=[{"clientURLs": [fake().url]}]))
+    member.handlers["MemberList"] = in_turn(
+        ended, lambda asked: asked.reply(members=[{"ID": 1, "clientURLs": [fake().url]}])
+    )
     etcd.session._learns_at = 0
     etcd.put("/a", "")
     assert len(etcd.session.endpoints.known) == 2

@@ -55,7 +55,6 @@ def unreliable(etcd, make_client, relay):
     """A client that uses only the relay."""
     client = make_client(relay.url)
     client.get("/")
-    client.session.endpoints.learn([])
     return client
 
 
@@ -372,3 +371,45 @@ def test_a_waiter_that_has_lost_its_lease_queues_again(etcd, frequent_renewals):
         assert not entered.is_set()
     waiting.result()
     assert entered.is_set()
+
+
+def test_get_range(etcd):
+    revision, *_ = [etcd.put(key, key) for key in "abcd"]
+    assert [keys(etcd.get_range(*ends)) for ends in ("bd", ("", "b"), ("c", ""), "db")] == [[*"bc"], ["a"], [*"cd"], []]
+    assert [item[:2] for item in etcd.get_range("b", "z", limit=1, keys_only=True, quorum=False)] == [("b", b"")]
+    assert keys(etcd.get_range("a", "z", revision=revision)) == ["a"]
+
+
+def test_a_namespace_holds_all_keys_of_a_client(etcd, make_client, url):
+    etcd.put("/app", "before"), etcd.put("/app0", "after")
+    app = make_client(url, namespace="/app/")
+    with app.watch("", previous=True) as watch, app.cache("") as cache:
+        put = Put("a", "1")
+        assert app.transaction([Key("a").version == 0], [put, Get("a")]).results[1].key == "a"
+        assert app.transaction([Key("a").version == 1], [put])
+        assert (next(watch).item.key, next(watch).previous.key) == ("a", "a")
+        cache.wait_for(app.modify("/app/b", lambda _: "2").mod_revision, 20)
+        assert [*cache.keys()] == keys(app.scan("", page=1)) == keys(app.get_range("", "")) == ["/app/b", "a"]
+    with app.lock("lock") as lock:
+        assert etcd.holder("/app/lock").key == f"/app/{lock.key}" == f"/app/{app.holder('lock').key}"
+        assert app.transaction([lock.guard])
+        etcd.put("/outside", "", lease=lock.id)
+        assert app.call("Lease.LeaseTimeToLive", ID=lock.id, keys=True)["keys"] == [lock.key.encode()]
+    with pytest.raises(InvalidRequest):
+        app.put("", "")
+    assert app.call("KV.DeleteRange", key=b"\0", range_end=b"\0")["deleted"] == 2
+    assert keys(etcd.get_prefix("")) == ["/app", "/app0"]
+
+
+def test_on_change_sees_whole_transactions_and_may_fail(etcd, caplog):
+    def on_change(change):
+        seen.append((change.item.key, len(plain)))
+        raise KeyError("of the user")
+
+    seen = []
+    with etcd.cache("/c/", on_change=on_change) as cache:
+        plain = getattr(cache, "_target", cache)
+        etcd.transaction(then=[Put("/c/a", ""), Put("/c/b", "")])
+        eventually(lambda: len(seen) == 2, "both calls")
+    assert seen == [("/c/a", 2), ("/c/b", 2)]
+    assert "of the user" in caplog.text

@@ -3,7 +3,7 @@
 import asyncio
 import random
 
-from etcdpy.client.v3.aio.timeouts import Timeouts
+from etcdpy.client.aio.timeouts import Timeouts
 
 
 def test_each_wait_ends_after_its_own_time_whatever_happens_to_the_others():
