@@ -44,6 +44,11 @@ class Quota:
         return not is_full
 
 
+def quota_for(used_bytes: int) -> int:
+    """The smallest quota in whole MiB with which such a store is not almost full."""
+    return ((used_bytes * 100 // WARNING_PERCENT >> 20) + 1) << 20
+
+
 def warn_if_memory_is_short(quota_bytes: int, memory: MemoryLimit | None) -> None:
     """A full store only refuses writes. A member without memory is killed, and again when it loads its data."""
     needed = BASE_MEMORY_BYTES + quota_bytes * MEMORY_PERCENT // 100

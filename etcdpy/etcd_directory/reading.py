@@ -23,6 +23,7 @@ log = logging.getLogger(__name__)
 
 _NORMAL, _CONF_CHANGE = 0, 1
 _APPLIED_INDEX: Final = b"consistent_index"
+_SINCE_3_5: Final = (b"term", b"confState")
 
 
 class History:
@@ -58,7 +59,9 @@ def load(
             file.verify_hash()
         reading.load(file, v2, v3)
         applied, has_old_v2 = _applied_index(file), file.has_old_v2
+        is_of_3_5 = any(name in _SINCE_3_5 for name, _ in file.items(buckets.META))
     if history is not None:
+        history.v2.validate_rules(is_of_3_5)
         _replay(history, applied, v2, v3, has_old_v2)
     # No secret has leaked, so the first one need not raise the revision of users and roles, which would end all JWTs.
     v3.auth.restore(v3.auth.without_secret().as_value())

@@ -3,6 +3,8 @@
 etcd has one tree: the members below `/0`, the keys below `/1`, and the users and roles below `/2`. Each change in any
 part uses an index. Later requests depend on it, for example by `prevIndex`, so all parts are rebuilt. Expirations are
 absolute times, so the requests are applied at time 0.
+
+One rule depends on the version: etcd 3.4 updates the TTL of a directory, and 3.5 refuses that, and uses no index.
 """
 
 from __future__ import annotations
@@ -14,6 +16,8 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Any, Final
 
+from cluster.members.cluster_version import Version
+from etcdpy.etcd_directory.files import CannotImport
 from etcdpy.v2.auth.model import Permissions, Role, User, as_names
 from etcdpy.v2.errors import EtcdError
 from etcdpy.v2.state_machine import EtcdStateMachine
@@ -22,6 +26,7 @@ from etcdpy.v2.store.store import NODE_BYTES, Store
 from etcdpy.v2.store.ttl_heap import Deadline
 
 METHODS: Final = frozenset((b"PUT", b"POST", b"DELETE", b"SYNC", b"QGET", b"GET", b"HEAD"))
+_REFUSES_DIRECTORY_UPDATES: Final = Version(3, 5)
 _TIME: Final = re.compile(r"([^.]*?)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)")
 
 
@@ -29,6 +34,7 @@ class V2Store:
     def __init__(self, saved: bytes) -> None:
         """`saved` is empty if there is no snapshot. Raises ValueError, LookupError and TypeError for invalid JSON."""
         self._store = Store()
+        self._directory_updates: dict[bool, str] = {}  # a path, by whether its update was refused
         if saved:
             tree = json.loads(saved)
             _fill(self._store, _directory(tree["Root"]), tree["CurrentIndex"])
@@ -73,9 +79,33 @@ class V2Store:
         elif is_conditional:
             store.compare_and_swap(path, prev_value, request.prev_index, value, expiration, request.refresh, 0)
         elif request.prev_exist:
-            store.update(path, value, expiration, request.refresh, 0)
+            self._update(path, value, expiration, request.refresh)
         else:
             store.set(path, value, request.dir, expiration, request.refresh, 0)
+
+    def _update(self, path: str, value: str, expiration: int | None, refresh: bool) -> None:
+        _, *parents, name = path.split("/")
+        if not value and isinstance(self.children(*parents).get(name), Directory):
+            self._directory_updates.setdefault(self._has_rules_of_3_5, path)
+            if self._has_rules_of_3_5:
+                return
+        self._store.update(path, value, expiration, refresh, 0)
+
+    @property
+    def _has_rules_of_3_5(self) -> bool:
+        return Version.parse(self.values("0").get("version", "0.0")) >= _REFUSES_DIRECTORY_UPDATES
+
+    def validate_rules(self, has_database_of_3_5: bool) -> None:
+        """Raises CannotImport if a request was applied with other rules than those of the last etcd. Each start of etcd
+        applies the log again, so clients may have seen both results. And the cluster's version follows the program's
+        only after a while."""
+        is_refused_now = self._has_rules_of_3_5 or has_database_of_3_5
+        if path := self._directory_updates.get(not is_refused_now):
+            raise CannotImport(
+                f"etcd's WAL changes the TTL of the v2 directory {path.removeprefix('/1')[:100]}, which etcd 3.4"
+                " accepts and 3.5 refuses, and both versions may have applied it. Start etcd once more with"
+                " --snapshot-count=1, write any key, and stop it with SIGTERM"
+            )
 
     @property
     def is_used(self) -> bool:

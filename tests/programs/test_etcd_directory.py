@@ -1,6 +1,7 @@
 """etcdpy starts with etcd's flags on the data directory of real etcd 3.4, 3.5 and 3.6."""
 
 import json
+import re
 import shutil
 import subprocess
 import time
@@ -222,6 +223,22 @@ def test_only_members_with_the_same_database_form_a_cluster(tmp_path):
         start(*same)
         assert [Api(member).revision for member in same] == [2, 2]
         eventually(lambda: 'reason="412 cluster ID mismatch' in other.log_text, "the refusal")
+
+
+def test_data_that_would_fill_the_quota_is_refused_with_the_quota_that_it_needs():
+    with etcd("3.5.36", start=False) as cluster:
+        [member] = cluster.members
+        member.command.append("--quota-backend-bytes=1500000")
+        start(member)
+        api = Api(member)
+        for batch in range(50):
+            puts = [{"request_put": {"key": b"%d/%d" % (batch, key), "value": bytes(20)}} for key in range(100)]
+            api.do("kv/txn", success=puts)
+        member.stop()
+        member.command += re.findall(r"--quota-backend-bytes=\d+", refusal(member))
+        start_etcdpy(member)
+        api.do("kv/put", key=b"new")
+        assert "almost full" not in member.log_text
 
 
 @each_version
