@@ -70,6 +70,11 @@ def create_imported_member(
     _create(disk, directory, membership, own, first, state, Origin.RESTORED)
 
 
+def first_header(membership: Membership) -> bytes:
+    """`Applier.header` before the first entry."""
+    return pack_value([membership.pack(), 0])
+
+
 def _create(
     disk: Disk,
     directory: DataDir,
@@ -79,6 +84,6 @@ def _create(
     empty_state: Iterable[bytes],
     origin: Origin,
 ) -> None:
-    header = pack_value([membership.pack(), 0])
+    header = first_header(membership)
     metadata = Metadata(membership.cluster_id, own.id)
     create_storage(disk, directory.wal_dir, directory.snap_dir, metadata, first, header, empty_state, origin)

@@ -9,10 +9,9 @@ from __future__ import annotations
 
 import logging
 
-from cluster.applier import Applier
 from cluster.members.cluster_version import ClusterVersion
 from cluster.members.membership import Member, Membership
-from cluster.proposals import Proposals
+from cluster.replay import entries_after, replay
 from cluster.state_machine import StateMachine
 from cluster.storage.directory_file import Origin
 from cluster.storage.durable import LAST_FIRST_INDEX, OpenedStorage
@@ -20,8 +19,6 @@ from raft import confchange
 from raft.messages import ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState, Snapshot
 
 log = logging.getLogger(__name__)
-
-_ALL = 1 << 62
 
 
 async def force_new_cluster(files: OpenedStorage, state_machine: StateMachine, version: ClusterVersion) -> None:
@@ -32,19 +29,9 @@ async def force_new_cluster(files: OpenedStorage, state_machine: StateMachine, v
         log.warning("--force-new-cluster is ignored, because this member has no data")
         storage.close()
         return
-    membership = Membership(files.metadata.cluster_id)
-    applier = Applier(
-        state_machine,
-        membership,
-        Proposals(),
-        lambda change: ConfState(),
-        lambda snapshot: files.snapshot,
-        version,
-    )
-    applier.restore(files.snapshot.snapshot)
-    if storage.last_index >= storage.first_index:
-        entries = storage.entries(storage.first_index, storage.last_index + 1, _ALL)
-        applier.apply([entry for entry in entries if not _removes(own_id, entry)])
+    entries = entries_after(files.snapshot, storage, storage.last_index)
+    kept = (entry for entry in entries if not _removes(own_id, entry))
+    applier, membership = replay(files.snapshot, kept, state_machine, version)
     if [member.id for member in membership.members] != [own_id]:
         _remove_others(membership, own_id)
         term = storage.initial_state()[0].term + 1

@@ -15,6 +15,8 @@ import itertools
 import logging
 import os
 import stat
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 
 from cluster.storage.disk import RealDisk
 
@@ -80,6 +82,21 @@ class DataDir:
     def close(self) -> None:
         _unlock(self._locks)
         self._locks = []
+
+
+@contextmanager
+def locked_for_reading(*directories: str) -> Iterator[None]:
+    """Keeps a member from starting there. Creates nothing, and allows other readers. Raises DataDirInUse, OSError."""
+    with ExitStack() as files:
+        for directory in directories:
+            try:
+                file = files.enter_context(open(os.path.join(directory, _LOCK), "rb"))
+                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except FileNotFoundError:
+                continue
+            except BlockingIOError:
+                raise DataDirInUse(directory) from None
+        yield
 
 
 def _make_private(path: str) -> None:

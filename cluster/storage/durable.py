@@ -32,7 +32,7 @@ from cluster.storage.directory_file import (
 )
 from cluster.storage.disk import Disk
 from cluster.storage.etcd_programs import keep_etcd_out, refuse_etcds_log
-from cluster.storage.failures import REBUILD, DataCorrupt, DiskFull
+from cluster.storage.failures import DataCorrupt, DiskFull
 from cluster.storage.inspection import Inspection
 from cluster.storage.retention import Keep, purge
 from cluster.storage.snapshot_files import SNAPSHOTS_KEPT, SnapshotName, Snapshotter
@@ -48,7 +48,7 @@ from raft.messages import ConfState, Entry, HardState, Snapshot
 
 log = logging.getLogger(__name__)
 
-_HALF_LOST: Final = f"Check --data-dir and --wal-dir. If the files are lost, {REBUILD}"
+_HALF_LOST: Final = "Check --data-dir and --wal-dir"
 
 DISK_FULL_PAUSE_SECONDS: Final = 0.5
 

@@ -9,8 +9,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster.storage.disk import RealDisk
 from cluster.storage.etcd_programs import NOTE, has_etcds_log
+from cluster.storage.read_only_disk import ReadOnlyDisk
 from cluster.storage.wal.identity import read_metadata
 from etcdpy.bbolt.pages import DamagedFile
 from etcdpy.bbolt.reader import Database
@@ -62,7 +62,7 @@ class Layout(NamedTuple):
 def is_etcds(layout: Layout) -> bool:
     """Whether the directory has data of etcd, even damaged data. Raises OSError."""
     if layout.segments:
-        disk, wal = RealDisk(), str(layout.wal)
+        disk, wal = ReadOnlyDisk(), str(layout.wal)
         return has_etcds_log(disk, wal) or (layout.has_database and read_metadata(disk, wal) is None)
     return layout.has_database and not _is_unused(layout.database)
 

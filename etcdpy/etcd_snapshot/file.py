@@ -32,6 +32,8 @@ class SnapshotFile:
     def __init__(self, file: IO[bytes], progress: Progress) -> None:
         self._file = file
         self._progress = progress
+        self.store_bytes = 0
+        """After `versions.store_rows`: about the size that our v3 store counts for this data."""
         self.database = Database(file)
         if not {buckets.KEYS, buckets.META} <= set(self.database.buckets):
             raise DamagedFile("this bbolt file is not from etcd: it lacks the bucket 'key' or 'meta'")

@@ -17,8 +17,10 @@ from etcdpy.etcd_snapshot.buckets import REVISION_BYTES
 from etcdpy.etcd_snapshot.file import SnapshotFile, decoded, revision_of
 from etcdpy.snapshot_rows import counted
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, Reader, Unusual
+from etcdpy.v3.store.keyspace import KEY_BYTES, VERSION_BYTES
 from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.snapshot import FORMAT
+from etcdpy.v3.store.store import LEASE_BYTES
 
 Row: TypeAlias = tuple[bytes, bytes, int, int, int, int]
 """Key, value, create_revision, mod_revision, version, lease. The version of a tombstone is 0."""
@@ -45,13 +47,16 @@ def store_rows(file: SnapshotFile) -> Iterator[Any]:
     yield from leases
     existing, at_compaction, later = _split(_versions(file, {lease[0] for lease in leases}), first)
     living, keys = set(existing), len(existing)
+    file.store_bytes = LEASE_BYTES * len(leases)
     yield "keys"
     for key in sorted(existing):
-        yield _row(existing.pop(key))
+        record = existing.pop(key)
+        file.store_bytes += KEY_BYTES + len(key) + VERSION_BYTES + len(record.value)
+        yield _row(record)
     yield "compacted"
     yield from map(_row, at_compaction)
     yield "changes"
-    changes = yield from counted(_changes(later, living, first, revision))
+    changes = yield from counted(_changes(file, later, living, first, revision))
     yield "end"
     yield len(leases), keys, len(at_compaction), changes
 
@@ -139,7 +144,9 @@ def _split(versions: Iterator[Record], first: int) -> tuple[dict[bytes, Record],
     return existing, at_first, versions
 
 
-def _changes(versions: Iterator[Record], living: set[bytes], first: int, last: int) -> Iterator[list[Any]]:
+def _changes(
+    file: SnapshotFile, versions: Iterator[Record], living: set[bytes], first: int, last: int
+) -> Iterator[list[Any]]:
     """`living` has the keys at the revision `first`."""
     revision = first
     row: list[Any] = []
@@ -152,7 +159,9 @@ def _changes(versions: Iterator[Record], living: set[bytes], first: int, last: i
             if row:
                 yield row
             revision, row = revision + 1, []
+        file.store_bytes += VERSION_BYTES + len(record.value)
         if record.version:
+            file.store_bytes += 0 if record.key in living else KEY_BYTES + len(record.key)
             living.add(record.key)
             row.append((record.key, record.value, record.lease))
         elif record.key in living:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import os
 import resource
+import shlex
 import signal
 import sys
 from collections.abc import Iterator, Sequence
@@ -19,7 +20,7 @@ from typing import TYPE_CHECKING
 from cluster.members.cluster_version import ProgramTooOld
 from cluster.storage.data_dir import DataDirInUse
 from cluster.storage.disk import RealDisk
-from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
+from cluster.storage.failures import REBUILD, DataCorrupt, DataLost, DiskFull, StorageFailed
 from etcdpy.config.checks import host_address
 from etcdpy.config.config import FLAGS, Config, Machine, PrintRequested, VersionRequested, parse
 from etcdpy.config.config_file import decode
@@ -100,8 +101,25 @@ def _run(config: Config, connect: Connect | None) -> int:
     try:
         return uvloop.run(serve(config, connect or asyncio.open_connection))
     except (OSError, StorageFailed, DiskFull, DataCorrupt, ProgramTooOld) as error:
-        log.critical("member stopped", extra={"fields": {"reason": str(error)}})
+        is_damage = isinstance(error, DataCorrupt) and not isinstance(error, DataLost)
+        reason = f"{error}. {_recovery_advice(config)}" if is_damage else str(error)
+        log.critical("member stopped", extra={"fields": {"reason": reason}})
         return FAILED
+
+
+def _recovery_advice(config: Config) -> str:
+    from cluster.salvage import has_peers
+    from etcdpy.etcd_directory.files import Layout
+
+    layout = Layout.of(config.data_dir, config.wal_dir)
+    urls = ",".join(map(str, config.initial_advertise_peer_urls))
+    words = [str(layout.data), *(["--source-wal-dir", str(layout.wal)] if config.wal_dir else []), "--skip-hash-check"]
+    words += ["--name", config.name, "--initial-advertise-peer-urls", urls, "--data-dir", "NEW_DIR"]
+    salvage = f"run `etcdpyctl snapshot restore {shlex.join(words)}` (docs/etcdpyctl.md)"
+    known = has_peers(RealDisk(), str(layout.snap))
+    if len(config.initial_cluster) > 1 if known is None else known:
+        return f"If the other members have a quorum, {REBUILD}. If this is the last copy of the data, {salvage}"
+    return f"To save the undamaged data, {salvage}"
 
 
 @contextmanager
@@ -119,12 +137,11 @@ def _without_system_certificates() -> Iterator[None]:
 
 
 def _has_data(config: Config) -> bool:
-    from cluster.storage.durable import storage_exists
     from etcdpy.etcd_directory.files import Layout
     from etcdpy.etcd_directory.takeover import is_committed
 
     layout = Layout.of(config.data_dir, config.wal_dir)
-    return storage_exists(RealDisk(), str(layout.wal)) or is_committed(layout)
+    return any(layout.wal.glob("*.wal")) or is_committed(layout)
 
 
 def _read_file(path: str) -> str:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cluster.codec import Kind, Payload, pack_payload, prefix_of, unpack_payload, with_prefix
+from cluster.replay import entries_after
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
 from cluster.storage.durable import OpenedStorage, open_storage, storage_exists
@@ -24,8 +25,6 @@ from etcdpy.v3.commands import Op
 from raft.messages import Entry, EntryType
 
 ATTEMPTS: Final = 5
-
-_ALL: Final = 1 << 62
 
 
 class CannotBackUp(Exception):
@@ -75,12 +74,12 @@ def _remove_secret(files: OpenedStorage, copy: DataDir) -> None:
     """Closes the files. If they contain a secret, it replaces them by the newest snapshot and the log after it."""
     storage, saved = files.storage, files.snapshot
     hard_state, first = storage.initial_state()[0], saved.snapshot.index + 1
-    entries = storage.entries(first, storage.last_index + 1, _ALL) if first <= storage.last_index else []
+    entries = list(entries_after(saved, storage, storage.last_index))
     storage.close()
     cleaned = [_entry_without_secret(entry) for entry in entries]
     if has_secret(saved.pieces()):
         files.snapshots.write(saved.snapshot, saved.header, without_secret(saved.pieces()))
-    elif cleaned == list(entries):
+    elif cleaned == entries:
         return
     files.snapshots.remove([name for name in files.snapshots.names() if name.index != saved.snapshot.index])
     for file in Path(copy.wal_dir).glob("*.wal"):

@@ -1,7 +1,7 @@
-"""Creates the data directory of a member of a new cluster from a snapshot file.
+"""Creates the data directory of a member of a new cluster from a snapshot file, or from a stopped member's files.
 
-All members of the new cluster restore the same file, on different machines and at different times. Nothing but the file
-and the flags that they share affects the state, so it is the same on all of them.
+All members of the new cluster restore the same source, on different machines and at different times. Nothing but the
+source and the flags that they share affects the state, so it is the same on all of them.
 
 The directory first has a temporary name. So an interrupted restoration never leaves a directory with which a member
 would start.
@@ -11,17 +11,23 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from itertools import product
 from pathlib import Path
 from typing import Final
 
 from cluster.bootstrap import InitialCluster, create_first_member
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
+from etcdpy.config.flag_values import DEFAULT_QUOTA_BYTES
+from etcdpy.etcd_directory.files import Layout
 from etcdpy.etcd_snapshot.file import Progress
+from etcdpy.offline.data_directory import load_directory
 from etcdpy.offline.ownership import hand_over
-from etcdpy.offline.snapshot_file import dump_for_new_cluster, no_progress
+from etcdpy.offline.snapshot_file import dump_for_new_cluster, dump_state, is_from_etcd, no_progress
+from etcdpy.quota import quota_for
+from etcdpy.snapshot_rows import collector_off
 
 UNFINISHED: Final = ".restoring"
 HIGHEST_REVISION: Final = 1 << 62
@@ -33,18 +39,21 @@ class CannotRestore(Exception):
 
 
 def restore(
-    file: Path,
+    source: Path,
     initial: InitialCluster,
     data_dir: Path,
     wal_dir: Path | None = None,
     *,
+    source_wal_dir: Path | None = None,
     verifies: bool = True,
     bump_revision: int = 0,
     progress: Progress = no_progress,
+    tell: Callable[[str], object] = lambda line: None,
 ) -> int:
     """Returns the v3 revision of the new cluster. `data_dir` may exist if it is empty, and `wal_dir` may be inside it.
-    Without `verifies`, wrong checksums are ignored. Raises CannotRestore, InvalidSnapshot, OSError and the storage's
-    errors, and then leaves nothing behind."""
+    Without `verifies`, the wrong checksums of a file are ignored, and the damaged parts of a directory are left out.
+    `tell` gets lines for the user. Raises CannotRestore, InvalidSnapshot, OSError and the storage's errors, and then
+    leaves nothing behind."""
     data_dir = Path(os.path.abspath(data_dir))
     wal_dir = Path(os.path.abspath(wal_dir)) if wal_dir else None
     if wal_dir is not None and data_dir.is_relative_to(wal_dir):
@@ -56,8 +65,8 @@ def restore(
             raise CannotRestore(f"{place} already exists")
     if not 0 <= bump_revision <= HIGHEST_REVISION:
         raise CannotRestore(f"--bump-revision is {bump_revision}, but must be between 0 and {HIGHEST_REVISION}")
-    dump = dump_for_new_cluster(file, verifies=verifies, bump_revision=bump_revision, progress=progress)
-    with dump as (revision, pieces):
+    _validate_source(source, source_wal_dir, places)
+    with _dump(source, source_wal_dir, verifies, bump_revision, progress, tell) as (revision, pieces):
         if revision > HIGHEST_REVISION:
             raise CannotRestore(f"the revision would be {revision}, but at most {HIGHEST_REVISION} is allowed")
         with _unfinished(places) as unfinished:
@@ -71,6 +80,46 @@ def restore(
     return revision
 
 
+def _validate_source(source: Path, wal_dir: Path | None, places: list[Path]) -> None:
+    if wal_dir is not None and not (source.is_dir() and wal_dir.is_dir()):
+        raise CannotRestore(f"--source-wal-dir {wal_dir} and the source {source} must both be directories")
+    for read, place in product(filter(None, (source, wal_dir)), places):
+        real, temporary = Path(os.path.realpath(read)), Path(os.path.realpath(_temporary(place)))
+        if temporary.is_relative_to(real) or real.is_relative_to(temporary):
+            raise CannotRestore(f"writing {place} would change the source {read}: choose another directory")
+
+
+@contextmanager
+def _dump(
+    source: Path, wal_dir: Path | None, verifies: bool, bump: int, progress: Progress, tell: Callable[[str], object]
+) -> Iterator[tuple[int, Iterator[bytes]]]:
+    from_etcd = not source.is_dir() and is_from_etcd(source)
+
+    def tell_quota(size: int) -> None:
+        """A restore doesn't know the member's flags."""
+        needs = f"this data needs --quota-backend-bytes={quota_for(size)} or more"
+        if quota_for(size) > DEFAULT_QUOTA_BYTES:
+            tell(f"Warning: the default quota is too small: {needs}.")
+        elif from_etcd:
+            tell(f"If you set a quota, {needs}.")
+
+    if source.is_dir():
+        layout = Layout.of(str(source), str(wal_dir) if wal_dir else None)
+        with collector_off():
+            state = load_directory(layout, verifies=verifies, bump_revision=bump, progress=progress, tell=tell)
+            yield dump_state(state, progress)
+        tell_quota(state.used_bytes())
+    else:
+        with dump_for_new_cluster(
+            source, verifies=verifies, bump_revision=bump, progress=progress, on_size=tell_quota
+        ) as dump:
+            yield dump
+
+
+def _temporary(place: Path) -> Path:
+    return place / UNFINISHED if place.is_dir() else place.with_name(place.name + UNFINISHED)
+
+
 def _is_empty(place: Path) -> bool:
     return place.is_dir() and set(os.listdir(place)) <= {UNFINISHED}
 
@@ -80,7 +129,7 @@ def _unfinished(places: list[Path]) -> Iterator[list[Path]]:
     """Temporary directories, which get their names only at the end. The data directory comes last. If it exists, it
     may be a mount point: then the temporary directory is inside it. What root creates gets the owner of the data
     directory, or of the folder that it is created in."""
-    unfinished = [one / UNFINISHED if one.is_dir() else one.with_name(one.name + UNFINISHED) for one in places]
+    unfinished = [_temporary(place) for place in places]
     _remove(unfinished)  # those of an earlier run that was killed
     missing = [parent for place in places for parent in place.parents if not parent.exists()]
     existing = next(folder for folder in (places[-1], *places[-1].parents) if folder.exists())

@@ -3,15 +3,14 @@ etcd's."""
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple
+from typing import IO, Final, NamedTuple
 
 from cluster.codec import unpack_value
-from cluster.storage.disk import RealDisk
 from cluster.storage.failures import DataCorrupt
+from cluster.storage.read_only_disk import ReadOnlyDisk
 from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy.bbolt.reader import is_bbolt
 from etcdpy.etcd_snapshot import reading, summary
@@ -38,16 +37,6 @@ class Status(NamedTuple):
     revision: int
     keys: int
     bytes: int
-
-
-class ReadOnlyDisk:
-    """Also reads files that this user can't change. It is no subclass, because `RealDisk` may be compiled."""
-
-    def open(self, path: str) -> int:
-        return os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(RealDisk(), name)
 
 
 def no_progress(step: str, done: int, total: int) -> None:
@@ -90,23 +79,37 @@ def read_status(path: Path, progress: Progress = no_progress) -> Status:
 
 @contextmanager
 def dump_for_new_cluster(
-    path: Path, *, verifies: bool = True, bump_revision: int = 0, progress: Progress = no_progress
+    path: Path,
+    *,
+    verifies: bool = True,
+    bump_revision: int = 0,
+    progress: Progress = no_progress,
+    on_size: Callable[[int], object] = lambda size: None,
 ) -> Iterator[tuple[int, Iterator[bytes]]]:
     """Yields the v3 revision and the dump of `load_for_new_cluster`. Unless the revision changes, the v3 keys of a file
-    in etcd's format go into the dump as they are read, without a store. So the dump raises InvalidSnapshot, too."""
+    in etcd's format go into the dump as they are read, without a store. So the dump raises InvalidSnapshot, too.
+    Afterwards, `on_size` gets about the bytes that the state takes of a quota."""
     with collector_off(), ExitStack() as files:
         if is_from_etcd(path) and not bump_revision:
             with _reading(path):
                 opened = _opened(files.enter_context(path.open("rb")), verifies, progress)
-                revision, pieces = _converted(opened)
+                state = StateMachine(Store())
+                revision, pieces = _converted(opened, state)
             yield revision, _read(pieces, path)
+            on_size(state.v2.store.bytes + opened.store_bytes)
         else:
             state = load_for_new_cluster(path, verifies=verifies, bump_revision=bump_revision, progress=progress)
-            yield state.v3.store.revision, _reported(state.dump(), "Writing", 0, progress)
+            yield dump_state(state, progress)
+            on_size(state.used_bytes())
 
 
-def _converted(file: SnapshotFile) -> tuple[int, Iterator[bytes]]:
-    machine, revision = StateMachine(Store()), store_revision(file)
+def dump_state(state: StateMachine, progress: Progress) -> tuple[int, Iterator[bytes]]:
+    """The v3 revision and the dump."""
+    return state.v3.store.revision, _reported(state.dump(), "Writing", 0, progress)
+
+
+def _converted(file: SnapshotFile, machine: StateMachine) -> tuple[int, Iterator[bytes]]:
+    revision = store_revision(file)
     if revision == 1:  # v3 may be unused, and then the dump has another form
         reading.load(file, machine.v2, machine.v3)
         return revision, machine.dump()

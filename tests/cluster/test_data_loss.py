@@ -258,7 +258,7 @@ async def test_a_start_with_a_wrong_wal_dir_is_refused_and_changes_nothing() -> 
     initial = InitialCluster("c", URLS, "")
     create_first_member(restored, DataDir("/", WAL_DIR, SNAP_DIR, []), initial, Counter().dump(), restored=True)
     for disk in (c.disk, restored):
-        with pytest.raises(DataCorrupt, match=r"--wal-dir.*etcdpyctl member rebuild"):
+        with pytest.raises(DataCorrupt, match="--wal-dir"):
             create_first_member(disk, DataDir("/", "/elsewhere", SNAP_DIR, []), initial, Counter().dump())
     c.start()
     assert await meet(a, c) == [True, True]

@@ -11,7 +11,7 @@ import pytest
 from etcdpy.testing.cluster import PROGRAM
 from tests.support import forking
 from tests.support.cluster import Cluster, clean_environment, eventually
-from tests.support.etcd_data import NO_FSYNC, VERSIONS, Api, etcd, everything, fill, run, tool, tree
+from tests.support.etcd_data import NO_FSYNC, VERSIONS, Api, etcd, etcdpyctl, everything, fill, run, tool, tree
 from tests.support.jwt_keys import write_keys
 
 each_version = pytest.mark.parametrize("version", VERSIONS)
@@ -225,7 +225,7 @@ def test_only_members_with_the_same_database_form_a_cluster(tmp_path):
         eventually(lambda: 'reason="412 cluster ID mismatch' in other.log_text, "the refusal")
 
 
-def test_data_that_would_fill_the_quota_is_refused_with_the_quota_that_it_needs():
+def test_data_that_would_fill_the_quota_is_refused_with_the_quota_that_it_needs(tmp_path):
     with etcd("3.5.36", start=False) as cluster:
         [member] = cluster.members
         member.command.append("--quota-backend-bytes=1500000")
@@ -235,7 +235,10 @@ def test_data_that_would_fill_the_quota_is_refused_with_the_quota_that_it_needs(
             puts = [{"request_put": {"key": b"%d/%d" % (batch, key), "value": bytes(20)}} for key in range(100)]
             api.do("kv/txn", success=puts)
         member.stop()
-        member.command += re.findall(r"--quota-backend-bytes=\d+", refusal(member))
+        [needed] = re.findall(r"--quota-backend-bytes=\d+", refusal(member))
+        database = member.data_dir / "member/snap/db"
+        assert needed in etcdpyctl("snapshot", "restore", database, "--skip-hash-check", "--data-dir", tmp_path).stderr
+        member.command.append(needed)
         start_etcdpy(member)
         api.do("kv/put", key=b"new")
         assert "almost full" not in member.log_text

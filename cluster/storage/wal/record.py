@@ -222,14 +222,25 @@ def record_bytes(payload_bytes: int) -> int:
     return _aligned(HEADER_BYTES + payload_bytes + len(_END))
 
 
-def find_barrier(data: bytes | bytearray, offset: int, sequence: int) -> int | None:
-    """The position of the first valid record after `offset` that has the barrier bit, or None."""
+def find_record(data: bytes | bytearray, offset: int, sequence: int) -> tuple[int, Record] | None:
+    """The first record after `offset` that has a valid CRC, with its position. Its chain value is not checked."""
     view = memoryview(data)
     place = data.find(MARKER, offset + 1)
     while 0 <= place <= len(data) - HEADER_BYTES:
-        if place % SECTOR_BYTES == 0 and data[place + 2] & _BARRIER and _has_valid_crc(view, place, sequence):
-            return place
+        if place % SECTOR_BYTES == 0 and _has_valid_crc(view, place, sequence):
+            _, kind, mask, length, _, chain = _HEADER.unpack_from(view, place)
+            payload = _apply_mask(bytes(view[place + HEADER_BYTES : place + HEADER_BYTES + length]), mask)
+            return place, Record(kind & _KIND_MASK, payload, place + record_bytes(length), chain, bool(kind & _BARRIER))
         place = data.find(MARKER, place + 1)
+    return None
+
+
+def find_barrier(data: bytes | bytearray, offset: int, sequence: int) -> int | None:
+    """The position of the first valid record after `offset` that has the barrier bit, or None."""
+    while (found := find_record(data, offset, sequence)) is not None:
+        offset, record = found
+        if record.barrier:
+            return offset
     return None
 
 

@@ -92,11 +92,11 @@ def read_log(disk: Disk, directory: str, after: int, memory_bytes: int = MEMORY_
     first = first_needed(segments, after)
     _refuse_gaps(directory, segments[first:])
     replay = _Replay(SavedEntries(disk, directory, after, memory_bytes))
-    last: _Segment | None = None
+    last: Segment | None = None
     buffer = bytearray()
     for name in segments[first:]:
         path = os.path.join(directory, str(name))
-        segment = _Segment(path, _read_file(disk, path, buffer), name, may_be_torn=name is segments[-1])
+        segment = Segment(path, _read_file(disk, path, buffer), name, may_be_torn=name is segments[-1])
         _replay_segment(segment, replay, last)
         last = segment
     replay.check_commit(segment)
@@ -117,11 +117,11 @@ def _read_file(disk: Disk, path: str, buffer: bytearray) -> bytearray:
         raise CorruptLog(path, 0, f"cannot be read: {error.strerror}") from error
 
 
-def _replay_segment(segment: _Segment, replay: _Replay, before: _Segment | None) -> None:
+def _replay_segment(segment: Segment, replay: _Replay, before: Segment | None) -> None:
     for record in segment:
         try:
             if segment.offset == 0:
-                head = _head(record, segment)
+                head = checked_head(record, segment)
                 if before is not None and head.chain != before.chain:
                     raise CorruptLog(before.path, before.offset, "the end of the file is missing")
                 replay.begin(head)
@@ -135,7 +135,7 @@ def _replay_segment(segment: _Segment, replay: _Replay, before: _Segment | None)
         raise CorruptLog(segment.path, 0, "the file has no records")
 
 
-def _head(record: Record, segment: _Segment) -> Head:
+def checked_head(record: Record, segment: Segment) -> Head:
     if record.kind != Kind.HEAD:
         raise ValueError("the first record is not a head")
     head = decode_head(record.payload)
@@ -144,7 +144,7 @@ def _head(record: Record, segment: _Segment) -> Head:
     return head
 
 
-class _Segment:
+class Segment:
     """Iterates over the records of a segment. `offset` and `chain` belong to the position before the current record,
     and at the end to the end of the records. All records before `synced_end` were synced."""
 
@@ -233,7 +233,7 @@ class _Replay:
                 raise ValueError(f"entry {entry.index} does not follow {before}")
             before = entry.index
 
-    def check_commit(self, segment: _Segment) -> None:
+    def check_commit(self, segment: Segment) -> None:
         last = self._entries.last_index
         committed = max([self._hard_state.commit, *(mark.index for mark in self._marks)])
         if committed > last:

@@ -124,6 +124,8 @@ def restore(_: Connection, options: Options) -> None:
     initial = _initial_cluster(options)
     data_dir = Path(options["data-dir"] or f"{initial.name}.etcd")
     wal_dir = Path(options["wal-dir"]) if options["wal-dir"] else None
+    source_wal_dir = Path(options["source-wal-dir"]) if options["source-wal-dir"] else None
+    report: list[str] = []
     bump, verifies = options["bump-revision"], not options["skip-hash-check"]
     if bool(bump) != options["mark-compacted"]:
         raise Failure(1, "Error: --mark-compacted is required if --bump-revision is above 0, and not allowed otherwise")
@@ -131,11 +133,21 @@ def restore(_: Connection, options: Options) -> None:
         from etcdpy.offline.restore import restore as restore_member
         from etcdpy.offline.snapshot_file import has_old_v2, is_from_etcd
 
-        from_etcd = is_from_etcd(file)
+        from_etcd = not file.is_dir() and is_from_etcd(file)
         is_v2_old = from_etcd and has_old_v2(file)
         revision = restore_member(
-            file, initial, data_dir, wal_dir, verifies=verifies, bump_revision=bump, progress=progress
+            file,
+            initial,
+            data_dir,
+            wal_dir,
+            source_wal_dir=source_wal_dir,
+            verifies=verifies,
+            bump_revision=bump,
+            progress=progress,
+            tell=report.append,
         )
+    for line in report:
+        print(line, file=sys.stderr)
     if is_v2_old:
         print(
             "The v2 keys and users are those of the earlier move from etcdpy to etcd. etcd has never updated them.",
@@ -208,16 +220,19 @@ SNAPSHOT: Final = {
     "restore": Command(
         restore,
         "create the data directory of a member of a new cluster",
-        "FILE",
+        "FILE|DATA_DIR",
         (
             Flag(("name",), str, "name of this member (default: default)"),
             Flag(("data-dir",), str, "path to the new data directory (default: NAME.etcd)"),
             Flag(("wal-dir",), str, "path to the new WAL directory (default: in the data directory)"),
+            Flag(("source-wal-dir",), str, "the --wal-dir of the stopped member whose DATA_DIR is restored"),
             Flag(("initial-cluster",), str, "all members of the new cluster: NAME=URL,NAME=URL"),
             Flag(("initial-cluster-token",), str, "the same for all members (default: etcd-cluster)"),
             Flag(("initial-advertise-peer-urls",), str, f"peer URLs of this member (default: {DEFAULT_PEER_URL})"),
             Flag(
-                ("skip-hash-check",), bool, "ignore checksums: for a copy of etcd's member/snap/db, or a damaged file"
+                ("skip-hash-check",),
+                bool,
+                "ignore a FILE's checksums, as for etcd's member/snap/db; use the undamaged part of a DATA_DIR",
             ),
             Flag(("bump-revision",), int, "raise the v3 revision by this number; needs --mark-compacted"),
             Flag(("mark-compacted",), bool, "compact the history at the raised revision, so that watches start again"),
