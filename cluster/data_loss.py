@@ -12,6 +12,9 @@ In each handshake, both sides state these facts, and each side checks those abou
 delayed can't look like a loss. A member sends messages only on a connection that it has opened, and only after it has
 checked the response and stored the peer's id. So two members that exchange votes or entries know each other.
 
+Raft also takes the first snapshots of all members for equal. So restored members compare a hash of theirs, and members
+that join later adopt it.
+
 Only a member of this cluster is believed (`transport/strangers.py`).
 
 The verdict is stored, too. Otherwise, the next start could meet a peer that knows less.
@@ -75,6 +78,7 @@ class DataLossCheck:
         self._on_lost = on_lost
         self._started_at = self._saved_at = runtime.monotonic()
         self._has_reported_stranger = False
+        self._differing: set[int] = set()
 
     @property
     def is_blank(self) -> bool:
@@ -89,7 +93,7 @@ class DataLossCheck:
     def introduce(self, peer: int) -> Introduction:
         own = self._directory
         run = own.runs[-1] if own.runs else 0
-        return Introduction(own.id, run, self._is_in_restored_cluster, *self._known(peer), own.origin)
+        return Introduction(own.id, run, self._is_in_restored_cluster, *self._known(peer), own.origin, own.first_state)
 
     def _known(self, peer: int) -> KnownPeer:
         node, known = self._node, self._directory.peers.get(peer, KnownPeer())
@@ -101,6 +105,8 @@ class DataLossCheck:
     async def remember(self, peer: int, theirs: Introduction) -> None:
         known = self._known(peer)._replace(directory_id=theirs.directory_id, run=theirs.run)
         self._directory = self._directory._replace(peers={**self._directory.peers, peer: known})
+        if self._directory.origin == Origin.OTHER and (theirs.is_restored or theirs.origin == Origin.OTHER):
+            self._directory = self._directory._replace(first_state=self._directory.first_state or theirs.first_state)
         if self._file.saved.peers.get(peer, KnownPeer())[:2] != known[:2]:
             await self._file.save(self._directory)
 
@@ -133,7 +139,22 @@ class DataLossCheck:
             reason = "was restored from a backup together with the cluster, and this data directory was not"
         if reason:
             self._lose(peer, reason)
-        return not reason and not begins_otherwise
+        return not reason and not begins_otherwise and self._accepts_first_state(peer, theirs)
+
+    def _accepts_first_state(self, peer: int, theirs: Introduction) -> bool:
+        """Neither member is wrong until the data of one has a quorum."""
+        own = self._directory.first_state
+        if not own or theirs.first_state in (0, own):
+            return True
+        if theirs.is_restored and self.is_blank:
+            self._lose(peer, "and this member were restored from different data, and the cluster runs with the peer's")
+        elif peer not in self._differing:
+            self._differing.add(peer)
+            log.error(
+                "this member and a peer were restored from different data: restore all members from the same backup",
+                extra={"fields": {"peer": f"{peer:x}", "hash": f"{own:x}", "peer_hash": f"{theirs.first_state:x}"}},
+            )
+        return False
 
     def _lack(self, theirs: Introduction) -> str:
         """What the peer knows and this directory lacks, as the end of a sentence about the peer."""

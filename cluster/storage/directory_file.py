@@ -6,6 +6,7 @@ the file, so a directory without it is valid.
 
 from __future__ import annotations
 
+import hashlib
 import logging
 import os
 import zlib
@@ -49,13 +50,30 @@ class Loss(NamedTuple):
 
 
 class Directory(NamedTuple):
-    """`id` is random, and 0 before the first start. `runs` identifies the newest starts."""
+    """`id` is random, and 0 before the first start. `runs` identifies the newest starts. `first_state` is the
+    hash of the data that the cluster was restored from, or 0."""
 
     origin: int = Origin.OTHER
     id: int = 0
     runs: tuple[int, ...] = ()
     peers: Mapping[int, KnownPeer] = {}
     loss: Loss | None = None
+    first_state: int = 0
+
+
+class FirstStateHash:
+    """Hashes a dump while it is written."""
+
+    def __init__(self) -> None:
+        self._hash = hashlib.sha256()
+
+    def add(self, piece: bytes) -> bytes:
+        self._hash.update(piece)
+        return piece
+
+    @property
+    def value(self) -> int:
+        return int.from_bytes(self._hash.digest()[:8], "big")
 
 
 def directory_path(snap_dir: str) -> str:
@@ -72,9 +90,9 @@ def read_directory(disk: Disk, path: str) -> Directory:
     if not packed or data[:_CRC_BYTES] != _crc(packed):
         log.error("damaged file ignored; the data directory gets a new id", extra={"fields": {"file": path}})
         return Directory()
-    origin, id_, runs, peers, loss, *_ = msgpack.unpackb(packed, use_list=False, strict_map_key=False)
+    origin, id_, runs, peers, loss, *later = msgpack.unpackb(packed, use_list=False, strict_map_key=False)
     return Directory(
-        origin, id_, runs, {peer: KnownPeer(*known) for peer, known in peers.items()}, loss and Loss(*loss)
+        origin, id_, runs, {peer: KnownPeer(*known) for peer, known in peers.items()}, loss and Loss(*loss), *later[:1]
     )
 
 

@@ -25,6 +25,7 @@ from cluster.storage.clock_file import ClockFile
 from cluster.storage.directory_file import (
     Directory,
     DirectoryFile,
+    FirstStateHash,
     Origin,
     directory_path,
     read_directory,
@@ -425,8 +426,11 @@ def create_storage(
     has_data = before.id or (before.origin == Origin.RESTORED and origin != Origin.RESTORED)
     if has_data or any(name.index > LAST_FIRST_INDEX for name in snapshotter.names()):
         raise CorruptLog(wal_dir, 0, f"the log is missing, but there are snapshots of a member. {_HALF_LOST}")
+    hashed = FirstStateHash()
+    pieces = map(hashed.add, pieces)
     snapshotter.create(first).write(encoded(first, header, pieces), SEGMENT_BYTES)  # no log waits for these fsyncs
-    write_directory(disk, directory_path(snap_dir), Directory(origin))
+    first_state = hashed.value if origin == Origin.RESTORED else 0
+    write_directory(disk, directory_path(snap_dir), Directory(origin, first_state=first_state))
     WAL.create(disk, wal_dir, metadata, next_index=first.index + 1).close()
 
 

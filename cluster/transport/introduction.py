@@ -14,11 +14,13 @@ from cluster.members.membership import Membership
 
 HEADER = "x-etcdpy-directory"
 _NUMBER = re.compile("[0-9a-f]{1,16}")
+_NUMBERS_BEFORE_0_5 = 7
 
 
 class Introduction(NamedTuple):
     """The sender's directory, and the sender's knowledge of the receiver's. 0 means unknown. `is_restored` is set if
-    the sender has taken part in a cluster that was restored from a backup. `origin` is that of its directory."""
+    the sender has taken part in a cluster that was restored from a backup. `origin` and `first_state` are those of its
+    directory."""
 
     directory_id: int
     run: int
@@ -27,6 +29,7 @@ class Introduction(NamedTuple):
     your_run: int
     your_last_index: int
     origin: int = 0
+    first_state: int = 0
 
 
 class DataCheck(Protocol):
@@ -65,8 +68,7 @@ def as_header(introduction: Introduction) -> dict[str, str]:
 
 def from_headers(headers: Mapping[str, str]) -> Introduction | None:
     """None if the header is missing or malformed. A later version may append numbers."""
-    count = len(Introduction._fields)
-    numbers = headers.get(HEADER, "").split(",")[:count]
-    if len(numbers) < count or not all(map(_NUMBER.fullmatch, numbers)):
+    numbers = headers.get(HEADER, "").split(",")[: len(Introduction._fields)]
+    if len(numbers) < _NUMBERS_BEFORE_0_5 or not all(map(_NUMBER.fullmatch, numbers)):
         return None
     return Introduction(*(int(number, 16) for number in numbers))

@@ -15,6 +15,7 @@ from cluster.data_loss import RUNS_KEPT, YOUNG_RUNS, YOUNG_SECONDS
 from cluster.members.cluster_version import ClusterVersion
 from cluster.members.membership import Member, Membership
 from cluster.new_cluster import force_new_cluster
+from cluster.storage.directory_file import Directory, write_directory
 from cluster.storage.failures import DataCorrupt, DataLost
 from cluster.storage.syncer import InlineSyncer
 from cluster.transport.introduction import HEADER, Introduction, as_header, from_headers
@@ -180,6 +181,22 @@ async def test_a_member_that_was_left_out_of_a_restore_never_takes_part() -> Non
 
 
 @scenario
+async def test_a_member_that_has_joined_a_restored_cluster_also_refuses_other_data() -> None:
+    a, joined = Machine("a", restored=True), Machine("b")
+    write_directory(joined.disk, "/member/identity", Directory())
+    joined.start()
+    await a.append(1)
+    assert await meet(a, joined) == [True, True]
+    joined.start()
+    c = Machine("c", restored=True)
+    same = c.check.introduce(a.id)
+    for machine in (a, joined):
+        hashes = same.first_state, 0, same.first_state ^ 1
+        assert [machine.check.accepts(c.id, same._replace(first_state=one)) for one in hashes] == [True, True, False]
+        assert not machine.loss
+
+
+@scenario
 async def test_a_stranger_stops_only_a_founder_that_has_met_nobody_and_only_if_it_is_a_member() -> None:
     a, c = Machine("a"), Machine("c")
     await meet(a, Machine("b"))
@@ -277,6 +294,7 @@ def test_an_introduction_survives_its_header_and_later_additions() -> None:
     introduction = Introduction(2**64 - 1, 5 << 32, True, 0, 1, 2)
     assert from_headers(as_header(introduction)) == introduction
     assert from_headers({HEADER: as_header(introduction)[HEADER] + ",new"}) == introduction
+    assert from_headers({HEADER: "1,2,3,4,5,6,7"}) == Introduction(1, 2, 3, 4, 5, 6, 7), "version 0.4"
 
 
 @pytest.mark.parametrize("text", ["", "1,2,3", "1,2,3,4,5,-6", "1,2,3,4,5," + "f" * 17])

@@ -268,8 +268,8 @@ class Store:
         """
         self.index += RESTORED_INDEX_STEP
         self.history.load((), self.index)
-        if self.stopped_ns is None:
-            self.stopped_ns = saved_ns
+        if self.stopped_ns is None:  # without TTLs, backups of equal data give equal states, whatever their times
+            self.stopped_ns = 0 if self.next_deadline_ns() is None else saved_ns
 
     def continue_ttls(self, now_ns: int) -> None:
         """All nodes keep the time that they had left when their TTLs stopped."""

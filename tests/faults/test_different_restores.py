@@ -1,0 +1,47 @@
+"""Only members that were restored from the same data form a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.support.cluster import Cluster, eventually
+from tests.support.etcd_data import Api, etcdpyctl
+
+
+@pytest.fixture(scope="module")
+def backups() -> Iterator[Path]:
+    """Three of each kind. Only the third has other data."""
+    with Cluster(1) as cluster:
+        [member], folder = cluster.members, cluster.directory
+        for number, value in enumerate((b"old", None, b"new")):
+            if value:
+                Api(member).do("kv/put", key=b"a", value=value)
+                member.put("/a", value="x")
+            for form in ("etcdpy", "etcd"):
+                etcdpyctl("-C", member.endpoint, "snapshot", "save", f"--format={form}", folder / f"{form}-{number}")
+            etcdpyctl("backup", "--data-dir", member.data_dir, "--backup-dir", folder / f"directory-{number}")
+        member.stop()
+        yield folder
+
+
+@pytest.mark.parametrize("kind", ["etcdpy", "etcd", "directory"])
+def test_a_member_from_a_newer_backup_stays_out_until_it_is_rebuilt(backups: Path, kind: str) -> None:
+    with Cluster(3, flags=["--strict-reconfig-check=false"], start=False) as cluster:
+        first, second, other = cluster.members
+        for number, member in enumerate(cluster.members):
+            flags = [flag for flag in member.command if flag.startswith(("--name", "--data-dir", "--initial-cluster="))]
+            etcdpyctl("snapshot", "restore", backups / f"{kind}-{number}", *flags)
+        first.start()
+        other.start()
+        eventually(lambda: all("restored from different data" in one.log_text for one in (first, other)), "refusals")
+        second.start()
+        assert other.wait() == 1
+        assert "restored from different data" in other.log_text.splitlines()[-1]
+        first.wait_until_healthy()
+        etcdpyctl("member", "rebuild", "--data-dir", other.data_dir, "--endpoints", first.endpoint)
+        other.restart()
+        eventually(lambda: isinstance(Api(other).ask("kv/range", key=b"a"), dict), "the promotion")
+        assert {Api(one).do("kv/range", key=b"a")["kvs"][0]["value"] for one in cluster.members} == {"b2xk"}
