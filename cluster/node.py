@@ -172,6 +172,16 @@ class ClusterNode:
         return self._raw.commit
 
     @property
+    def last_index(self) -> int:
+        """Of this member's log, with the entries that wait for the disk."""
+        return self._raw.status().last_index
+
+    @property
+    def has_room(self) -> bool:
+        """False while the disk is full, and proposals are refused."""
+        return self._storage.has_room
+
+    @property
     def is_leader(self) -> bool:
         return self._raw.role == Role.LEADER
 

@@ -130,6 +130,7 @@ KINDS: Final[dict[int, Kind]] = {
         Kind(v3.Admitted, Version(0, 3), _wrapped),
         Kind(v3.NewSecret, Version(0, 3), _small),
         Kind(v3.UserReplacePassword, Version(0, 4), _small),
+        Kind(v3.LeaseTime, Version(0, 5), _small),
     )
 }
 
@@ -167,7 +168,8 @@ def _are_quick(rows: Sequence[Any]) -> bool:
     return True
 
 
-_QUICK: Final = frozenset(op for op, kind in KINDS.items() if kind.cost is _small) - {v2.Op.SYNC, v3.Op.LEASE_RENEW}
+_IN_BULK: Final = frozenset((v2.Op.SYNC, v3.Op.LEASE_RENEW, v3.Op.LEASE_TIME))
+_QUICK: Final = frozenset(op for op, kind in KINDS.items() if kind.cost is _small) - _IN_BULK
 _WRAPPERS: Final = frozenset(op for op, kind in KINDS.items() if kind.cost is _wrapped)
 _DELETE_RANGE: Final = int(v3.Op.DELETE_RANGE)
 _FEW_OPERATIONS: Final = 8

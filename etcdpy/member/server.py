@@ -173,7 +173,7 @@ class Server:
         except BaseException:
             files.storage.close()
             raise
-        add_regular_work(self.replica, self._state_machine, config, runtime, Work(Share()).start)
+        self._lease_expiry = add_regular_work(self.replica, self._state_machine, config, runtime, Work(Share()).start)
         self._initial_check = add_corruption_checks(self.replica, self._state_machine, config, runtime)
         self._sources.compared_at = lambda: self._initial_check.compared_at
         self._sources.hash_seconds = lambda: self._initial_check.hasher.seconds
@@ -257,6 +257,7 @@ class Server:
         for task in self._watching:
             task.cancel()
         self._acceptor.close()
+        self._lease_expiry.stop()
         for listener in self._ports:
             if listener.drain is not None:
                 await listener.drain()

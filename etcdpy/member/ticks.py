@@ -21,7 +21,8 @@ from etcdpy.v3.upkeep import PERIODIC, Upkeep
 
 def add_regular_work(
     replica: Replica, state: StateMachine, config: Config, runtime: Runtime, start_steps: StartSteps
-) -> None:
+) -> LeaseExpiry:
+    """Returns the part that must stop as soon as the member accepts no more clients."""
     mode, (revisions, seconds) = config.auto_compaction_mode, config.auto_compaction_retention
     retention = int(seconds * 1e9) if mode == PERIODIC else revisions
     upkeep = Upkeep(replica.node, state.v3.store, mode, retention)
@@ -31,10 +32,12 @@ def add_regular_work(
     replica.at_each_tick(trimming.check)
     replica.while_replaying(trimming.catch_up)
     election_seconds, tick_seconds = config.election_timeout_ms / 1000, config.heartbeat_interval_ms / 1000
-    replica.at_each_tick(
-        LeaseExpiry(replica.node, state.v3.store, election_seconds, tick_seconds, runtime.call_later).check
+    lease_expiry = LeaseExpiry(
+        replica.node, state.v3.store, election_seconds, tick_seconds, runtime.call_later, state.v3.is_corrupt
     )
+    replica.at_each_tick(lease_expiry.check)
     replica.at_each_tick(SecretRenewal(replica.node, state.v3.auth).check)
+    return lease_expiry
 
 
 def add_corruption_checks(replica: Replica, state: StateMachine, config: Config, runtime: Runtime) -> InitialCheck:

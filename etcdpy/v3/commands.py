@@ -48,6 +48,7 @@ class Op(IntEnum):
     ADMITTED = 42
     NEW_SECRET = 43
     USER_REPLACE_PASSWORD = 44
+    LEASE_TIME = 45
 
 
 FIRST_OP: Final = Op.RANGE
@@ -182,6 +183,14 @@ class LeaseExpire(NamedTuple):
 
     ids: Sequence[int]
     op: int = Op.LEASE_EXPIRE
+
+
+class LeaseTime(NamedTuple):
+    """Proposed by the leader. Clients could renew their leases up to `until_ns`, except for a time of `outage_ns`."""
+
+    until_ns: int
+    outage_ns: int
+    op: int = Op.LEASE_TIME
 
 
 class Caller(NamedTuple):
@@ -343,4 +352,4 @@ ClientCommand: TypeAlias = (
     Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke | LeaseRenew | Alarm | AuthChange
 )
 
-Command: TypeAlias = ClientCommand | LeaseExpire | OnBehalf | Admitted | NewSecret
+Command: TypeAlias = ClientCommand | LeaseExpire | LeaseTime | OnBehalf | Admitted | NewSecret

@@ -1,8 +1,12 @@
 """The leader proposes the end of expired leases, but of none whose renewal is only held up inside the cluster.
 
-When a lease is due, the leader begins a *round*: it notes the time, and asks each member, including itself, to *settle*
-(`renewals.py`). A member responds when all renewals that it has received are applied. After the round, the leases that
-were due at the noted time are really abandoned, and the leader ends them.
+The leader *reports* in the log up to which time clients could renew, and its outages (`outages.py`). Only reported
+time ends a lease. It reports after an outage, in each round, and at growing intervals while a lease has not been
+renewed since the election, because the next term gives the unreported time back to such a lease.
+
+When a lease is due, the leader begins a *round*: it reports the time, and asks each member, including itself, to
+*settle* (`renewals.py`). A member responds when all renewals that it has received are applied. After the round, the
+leases that were due at the reported time are really abandoned, and the leader ends them.
 
 A round doesn't wait for a member that is not connected, that is silent for an election timeout, or that can't settle
 within the request timeout. Later rounds don't wait for it either, until it responds again.
@@ -14,16 +18,22 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import Node
-from etcdpy.v3.commands import LeaseExpire, LeaseRenew
+from etcdpy.v3.commands import LeaseExpire, LeaseRenew, LeaseTime
+from etcdpy.v3.outages import Outages
 from etcdpy.v3.renewals import SETTLE
+from etcdpy.v3.state_machine import COUNTS_TIME_SINCE
 from etcdpy.v3.store.store import Store
 
 EXPIRED_AT_ONCE: Final = 1000
 
+UNREPORTED_SHARE: Final = 1 / 8
+"""Of the age of a term. This makes about 80 reports in its first hour."""
+
 
 class _Round:
-    """`awaited` is None until the ReadIndex is done, and then has the members that have not settled."""
+    """`awaited` is None until the report is done, and then has the members that have not settled."""
 
     def __init__(self, begun_ns: int) -> None:
         self.begun_ns = begun_ns
@@ -40,7 +50,10 @@ class LeaseExpiry:
         election_seconds: float,
         tick_seconds: float,
         call_later: Callable[[float, Callable[[], None]], object],
+        is_corrupt: Callable[[], bool] = lambda: False,
     ) -> None:
+        """As in etcd, no lease ends while the cluster `is_corrupt`: its client could get no new one."""
+        self._is_corrupt = is_corrupt
         self._node = node
         self._store = store
         self._call_later = call_later
@@ -48,6 +61,11 @@ class LeaseExpiry:
         self._tick_seconds = tick_seconds
         self._term = 0
         self._leader_since_ns = 0
+        self._election_ns = int(election_seconds * 1e9)
+        self._outages = Outages(node, self._election_ns)
+        self._report_at_ns: int | None = None
+        self._resumed_ns = 0  # when this process saw its first leader, or the end of its last outage
+        self._is_stopped = False
         self._round: _Round | None = None
         self._cleared_ns = 0  # the time of the last complete round
         self._late_ticks: dict[int, int] = {}  # for each member that owes a response
@@ -60,35 +78,62 @@ class LeaseExpiry:
         if term != self._term:
             self._term, self._leader_since_ns = term, node.now_ns()
             self._round, self._cleared_ns, self._late_ticks = None, 0, {}
+            self._outages, self._report_at_ns = Outages(node, self._election_ns), self._leader_since_ns
+        self._store.keys.leases.leader_clock = node.now_ns if term else None
+        if not self._resumed_ns and node.newest_lead:
+            self._resumed_ns = node.now_ns()
         if term:
             self._count_tick()
             self._work()
 
+    def stop(self) -> None:
+        """Call this when the member closes its ports. It may lead for some more seconds, which must not count."""
+        self._is_stopped = True
+
     @property
     def _leads(self) -> bool:
-        return self._node.is_leader and self._node.term == self._term
+        return self._node.is_leader and self._node.term == self._term and not self._is_stopped
+
+    @property
+    def _can_report(self) -> bool:
+        return Version.parse(self._node.cluster_version) >= COUNTS_TIME_SINCE
 
     def _work(self) -> None:
-        if self._is_busy or not self._leads:
+        if not self._leads:
             return
-        leases, now_ns = self._store.keys.leases, self._node.now_ns()
-        if leases.await_time:
+        leases, outages = self._store.keys.leases, self._outages
+        outages.observe()
+        if self._is_busy or not self._node.has_room:
+            return
+        if not len(leases):
+            outages.unreported_ns = 0
+        elif leases.await_time:
             self._propose(LeaseRenew([]))  # any command brings the time
-        elif leases.has_due(self._cleared_ns):
+        elif outages.unreported_ns:
+            self._resumed_ns = outages.served_ns
+            self._report(None)
+        elif not self._is_corrupt():
+            self._let_time_pass()
+
+    def _let_time_pass(self) -> None:
+        leases, outages = self._store.keys.leases, self._outages
+        if leases.has_due(self._cleared_ns):
             if ids := self._due(self._cleared_ns):
                 self._propose(LeaseExpire(ids))
             else:
                 self._continue_soon()
-        elif self._round is None and leases.has_due(now_ns):
-            if self._due(now_ns):
-                self._round = _Round(now_ns)
-                self._node.read_index(partial(self._ask_all, self._round))
+        elif self._round is None and leases.has_due(outages.served_ns):
+            if self._due(outages.served_ns):
+                self._round = _Round(outages.served_ns)
+                self._report(self._round)
             else:
                 self._continue_soon()
+        elif self._report_at_ns is not None and self._report_at_ns <= outages.served_ns and self._can_report:
+            self._node.as_leader(self._report_regularly)
 
     def _due(self, now_ns: int) -> list[int]:
-        election_ns = int(self._election_seconds * 1e9)
-        return self._store.keys.leases.due(now_ns, self._leader_since_ns, election_ns, EXPIRED_AT_ONCE)
+        leases, resumed_ns = self._store.keys.leases, 0 if self._can_report else self._resumed_ns
+        return leases.due(now_ns, self._leader_since_ns, self._election_ns, EXPIRED_AT_ONCE, resumed_ns)
 
     def _propose(self, command: LeaseRenew | LeaseExpire) -> None:
         self._is_busy = True
@@ -102,7 +147,7 @@ class LeaseExpiry:
 
     def _continue_soon(self) -> None:
         """Many leases take several slices, which don't wait for ticks."""
-        if self._store.keys.leases.has_due(self._node.now_ns()):
+        if self._store.keys.leases.has_due(self._outages.served_ns):
             self._is_busy = True
             self._call_later(0, self._continue)
 
@@ -110,10 +155,43 @@ class LeaseExpiry:
         self._is_busy = False
         self._work()
 
+    # Reports
+
+    def _report_regularly(self, failure: Exception | None) -> None:
+        leases, now_ns = self._store.keys.leases, self._outages.served_ns
+        if failure is not None or self._is_busy or leases.await_time:
+            return
+        self._report_at_ns = None
+        if leases.has_prolonged():
+            self._report_at_ns = now_ns + int((now_ns - self._leader_since_ns) * UNREPORTED_SHARE)
+            self._report(None)
+
+    def _report(self, round_: _Round | None) -> None:
+        """The ReadIndex proves that there was a quorum at the reported time. The entry alone doesn't, because a later
+        leader may commit it."""
+        outages = self._outages
+        report = LeaseTime(outages.served_ns, outages.unreported_ns)
+
+        def propose(failure: Exception | None) -> None:
+            if failure is None and outages is self._outages and self._leads and self._can_report:
+                self._node.propose_as_leader(report, finish)
+            else:
+                finish(failure)
+
+        def finish(result: Any) -> None:
+            failure = result if isinstance(result, Exception) else None
+            if failure is None:
+                outages.reported(report.outage_ns, report.until_ns)
+            self._applied(result)
+            if round_ is not None:
+                self._ask_all(round_, failure)
+
+        self._is_busy = True
+        self._node.read_index(propose)
+
     # Rounds
 
     def _ask_all(self, round_: _Round, failure: Exception | None) -> None:
-        """The ReadIndex before this waits while the leader's own disk hangs, and no renewal can succeed."""
         if self._round is not round_:
             return
         if failure is not None:

@@ -26,6 +26,9 @@ Result: TypeAlias = Any
 PROLONGS_SINCE: Final = Version(0, 4)
 """From this version of the cluster on, a new term prolongs the leases."""
 
+COUNTS_TIME_SINCE: Final = Version(0, 5)
+"""From this version on, leases get back the time in which nobody could renew them."""
+
 # Plain numbers, because each use of an enum's member needs a lookup.
 _ADMITTED: Final = int(Op.ADMITTED)
 _ON_BEHALF: Final = int(Op.ON_BEHALF)
@@ -79,13 +82,18 @@ class VersionedStateMachine:
     def alarm_names(self) -> list[str]:
         return [alarm_name(kind) for _, kind in sorted(self.alarms)]
 
+    def is_corrupt(self) -> bool:
+        return any(kind == AlarmKind.CORRUPT for _, kind in self.alarms)
+
     def term_began(self, version: Version) -> None:
         if version >= PROLONGS_SINCE and not self.is_stopped:
-            self.store.keys.leases.begin_term()
+            self.store.keys.leases.begin_term(version >= COUNTS_TIME_SINCE)
 
     def remaining_seconds(self, lease: Lease, now_ns: int) -> int:
-        if self.store.keys.leases.await_time and not lease.is_prolonged:
-            return lease.ttl
+        leases = self.store.keys.leases
+        if leases.await_time:
+            left = lease.remaining_seconds(leases.counted_ns or now_ns)
+            return min(left, lease.ttl) if lease.is_prolonged else lease.ttl
         return lease.remaining_seconds(0 if self.is_stopped else now_ns)
 
     def apply_one(self, command: Any, now_ns: int) -> Result:
@@ -131,16 +139,22 @@ class VersionedStateMachine:
         elif op == _LEASE_REVOKE:
             store.revoke_lease(command.id)
         elif op == Op.LEASE_EXPIRE:
-            store.expire_leases(command.ids, now_ns)
+            store.expire_leases(command.ids, store.keys.leases.counted_ns or now_ns)
+        elif op == Op.LEASE_TIME:
+            store.keys.leases.count_time(min(command.until_ns, now_ns), command.outage_ns)
         elif op == Op.COMPACT:
             store.compact(command.revision)
-        elif op == Op.NEW_SECRET:
+        else:
+            self._change_auth(command, is_admitted)
+        return Applied(store.revision, value)
+
+    def _change_auth(self, command: Any, is_admitted: bool) -> None:
+        if command.op == Op.NEW_SECRET:
             self.auth.replace_secret(command.replaces, command.secret)
-        elif op == Op.AUTH_ENABLE and is_admitted:
+        elif command.op == Op.AUTH_ENABLE and is_admitted:
             self.auth.enable(command.secret)
         else:
             self.auth.change(command)
-        return Applied(store.revision, value)
 
     def _check_caller(self, op: int, caller: Caller | None, is_admitted: bool) -> None:
         """Version 0.2 checked most of this only before it proposed a command."""

@@ -61,7 +61,8 @@ class V3Api:
         issues_tokens = config.auth_token_max_age != 0 and (config.jwt is None or bool(config.jwt.private_key))
         self.logins = logins = Logins(machine.auth, self._passwords, accepts_passwords=issues_tokens)
         keys = Keys(service, access, config.max_txn_ops)
-        leases = Leases(service, access, config.election_timeout_ms)
+        keep_alive = KeepAlive(service, access, config.election_timeout_ms / 1000)
+        leases = Leases(service, access, keep_alive, config.election_timeout_ms)
         locks = Locks(service, keys, leases)
         elections = Elections(service, access, locks)
         watches = WatchService(service, access, config.max_request_bytes, config.watch_progress_notify_interval)
@@ -75,7 +76,7 @@ class V3Api:
         }
         openers: dict[Method, Opener] = {
             methods.WATCH: watches.open,
-            methods.LEASE_KEEP_ALIVE: KeepAlive(service, access, config.election_timeout_ms / 1000).open,
+            methods.LEASE_KEEP_ALIVE: keep_alive.open,
             methods.OBSERVE: partial(ServerStream, elections.observe),
             methods.SNAPSHOT: partial(ServerStream, Snapshots(snapshot, access).send),
         }

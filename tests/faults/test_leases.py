@@ -104,10 +104,48 @@ def test_a_lease_has_its_whole_ttl_after_a_restart_but_only_once():
         member = cluster.leader
         call(member, "lease/grant", {"ID": LEASE, "TTL": 60})
         for is_first in (True, False):
-            eventually(lambda: remaining() < 58, "two seconds")
+            eventually(lambda: remaining() < 57, "three seconds")
             member.kill()
             cluster.start()
             assert (remaining() >= 58) == is_first
+
+
+def is_alive(member):
+    return call(member, "lease/timetolive", {"ID": LEASE}).get("TTL") != "-1"
+
+
+def seconds_until_its_end(member):
+    begun = time.monotonic()
+    eventually(lambda: not is_alive(member), "the end of the lease")
+    return time.monotonic() - begun
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_a_lease_outlives_a_planned_stop_after_an_election(size):
+    with Cluster(size) as cluster:
+        call(cluster.leader, "lease/grant", {"ID": LEASE, "TTL": 4})
+        if size == 1:
+            cluster.leader.stop()
+            cluster.start()
+        for member in [cluster.leader, *cluster.followers]:
+            member.stop()
+        time.sleep(4)  # the outage
+        cluster.start()
+        assert 1.5 < seconds_until_its_end(cluster.leader) < 6
+
+
+@pytest.mark.parametrize(("size", "role"), [(1, "leader"), (3, "leader"), (3, "follower")])
+def test_a_lease_lives_as_long_as_the_response_to_a_slow_grant_says(size, role):
+    with Cluster(size, start=False) as cluster, ThreadPoolExecutor(1) as pool:
+        hanging_disk.prepare(cluster)
+        cluster.start()
+        member = cluster.leader if role == "leader" else cluster.followers[0]
+        call(member, "kv/put", {"key": "YQ=="})
+        with hanging_disk.hanging(cluster, member):
+            grant = pool.submit(call, member, "lease/grant", {"ID": LEASE, "TTL": 2})
+            time.sleep(2.5)  # the fsync
+        assert grant.result()["TTL"] == "2"
+        assert 1.8 < seconds_until_its_end(member) < 4
 
 
 def test_a_leader_whose_disk_hangs_is_replaced_although_many_clients_delete_the_same_keys():

@@ -112,6 +112,22 @@ V3_EDITS = [
         seeds=600,
     ),
     Edit(
+        "v3_time_without_a_leader_counts",
+        "a second election does not give back the time without a leader",
+        "etcdpy.v3.store.leases:Leases.prolong",
+        "now_ns - self.counted_ns",
+        "0",
+        seeds=200,
+    ),
+    Edit(
+        "v3_snapshots_forget_the_reported_time",
+        "a member that loads a snapshot gives leases more time back than the others",
+        "etcdpy.v3.store.frozen:FrozenKeys.__init__",
+        "keys.leases.counted_ns",
+        "0",
+        seeds=600,
+    ),
+    Edit(
         "v3_renewals_are_confirmed_early",
         "a leader confirms a renewal before it is committed, so a deposed one does, too (etcd 15247)",
         "etcdpy.v3.renewals:Renewals._serve",

@@ -46,6 +46,7 @@ class FakeNode:
         self.failure: Exception | None = None
         self.held: list[Callable[[], None]] | None = None
         self.calls = Calls(member.id, None, lambda: 0.0, 0)
+        self.has_room, self.last_index = True, 0
         self.can_call, self.newest_lead, self.request_timeout, self.postponements = True, member.id, 7.0, 0
 
     @property

@@ -16,6 +16,7 @@ from etcdpy.v3.checks import check
 from etcdpy.v3.commands import LeaseGrant, LeaseRevoke, PermissionKind
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
+from etcdpy.v3.rpc.keep_alive import KeepAlive
 from etcdpy.v3.service import Service
 from etcdpy.v3.state_machine import check_lease
 
@@ -30,9 +31,10 @@ LISTED_BYTES: Final = 300
 
 
 class Leases:
-    def __init__(self, service: Service, access: Access, election_timeout_ms: int) -> None:
+    def __init__(self, service: Service, access: Access, keep_alive: KeepAlive, election_timeout_ms: int) -> None:
         self._service = service
         self._access = access
+        self._keep_alive = keep_alive
         self._shortest_ttl = math.ceil(_ELECTION_TIMEOUTS * election_timeout_ms / 1000)
 
     async def grant(self, request: Fields, call: Call) -> Fields:
@@ -44,7 +46,8 @@ class Leases:
             await awaited(self._service.refuse_without_space)
         grant = LeaseGrant(id, max(ttl, self._shortest_ttl))
         check(grant)
-        revision, lease = await self._access.write(grant, call)
+        async with self._keep_alive.while_granting(id, call):
+            revision, lease = await self._access.write(grant, call)
         return {"header": self._service.header(revision), "ID": lease.id, "TTL": lease.ttl}
 
     async def revoke(self, request: Fields, call: Call) -> Fields:

@@ -31,6 +31,7 @@ class FrozenKeys:
         self.first = max(keys.compacted, 1)  # revision 1 has no keys and no changes
         self.leases = [(one.id, one.ttl, one.deadline_ns, one.is_prolonged) for one in keys.leases.unordered()]
         self.leases_await_time = keys.leases.await_time
+        self.leases_counted_ns = keys.leases.counted_ns
         self.kept: list[Record] = []
         self.at_first: list[Record] = []
         self.later: list[Record] = []

@@ -13,7 +13,7 @@ The format, version 1, is a stream of msgpack values:
 revision, for watches that begin there. `changes` has a row for each later revision, and a row has several changes if a
 transaction made them. A change with only a key is a deletion. Loading repeats these changes. Without a compaction,
 `keys` is empty. A lease has the fourth field if it is prolonged (true), or awaits the time for that (false). Neither
-happens before version 0.4.
+happens before version 0.4. From 0.5 on, the header may have `"lease_time": [counted_ns, await_time]`.
 
 Equal stores give equal bytes, no matter how much memory `compaction` has freed already. The snapshot file has
 checksums, so this module checks only for other versions and for incomplete data.
@@ -66,7 +66,8 @@ def _values(keys: FrozenKeys) -> Iterator[Any]:
     for _ in keys.collect():
         yield PAUSE
     counts = len(keys.leases), len(keys.kept), len(keys.at_first), keys.revision - keys.first
-    yield {"format": FORMAT, "version": VERSION, "revision": keys.revision, "compacted": keys.compacted}
+    lease_time = {"lease_time": (keys.leases_counted_ns, keys.leases_await_time)} if keys.leases_counted_ns else {}
+    yield {"format": FORMAT, "version": VERSION, "revision": keys.revision, "compacted": keys.compacted, **lease_time}
     yield "leases"
     for lease in sorted_rows(keys.leases):
         yield lease if lease is PAUSE or lease[3] or keys.leases_await_time else lease[:3]
@@ -117,7 +118,8 @@ class _Loading:
         expect("leases", values)
         rows = list(rows_until("keys", values))
         keys.leases = Leases(Lease(*row) for row in rows)
-        keys.leases.await_time = any(len(row) > 3 and not row[3] for row in rows)
+        await_time = any(len(row) > 3 and not row[3] for row in rows)
+        keys.leases.counted_ns, keys.leases.await_time = header.get("lease_time", (0, await_time))
         leases = len(keys.leases)
         living = self._take_keys(rows_until("compacted", values))
         compacted = self._take_compacted(header["compacted"], rows_until("changes", values))

@@ -59,7 +59,9 @@ class Commands:
         if self._flag():
             command = v3.OnBehalf((of(*NAMES), of(1, 99)), command)
         if self._flag():
-            return of(v3.LeaseExpire([1, 2]), v3.NewSecret(of(0, 1), b"new"), command)
+            return of(
+                v3.LeaseExpire([1, 2]), v3.LeaseTime(2**62, of(0, SECOND)), v3.NewSecret(of(0, 1), b"new"), command
+            )
         return of(command, v3.Admitted(of(None, ("root", "hash")), command))
 
     def _range(self) -> tuple[bytes, bytes]:

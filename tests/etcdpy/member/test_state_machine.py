@@ -14,7 +14,7 @@ from etcdpy.snapshot_rows import SnapshotFormatError
 from etcdpy.v2.commands import Set
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
-from etcdpy.v3.commands import Alarm, LeaseGrant, LeaseRenew, Put, Range, UserAdd
+from etcdpy.v3.commands import Alarm, LeaseGrant, LeaseRenew, LeaseTime, Put, Range, UserAdd
 from etcdpy.v3.errors import RequestError
 
 SECOND = 10**9
@@ -151,3 +151,16 @@ def test_a_snapshot_keeps_whether_a_term_has_prolonged_a_lease_or_is_about_to(ve
         machine.load(pieces)
         apply(machine, LeaseRenew([]), now=NOW + seconds * SECOND)
         assert machine.v3.store.keys.leases.get(7).deadline_ns == NOW + deadline * SECOND
+
+
+def test_a_snapshot_keeps_the_time_that_has_counted_for_leases():
+    machine = machine_with(LeaseGrant(7, 60))
+    for begun, left in ((100, 60), (200, 50), (300, 40)):
+        machine.term_began(Version(0, 5))
+        pieces, machine = [saved(machine)], StateMachine(Store())
+        machine.load(pieces)
+        lease, now = machine.v3.store.keys.leases.get(7), NOW + begun * SECOND
+        assert machine.v3.remaining_seconds(lease, now) == left
+        apply(machine, LeaseRenew([]), now=now)
+        assert lease.deadline_ns == now + left * SECOND
+        apply(machine, LeaseTime(now + 10 * SECOND, 0), now=now + 11 * SECOND)

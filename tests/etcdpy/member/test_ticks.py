@@ -10,7 +10,7 @@ import pytest
 from etcdpy.config.config import parse
 from etcdpy.member.ticks import add_regular_work
 from etcdpy.v2.store.store import Store
-from etcdpy.v3.commands import Put
+from etcdpy.v3.commands import AlarmKind, Put
 from etcdpy.v3.upkeep import COMPACTION_TICKS
 from tests.support.http_fakes import FakeNode
 
@@ -24,14 +24,19 @@ class Leader(FakeNode):
         super().__init__(Store())
         self.store = self.state.v3.store
         self._checks: list[Callable[[], object]] = []
-        add_regular_work(
-            Mock(node=self, at_each_tick=self._checks.append), self.state, parse(list(flags), {}), Mock(), Mock()
+        self.cluster_version = "0.5.0"
+        self._soon: list[Callable[[], object]] = []
+        runtime = Mock(call_later=lambda seconds, work: self._soon.append(work))
+        self.lease_expiry = add_regular_work(
+            Mock(node=self, at_each_tick=self._checks.append), self.state, parse(list(flags), {}), runtime, Mock()
         )
 
     def tick_after(self, seconds: int, ticks: int = 1) -> None:
         self.time_ns += seconds * SECOND
         for check in self._checks * ticks:
             check()
+            while self._soon:
+                self._soon.pop()()
 
 
 @pytest.mark.parametrize(
@@ -50,10 +55,32 @@ def test_a_new_leader_gives_an_expired_lease_its_election_timeout_and_a_third_of
     leader = Leader("--election-timeout=5000")
     leader.store.grant_lease(7, 30, leader.time_ns)
     leader.tick_after(100)
-    leader.tick_after(14)
+    for _ in range(14):
+        leader.tick_after(1)
     assert leader.store.keys.leases.get(7)
     leader.tick_after(2)
     assert not leader.store.keys.leases.get(7)
+
+
+def test_the_time_in_which_the_leader_did_not_run_does_not_count_for_leases() -> None:
+    leader = Leader()
+    lease = leader.store.grant_lease(7, 5, leader.time_ns)
+    for seconds in (0, 1, 1, 100, 1):
+        leader.tick_after(seconds)
+    assert lease.remaining_seconds(leader.time_ns) == 2
+
+
+@pytest.mark.parametrize("reason", ["closed ports", "corruption"])
+def test_a_leader_that_refuses_clients_ends_no_lease(reason: str) -> None:
+    leader = Leader()
+    leader.store.grant_lease(7, 2, leader.time_ns)
+    if reason == "closed ports":
+        leader.lease_expiry.stop()
+    else:
+        leader.state.v3.alarms.add((1, AlarmKind.CORRUPT))
+    for _ in range(5):
+        leader.tick_after(1)
+    assert leader.store.keys.leases.get(7)
 
 
 def test_the_leader_ends_the_ttls_of_v2() -> None:

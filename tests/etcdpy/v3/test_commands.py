@@ -37,6 +37,7 @@ FORMS = {
     "RoleRevokePermission": (41, "name key end"),
     "Admitted": (42, "v2_login command"),
     "NewSecret": (43, "replaces secret"),
+    "LeaseTime": (45, "until_ns outage_ns"),
 }
 
 

@@ -74,7 +74,7 @@ class Members:
             hangs.set()
 
 
-def run(scenario, ttl=5, rate=1e9, version="0.4.0"):
+def run(scenario, ttl=5, rate=1e9, version="0.5.0"):
     async def main():
         cluster = linked(rate, request_timeout=7.0)
         cluster.program, cluster.ledgers = version, {id_: StateMachine(Store()) for id_ in cluster.ids}
@@ -184,7 +184,7 @@ def test_a_new_leader_gives_the_whole_ttl_once_between_two_renewals():
             await members.change_leader()
             await asyncio.sleep(0.4)
 
-    run(scenario, ttl=18)
+    run(scenario, ttl=18, version="0.4.0")
 
 
 def test_with_members_of_version_0_3_a_new_leader_changes_no_deadline_but_waits_for_one_renewal():
@@ -210,7 +210,7 @@ def test_many_leases_or_keys_end_in_several_commands_without_a_pause(leases, key
             for number in range(keys):
                 store.put(Put(b"%d %d" % (id_, number), b"", id_))
         await until(lambda: len(members.leases) == 1, seconds=1 + 1.5 * TICK)
-        assert leader.raft_index == before + 3
+        assert leader.raft_index == before + 1 + 3  # the first one reports the time
 
     run(scenario)
 
@@ -223,5 +223,99 @@ def test_a_repeated_entry_with_the_same_version_prolongs_no_lease():
         await awaited(lambda done: members.leader.raise_version(Version(0, 4), done))
         await members.write(Put(b"a"))
         assert members.leases.get(LEASE).deadline_ns == deadline_ns
+
+    run(scenario)
+
+
+async def seconds_until_its_end(members, at_most):
+    begun = now()
+    while members.leases.get(LEASE):
+        assert now() < begun + at_most
+        await asyncio.sleep(TICK / 2)
+    return now() - begun
+
+
+def test_time_without_a_quorum_never_counts():
+    async def scenario(members, cluster):
+        for _ in range(4):
+            await asyncio.sleep(1)
+            cluster.network.cut.update(cluster.ids)
+            await asyncio.sleep(6)
+            cluster.network.cut.clear()
+            await until(lambda: cluster.leader)
+        assert await seconds_until_its_end(members, at_most=3) > 1.9
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("term_seconds", [0.4, 3])
+def test_elections_do_not_keep_the_lease_of_a_dead_client(term_seconds):
+    async def scenario(members, cluster):
+        begun = now()
+        while members.leases.get(LEASE):
+            assert now() < begun + 8
+            await members.change_leader()
+            await asyncio.sleep(term_seconds)
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0"])
+@pytest.mark.parametrize("fault", ["full", "hanging"])
+def test_an_outage_within_a_term_does_not_count(fault, version):
+    async def scenario(members, cluster):
+        await asyncio.sleep(2)
+        term = members.leader.term
+        await members.write(Put(b"a"))
+        async with contextlib.AsyncExitStack() as faults:
+            for disk in cluster.disks.values():
+                if fault == "full":
+                    disk.has_room = False
+                    faults.callback(setattr, disk, "has_room", True)
+                else:
+                    disk.hangs = asyncio.Event()
+                    faults.callback(disk.hangs.set)
+            members.leader.propose(Put(b"a"), lambda result: None)
+            await asyncio.sleep(10)
+        assert await seconds_until_its_end(members, at_most=3.5 if version == "0.5.0" else 5.5) > 2.9
+        assert members.leader.term == term
+
+    run(scenario, version=version)
+
+
+def slow_down(disk, fsync_seconds):
+    save = disk.save
+
+    async def slow_save(*parts, must_sync):
+        await asyncio.sleep(fsync_seconds if must_sync else 0)
+        await save(*parts, must_sync=must_sync)
+
+    disk.save = slow_save
+
+
+@pytest.mark.parametrize("fsync_seconds", [0.6, 3])
+def test_on_slow_disks_a_lease_lives_as_long_as_its_renewal_says_and_then_ends(fsync_seconds):
+    async def scenario(members, cluster):
+        for disk in cluster.disks.values():
+            slow_down(disk, fsync_seconds)
+        leader, proposed = members.leader, []
+        assert await members.renew(leader) == 5
+        cluster.network.is_lost = lambda message: b"settle" in message.context and proposed.append(now())
+        responded = now()
+        await seconds_until_its_end(members, at_most=5 + 8 * fsync_seconds)
+        assert proposed[-1] >= responded + 5 + fsync_seconds  # the round's report takes one fsync
+
+    run(scenario)
+
+
+def test_an_idle_leader_stops_its_reports_when_all_leases_are_renewed():
+    async def scenario(members, cluster):
+        await members.change_leader()
+        await asyncio.sleep(1)
+        await members.renew(members.leader)
+        await asyncio.sleep(TICK)
+        before = members.leader.raft_index
+        await asyncio.sleep(4)
+        assert members.leader.raft_index == before
 
     run(scenario)

@@ -1,6 +1,6 @@
 """The deadlines of leases, by a model, on every member. A grant or a renewal gives the whole TTL. So does the first new
-term after it (etcd's `Promote`), but no later one. A renewal is confirmed only when it is in the committed log, so a
-deposed leader confirms none."""
+term after it (etcd's `Promote`), and a later one gives back the unreported time. Only reported time ends a lease.
+A renewal is confirmed only when it is in the committed log, so a deposed leader confirms none."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ class LeaseDeadlines:
         self._ttls: dict[int, int] = {}
         self._deadlines: dict[int, int] = {}
         self._fresh: dict[int, int] = {}
+        self._term = self._counted_ns = 0
         self._renewed_at: dict[int, int] = {}
         self._expected: dict[int, dict[int, int]] = {}
 
@@ -32,8 +33,13 @@ class LeaseDeadlines:
                 del self._fresh[id_]
                 if id_ in self._deadlines:
                     self._deadlines[id_] = position.now_ns + self._ttls[id_]
+            if self._term < position.raft_term:
+                self._term = position.raft_term
+                self._count(position.now_ns, position.now_ns - self._counted_ns)
             for command in commands:
                 self._do(command, position)
+                if not self._deadlines:
+                    self._counted_ns = 0
             self._expected[position.raft_index] = dict(self._deadlines)
         found = {lease.id: lease.deadline_ns for lease in member.v3.store.keys.leases}
         if found != (expected := self._expected[position.raft_index]):
@@ -51,8 +57,16 @@ class LeaseDeadlines:
             deadlines.pop(command[0], None)
         elif op == Op.LEASE_EXPIRE:
             for id_ in deadlines.keys() & command[0]:
-                if deadlines[id_] <= position.now_ns:
+                if deadlines[id_] <= (self._counted_ns or position.now_ns):
                     del deadlines[id_]
+        elif op == Op.LEASE_TIME:
+            self._count(min(command[0], position.now_ns), command[1])
+
+    def _count(self, until_ns: int, outage_ns: int) -> None:
+        for id_, deadline in self._deadlines.items():
+            self._counted_ns = max(self._counted_ns, until_ns)
+            used_ns = until_ns + self._ttls[id_] - deadline
+            self._deadlines[id_] += max(0, min(outage_ns, used_ns))
 
     def _renew(self, id_: int, position: Position) -> None:
         self._deadlines[id_] = position.now_ns + self._ttls[id_]
