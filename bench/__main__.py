@@ -97,7 +97,7 @@ def _measure(
             _say(f"{NO_ETCD_V3}. The v3 API is compared with etcd {versions[ETCD]}.")
     also = (plain,) if plain else ()
     result = Result(_now(), scale, describe(DATA), versions, {}, {product.name: [] for product in products + also}, [])
-    if not large.PARTS.keys() >= set(parts):  # these use none of the generators
+    if not {*large.PARTS, "disk"} >= set(parts):  # these use none of the generators
         _collect(limits(scale), result.limits, "generators")
     for number in range(1, scale.rounds + 1):
         for rounds in result.rounds.values():

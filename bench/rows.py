@@ -121,6 +121,12 @@ def table(scale: Scale) -> tuple[Row, ...]:
         *_grpc_rows(scale),
         Row("resident memory under an idle Kubernetes control plane", "kube.resident.MiB", "MiB", at_most(1)),
         Row("CPU time under it, as a share of one core", "kube.cpu.%", "%", at_most(1)),
+        Row(
+            f"peak disk space while a store of {scale.constant_mib} MiB is rewritten and compacted",
+            "disk.peak.MiB",
+            "MiB",
+            at_most(1),
+        ),
         *_stall_rows(),
         *_noise_rows(),
         *_move_rows(scale),

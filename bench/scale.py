@@ -37,6 +37,8 @@ class Scale(NamedTuple):
     object_seconds: int
     """The shortest time of each rate of updates to them."""
     object_flags: tuple[str, ...]
+    constant_mib: int
+    """The size of the store whose disk space is measured."""
 
     @property
     def restart_keys(self) -> int:
@@ -59,6 +61,7 @@ FULL = Scale(
     objects=200_000,
     object_seconds=30,
     object_flags=(),
+    constant_mib=100,
 )
 
 QUICK = Scale(
@@ -76,4 +79,5 @@ QUICK = Scale(
     objects=10_000,
     object_seconds=3,
     object_flags=("--snapshot-count=2000",),
+    constant_mib=10,
 )

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from . import grpc, kubernetes, large, noisy, paced, stalls, tls, watchers, wrk
 from .address import Address
+from .disk_space import disk_space
 from .errors import BenchError
 from .loader import load
 from .requests import V3_KEYS_AT_ONCE, Request, get, get_quorum, put, v3_put, v3_put_many, v3_range
@@ -128,11 +129,11 @@ def _enable_auth(address: Address) -> str:
 
 PARTS: dict[str, Part] = {"traffic": traffic, "https": https, "auth": auth, "watch": watch, "store": store, "v3": v3}
 PARTS |= {**grpc.PARTS, "stalls": stalls.stalls, "leases": stalls.lease_stalls, "move": move}
-PARTS |= {"kube": kubernetes.idle, "noisy": noisy.noisy, **large.PARTS}
-ONCE = frozenset({"store", "v3", "stalls", "leases", "move", "kube", "noisy", *large.PARTS})
+PARTS |= {"kube": kubernetes.idle, "noisy": noisy.noisy, "disk": disk_space, **large.PARTS}
+ONCE = frozenset({"store", "v3", "stalls", "leases", "move", "kube", "noisy", "disk", *large.PARTS})
 """These parts load much data or start Kubernetes or many clusters, and run only in the first round."""
 QUICK_PARTS = ("traffic", "https", "auth", "watch", "store", "v3", "grpc")
-AGAINST_ETCD_V3 = frozenset({"v3", *grpc.PARTS, "stalls", "leases", "move", "kube", "noisy", *large.PARTS})
+AGAINST_ETCD_V3 = frozenset({"v3", *grpc.PARTS, "stalls", "leases", "move", "kube", "noisy", "disk", *large.PARTS})
 """These parts compare with etcd 3.5.36."""
 HEADLINES = frozenset({"traffic", "https", "grpc"})
 """These parts also measure plain Python."""
