@@ -22,6 +22,7 @@ DISK_MEBIBYTES: Final = 256
 FLAGS: Final = ("--snapshot-count=100",)
 """So members make many snapshots, restart from them, and send them to each other."""
 END_SECONDS: Final = 30.0
+STOP_SECONDS: Final = 15.0
 NOTICE_SECONDS: Final = 30.0
 PAUSE_SECONDS: Final = 0.05
 LARGE: Final = "v" * 100_000
@@ -47,6 +48,12 @@ class Cluster(support.Cluster):
     def at_end(self, undo: Callable[[], object]) -> None:
         """Calls it when the members are gone."""
         self._resources.callback(undo)
+
+    async def wait_for_all(self) -> None:
+        """An earlier fault may have left a member that is still starting or joining."""
+        for member in self.members:
+            with suppress(RuntimeError, TimeoutError):  # a partition may be in force
+                await asyncio.to_thread(member.wait_until_healthy)
 
     async def draw_victims(self, draw: random.Random) -> Sequence[Member]:
         """Any member, the leader, or all members."""
@@ -96,6 +103,16 @@ def pause(member: Member) -> bool:
 def resume(member: Member) -> None:
     with suppress(ProcessLookupError):
         member.resume()
+
+
+async def stop(member: Member) -> bool:
+    """Whether it has ended in order after SIGTERM. Otherwise, it is killed."""
+    try:
+        async with asyncio.timeout(STOP_SECONDS):
+            return await asyncio.to_thread(member.stop) == 0
+    except TimeoutError:
+        member.kill()
+        return False
 
 
 async def ends(member: Member) -> bool:

@@ -10,7 +10,7 @@ from tests.jepsen.history import Fault, Recorder
 from tests.support.cluster import Member
 
 POLL_SECONDS: Final = 0.1
-CAUSES: Final = frozenset({"io-error", "power-cut", "member", "wiped-disk"})
+CAUSES: Final = frozenset({"io-error", "power-cut", "member", "wiped-disk", "damaged-file"})
 SLACK: Final = 10_000_000_000
 """A member may end so long before the fault is in force, or after its end."""
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any, ClassVar, Literal, TypeAlias
 
 from tests.jepsen.cluster import Cluster
-from tests.jepsen.verdict import Verdict
+from tests.jepsen.demands import Unmet
+from tests.jepsen.verdict import PASSED, Verdict, violated
 from tests.support.cluster import Member
 
 Layer: TypeAlias = Literal["process", "network", "clock", "log"]
@@ -35,8 +37,12 @@ class Fault(ABC):
     effect: ClassVar[str]
     """What must happen at least once in a run."""
 
+    promise: ClassVar[str] = ""
+    """The name of the check that the fault makes with `demanding`."""
+
     def __init__(self) -> None:
         self.had_effect = False
+        self._verdict = PASSED
 
     @staticmethod
     def why_impossible() -> str | None:
@@ -63,7 +69,16 @@ class Fault(ABC):
 
     def verdicts(self) -> dict[str, Verdict]:
         """Of the checks that the fault makes itself, by name."""
-        return {}
+        return {f"{self.name}: {self.promise}": self._verdict} if self.promise else {}
+
+    @contextmanager
+    def demanding(self) -> Iterator[None]:
+        """An unmet demand ends the block. The first one is the verdict."""
+        try:
+            yield
+        except Unmet as unmet:
+            if self._verdict == PASSED:
+                self._verdict = violated(str(unmet))
 
 
 def value_of(members: Iterable[Member], *, has_pids: bool = False, **fields: Any) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Another program takes all free space on the disks of members."""
+"""Another program takes all free space on the disks of members. If a majority has room, it must go on."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from typing import Any, ClassVar, Final
 
 from tests.jepsen.cluster import Cluster
+from tests.jepsen.demands import demand_service
 from tests.jepsen.fault import Fault, value_of
 from tests.support import loop_disk
 from tests.support.cluster import Member
@@ -21,6 +22,7 @@ class DiskFull(Fault):
     name: ClassVar[str] = "disk-full"
     needs_disks: ClassVar[bool] = True
     effect: ClassVar[str] = f'a member that logs "{NOTICED}"'
+    promise: ClassVar[str] = "the other members go on"
 
     def __init__(self) -> None:
         super().__init__()
@@ -32,6 +34,7 @@ class DiskFull(Fault):
         return loop_disk.why_impossible()
 
     async def start(self, cluster: Cluster, draw: random.Random) -> dict[str, Any]:
+        await cluster.wait_for_all()
         self._victims = await cluster.draw_victims(draw)
         for member in self._victims:
             self._files.enter_context(filled(cluster.disks[member.name]))
@@ -40,6 +43,10 @@ class DiskFull(Fault):
     async def observe(self, cluster: Cluster) -> None:
         before = self._notices()
         self.had_effect |= await cluster.write_until(lambda: self._notices() > before)
+        with self.demanding():
+            for member in cluster.members:
+                if member not in self._victims:
+                    await demand_service(member)
 
     async def stop(self, cluster: Cluster) -> None:
         self._files.close()

@@ -5,13 +5,11 @@ from __future__ import annotations
 import asyncio
 import random
 from contextlib import suppress
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar
 
-from tests.jepsen.cluster import Cluster
+from tests.jepsen.cluster import Cluster, stop
 from tests.jepsen.fault import Fault, value_of
 from tests.support.cluster import Member
-
-STOP_SECONDS: Final = 15.0
 
 
 class Restart(Fault):
@@ -36,12 +34,7 @@ class Restart(Fault):
         """All members run again already."""
 
     async def _stop_next(self) -> None:
-        member = self._waiting.pop()
-        try:
-            async with asyncio.timeout(STOP_SECONDS):
-                self.had_effect |= await asyncio.to_thread(member.stop) == 0
-        except TimeoutError:
-            member.kill()
+        self.had_effect |= await stop(self._waiting.pop())
 
     async def _start_stopped(self, cluster: Cluster) -> None:
         """Goes on if the member does not become healthy. The end of the run reports that."""

@@ -14,6 +14,7 @@ import pytest
 from tests.jepsen.cluster import Cluster
 from tests.jepsen.fault import Fault
 from tests.jepsen.faults import FAULTS
+from tests.jepsen.verdict import PASSED
 from tests.support import loop_disk
 from tests.support.cluster import eventually
 
@@ -28,6 +29,7 @@ def test_a_fault_has_an_effect_and_is_undone(name: str) -> None:
         cluster.start()
         assert fault.missing_effect()
         asyncio.run(_happen(fault, cluster))
+        assert set(fault.verdicts().values()) <= {PASSED}
         assert fault.missing_effect() is None
         cluster.start()
         eventually(lambda: cluster.members[0].put("/after", value="x").status in (200, 201), "write after the fault")

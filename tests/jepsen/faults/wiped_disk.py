@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-from contextlib import suppress
 from typing import Any, ClassVar
 
 from cluster.storage.directory_file import read_directory
@@ -20,7 +19,7 @@ class WipedDisk(Membership):
 
     async def start(self, cluster: Cluster, draw: random.Random) -> dict[str, Any]:
         """Half of the time, the leader is killed, too. Then only a follower can stop the member."""
-        await asyncio.to_thread(_wait_for_all, cluster)
+        await cluster.wait_for_all()  # two members without data would be too many
         leader = await cluster.leader_or_any(draw)
         self._removed = wiped = draw.choice(cluster.members)
         self._killed = list(dict.fromkeys([wiped, leader] if draw.random() < 0.5 else [wiped]))
@@ -45,10 +44,3 @@ class WipedDisk(Membership):
             member.start()
         await asyncio.to_thread(remove, cluster, self._removed)
         await super().stop(cluster)
-
-
-def _wait_for_all(cluster: Cluster) -> None:
-    """An earlier fault may have left a member that is still joining. Two members without data would be too many."""
-    for member in cluster.members:
-        with suppress(RuntimeError, TimeoutError):  # a partition may be in force
-            member.wait_until_healthy()
