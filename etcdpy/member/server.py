@@ -189,6 +189,7 @@ class Server:
         self.replica.at_each_tick(GarbageCollection(time.monotonic, self._state_machine.used_bytes).check)
         self.replica.at_each_tick(self._sources.event_loop.check)
         self.replica.after_each_ready(self._events.check)
+        self._lease_expiry.has_open_ports = False
         self.replica.start()
         for warning in warnings(self._config):
             log.warning(warning)
@@ -199,6 +200,7 @@ class Server:
             asyncio.create_task(self._sources.probes.watch(cluster, self._dialler.get)),
         ]
         await self._listen(cluster)
+        self._lease_expiry.has_open_ports = True
         if self.replica.ended.is_set():
             return
         identity = self._transport.identity
@@ -257,7 +259,7 @@ class Server:
         for task in self._watching:
             task.cancel()
         self._acceptor.close()
-        self._lease_expiry.stop()
+        self._lease_expiry.has_open_ports = False
         for listener in self._ports:
             if listener.drain is not None:
                 await listener.drain()

@@ -22,7 +22,7 @@ from etcdpy.v3.upkeep import PERIODIC, Upkeep
 def add_regular_work(
     replica: Replica, state: StateMachine, config: Config, runtime: Runtime, start_steps: StartSteps
 ) -> LeaseExpiry:
-    """Returns the part that must stop as soon as the member accepts no more clients."""
+    """Returns the part that must know whether the ports for clients are open."""
     mode, (revisions, seconds) = config.auto_compaction_mode, config.auto_compaction_retention
     retention = int(seconds * 1e9) if mode == PERIODIC else revisions
     upkeep = Upkeep(replica.node, state.v3.store, mode, retention)

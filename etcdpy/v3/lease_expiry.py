@@ -41,7 +41,8 @@ class _Round:
 
 
 class LeaseExpiry:
-    """The caller calls `check` at each tick. Waiting is counted in ticks, which a blocked event loop skips."""
+    """The caller calls `check` at each tick. Waiting is counted in ticks, which a blocked event loop skips. A member
+    may lead for seconds before and after it `has_open_ports` for clients, which is an outage."""
 
     def __init__(
         self,
@@ -53,6 +54,7 @@ class LeaseExpiry:
         is_corrupt: Callable[[], bool] = lambda: False,
     ) -> None:
         """As in etcd, no lease ends while the cluster `is_corrupt`: its client could get no new one."""
+        self.has_open_ports = True
         self._is_corrupt = is_corrupt
         self._node = node
         self._store = store
@@ -65,7 +67,6 @@ class LeaseExpiry:
         self._outages = Outages(node, self._election_ns)
         self._report_at_ns: int | None = None
         self._resumed_ns = 0  # when this process saw its first leader, or the end of its last outage
-        self._is_stopped = False
         self._round: _Round | None = None
         self._cleared_ns = 0  # the time of the last complete round
         self._late_ticks: dict[int, int] = {}  # for each member that owes a response
@@ -86,13 +87,9 @@ class LeaseExpiry:
             self._count_tick()
             self._work()
 
-    def stop(self) -> None:
-        """Call this when the member closes its ports. It may lead for some more seconds, which must not count."""
-        self._is_stopped = True
-
     @property
     def _leads(self) -> bool:
-        return self._node.is_leader and self._node.term == self._term and not self._is_stopped
+        return self._node.is_leader and self._node.term == self._term
 
     @property
     def _can_report(self) -> bool:
@@ -102,8 +99,9 @@ class LeaseExpiry:
         if not self._leads:
             return
         leases, outages = self._store.keys.leases, self._outages
-        outages.observe()
-        if self._is_busy or not self._node.has_room:
+        refuses = not (self.has_open_ports and self._node.has_room)
+        outages.observe(refuses)
+        if self._is_busy or refuses:
             return
         if not len(leases):
             outages.unreported_ns = 0

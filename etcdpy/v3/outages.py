@@ -1,8 +1,8 @@
 """Measures the *outages* within one term of a leader: the times in which it could commit no renewal.
 
-Its disk was full, or it *stalled* for an election timeout: an entry waited for a disk or a quorum, or the process did
-not run. An idle leader notices a hanging disk only at its next entry. So such a stall counts up to twice, but not from
-before the last applied entry.
+It refused them, because its disk was full or its ports were closed. Or it *stalled* for an election timeout: an entry
+waited for a disk or a quorum, or the process did not run. An idle leader notices a hanging disk only at its next
+entry. So such a stall counts up to twice, but not from before the last applied entry.
 
 Each outage is reported in the log. If the report stalls, too, the cluster is only slow, and renewals do succeed. Then a
 stall is an outage only if requests time out. Otherwise, no lease would ever end on a slow disk.
@@ -29,25 +29,25 @@ class Outages:
         self._election_ns = election_ns
         self._applied_index = node.status.applied_index
         self._applied_ns = self.served_ns
-        self._was_full = False
+        self._has_refused = False
         self._slow_until_ns = 0
 
-    def observe(self) -> None:
+    def observe(self, refuses: bool) -> None:
         """Call this at each tick, and before each use of the attributes."""
         node = self._node
-        if not node.has_room:
-            self._was_full = True
+        if refuses:
+            self._has_refused = True
             return
         now_ns, index = node.now_ns(), node.status.applied_index
         has_applied = index > self._applied_index
         if index < node.last_index and not has_applied:
             return
         stall_ns = now_ns - self.served_ns
-        if self._was_full:
+        if self._has_refused:
             self.unreported_ns += stall_ns
         elif stall_ns > (node.request_timeout * 1e9 if now_ns < self._slow_until_ns else self._election_ns):
             self.unreported_ns += min(2 * stall_ns, now_ns - self._applied_ns) if has_applied else stall_ns
-        self.served_ns, self._was_full = now_ns, False
+        self.served_ns, self._has_refused = now_ns, False
         if has_applied:
             self._applied_index, self._applied_ns = index, now_ns
 

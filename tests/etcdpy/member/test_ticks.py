@@ -75,11 +75,14 @@ def test_a_leader_that_refuses_clients_ends_no_lease(reason: str) -> None:
     leader = Leader()
     leader.store.grant_lease(7, 2, leader.time_ns)
     if reason == "closed ports":
-        leader.lease_expiry.stop()
+        leader.lease_expiry.has_open_ports = False
     else:
         leader.state.v3.alarms.add((1, AlarmKind.CORRUPT))
     for _ in range(5):
         leader.tick_after(1)
+    assert leader.store.keys.leases.get(7)
+    leader.lease_expiry.has_open_ports = True
+    leader.tick_after(0, ticks=3)
     assert leader.store.keys.leases.get(7)
 
 
