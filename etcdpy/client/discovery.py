@@ -31,35 +31,35 @@ class Discovery:
 
     def learn(self, asked: Endpoint, own: str | None, urls: Mapping[str, Iterable[str]], seconds: float) -> Flow[None]:
         """`urls` has those of each member's id. `own` is the id of the asked member, if its response has it."""
-        members = {member: _valid(advertised) for member, advertised in urls.items()}
+        members = {member: valid_endpoints(advertised) for member, advertised in urls.items()}
         given = self._endpoints.given
         for one in given:
             if one.member not in members:
-                one.member = next((member for member in members if _is_among(one, members[member])), "")
+                one.member = next((member for member in members if is_among(one, members[member])), "")
         if not asked.learned:
             asked.member = own or asked.member or (yield from _identify(asked, [*members], seconds))
             # A member that isn't listed, such as a learner, shows no mapping.
-            self._is_mapped = not _is_among(asked, members.get(asked.member, [asked] if own else []))
+            self._is_mapped = not is_among(asked, members.get(asked.member, [asked] if own else []))
         taken = [url for one in given for url in members.get(one.member, ())]
-        others = [url for advertised in members.values() for url in advertised if not _is_among(url, taken)]
+        others = [url for advertised in members.values() for url in advertised if not is_among(url, taken)]
         if self._is_mapped and len(given) >= len(members):  # the other given URLs are those of the other members
             others = []
-        if not asked.learned and not self._shares_localhost and any(map(_is_local, others)):
-            self._shares_localhost = (_is_local(asked) and not self._is_mapped) or (
+        if not asked.learned and not self._shares_localhost and any(map(is_local, others)):
+            self._shares_localhost = (is_local(asked) and not self._is_mapped) or (
                 yield from self._is_on_localhost(asked, members.get(asked.member, []), seconds)
             )
-        self._endpoints.learn(one.url for one in others if self._shares_localhost or not _is_local(one))
+        self._endpoints.learn(one.url for one in others if self._shares_localhost or not is_local(one))
 
     def _is_on_localhost(self, asked: Endpoint, advertised: list[Endpoint], seconds: float) -> Flow[bool]:
         """Whether a local URL of the asked member leads to the very same process."""
         for one in advertised:
-            if _is_local(one) and one.is_tls == self._endpoints.have_tls:
+            if is_local(one) and one.is_tls == self._endpoints.have_tls:
                 started = yield from _start_time(one, seconds / 2)
                 return bool(started) and started == (yield from _start_time(asked, seconds / 2))
         return False
 
 
-def _valid(urls: Iterable[str]) -> list[Endpoint]:
+def valid_endpoints(urls: Iterable[str]) -> list[Endpoint]:
     found = []
     for url in urls:
         with suppress(ValueError):
@@ -67,11 +67,11 @@ def _valid(urls: Iterable[str]) -> list[Endpoint]:
     return found
 
 
-def _is_local(endpoint: Endpoint) -> bool:
+def is_local(endpoint: Endpoint) -> bool:
     return bool(endpoint.path or _LOCAL_HOST.fullmatch(endpoint.host))
 
 
-def _is_among(endpoint: Endpoint, others: list[Endpoint]) -> bool:
+def is_among(endpoint: Endpoint, others: list[Endpoint]) -> bool:
     hosts = _LOCALHOST if endpoint.host in _LOCALHOST else (endpoint.host,)
     return any(one.host in hosts and (one.port, one.path) == (endpoint.port, endpoint.path) for one in others)
 
