@@ -12,6 +12,7 @@ import click
 
 from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Connection, Target
+from etcdpy.cli.member_urls import MemberUrls
 from etcdpy.client import EtcdError, NoV2Api, membership
 from etcdpy.client.http import Request
 
@@ -88,13 +89,14 @@ def _show(tables: Iterator[list[Row]]) -> None:
 def _tables(target: Target, interval: float) -> Iterator[list[Row]]:
     """Yields a table for each interval, until Ctrl-C."""
     before: dict[str, Sample] = {}
-    cluster = Connection(target, "simple")
+    cluster, places = Connection(target, "simple"), MemberUrls(target)
     try:
         while True:
             members = cluster.run(membership.listing(cluster.session)).members
+            chosen = places.choose([(member["id"], member["clientURLs"]) for member in members])
             rows = []
-            for member in members:
-                url = next(iter(member["clientURLs"]), "")
+            for member, urls in zip(members, chosen, strict=True):
+                url = next(iter(urls), "")
                 sample = _look(target, url) if url else None
                 rows.append(_row(member["name"] or member["id"], url, before.get(url), sample))
                 if sample is not None:

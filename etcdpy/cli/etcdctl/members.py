@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from typing import Any
 
 from etcdpy.cli.etcdctl.command import NOT_HEALTHY, Command, Failure, Flag, Options
 from etcdpy.cli.etcdctl.connection import Connection
+from etcdpy.cli.member_urls import MemberUrls
 from etcdpy.client import membership
 from etcdpy.client.errors import EtcdError
 from etcdpy.client.http import Request
@@ -86,8 +88,10 @@ def cluster_health(etcd: Connection, options: Options) -> None:
     except EtcdError:
         print("cluster may be unhealthy: failed to list members")
         raise
+    places = MemberUrls(etcd.target)
     while True:
-        healthy = sum(_is_healthy(etcd, member) for member in members)
+        chosen = places.choose([(member["id"], member["clientURLs"] or ()) for member in members])
+        healthy = sum(_is_healthy(etcd, member["id"], urls) for member, urls in zip(members, chosen, strict=True))
         state = "healthy" if healthy == len(members) else "degraded" if healthy else "unavailable"
         print(f"cluster is {state}", flush=True)
         if not options["forever"]:
@@ -98,9 +102,8 @@ def cluster_health(etcd: Connection, options: Options) -> None:
         raise Failure(NOT_HEALTHY, "")
 
 
-def _is_healthy(etcd: Connection, member: dict[str, Any]) -> bool:
+def _is_healthy(etcd: Connection, id_: str, urls: Sequence[str]) -> bool:
     """Asks the member itself, and prints the result."""
-    id_, urls = member["id"], member["clientURLs"]
     if not urls:
         print(f"member {id_} is unreachable: no available published client urls")
         return False

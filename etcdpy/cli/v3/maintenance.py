@@ -9,6 +9,7 @@ import click
 
 from etcdpy.cli.clients import v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
+from etcdpy.cli.member_urls import MemberUrls
 from etcdpy.cli.v3.flags import NUMBER, GoCommand, connects_and_prints, describe
 from etcdpy.cli.v3.output import Printer, show
 from etcdpy.client import EtcdError
@@ -60,7 +61,8 @@ def status(target: Target, printer: Printer, cluster: bool) -> None:
     urls = target.endpoints
     if cluster:
         with v3_client_of(target) as etcd:
-            urls = tuple(url for member in etcd.members() for url in member.client_urls)
+            members = MemberUrls(target).choose([(member.id, member.client_urls) for member in etcd.members()])
+        urls = tuple(url for of_member in members for url in of_member)
     with ThreadPoolExecutor() as threads:
         statuses = [*threads.map(lambda url: _status_of(target, url), urls)]
     show(printer.statuses([(url, one) for url, one in zip(urls, statuses, strict=True) if one]))
