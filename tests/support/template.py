@@ -81,6 +81,7 @@ def use_streams(streams: list[int]) -> None:
     sys.stdin = os.fdopen(0, errors=sys.stdin.errors, closefd=False)
     sys.stdout = os.fdopen(1, "w", errors=sys.stdout.errors, closefd=False)
     sys.stderr = os.fdopen(2, "w", buffering=1, errors=sys.stderr.errors, closefd=False)
+    sys.__stdin__, sys.__stdout__, sys.__stderr__ = sys.stdin, sys.stdout, sys.stderr
 
 
 def run(command: list[str], environment: dict[str, str], directory: str) -> NoReturn:

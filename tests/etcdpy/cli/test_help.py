@@ -17,6 +17,17 @@ from tests.support.etcdctl import etcdctl, etcdpyctl
 from tests.support.forking import ETCDPYCTL, run
 
 
+def _make_help_options(command: click.Command, parent: click.Context | None = None) -> None:
+    """Click keeps the help option of a command's first use. Other tests use commands without their group and its -h."""
+    context = click.Context(command, parent, **command.context_settings)
+    command.get_help_option(context)
+    for name in command.list_commands(context) if isinstance(command, click.Group) else ():
+        _make_help_options(command.get_command(context, name), context)
+
+
+_make_help_options(commands)
+
+
 def _walk(command: click.Command, words: tuple[str, ...] = ()) -> list[str]:
     if not isinstance(command, click.Group):
         return [" ".join(words)]

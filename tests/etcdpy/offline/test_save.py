@@ -95,7 +95,7 @@ def answering(answer: bytes) -> Iterator[str]:
 
 
 def test_a_member_that_stops_in_the_middle_is_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.offline.save.ANSWER_SECONDS", None)
+    monkeypatch.setattr("etcdpy.offline.save.ANSWER_SECONDS", 3600)
     monkeypatch.setattr("etcdpy.offline.save.SILENCE_SECONDS", 0.01)
     with (
         answering(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n") as url,

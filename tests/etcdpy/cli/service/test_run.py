@@ -14,6 +14,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Self
 
+import psutil
 import pytest
 from click.testing import CliRunner, Result
 
@@ -124,6 +125,9 @@ def test_the_check_of_a_protocol_is_for_its_ports(registered: Registered) -> Non
         assert (dns.port, dns.protocol, dns.health) == (port, "udp", "passing")
 
 
+@pytest.mark.skipif(
+    sum(one.isup for one in psutil.net_if_stats().values()) < 2, reason="this machine has only the loopback network"
+)
 def test_a_port_that_other_hosts_cannot_reach(registered: Registered) -> None:
     with Server("web") as server:
         port = server.open(host="127.0.0.1")
