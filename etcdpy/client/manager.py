@@ -84,7 +84,8 @@ class Manager:
         """A member without a leader still serves some requests. It is not back because of these."""
         if self.losses and (needed_leader or endpoint.failures) and self.losses.pop(endpoint.url, None) is not None:
             logger().info("member %s is back", endpoint.url)
-        self._endpoints.answered(endpoint)
+        if endpoint.failed_at or endpoint is not self._endpoints.current or not endpoint.has_answered:
+            self._endpoints.answered(endpoint)
 
     def lost(self, endpoint: Endpoint, failure: ConnectionFailed) -> None:
         if not self.is_closed and not isinstance(failure, Postponed):

@@ -71,8 +71,8 @@ class Search:
 
     def __init__(self, session: BaseSession, timeout: float, waits: bool = False) -> None:
         self.deadline = now() + timeout
-        self._timeout = timeout
-        self.attempt = min(timeout / 3, FIRST_ATTEMPT_SECONDS)
+        self.timeout = timeout
+        self.attempt = timeout / 3 if timeout < 3 * FIRST_ATTEMPT_SECONDS else FIRST_ATTEMPT_SECONDS
         """The time after which a silent member is left. It doubles after each round with such a member."""
         self._session = session
         self._waits = self._obeys_backoff = waits
@@ -81,8 +81,8 @@ class Search:
         """For each URL the reason, and whether it was unreachable."""
         self._is_worth_waiting = self._met_silence = False
 
-    def next_member(self) -> Flow[Endpoint]:
-        """Raises Unavailable with the reasons for all members."""
+    def next_attempt(self) -> Flow[tuple[Endpoint, float, float]]:
+        """A member, the seconds for reaching it, and all that are left. Raises Unavailable with all reasons."""
         session = self._session
         while now() < self.deadline:
             if not self._tried:
@@ -97,7 +97,8 @@ class Search:
             seconds = min(self.attempt, self.seconds_left())
             try:
                 if endpoint.trusted or (yield from session.belongs_to_cluster(endpoint, seconds)):
-                    return endpoint
+                    left = self.seconds_left()
+                    return endpoint, min(self.attempt, left), left
             except ConnectionFailed as failure:
                 self.lost(endpoint, failure)
         raise self._error()
@@ -105,7 +106,7 @@ class Search:
     def _wait(self) -> Flow[None]:
         if self._tried and not self._is_hopeless:
             if self._met_silence:
-                self.attempt = min(2 * self.attempt, self._timeout)
+                self.attempt = min(2 * self.attempt, self.timeout)
             self._tried.clear()
             self._obeys_backoff, self._met_silence = True, False
             yield Sleep(min(ROUND_PAUSE_SECONDS, self.seconds_left()))

@@ -62,9 +62,10 @@ class Session(BaseSession):
         reads = not request.writes
         answer: Answer | Overtaken[Answer]
         while True:
-            endpoint, ready = ready or (yield from search.next_member()), None
-            left = search.seconds_left()
-            attempt = min(search.attempt, left)
+            endpoint, attempt, left = (
+                (ready, search.attempt, search.timeout) if ready else (yield from search.next_attempt())
+            )
+            ready = None
             try:
                 try:
                     answer = yield Exchange(endpoint, request, attempt, attempt if reads else left, left, reads)
@@ -102,9 +103,9 @@ class Session(BaseSession):
         """Returns a stream from the first member that starts one. Raises Unavailable and NoV2Api."""
         search = _Search(self, self.timeout if timeout is None else timeout)
         while True:
-            endpoint = yield from search.next_member()
+            endpoint, attempt, _ = yield from search.next_attempt()
             try:
-                stream: Stream = yield Open(endpoint, request, min(search.attempt, search.seconds_left()))
+                stream: Stream = yield Open(endpoint, request, attempt)
             except ConnectionFailed as failure:
                 search.lost(endpoint, (yield from explain(endpoint, failure)))
                 continue

@@ -9,16 +9,18 @@ import os
 import ssl
 from abc import abstractmethod
 from collections import defaultdict, deque
+from functools import partial
 from typing import Final, TypeVar, cast
 from weakref import WeakKeyDictionary
 
 from etcdpy.client.aio.pools import Pool, Pools
 from etcdpy.client.aio.sockets import connect
+from etcdpy.client.aio.timeouts import Timeouts, wake
 from etcdpy.client.candidates import Candidates
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import ClientClosed
 from etcdpy.client.flow import Effect, Exchange, Flow, Open, Overdue, Receive, Sleep, now
-from etcdpy.client.http import Answer, ConnectionFailed, Request, closed_early
+from etcdpy.client.http import Answer, ConnectionFailed, Request, closed_early, timed_out
 from etcdpy.client.sockets import failure_of, is_readable
 
 T = TypeVar("T")
@@ -42,7 +44,8 @@ class Interrupted(Exception):
 class Connection(asyncio.Protocol):
     """One connection to a member, used by one request at a time."""
 
-    def __init__(self) -> None:
+    def __init__(self, timeouts: Timeouts) -> None:
+        self._timeouts = timeouts
         self.is_reused = False
         self.is_fast = False
         self.is_stream = False
@@ -80,21 +83,14 @@ class Connection(asyncio.Protocol):
 
     async def receive(self, seconds: float) -> None:
         """Waits until more of the answer has arrived since the last call. Raises ConnectionFailed."""
-        if self._has_news:
-            self._has_news = False
-            return
-        if self._failure is not None:
-            raise self._failure
-        loop = asyncio.get_running_loop()
-        self._waiter = loop.create_future()
-        timer = loop.call_later(max(seconds, 0.0), self._give_up)
-        if self._transport is not None:
-            self._transport.resume_reading()
-        try:
-            await self._waiter
-        finally:
-            timer.cancel()
-            self._waiter = None
+        if not self._has_news and self._failure is None:
+            self._waiter = self._loop.create_future()
+            if self._transport is not None:
+                self._transport.resume_reading()
+            await self._timeouts.wait(self._waiter, seconds)
+        if not self._has_news:
+            raise self._failure or timed_out()
+        self._has_news = False
 
     def close(self) -> None:
         if self._process != os.getpid():  # a forked child shares the selector of its parent's loop
@@ -103,14 +99,10 @@ class Connection(asyncio.Protocol):
         if self._transport is not None and not self._loop.is_closed():
             self._transport.abort()
 
-    def _give_up(self) -> None:
-        if self._waiter is not None and not self._waiter.done():
-            self._waiter.set_exception(ConnectionFailed("no answer in time", sent=True, silent=True))
-
     def _fail(self, failure: ConnectionFailed) -> None:
         self._failure = self._failure or failure
-        if self._waiter is not None and not self._waiter.done():
-            self._waiter.set_exception(self._failure)
+        if self._waiter is not None:
+            wake(self._waiter)
 
     # Called by asyncio
 
@@ -129,10 +121,9 @@ class Connection(asyncio.Protocol):
             return
         if self.is_stream and self._transport is not None:
             self._transport.pause_reading()  # until the next `receive`: events queue on the server, not here
-        if self._waiter is not None and not self._waiter.done():
-            self._waiter.set_result(None)
-        else:
-            self._has_news = True
+        self._has_news = True
+        if self._waiter is not None:
+            wake(self._waiter)
 
     def connection_lost(self, error: Exception | None) -> None:
         failure = closed_early() if error is None else failure_of(error, sent=True)
@@ -366,7 +357,7 @@ class Connections:
 
     async def _connect(self, endpoint: Endpoint, seconds: float) -> Connection:
         pool = self._pools.here()
-        connection, plain = await connect(Connection, endpoint, self._tls, seconds)
+        connection, plain = await connect(partial(Connection, pool.timeouts), endpoint, self._tls, seconds)
         if self._is_closed:  # `close` was called in the meantime
             connection.close()
             raise ClientClosed("this client is closed")

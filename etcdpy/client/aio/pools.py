@@ -31,7 +31,7 @@ class Pool:
         self.free_slots = slots
         self._queue: deque[asyncio.Future[None]] = deque()
         self._granted: set[asyncio.Future[None]] = set()
-        self._timeouts = Timeouts(self.loop)
+        self.timeouts = Timeouts(self.loop)
         self._process = os.getpid()
         self._lifetime = self._live()
         with suppress(StopIteration):
@@ -64,7 +64,7 @@ class Pool:
         began, turn = now(), self.loop.create_future()
         self._queue.append(turn)
         try:
-            await self._timeouts.wait(turn, deadline - began)
+            await self.timeouts.wait(turn, deadline - began)
             if turn not in self._granted or endpoint.failed_at > began or now() >= deadline:
                 raise Postponed
         except BaseException:

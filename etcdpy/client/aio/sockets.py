@@ -21,6 +21,7 @@ async def connect(
     make: Callable[[], P], endpoint: Endpoint, tls: ssl.SSLContext | None, seconds: float, alpn: str = ""
 ) -> tuple[P, socket.socket]:
     """Raises ConnectionFailed."""
+    await asyncio.sleep(0)  # thousands of tasks may start in this turn of the loop, which is not the member's fault
     try:
         async with asyncio.timeout(seconds):
             if not endpoint.is_tls:

@@ -49,6 +49,7 @@ class Connection:
         except (OSError, ValueError) as error:
             raise failure_of(error, sent=False) from None
         self._is_tls = endpoint.is_tls
+        self._timeout = seconds
 
     def is_usable(self) -> bool:
         """Whether the connection is still open. On an idle connection, only its end can arrive."""
@@ -58,7 +59,7 @@ class Connection:
     def send(self, data: bytes, seconds: float) -> None:
         sent = 0
         try:
-            self._socket.settimeout(seconds)
+            self._set_timeout(seconds)
             sent = self._socket.send(data)
             if sent < len(data):
                 self._socket.sendall(data[sent:])
@@ -68,13 +69,18 @@ class Connection:
     def receive(self, answer: Answer, seconds: float) -> None:
         """Waits for more data and adds it to the answer."""
         try:
-            self._socket.settimeout(max(seconds, 0.001))
+            self._set_timeout(seconds)
             data = self._socket.recv(READ_BYTES)
         except OSError as error:
             raise failure_of(error, sent=True) from None
         if not data:
             raise closed_early()
         answer.feed(data)
+
+    def _set_timeout(self, seconds: float) -> None:
+        if seconds != self._timeout:  # a change costs a system call
+            self._socket.settimeout(min(max(seconds, 0.001), threading.TIMEOUT_MAX))
+            self._timeout = seconds
 
     def interrupt(self) -> None:
         """Ends a `receive` that waits in another thread; that thread closes the connection."""
@@ -291,7 +297,7 @@ class Connections:
             connection.is_fast = request.is_fast
             answer, is_sent = Answer(), False
             try:
-                connection.send(data, attempt)
+                connection.send(data, first_byte if first_byte > attempt else attempt)
                 is_sent = True
                 connection.receive(answer, first_byte)
             except BaseException as failure:

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any, Final
 
 from etcdpy.protocol.kinds import BOOL, BYTES, INT64, STRING, UINT32, UINT64, Enum, Field, Fields, Message
+from etcdpy.protocol.messages import RESPONSE_HEADER
 
 _VARINT, _SIZED = 0, 2
 _FIXED_BYTES: Final = {1: 8, 5: 4}
 """The other wire types. The schema has none of them."""
 _RANGES: Final = {INT64: (-(1 << 63), 1 << 63), UINT64: (0, 1 << 64), UINT32: (0, 1 << 32), BOOL: (0, 2)}
+_IDS: Final = re.compile(rb"\x08[\x80-\xff]{0,9}[\0-\x7f]\x10[\x80-\xff]{0,9}[\0-\x7f]")
 _ONE_BYTE: Final = [bytes([number]) for number in range(128)]
 
 
@@ -40,7 +43,9 @@ def encode(message: Message, fields: Mapping[str, Any]) -> bytes:
         if value is None:
             continue
         field, tag = known[name]
-        if not field.is_repeated:
+        if type(value) is bytes and value and field.kind is BYTES and not field.is_repeated:  # keys and values
+            data += tag, _varint(len(value)), value
+        elif not field.is_repeated:
             encoded = _encode_value(field, value)
             if encoded != b"\0" or field.oneof or isinstance(field.kind, Message):
                 data.append(tag + encoded)
@@ -120,7 +125,7 @@ def _decode(message: Message, data: bytes, at: int, end: int) -> Fields:  # noqa
         elif kind is BYTES:
             value = data[begin:at]
         elif type(kind) is Message:
-            value = _decode(kind, data, begin, at)
+            value = {**_decode_header(data[begin:at])} if kind is RESPONSE_HEADER else _decode(kind, data, begin, at)
         elif kind is STRING:
             value = data[begin:at].decode("utf-8", "surrogateescape")
         elif kind is BOOL:
@@ -132,6 +137,20 @@ def _decode(message: Message, data: bytes, at: int, end: int) -> Fields:  # noqa
     if at != end:
         raise IndexError
     return fields
+
+
+@lru_cache(8)
+def _decode_header(data: bytes) -> Fields:
+    """All responses of a member have the same two long ids, and those of one revision have the same header."""
+    ids = _IDS.match(data)
+    if ids is None:
+        return _decode(RESPONSE_HEADER, data, 0, len(data))
+    return _decode_ids(ids[0]) | _decode(RESPONSE_HEADER, data, ids.end(), len(data))
+
+
+@lru_cache(32)
+def _decode_ids(data: bytes) -> Fields:
+    return _decode(RESPONSE_HEADER, data, 0, len(data))
 
 
 def _read_varint(data: bytes, at: int, first: int) -> tuple[int, int]:

@@ -7,7 +7,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from functools import lru_cache
 from math import ceil, inf
 from typing import Any, Final
 from urllib.parse import unquote
@@ -25,7 +24,11 @@ SILENCE_SECONDS: Final = 6.0
 """Then a PING asks whether the member lives: a paused one still answers TCP's keep-alives. etcd hangs up on PINGs that
 are less than 5 s apart, or that come without an open stream."""
 PING_SECONDS: Final = 3.0
-USER_AGENT: Final = f"etcdpy/{__version__}".encode()
+_COMMON_HEADERS: Final = (
+    (b"content-type", b"application/grpc"),
+    (b"te", b"trailers"),
+    (b"user-agent", f"etcdpy/{__version__}".encode()),
+)
 
 STREAM_WINDOW: Final = 256 << 10
 CONNECTION_WINDOW: Final = (1 << 31) - 1
@@ -87,6 +90,8 @@ class Http2:
             (b":scheme", b"https" if endpoint.is_tls else b"http"),
             (b":authority", endpoint.name.encode("ascii", "ignore")),
         )
+        self._last_kind: object = None
+        self._last_headers: Headers = ()
         self.streams: dict[int, Stream] = {}
         self._max_streams = 1 << 31
         self._last_started = self._last_sent = 0
@@ -110,18 +115,13 @@ class Http2:
 
     def start(self, call: Call, seconds: float) -> Stream:
         """`seconds` are left of the call's time. Raises ConnectionFailed."""
-        headers = (
-            *self._pseudo_headers,
-            (b":path", call.path.encode()),
-            (b"content-type", b"application/grpc"),
-            (b"te", b"trailers"),
-            (b"user-agent", USER_AGENT),
-            *call.metadata,
-            *(() if call.streams_responses or seconds > 1e7 else _timeout_header(ceil(seconds * 100))),
-        )
+        centiseconds = None if call.streams_responses or seconds > 1e7 else ceil(seconds * 100)
+        if (kind := (call.path, call.metadata, centiseconds)) != self._last_kind:
+            headers = (b":path", call.path.encode()), *_COMMON_HEADERS, *call.metadata, *_timeout_header(centiseconds)
+            self._last_kind, self._last_headers = kind, self._pseudo_headers + headers
         data = prefix(len(call.message)) + call.message
         try:
-            self._last_started = number = self._engine.send_request(headers)
+            self._last_started = number = self._engine.send_request(self._last_headers)
             self._engine.send_data(number, data, end_stream=not call.streams_requests)
         except ngh2.NGH2Error as error:
             self.is_retired = True
@@ -280,7 +280,7 @@ class Http2:
         headers: Headers = event.headers
         if is_first and headers[0][1] == b"200" and not event.end_stream:  # type: ignore[union-attr]
             return
-        stream.status = _status_of(dict(headers))
+        stream.status = (0, "") if (b"grpc-status", b"0") in headers else _status_of(dict(headers))
         if stream.wake is not None:
             stream.wake()
 
@@ -357,17 +357,16 @@ _HANDLERS: Final[dict[type, Callable[[Http2, Any], None]]] = {
 }
 
 
-@lru_cache(64)
-def _timeout_header(centiseconds: int) -> Headers:
+def _timeout_header(centiseconds: int | None) -> Headers:
     """It is rounded up, so most calls have the same one, which HPACK sends as one byte. It has at most 8 digits."""
+    if centiseconds is None:
+        return ()
     value = b"%dm" % max(10 * centiseconds, 1) if centiseconds < 10**7 else b"%dS" % ceil(centiseconds / 100)
     return ((b"grpc-timeout", value),)
 
 
 def _status_of(headers: dict[bytes, bytes]) -> tuple[int, str]:
     code = headers.get(b"grpc-status", b"")
-    if code == b"0":
-        return 0, ""
     if code.isdigit() and len(code) < 3:
         return int(code), unquote(headers.get(b"grpc-message", b""))
     status = headers.get(b":status", b"200")

@@ -78,11 +78,13 @@ class Scan:
 
 
 def put(session: Session, key: Data, value: Data, lease: LeaseOrId, ttl: int | None) -> Flow[int]:
-    return _with_ttl(session, Put(key, value, lease), ttl, _put)
+    operation = Put(key, value, lease)
+    return _put(session, operation) if ttl is None else _with_ttl(session, operation, ttl, _put)
 
 
 def create(session: Session, key: Data, value: Data, lease: LeaseOrId, ttl: int | None) -> Flow[int]:
-    return _with_ttl(session, Put(key, value, lease), ttl, _create)
+    operation = Put(key, value, lease)
+    return _create(session, operation) if ttl is None else _with_ttl(session, operation, ttl, _create)
 
 
 def _put(session: Session, operation: Put) -> Flow[int]:
@@ -97,11 +99,7 @@ def _create(session: Session, operation: Put) -> Flow[int]:
     return result.revision
 
 
-def _with_ttl(
-    session: Session, operation: Put, ttl: int | None, write: Callable[[Session, Put], Flow[int]]
-) -> Flow[int]:
-    if ttl is None:
-        return (yield from write(session, operation))
+def _with_ttl(session: Session, operation: Put, ttl: int, write: Callable[[Session, Put], Flow[int]]) -> Flow[int]:
     if "lease" in operation.fields:
         raise ValueError(f"ttl {ttl!r}: a key has either a lease or a ttl")
     operation.fields["lease"] = lease = yield from leases.grant(session, ttl)

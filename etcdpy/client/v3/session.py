@@ -157,9 +157,10 @@ class Session(BaseSession):
         is_patient = request.writes or request.method is methods.SNAPSHOT
         reply: Reply | Overtaken[Response]
         while True:
-            endpoint, ready = ready or (yield from search.next_member()), None
-            left = search.seconds_left()
-            attempt = min(search.attempt, left)
+            endpoint, attempt, left = (
+                (ready, search.attempt, search.timeout) if ready else (yield from search.next_attempt())
+            )
+            ready = None
             try:
                 try:
                     reply = yield self._call(endpoint, request, attempt, left if is_patient else attempt / 2, left)

@@ -23,6 +23,7 @@ import uvloop
 from etcdpy.client import AsyncClient, Client, ClientClosed, Unavailable
 from etcdpy.client.aio import connections as aio_connections
 from etcdpy.client.aio.connections import REQUESTS_AT_ONCE, AsyncStream, Connection, Connections
+from etcdpy.client.aio.timeouts import Timeouts
 from etcdpy.client.blocking import connections as blocking_connections
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.flow import Effect, Exchange, Flow, Open, Receive, Sleep
@@ -114,7 +115,7 @@ def test_many_requests_at_once_need_few_connections(etcdpy_url: str) -> None:
 
 def test_a_cancelled_call_loses_no_line() -> None:
     async def work() -> None:
-        answer, connection = Answer(), Connection()
+        answer, connection = Answer(), Connection(Timeouts(asyncio.get_running_loop()))
         answer.feed(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
         connection._answer = answer
         stream = AsyncStream(Mock(), Endpoint("http://a"), connection, answer)
@@ -161,7 +162,7 @@ def connected(transport: Mock) -> Connection:
     """It has sent a request."""
     transport.is_closing.return_value = False
     transport.get_extra_info().fileno.return_value = 0
-    connection = Connection()
+    connection = Connection(Timeouts(asyncio.get_running_loop()))
     connection.connection_made(transport)
     connection.send(b"", Answer())
     return connection
@@ -191,8 +192,8 @@ def test_an_answer_that_arrives_in_parts_wakes_its_reader_for_each() -> None:
         receiving = asyncio.create_task(connection.receive(10))
         await asyncio.sleep(1)
         connection.data_received(b"HTTP/1.1")
-        connection.data_received(b" 200 OK")
         await receiving
+        connection.data_received(b" 200 OK")
         await connection.receive(10)
         with pytest.raises(ConnectionFailed, match="no answer in time"):
             await connection.receive(10)

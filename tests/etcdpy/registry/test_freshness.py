@@ -156,7 +156,7 @@ def test_without_a_proof_the_watch_ends_after_some_seconds(member: Member, reply
         member.wait(copy, stream)
     assert 10 < member.time - begin < 12
     assert len(member.questions) < 25
-    assert stream.endpoint.failures == 1
+    assert stream.endpoint.failed_at == member.time, "the next watch begins at another member"
     assert copy.current_at == 0
 
 

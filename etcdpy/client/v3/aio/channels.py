@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
+from collections import defaultdict
 from collections.abc import Awaitable
 from functools import partial
 from typing import Final, cast
@@ -34,10 +35,10 @@ READS_BEFORE_WRITE: Final = 2
 class Channel(asyncio.BufferedProtocol):
     """One HTTP/2 connection. It writes once in each turn of the loop."""
 
-    def __init__(self, endpoint: Endpoint) -> None:
+    def __init__(self, endpoint: Endpoint, timeouts: Timeouts) -> None:
         self.http2 = Http2(endpoint)
         self._loop = asyncio.get_running_loop()
-        self._timeouts = Timeouts(self._loop)
+        self._timeouts = timeouts
         self._process = os.getpid()
         self._transport: asyncio.Transport | None = None
         self._descriptor = -1
@@ -169,13 +170,13 @@ class AsyncMessages(AsyncSource):
 class PendingReply(AsyncSource):
     """A call from its start to its `Reply`."""
 
-    def __init__(self, channel: Channel, call: Call, deadline: float) -> None:
+    def __init__(self, channel: Channel, call: Call, deadline: float, seconds: float) -> None:
         self.endpoint = call.endpoint
         self._channel = channel
         self._deadline = deadline
         self._reads = channel.http2.reads
-        self._stream = channel.start(call, deadline - now())
-        self._is_late = self._is_streaming = False
+        self._stream = channel.start(call, seconds)
+        self._is_late = self._is_done = False
 
     @property
     def silent_since(self) -> float:
@@ -192,12 +193,12 @@ class PendingReply(AsyncSource):
             if self._is_late:
                 return None
         reply = channel.http2.reply(stream, None if stream.is_unary else AsyncMessages(self.endpoint, channel, stream))
-        self._is_streaming = reply.stream is not None
+        self._is_done = reply.stream is not None or not (stream.unread or stream.id in channel.http2.streams)
         return reply
 
     def close(self) -> None:
         channel = self._channel
-        if not self._is_streaming and channel.is_here:
+        if not self._is_done and channel.is_here:
             if self._is_late and channel.http2.reads == self._reads:
                 channel.http2.is_suspect = True
             channel.cancel(self._stream)
@@ -232,8 +233,9 @@ class Channels(Connections):
         pending = None
         try:
             channel = pool.find(endpoint) or await pool.connect_once(endpoint, min(effect.attempt, deadline - now()))
-            pending = PendingReply(channel, effect, deadline)
-            if reply := await pending.receive(min(effect.first_byte, deadline - now())):
+            left = deadline - now()
+            pending = PendingReply(channel, effect, deadline, left)
+            if reply := await pending.receive(effect.first_byte if effect.first_byte < left else left):
                 return reply
             if not effect.lingers:
                 raise timed_out()
@@ -254,7 +256,7 @@ class ChannelPool(Pool):
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         super().__init__(READS_AT_ONCE)
         self._tls = tls
-        self._channels: dict[str, list[Channel]] = {}
+        self._channels: defaultdict[str, list[Channel]] = defaultdict(list)
         self._connecting: dict[str, asyncio.Task[ConnectionFailed | None]] = {}
         self._is_closed = False
 
@@ -271,7 +273,7 @@ class ChannelPool(Pool):
     def find(self, endpoint: Endpoint) -> Channel | None:
         if self._is_closed:
             raise ClientClosed("this client is closed")
-        channels = self._channels.setdefault(endpoint.url, [])
+        channels = self._channels[endpoint.url]
         for channel in channels:
             if channel.http2.has_room and channel.http2.has_settings:
                 return channel
@@ -283,7 +285,10 @@ class ChannelPool(Pool):
 
     async def connect_once(self, endpoint: Endpoint, seconds: float) -> Channel:
         """All callers wait for the same attempt. Raises ConnectionFailed."""
+        await asyncio.sleep(0)  # as in `connect`
         deadline = now() + seconds
+        if channel := self.find(endpoint):
+            return channel
         while True:
             task = self._connecting.get(endpoint.url)
             if task is None or task.done():
@@ -299,7 +304,9 @@ class ChannelPool(Pool):
     async def _open_channel(self, endpoint: Endpoint, seconds: float) -> ConnectionFailed | None:
         deadline, channels = now() + seconds, self._channels[endpoint.url]
         try:
-            channel, plain = await connect(partial(Channel, endpoint), endpoint, self._tls, seconds, "h2")
+            channel, plain = await connect(
+                partial(Channel, endpoint, self.timeouts), endpoint, self._tls, seconds, "h2"
+            )
         except ConnectionFailed as failure:
             return failure
         channels.append(channel)

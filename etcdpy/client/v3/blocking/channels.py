@@ -36,7 +36,6 @@ class Channel(Connection):
     def __init__(self, endpoint: Endpoint, tls: ssl.SSLContext | None, seconds: float) -> None:
         super().__init__(endpoint, tls, seconds)
         self.http2 = Http2(endpoint)
-        self._timeout = seconds
 
     def shake_hands(self, deadline: float) -> None:
         """Raises ConnectionFailed."""
@@ -59,9 +58,9 @@ class Channel(Connection):
         """Whether the stream has become ready in time. The arguments are times of `now`."""
         while not stream.is_ready:
             self._step(deadline if stream.has_head else first_byte)
-            if now() >= (deadline if stream.has_head else first_byte):
-                return stream.is_ready
-        return True
+            if stream.is_ready or now() >= (deadline if stream.has_head else first_byte):
+                break
+        return stream.is_ready
 
     def flush(self) -> None:
         if self.http2.has_output:
@@ -86,7 +85,7 @@ class Channel(Connection):
 
     def _read(self, seconds: float) -> bool:
         try:
-            self._set_timeout(max(min(seconds, TICK_SECONDS), 0.001))
+            self._set_timeout(seconds if seconds < TICK_SECONDS else TICK_SECONDS)
             data = self._socket.recv(READ_BYTES)
         except OSError as error:
             failure = _failure(error)
@@ -98,11 +97,6 @@ class Channel(Connection):
         else:
             self.http2.fail(closed_early())
         return bool(data)
-
-    def _set_timeout(self, seconds: float) -> None:
-        if seconds != self._timeout:
-            self._socket.settimeout(min(seconds, threading.TIMEOUT_MAX))
-            self._timeout = seconds
 
 
 def _failure(error: OSError) -> ConnectionFailed:
