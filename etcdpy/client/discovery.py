@@ -38,7 +38,7 @@ class Discovery:
                 one.member = next((member for member in members if is_among(one, members[member])), "")
         if not asked.learned:
             asked.member = own or asked.member or (yield from _identify(asked, [*members], seconds))
-            # A member that isn't listed, such as a learner, shows no mapping.
+            # A server of v3 that doesn't list itself shows no mapping.
             self._is_mapped = not is_among(asked, members.get(asked.member, [asked] if own else []))
         taken = [url for one in given for url in members.get(one.member, ())]
         others = [url for advertised in members.values() for url in advertised if not is_among(url, taken)]

@@ -44,6 +44,7 @@ class Endpoint:
         self.has_answered = False
         self.member = ""
         """The id of the member that was last seen behind a given URL."""
+        self.served_at = -inf
         self.failed_at = 0.0
         """0 if it has served a request since."""
         self.failures = 0

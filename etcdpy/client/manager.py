@@ -82,6 +82,8 @@ class Manager:
 
     def answered(self, endpoint: Endpoint, needed_leader: bool = True) -> None:
         """A member without a leader still serves some requests. It is not back because of these."""
+        if needed_leader:
+            endpoint.served_at = now()
         if self.losses and (needed_leader or endpoint.failures) and self.losses.pop(endpoint.url, None) is not None:
             logger().info("member %s is back", endpoint.url)
         if endpoint.failed_at or endpoint is not self._endpoints.current or not endpoint.has_answered:

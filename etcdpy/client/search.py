@@ -135,7 +135,9 @@ class Search:
         return max(self.deadline - now(), 0.001)
 
     def lost(self, endpoint: Endpoint, failure: ConnectionFailed) -> None:
-        self._session.manager.lost(endpoint, failure)
+        is_timeout = failure.silent or now() >= self.deadline  # etcd resets a stream at its `grpc-timeout`
+        if not (is_timeout and self._serves_others(endpoint)):
+            self._session.manager.lost(endpoint, failure)
         may_start = self._waits and (failure.hung_up or not failure.refused)  # a mapped port accepts, and hangs up
         self._is_worth_waiting |= may_start or failure.silent or isinstance(failure, ConnectionLost)
         self._met_silence |= failure.silent and not isinstance(failure, Postponed)
@@ -143,7 +145,8 @@ class Search:
 
     def overdue(self, endpoint: Endpoint) -> None:
         """The request stays open there, and the next member gets it, too."""
-        endpoint.avoid(now())
+        if not self._serves_others(endpoint):
+            endpoint.avoid(now())
         self._is_worth_waiting = self._met_silence = True
         self._note(endpoint, str(timed_out()), True)
 
@@ -151,6 +154,10 @@ class Search:
         self._session.manager.declined(endpoint, reason, is_lost=is_lost)
         self._is_worth_waiting |= worth_waiting
         self._note(endpoint, reason, False)
+
+    def _serves_others(self, endpoint: Endpoint) -> bool:
+        """Then a timeout means overload, which a failover of all callers would make worse."""
+        return now() - endpoint.served_at < self.attempt / 2
 
     def _note(self, endpoint: Endpoint, reason: str, is_unreachable: bool) -> None:
         self._tried.append(endpoint)

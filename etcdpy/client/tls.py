@@ -12,6 +12,7 @@ from typing import Final
 from weakref import WeakKeyDictionary, WeakSet
 
 from etcdpy.client.endpoints import Endpoint
+from etcdpy.client.http import ConnectionFailed
 from etcdpy.golang import openssl
 
 File = str | os.PathLike[str]
@@ -63,8 +64,11 @@ def files_of(context: ssl.SSLContext) -> dict[str, str]:
 
 
 def without_alpn(context: ssl.SSLContext) -> ssl.SSLContext:
-    """The same settings as those of a context from `make_context`, for HTTP/1.1. Raises ValueError."""
-    return make_context(*map(files_of(context).get, ("ca", "cert", "key", "server_name")))
+    """The same settings as those of a context from `make_context`, for HTTP/1.1. Raises ConnectionFailed."""
+    try:
+        return make_context(*map(files_of(context).get, ("ca", "cert", "key", "server_name")))
+    except ValueError as error:
+        raise ConnectionFailed(str(error), sent=False, refused=True) from None
 
 
 def for_connection(context: ssl.SSLContext, endpoint: Endpoint, alpn: str) -> tuple[ssl.SSLContext, tuple[str, ...]]:
@@ -74,7 +78,7 @@ def for_connection(context: ssl.SSLContext, endpoint: Endpoint, alpn: str) -> tu
     names = endpoint.tls_names
     if origin := _origins.get(context):
         if (stamp := _stamp(origin.files)) != origin.stamp:
-            with suppress(ValueError):
+            with suppress(ConnectionFailed):
                 origin.renewed, origin.stamp = without_alpn(context), stamp
         context, names = origin.renewed or context, (origin.server_name,) if origin.server_name else names
     if alpn and context not in _with_alpn:

@@ -163,7 +163,7 @@ class Http2:
         return b""
 
     def cancel(self, stream: Stream) -> None:
-        """Each stream needs this at its end."""
+        """A stream needs this at its end, if it is still among `streams` or has `unread` bytes."""
         self._acknowledge(stream)
         if self.streams.pop(stream.id, None) is not None:
             self._end(stream, ConnectionLost("closed by the caller", sent=True))

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from etcdpy.client.errors import HistoryCleared
+from etcdpy.client.errors import EtcdError, Unavailable
 from etcdpy.client.flow import Flow
 from etcdpy.client.v3.session import Request, Session
 from etcdpy.client.v3.values import Event, Item, Items, read_item
@@ -48,7 +48,9 @@ class Sample:
         reads = [{"request_range": {**one, "revision": max(revision, 1)}} for one in ranges]
         try:
             response = yield from self._session.ask(Request(methods.TXN, {"success": reads}), timeout)
-        except HistoryCleared:  # the stream reports it, if it matters
+        except Unavailable:
+            raise
+        except EtcdError:  # the stream reports a compaction itself, and a full etcd 3.4 refuses all transactions
             return False
         results = [one.get("response_range", {}) for one in response.get("responses", ())]
         if len(results) != len(reads):

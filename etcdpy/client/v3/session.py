@@ -351,10 +351,12 @@ class Session(BaseSession):
         endpoint.has_answered = True
         if cluster_id := cluster_of(response.fields):
             self._cluster_id, self._lacks_members = cluster_id, False
-            voters = [member for member in response.fields.get("members", ()) if not member.get("isLearner")]
-            urls = {f"{member.get('ID', 0):x}": member.get("clientURLs", ()) for member in voters}
-            own = f"{response.fields['header'].get('member_id', 0):x}"
-            yield from self._discovery.learn(endpoint, own, urls, seconds)
+            own = response.fields["header"].get("member_id", 0)
+            listed = [
+                one for one in response.fields.get("members", ()) if not one.get("isLearner") or one.get("ID") == own
+            ]
+            urls = {f"{one.get('ID', 0):x}": one.get("clientURLs", ()) for one in listed}
+            yield from self._discovery.learn(endpoint, f"{own:x}", urls, seconds)
             self._learns_at = now() + LEARN_EVERY_SECONDS
         elif isinstance(statuses.refusal_of(response.status), PermissionDenied):  # or until the next login
             self._learns_at = now() + LEARN_EVERY_SECONDS

@@ -13,11 +13,12 @@ import uvloop
 from etcdpy.client import AsyncClient, ClientClosed, Unavailable, search, v3
 from etcdpy.client.endpoints import Endpoint, Endpoints
 from etcdpy.client.manager import Manager
+from etcdpy.client.session import Session
 from etcdpy.testing.cluster import eventually
 from tests.etcdpy.client.kinds import any_client, read, write  # noqa: F401
 from tests.etcdpy.client.listener import SILENCE, WHOLE, Listener
 from tests.etcdpy.client.relay import Relay
-from tests.etcdpy.client.script import REFUSED
+from tests.etcdpy.client.script import REFUSED, SILENT
 
 
 def test_one_caller_tries_a_lost_member_and_the_log_has_each_change_once(caplog):
@@ -31,6 +32,15 @@ def test_one_caller_tries_a_lost_member_and_the_log_has_each_change_once(caplog)
         manager.answered(endpoint)
         assert manager.admit((), 60) is endpoint
     assert caplog.messages == ["lost member http://a: connection refused", "member http://a is back"]
+
+
+@pytest.mark.parametrize(("failure", "failures"), [(SILENT, 0), (REFUSED, 1)])
+def test_one_timeout_does_not_lose_a_member_that_serves_other_calls(failure, failures, monkeypatch):
+    monkeypatch.setattr(search, "FIRST_ATTEMPT_SECONDS", 100)
+    session = Session("http://a", None, None, 300)
+    session.manager.answered(endpoint := session.endpoints.current)
+    search.Search(session, 300).lost(endpoint, failure)
+    assert endpoint.failures == failures
 
 
 def test_a_member_is_not_reached_at_its_advertised_url(any_client, etcdpy_url, caplog):

@@ -201,7 +201,8 @@ class Channels(Connections):
         reply = channel.http2.reply(stream, None if stream.is_unary else BlockingMessages(endpoint, channel, stream))
         if reply.stream is not None:
             return reply
-        channel.http2.cancel(stream)
+        if stream.unread or channel.http2.streams:
+            channel.http2.cancel(stream)
         if stream.is_sending:
             channel.flush()
         idle = self._idle[endpoint.url, Channel]

@@ -83,3 +83,12 @@ def test_on_change_may_be_a_coroutine_function(fake):
     events = [{"kv": {"key": "/a", "mod_revision": 2}}]
     member = fake(Watch=lambda asked: (asked.send(created=True), asked.send(events=events)))
     assert asyncio.run(scenario()).revision == 2
+
+
+def test_a_watch_works_on_a_store_that_refuses_transactions(make_client, fake):
+    member = fake(
+        Txn=lambda asked: asked.status(8, "etcdserver: mvcc: database space exceeded"),
+        Watch=lambda asked: (asked.send(created=True), asked.send(events=[{"kv": {"key": "/a", "mod_revision": 2}}])),
+    )
+    with make_client(member.url).watch("/a", after=1) as watch:
+        assert next(watch).revision == 2
