@@ -70,8 +70,8 @@ class DataHash:
     def step(self) -> None:
         """Takes about a millisecond. The last step closes the hash. It also ends, without a result, rather than delay
         a defragmentation or a physical compaction."""
-        is_in_the_way = self._v3.trim_waiters and self._v3.keys.compacted > self._oldest
-        if is_in_the_way or next(self._steps, True):
+        is_in_the_way = self._v3.trim_waiters > 0 and self._v3.keys.compacted > self._oldest
+        if is_in_the_way or next(self._steps, True) is not None:
             self.close()
 
     def close(self) -> None:
