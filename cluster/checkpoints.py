@@ -62,22 +62,32 @@ class Checkpoints:
         self._snapshots = snapshots
         self._applier = applier
         self._dump_bytes: Callable[[], int] = getattr(state_machine, "dump_bytes", lambda: storage.snapshot_bytes)
+        self._has_estimate = hasattr(state_machine, "dump_bytes")
         self._missed_bytes = 0  # by the estimate for the last checkpoint
         self._must_fork = not hasattr(state_machine, "freeze")
         self._runtime = runtime
         self._on_repaired = on_repaired
         self._replayed_at = max(storage.initial_state()[0].commit, 1)
         self._space = self._measure()  # while a snapshot is written, the space before it
+        self._appended_before = 0
         self._asked: list[Done] = []
-        self._is_running = self._is_stopped = self._must_decide = self._has_tried_when_full = False
+        self._is_running = self._is_stopped = self._must_decide = False
         self._failures = 0
         self._chore: Task | None = None
-        self._shed_at_index = self._made_at_index = -1
-        self._look_at = self._retry_at = self._verify_at = 0.0
+        self._shed_at_index = self._made_at_index = self._last_resort_index = -1
+        self._look_at = self._retry_at = self._verify_at = self._last_resort_at = 0.0
 
     @property
     def refuses_growth(self) -> bool:
         return self.is_full or (self.damage is not None and self._failures > 0)
+
+    @property
+    def _log_growth(self) -> int:
+        return self._storage.appended_bytes - self._appended_before
+
+    def log_room(self) -> int:
+        """While a snapshot is written: how many bytes the log may take now, so that both fit."""
+        return self._space.log_allowance(self._snapshots.written_bytes) - self._log_growth
 
     def ask(self, done: Done) -> None:
         """`done` gets None when a checkpoint of the present state has replaced the old files, or a `ClusterError`."""
@@ -117,16 +127,16 @@ class Checkpoints:
         if not self._is_running:
             self._note_damage()
         if self._snapshots.is_writing:
-            self._set_full(self._space.is_used_up_by(self._storage.log_bytes))
+            self._set_full(self._space.is_used_up_by(self._space.log + self._log_growth))
             if self.damage or self._asked or self._space.is_short:
                 self._snapshots.hurry()
             return
-        self._space = self._measure()
-        self._set_full(self._space.is_full)
+        self._space, self._appended_before = self._measure(), self._storage.appended_bytes
+        must_shed = self._space.is_short and self._shed_at_index != self._storage.last_snapshot.index
+        self._set_full(self._space.is_exhausted if must_shed and not self.is_full else self._space.is_full)
         if self._chore is not None:
             return
-        if self._space.is_short and self._shed_at_index != self._storage.last_snapshot.index:
-            self._shed_at_index = self._storage.last_snapshot.index
+        if must_shed:
             self._chore = self._runtime.create_task(self._shed())
         elif self._applier.applied_index >= self._replayed_at and (reason := self._reason()):
             self._begin(reason)
@@ -148,17 +158,20 @@ class Checkpoints:
         elif self.is_full and not is_full:
             log.warning("the disk has free space again")
         self.is_full = is_full
-        self._has_tried_when_full &= is_full
+        if not is_full:
+            self._last_resort_at, self._last_resort_index = 0.0, -1
 
     # The checkpoint
 
     def _reason(self) -> str:
-        if self._runtime.monotonic() >= self._retry_at:
+        now, applied = self._runtime.monotonic(), self._applier.applied_index
+        if now >= self._retry_at:
             if self.damage:
                 return "damage"
-            # The size of the next snapshot is only an estimate, so a full disk is worth one attempt.
-            is_last_resort = self.is_full and not self._has_tried_when_full and self._space.has_long_log
-            if (self._space.wants_checkpoint or is_last_resort) and self._applier.applied_index > self._made_at_index:
+            # The size of the next snapshot is only an estimate, so a full disk is worth an attempt now and then.
+            may_have_shrunk = now >= self._last_resort_at and applied > self._last_resort_index
+            is_last_resort = self.is_full and may_have_shrunk and self._space.has_long_log
+            if (self._space.wants_checkpoint or is_last_resort) and applied > self._made_at_index:
                 return "space"
         return "request" if self._asked else ""
 
@@ -167,8 +180,10 @@ class Checkpoints:
         if self._must_decide:
             return
         asked, self._asked = self._asked, []
-        self._is_running, self._has_tried_when_full = True, self.is_full
-        self._snapshots.checkpoint(self._keep(), partial(self._ended, reason, self._dump_bytes(), asked))
+        self._is_running = True
+        self._last_resort_index = self._applier.applied_index
+        keep = self._keep()
+        self._snapshots.checkpoint(keep, partial(self._ended, reason, keep, self._dump_bytes(), asked))
 
     def _keep(self) -> Keep:
         """Who has asked for more files than usual keeps them while there is room."""
@@ -182,12 +197,18 @@ class Checkpoints:
             segments=wanted.segments if wanted.segments > usual.segments else 1,
         )
 
-    def _ended(self, reason: str, expected_bytes: int, asked: list[Done], failure: ClusterError | None) -> None:
+    def _ended(
+        self, reason: str, keep: Keep, expected_bytes: int, asked: list[Done], failure: ClusterError | None
+    ) -> None:
         self._is_running, self._must_decide = False, True
+        self._last_resort_at = self._runtime.monotonic() + RETRY_SECONDS
         if failure is None:
             self.made += 1
             self._made_at_index = self._storage.last_snapshot.index
-            self._missed_bytes = max(self._storage.snapshot_bytes - expected_bytes, 0)
+            if keep == ONLY_NEWEST:
+                self._shed_at_index = self._made_at_index
+            if self._has_estimate:
+                self._missed_bytes = max(self._storage.snapshot_bytes - expected_bytes, 0)
             log.info("checkpoint made", extra={"fields": {"reason": reason}})
             if self.damage is not None:
                 self._on_repaired()
@@ -202,12 +223,13 @@ class Checkpoints:
 
     async def _shed(self) -> None:
         """Deletes surplus files. The second newest snapshot is the last good one unless the newest is whole."""
+        index = self._storage.last_snapshot.index
         try:
             await self._storage.drop_now(WITH_FALLBACK)
             if self._measure().is_short and await self._is_whole():
                 await self._storage.drop_now(ONLY_NEWEST)
         finally:
-            self._chore, self._must_decide = None, True
+            self._chore, self._must_decide, self._shed_at_index = None, True, index
 
     def doubt_snapshot(self) -> None:
         """Call this if a peer has not taken the snapshot. Only this member can tell whether its file is the reason."""

@@ -109,7 +109,8 @@ class ClusterNode:
 
         `peer_commits` has the highest commit index in the messages of each peer. The peer had these entries on disk.
         `postponements` counts the calls of `postpone_election`. `unfit` has the members that should not lead. While
-        `lacks_room_for` is set, the commands for which it is true are refused."""
+        `lacks_room_for` is set, the commands for which it is true are refused. While `log_room` is set, new entries
+        wait until it is positive."""
         self.membership = membership
         self.calls = Calls(config.member_id, transport, monotonic, proposals.last_id)
         self.peer_commits: dict[int, int] = {}
@@ -120,6 +121,7 @@ class ClusterNode:
         self.stopping = False
         self.unfit: set[int] = set()
         self.lacks_room_for: Callable[[Any], bool] | None = None
+        self.log_room: Callable[[], int] | None = None
         self._config = config
         self._raw = raw
         self._storage = storage
@@ -530,8 +532,12 @@ class ClusterNode:
         if self._ticked:
             self._count_late_heartbeats()
         messages, self._messages = self._messages, []
-        for message in messages:
-            self._step(message)
+        has_room = True
+        if self.log_room is None:
+            for message in messages:
+                self._step(message)
+        else:
+            has_room = self._step_within(self.log_room(), messages)
         if self._actions:
             actions, self._actions = self._actions, []
             for action in actions:
@@ -541,9 +547,22 @@ class ClusterNode:
             self._raw.tick()
         if self._raw.lead != NONE:
             self._begin_to_lead()
-            self._propose_due()
+            if has_room:
+                self._propose_due()
             if self._reads.is_round_due:
                 self._raw.read_index(self._reads.begin_round(self._monotonic()))
+
+    def _step_within(self, room: int, messages: list[Message]) -> bool:
+        """Entries beyond `room` bytes stay queued, but heartbeats and votes pass. Returns whether any is left."""
+        for message in messages:
+            if room <= 0 and message.type in (MessageType.APP, MessageType.PROP):
+                self._messages.append(message)
+            else:
+                room -= sum([len(entry.data) for entry in message.entries])
+                self._step(message)
+        if room <= 0:
+            self._resume_soon()
+        return room > 0
 
     def _begin_to_lead(self) -> None:
         """Does nothing unless this member has just won an election."""
@@ -574,7 +593,11 @@ class ClusterNode:
             else:
                 self._proposals.wait(proposal, self._raw.term)
         window = self._proposals.window
-        if window is not None and window.is_resting and self._resumption is None:
+        if window is not None and window.is_resting:
+            self._resume_soon()
+
+    def _resume_soon(self) -> None:
+        if self._resumption is None:
             self._resumption = self._call_later(REST_POLL_SECONDS, self._resume)
 
     def _resume(self) -> None:

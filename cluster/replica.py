@@ -351,6 +351,7 @@ class Replica:
 
     def _limit_growth(self) -> None:
         self.node.lacks_room_for = self._adds_data if self.checkpoints.refuses_growth else None
+        self.node.log_room = self.checkpoints.log_room if self._snapshots.is_writing else None
 
     def _sync_peers(self) -> None:
         self._synced_membership = self.membership.version

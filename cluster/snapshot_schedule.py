@@ -51,7 +51,8 @@ def head_start(member_id: int, conf_state: ConfState, snapshot_count: int) -> in
 
 
 class SnapshotSchedule:
-    """Call `check` after each `Ready`."""
+    """Call `check` after each `Ready`. `written_bytes` is the progress of the present snapshot, unless a child
+    writes it."""
 
     def __init__(
         self,
@@ -82,6 +83,7 @@ class SnapshotSchedule:
         self._writing: Task | None = None
         self._frozen: FrozenState | None = None
         self._child: Task | None = None
+        self.written_bytes = 0
         self._hurries_at_log_bytes = 0
 
     def _log_bytes(self) -> int:
@@ -94,12 +96,13 @@ class SnapshotSchedule:
     def check(self) -> None:
         can_begin = self._writing is None and not self._applier.is_within_entry
         if can_begin and self._is_due() and self._runtime.monotonic() >= self._not_before:
+            self._hurries_at_log_bytes = self._log_bytes() + max(MAX_LOG_BYTES, self._storage.cheaper_log_bytes) // 4
             self._begin(self._make_usual, lambda failure: None)
 
     def checkpoint(self, keep: Keep, done: Done) -> None:
         """Begins one now. No snapshot must be under way, and the applier not within an entry."""
-        self._begin(partial(self._make_checkpoint, keep), done)
         self.hurry()
+        self._begin(partial(self._make_checkpoint, keep), done)
 
     def hurry(self) -> None:
         """The present snapshot is finished without rests."""
@@ -117,7 +120,7 @@ class SnapshotSchedule:
     def _begin(self, make: Callable[[Snapshot, Work], Awaitable[None]], done: Done) -> None:
         applier, log_bytes = self._applier, self._log_bytes()
         self._due_at_commands = applier.applied_commands + self._snapshot_count
-        self._hurries_at_log_bytes = log_bytes + max(MAX_LOG_BYTES, self._storage.cheaper_log_bytes) // 4
+        self.written_bytes = 0
         snapshot = Snapshot(applier.applied_index, applier.applied_term, self._conf_state())
         try:
             write = self._writer(snapshot, applier.header())
@@ -133,10 +136,14 @@ class SnapshotSchedule:
         freeze: Callable[[], FrozenState] | None = getattr(self._state_machine, "freeze", None)
         if freeze is not None:
             self._frozen = freeze()
-            return partial(write_in_steps, files, snapshot, header, self._frozen, runtime, self._hurries)
-        child = runtime.run_in_child(lambda: files.write(snapshot, header, runtime.with_pauses(dump())))
+            return partial(write_in_steps, files, snapshot, header, self._frozen, runtime, self._hurries, self._count)
+        paced = iter if self._hurries() else runtime.with_pauses
+        child = runtime.run_in_child(lambda: files.write(snapshot, header, paced(dump())))
         self._child = waiting = runtime.create_task(child)
         return lambda: waiting
+
+    def _count(self, size: int) -> None:
+        self.written_bytes += size
 
     async def _make_usual(self, snapshot: Snapshot, write: Work) -> None:
         await self._between_saves(partial(self._storage.mark, snapshot))

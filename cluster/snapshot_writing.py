@@ -28,12 +28,14 @@ async def write_in_steps(
     state: FrozenState,
     runtime: Runtime,
     hurries: Callable[[], bool] = bool,
+    on_written: Callable[[int], object] = int,
 ) -> None:
-    """Raises OSError. Then there is no file, and neither after a cancellation. While `hurries`, it does not rest."""
+    """Raises OSError. Then there is no file, and neither after a cancellation. While `hurries`, it does not rest.
+    `on_written` gets the size of each part."""
     opened: list[WrittenSnapshot] = []
     try:
         await runtime.in_thread(lambda: opened.append(files.create(snapshot)))
-        await _fill(opened[0], encoded(snapshot, header, state.dump()), runtime, hurries)
+        await _fill(opened[0], encoded(snapshot, header, state.dump()), runtime, hurries, on_written)
     except GeneratorExit:  # the event loop has ended, and the next start deletes the file
         raise
     except BaseException:
@@ -42,7 +44,13 @@ async def write_in_steps(
         raise
 
 
-async def _fill(file: WrittenSnapshot, content: Iterator[bytes], runtime: Runtime, hurries: Callable[[], bool]) -> None:
+async def _fill(
+    file: WrittenSnapshot,
+    content: Iterator[bytes],
+    runtime: Runtime,
+    hurries: Callable[[], bool],
+    on_written: Callable[[int], object],
+) -> None:
     pieces: list[bytes] = []
     size, begun = 0, runtime.monotonic()
     for piece in content:
@@ -54,6 +62,7 @@ async def _fill(file: WrittenSnapshot, content: Iterator[bytes], runtime: Runtim
         rest_ends = runtime.monotonic() + (0.0 if hurries() else min(REST_FACTOR * worked, MAX_REST_SECONDS))
         if size >= SYNC_EVERY_BYTES:
             await runtime.in_thread(partial(file.add, pieces))
+            on_written(size)
             pieces, size = [], 0
         await runtime.sleep(max(rest_ends - runtime.monotonic(), 0.0))
         begun = runtime.monotonic()

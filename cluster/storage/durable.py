@@ -111,6 +111,7 @@ class DurableStorage:
         self.keep = Keep(config.snapshots_kept, config.segments_kept)
         self.damage: str | None = None
         self.applied_index = 0
+        self.appended_bytes = 0  # to the log, since the start
 
     # Reading
 
@@ -196,6 +197,7 @@ class DurableStorage:
 
     def _write(self, batch: Batch, installed: Snapshot | None) -> None:
         """Runs in the worker thread. The snapshot's file comes first, because the record refers to it."""
+        self._inspection.ensure_log_directory()
         if installed is not None:
             self._snapshotter.accept(installed)
         self._wal.write(batch)
@@ -225,6 +227,7 @@ class DurableStorage:
             self.drop(self.keep)
 
     def _add(self, batch: Batch) -> None:
+        self.appended_bytes += len(batch.data)
         for entries, segment, offset, size in batch.records:
             self._entries.add(entries, segment, offset, size)
         if self._wal.needs_room:
@@ -238,6 +241,7 @@ class DurableStorage:
 
     def _make_room(self) -> None:
         """Runs in the worker thread, in small steps, so that a save waits only for one step."""
+        self._inspection.ensure_log_directory()
         self._wal.make_room()
         self._inspection.measure()
         self._making_room = False
@@ -282,7 +286,7 @@ class DurableStorage:
         return self._entries.entries(index + 1, self.last_index + 1, _ALL) if index < self.last_index else ()
 
     async def _write_once(self, batch: Batch) -> None:
-        await self._syncer.run(partial(self._wal.write, batch))
+        await self._syncer.run(partial(self._write, batch, None))
         self._add(batch)
 
     def adopt(self, snapshot: Snapshot) -> None:

@@ -44,11 +44,20 @@ class Inspection:
         """Lets the log fail if the member must not write its files again: an operator may have put others there."""
         self.measure()
         with contextlib.suppress(OSError):  # without a free descriptor, for example
-            missing = self._wal.missing_file(newest.index) or self._missing_beside_log(newest, size)
-            if missing and self._is_replaced():
-                reason = "the data directory was removed, replaced or unmounted while the member was running"
-                self._wal.failed = StorageFailed(missing, 0, reason)
-            self.missing = missing
+            self._set_missing(self._wal.missing_file(newest.index) or self._missing_beside_log(newest, size))
+
+    def ensure_log_directory(self) -> None:
+        """Call this before the log may create a file. That must not fail while the memory has the only copy."""
+        with contextlib.suppress(OSError):  # the log reports it
+            if self._disk.status(self._wal.directory) is None:
+                self._set_missing(self._wal.directory)
+                self.recreate()
+
+    def _set_missing(self, missing: str | None) -> None:
+        if missing and self._is_replaced():
+            reason = "the data directory was removed, replaced or unmounted while the member was running"
+            self._wal.failed = StorageFailed(missing, 0, reason)
+        self.missing = missing
 
     def _missing_beside_log(self, newest: Snapshot, size: int) -> str | None:
         path = self._snapshotter.path(SnapshotName.of(newest))

@@ -5,6 +5,7 @@ can never write again. As the free space shrinks, it takes these steps:
 
 1. It deletes the files that a start doesn't need (`is_short`).
 2. It makes a checkpoint whenever the log has used half of the space that the snapshot leaves (`wants_checkpoint`).
+   Meanwhile, the log may grow only in step with the snapshot (`log_allowance`).
 3. If the state is too large for that, it refuses to let it grow (`is_full`). Deleting half of it then makes room.
 """
 
@@ -59,6 +60,16 @@ class Space(NamedTuple):
     @property
     def is_full(self) -> bool:
         return self._left_beside(self.next // 2) < wal.ROOM_AHEAD_BYTES
+
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether the log can't even go on until old files are deleted."""
+        return self.free.log < wal.ROOM_AHEAD_BYTES
+
+    def log_allowance(self, written: int) -> int:
+        """By how much the log may have grown when so many bytes of the snapshot are written."""
+        total = max((self._left_beside(self.next) - wal.ROOM_AHEAD_BYTES) // 2, wal.ROOM_AHEAD_BYTES // 2)
+        return total // 4 + total * 3 // 4 * written // max(self.next, 1)
 
     def is_used_up_by(self, log: int) -> bool:
         """Whether a log of this size leaves no room for the snapshot that was begun with this space."""

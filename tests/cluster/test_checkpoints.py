@@ -1,21 +1,28 @@
 """A checkpoint loses nothing, wherever it is interrupted, and never deletes the last good state."""
 
 import asyncio
+import contextlib
 import errno
+import shutil
 from random import Random
 from types import SimpleNamespace
 
 import pytest
 
+from cluster.codec import pack_commands, pack_value, with_prefix
 from cluster.errors import CheckpointFailed
+from cluster.storage.data_dir import DataDir
+from cluster.storage.disk import RealDisk
+from cluster.storage.durable import StorageConfig, create_storage, open_storage
 from cluster.storage.failures import StorageFailed
 from cluster.storage.retention import ONLY_NEWEST
 from cluster.storage.snapshot_files import SnapshotName
 from cluster.storage.space import Free, Space
+from cluster.storage.syncer import InlineSyncer
 from cluster.storage.wal.record import CorruptLog
 from etcdpy.cluster_service import awaited
-from raft.messages import Snapshot
-from tests.cluster.storage.storage_harness import SNAP_DIR, VOTERS, WAL_DIR, finish
+from raft.messages import Entry, MessageType, Snapshot
+from tests.cluster.storage.storage_harness import METADATA, SNAP_DIR, VOTERS, WAL_DIR, finish
 from tests.cluster.storage.test_durable import grown, segments
 from tests.cluster.test_replica import Alone, Counter
 from tests.support.disk import PowerCut
@@ -90,6 +97,16 @@ class FreezingCounter(Counter):
         return SimpleNamespace(dump=lambda: iter(pieces), close=lambda: None)
 
 
+class Filling(FreezingCounter):
+    """Its value is the size of its dump. Commands of bytes only fill the log."""
+
+    def apply(self, commands, position):
+        return super().apply([0 if isinstance(command, bytes) else command for command in commands], position)
+
+    def dump(self):
+        return [bytes(MIB)] * (self.value // MIB)
+
+
 async def with_two_snapshots():
     """Its value is 3."""
     alone = Alone(names="a")
@@ -149,5 +166,91 @@ def test_a_member_that_cannot_write_its_deleted_files_again_ends():
             alone.disk.fail = lambda call, path: errno.EIO if call == "pwrite" and ".snap" in path else None
             with pytest.raises(StorageFailed, match="gone"):
                 await asyncio.wait_for(replica.wait(), 5)
+
+    in_simulated_time(scenario())
+
+
+def test_a_checkpoint_that_has_failed_on_a_full_disk_is_retried_after_more_commands():
+    """Without `dump_bytes`, only an attempt tells that the state has shrunk."""
+
+    async def scenario():
+        alone = Alone(names="a")
+        alone.machine = Filling
+        async with alone.running() as replica:
+            await add(replica, 8 * MIB)
+            await awaited(replica.checkpoints.ask)
+            for _ in range(12):
+                await add(replica, bytes(MIB // 4))
+            alone.disk.capacity = alone.disk.used + 6 * MIB
+            await asyncio.sleep(5)
+            assert replica.checkpoints.is_full
+            await add(replica, -8 * MIB)
+            await until(lambda: not replica.checkpoints.is_full, seconds=40)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("source", ["client", "follower", "leader"])
+def test_writes_wait_for_a_slow_checkpoint_instead_of_taking_its_space(source, caplog):
+    async def slowly(work):
+        await asyncio.sleep(0.03)
+        work()
+
+    async def write(alone, command):
+        storage = alone.replica.storage
+        last = storage.last_index
+        entries = (Entry(term=2, index=last + 1, data=with_prefix(2, pack_commands(last, [pack_value(command)]))),)
+        if source == "leader":
+            await alone.hear(MessageType.APP, log_term=storage.term(last), index=last, entries=entries, commit=last + 1)
+        elif source == "follower":
+            await alone.hear(MessageType.PROP, entries=entries)
+        else:
+            alone.replica.node.propose(command, lambda result: None)
+        await until(lambda: storage.last_index > last)
+        if source != "leader":
+            await alone.hear(MessageType.APP_RESP, index=last + 1)
+        assert not alone.replica.checkpoints.is_full
+
+    async def scenario():
+        alone = Alone()
+        alone.machine, alone.in_thread, alone.disk.capacity = Filling, slowly, 60 * MIB
+        async with alone.running() as replica:
+            if source != "leader":
+                await alone.lead()
+            await write(alone, 12 * MIB)
+            await awaited(replica.checkpoints.ask)
+            while replica.checkpoints.made < 2:
+                await write(alone, bytes(MIB))
+        assert "snapshot failed" not in caplog.text
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("entry_bytes", [MIB // 8, 6 * MIB])
+def test_a_log_whose_directory_was_just_deleted_can_begin_its_next_file(entry_bytes, tmp_path):
+    """Otherwise, the member would exit with the only copy of its data."""
+    with contextlib.closing(DataDir.open(str(tmp_path))) as directory:
+        places = RealDisk(), directory.wal_dir, directory.snap_dir
+        create_storage(*places, METADATA, Snapshot(0, 0, VOTERS), b"", ())
+        storage = open_storage(*places, InlineSyncer(), config=StorageConfig(segment_bytes=4 * MIB)).storage
+        shutil.rmtree(tmp_path / "member")
+        for index in (1, 2):
+            finish(storage.save(None, [Entry(term=1, index=index, data=bytes(entry_bytes))], None, must_sync=True))
+        finish(storage.look())
+        assert storage.missing, "a checkpoint is still due"
+        storage.close()
+
+
+def test_a_disk_is_not_full_while_old_snapshots_can_be_deleted(caplog):
+    async def scenario():
+        alone = Alone(names="a")
+        alone.machine = Filling
+        async with alone.running(snapshot_count=1) as replica:
+            for amount in (4 * MIB, 0, 0):
+                await add(replica, amount)
+                await asyncio.sleep(1)
+            alone.disk.capacity = alone.disk.used + 5 * MIB
+            await until(lambda: alone.disk.free_bytes(SNAP_DIR) > 8 * MIB)
+        assert "disk full" not in caplog.text
 
     in_simulated_time(scenario())

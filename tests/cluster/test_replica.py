@@ -163,6 +163,7 @@ class Alone:
 
     def __init__(self, name: str = "a", names: str = "ab") -> None:
         self.disk, self.sent = FakeDisk(), list[Message]()
+        self.in_thread = at_once
         self.peers: dict[int, Sequence[str]] = {}
         self.children: list[asyncio.Task[None] | None] = []
         initial = InitialCluster(name, {each: (f"http://{each}:1",) for each in names}, "counters")
@@ -174,7 +175,7 @@ class Alone:
             monotonic_ns=self.monotonic_ns,
             wall_ns=lambda: 0,
             run_in_child=self.endless_child,
-            in_thread=at_once,
+            in_thread=self.in_thread,
         )
         files = open_storage(self.disk, WAL_DIR, SNAP_DIR, InlineSyncer())
         self.replica = Replica(files, self.machine(), self, runtime, ReplicaConfig(**config))
