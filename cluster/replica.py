@@ -350,7 +350,8 @@ class Replica:
         self._limit_growth()
 
     def _limit_growth(self) -> None:
-        self.node.lacks_room_for = self._adds_data if self.checkpoints.refuses_growth else None
+        refuses = self.checkpoints.refuses_growth or self._unfit_leader.lacks_fit_majority
+        self.node.lacks_room_for = self._adds_data if refuses else None
         self.node.log_room = self.checkpoints.log_room if self._snapshots.is_writing else None
 
     def _sync_peers(self) -> None:

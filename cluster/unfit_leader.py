@@ -23,14 +23,15 @@ ELECTIONS: Final = 5
 
 
 class UnfitLeader:
-    """Call `tick` at each tick."""
+    """Call `tick` at each tick. While `lacks_fit_majority`, more data would use up the space that a quorum
+    needs to commit deletions."""
 
     def __init__(self, node: ClusterNode, election_ticks: int) -> None:
         self._node = node
         self._election_ticks = election_ticks
         self._ticks = self._leaderless_ticks = self._unfit_leading_ticks = 0
         self._told_at: dict[int, int] = {}
-        self._abstains = False
+        self._abstains = self.lacks_fit_majority = False
         node.calls.serve(TOPIC, self._hear)
 
     def _hear(self, member_id: Any, respond: Respond) -> None:
@@ -42,8 +43,10 @@ class UnfitLeader:
         node, patience = self._node, ELECTIONS * self._election_ticks
         self._ticks += 1
         node.unfit = {member for member, at in self._told_at.items() if self._ticks - at <= self._election_ticks}
+        voters = node.membership.voters
+        self.lacks_fit_majority = node.is_leader and 2 * len(node.unfit.intersection(voters)) >= len(voters)
         self._leaderless_ticks = 0 if node.lead else self._leaderless_ticks + 1
-        abstains = is_unfit and len(node.membership.voters) > 1 and self._leaderless_ticks < patience
+        abstains = is_unfit and len(voters) > 1 and self._leaderless_ticks < patience
         if abstains != self._abstains:
             self._abstains = abstains
             node.abstain(abstains)

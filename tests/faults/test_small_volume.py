@@ -155,5 +155,19 @@ def test_a_leader_with_a_full_disk_hands_over_and_stays_a_follower_unless_all_ar
                 eventually(lambda: not any(map(is_healthy, cluster.members)), "full disks")
                 cluster.leader.kill()
                 assert count(cluster.leader) == 0
-        eventually(lambda: is_healthy(full), "free space")
+        eventually(lambda: is_healthy(full) and "has free space again" in full.log_text, "free space")
         assert full.log_text.count("disk full:") == full.log_text.count("has free space again") == 1
+
+
+def test_a_leader_with_room_leaves_the_last_space_of_a_full_majority_to_deletions():
+    with on_volumes(64, 3) as (cluster, disks):
+        cluster.start()
+        leader, followers = cluster.leader, cluster.followers
+        first, second = (disk for disk in disks if disk.mount_point != leader.data_dir)
+        with filled(first), filled(second), Client(leader.endpoint) as etcd:
+            eventually(lambda: not any(map(is_healthy, followers)), "full disks")
+            eventually(lambda: leader.request("PUT", "/v2/keys/a?value=1").status == 500, "refusal", 10)
+            with pytest.raises(EtcdError, match="no space"):
+                etcd.put("k", VALUE)
+            assert "header" in call(leader, "kv/deleterange", {"key": "k"})
+        eventually(lambda: leader.request("PUT", "/v2/keys/a?value=1").status < 300, "a write")
