@@ -50,7 +50,9 @@ class QuietWatch(Watching):
 def _is_healthy(stream: Stream) -> Flow[bool]:
     """Whether the stream's member has contact with a majority."""
     try:
-        answer: Answer = yield Exchange(stream.endpoint, Request("GET", "/health"), *[HEALTH_SECONDS] * 3)
+        answer: Answer = yield Exchange(
+            stream.endpoint, Request("GET", "/health"), HEALTH_SECONDS, HEALTH_SECONDS, HEALTH_SECONDS
+        )
     except ConnectionFailed:
         return False
     return answer.status == 200
