@@ -36,7 +36,7 @@ def encode(message: Message, fields: Mapping[str, Any]) -> bytes:
 
     None and default values are left out: etcd would take an empty `range_end` for "all keys from here on"."""
     known = _by_name(message)
-    data = []
+    data: list[bytes] = []
     for name, value in fields.items():
         if name not in known:
             raise ValueError(f"field {name!r}: {message.name} has {', '.join(known) or 'no fields'}")
