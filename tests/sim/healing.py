@@ -126,9 +126,10 @@ class Healing:
         return asked.outcome == OK or asked.code == KEY_NOT_FOUND
 
     def _removed_but_running(self, leader: SimMember) -> list[SimMember]:
-        """Removed members that still run."""
+        """Removed members that still run. Only a voter tells them, so an operator must stop one that knows none."""
         ids = {member.id for member in leader.membership.members}
-        return [member for member in self._world.running() if member.id not in ids]
+        voters = set(leader.membership.voters)
+        return [member for member in self._world.running() if member.id not in ids and voters & member.transport.peers]
 
     def _why(self) -> str:
         states = [

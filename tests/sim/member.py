@@ -31,11 +31,13 @@ from cluster.storage.syncer import InlineSyncer
 from cluster.transport.introduction import DataCheck
 from cluster.transport.transport import TransportListener
 from etcdpy.member.ticks import add_corruption_checks, add_regular_work
+from etcdpy.snapshot_rows import SnapshotFormatError
 from etcdpy.v2.service import Service
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.renewals import Renewals
 from etcdpy.v3.state_machine import VersionedStateMachine
+from raft.errors import Compacted
 from raft.messages import Entry, Message, Role
 from tests.support.disk import PowerCut, SimDisk
 
@@ -263,6 +265,16 @@ class SimMember:
         if self.state == RUNNING:
             self.world.watch.read_disk(self)
 
+    def changes_in_log(self, first: int, last: int) -> list[Entry]:
+        """The membership changes among these entries, for invariants. Their reading is no moment for a power cut."""
+        log, found = self.raw._raft.log, []
+        crash_in, self.disk.crash_in = self.disk.crash_in, None
+        for index in range(max(first, log.first_index), last + 1):
+            with contextlib.suppress(*((Compacted, DataCorrupt) if self.rotten else ())):
+                found += log.entries(index, index + 1, 1)
+        self.disk.crash_in = crash_in
+        return [entry for entry in found if entry.type]
+
     def read_disk_again(self) -> None:
         """Reads the disk from the beginning. This is necessary after a power cut and after a restart."""
         self.durable.reset()
@@ -271,7 +283,7 @@ class SimMember:
     def _boot_as_the_server_does(self) -> None:
         try:
             self._boot(hopeful=True)
-        except CorruptSnapshot:
+        except (CorruptSnapshot, SnapshotFormatError):
             self.world.trace(f"{self} starts again, with the full check")
             self.state, self.disk_is_read = DOWN, True
             self.disk.kill_process()

@@ -319,13 +319,13 @@ def names_are_not_synced(put: Put) -> None:
 
 @_mutant("damage in the middle of the log is treated as a torn write (FAST'18)", seeds=500)
 def damage_counts_as_torn_write(put: Put) -> None:
-    put(repair._Segment, "_classify", lambda self, reason, torn: setattr(self, "torn", reason))
+    put(repair.Segment, "_classify", lambda self, reason, torn: setattr(self, "torn", reason))
 
 
 @_mutant("a torn write keeps the member from starting (etcd 4903)", seeds=100)
 def torn_tails_are_refused(put: Put) -> None:
-    judge = repair._Segment._classify
-    put(repair._Segment, "_classify", lambda self, reason, torn: judge(self, reason, torn=False))
+    judge = repair.Segment._classify
+    put(repair.Segment, "_classify", lambda self, reason, torn: judge(self, reason, torn=False))
 
 
 @_mutant("a failed fsync is ignored (ATC'20)", seeds=200)

@@ -52,8 +52,7 @@ class ElectedByMajority:
             self._fail(member, f"is a candidate after term {raft.term}, but not a voter")
         if log.unstable.snapshot is not None:
             self._fail(member, "is a candidate while it installs a snapshot")
-        first = max(member.applier.applied_index + 1, log.first_index)
-        if any(entry.type for entry in (log.entries(first, log.commit + 1, 1 << 40) if first <= log.commit else ())):
+        if member.changes_in_log(member.applier.applied_index + 1, log.commit):
             self._fail(member, "is a candidate with a committed membership change to apply")
 
     def sending(self, member: Any, message: Message) -> None:

@@ -32,19 +32,15 @@ class OneChange:
         if looked >= log.last_index:
             return
         self._looked[key] = log.last_index
-        for index in range(max(looked + 1, log.first_index), log.last_index + 1):
-            entry = log.entries(index, index + 1, 1)[0]
-            if entry.type == CONF_CHANGE:
-                self._appended(member, raft, entry)
+        for entry in member.changes_in_log(looked + 1, log.last_index):
+            self._appended(member, raft, entry)
 
     def _appended(self, member: Any, raft: Any, entry: Entry) -> None:
         if not raft.committed_in_term:
             text = f"{member} appends a change at {entry.index} before it committed anything in term {raft.term}"
             self._world.fail("one change", text)
-        log = raft.log
-        for index in range(max(log.commit + 1, log.first_index), entry.index):
-            if log.entries(index, index + 1, 1)[0].type == CONF_CHANGE:
-                self._world.fail("one change", f"{member} appends a change at {entry.index} while {index} is pending")
+        for other in member.changes_in_log(raft.log.commit + 1, entry.index - 1):
+            self._world.fail("one change", f"{member} appends a change at {entry.index} while {other.index} is pending")
 
     def configured(self, member: Any, index: int, before: ConfState, after: ConfState) -> None:
         known = self.configurations.setdefault(index, after)
