@@ -5,18 +5,18 @@ from __future__ import annotations
 import contextlib
 import random
 import threading
-from base64 import b64encode
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from .address import Address
+from etcdpy.client.v3 import Client, EtcdError
+
 from .errors import BenchError
 from .scale import Scale
 from .servers import Product, plan, run
 
-REWRITES = 15
-_VALUES_PER_MIB = 10
+REWRITES = 12
+_VALUES_PER_MIB = 4
 _SAMPLE_SECONDS = 0.02
 
 
@@ -27,25 +27,20 @@ def disk_space(product: Product, directory: Path, scale: Scale) -> Generator[tup
         [member] = cluster.members
         peak = threads.submit(_peak, member.data_dir, is_over)
         try:
-            for _ in range(1 + REWRITES):
-                _write_and_compact(member.address, scale.constant_mib)
+            with Client(member.address.url, timeout=10) as client:
+                for _ in range(1 + REWRITES):
+                    _write_and_compact(client, scale.constant_mib)
+        except EtcdError as error:
+            raise BenchError(str(error)) from error
         finally:
             is_over.set()
     yield "disk.peak.MiB", peak.result() / (1 << 20)
 
 
-def _write_and_compact(address: Address, mebibytes: int) -> None:
-    value = b64encode(random.randbytes((1 << 20) // _VALUES_PER_MIB)).decode()
-    keys = (b64encode(b"%d" % number).decode() for number in range(mebibytes * _VALUES_PER_MIB))
-    revision = max(_revision_after(address, "put", {"key": key, "value": value}) for key in keys)
-    _revision_after(address, "compaction", {"revision": revision, "physical": True})
-
-
-def _revision_after(address: Address, method: str, request: object) -> int:
-    response = address.post_json(f"/v3/kv/{method}", request, timeout_seconds=10)
-    if "header" not in response:
-        raise BenchError(f"{method} failed: {response}")
-    return int(response["header"]["revision"])
+def _write_and_compact(client: Client, mebibytes: int) -> None:
+    value = random.randbytes((1 << 20) // _VALUES_PER_MIB)
+    revision = max(client.put(str(number), value) for number in range(mebibytes * _VALUES_PER_MIB))
+    client.call("KV.Compact", revision=revision, physical=True)
 
 
 def _peak(directory: Path, is_over: threading.Event) -> int:
