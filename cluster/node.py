@@ -176,7 +176,7 @@ class ClusterNode:
     @property
     def last_index(self) -> int:
         """Of this member's log, with the entries that wait for the disk."""
-        return self._raw.status().last_index
+        return self._raw.last_index
 
     @property
     def has_room(self) -> bool:

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from raft.messages import ConfState, Entry, EntryType, Role
+from raft.messages import ConfState, Entry, Role
 
-CONF_CHANGE, LEADER = EntryType.CONF_CHANGE, Role.LEADER
+LEADER = Role.LEADER
 
 
 class OneChange:
