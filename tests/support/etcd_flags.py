@@ -24,7 +24,8 @@ _DIFFERENCES = {
     "auth-token": "an empty value turns passwords off only on the command line",
     "auth-token-ttl": "without the flag, tokens don't expire",
     "cipher-suites": "suites without forward secrecy or AEAD are left out, with a warning",
-    "corrupt-check-time": "the default is `1m`, and a large store is [compared](operations.md) less often",
+    "corrupt-check-time": "the default is `1m`, and a large store is"
+    " [compared](operations.md#members-that-differ) less often",
     "cors": "`*` lets other websites only read",
     "enable-v2": "the default is true",
     "feature-gates": "gates other than `InitialCorruptCheck` and `CompactHashCheck` are ignored with a warning",
