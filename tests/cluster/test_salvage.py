@@ -125,6 +125,18 @@ def test_only_damage_after_the_snapshot_costs_entries(sector: int, last: int, wr
     assert [damage.offset for damage in found.damage] == [sector * 512]
 
 
+@pytest.mark.parametrize("last", [1, 4])
+def test_a_log_that_ends_before_the_snapshot_has_lost_its_end(last: int) -> None:
+    files = with_entries()
+    files.snapshot(files.logs[-1][:5])
+    [path] = files.paths(".wal")
+    data = files.disk.content(path)
+    files.disk.put(path, data[: last * 512].ljust(len(data), b"\0"))
+    found = files.read()[1]
+    assert (found.last_index, found.log.is_end_known) == (5, False)
+    assert [damage.offset for damage in found.damage] == [last * 512]
+
+
 def test_a_sector_that_cannot_be_read_is_damage(monkeypatch: pytest.MonkeyPatch) -> None:
     def pread(handle: int, size: int, offset: int) -> bytes:
         if offset <= 2048 < offset + size:

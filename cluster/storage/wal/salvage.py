@@ -45,6 +45,7 @@ class SalvagedLog:
         self.torn: CorruptLog | None = None
         self._snapshot = snapshot
         self._cluster_id = cluster_id
+        self._highest = 0  # of the indexes in the log, also before the snapshot
         self._has_gap = False  # between `last_index` and the present record
         self._is_replaced = False  # the snapshot came from a leader, and contradicts the entries so far
         self._read(disk, directory)
@@ -61,10 +62,14 @@ class SalvagedLog:
             if sequence is not None and name.sequence != sequence + 1:
                 self._lose(CorruptLog(path, 0, f"the log file before it, {sequence + 1:016x}, is missing"))
             self.written_index = max(self.written_index, name.index - 1)
+            self._highest = max(self._highest, name.index - 1)
             data = _readable_bytes(disk, path)
             segment = Segment(path, data, name, may_be_torn=name is names[-1])
             self._read_segment(segment, data, chain)
             sequence, chain = name.sequence, segment.chain
+        if self._highest < self._snapshot.index and self.is_end_known:
+            reason = f"the log ends at entry {self._highest}, before the snapshot at {self._snapshot.index}"
+            self._lose(CorruptLog(segment.path, segment.offset, reason))
         if self.written_index > self.last_index and not self.damage:
             self.damage.append(CorruptLog(directory, 0, f"entry {self.last_index + 1} is missing"))
 
@@ -115,7 +120,9 @@ class SalvagedLog:
 
     def _take(self, save: Save, segment: Segment, size: int) -> None:
         commit = save.hard_state.commit if save.hard_state else 0
-        if max(commit, save.mark.index if save.mark else 0) >= self._snapshot.index:
+        settled = max(commit, save.mark.index if save.mark else 0)
+        self._highest = max(self._highest, settled, save.entries[-1].index if save.entries else 0)
+        if settled >= self._snapshot.index:
             self._is_replaced = False
         if save.mark is not None:
             self._take_mark(save.mark)
