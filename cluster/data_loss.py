@@ -151,7 +151,8 @@ class DataLossCheck:
         elif peer not in self._differing:
             self._differing.add(peer)
             log.error(
-                "this member and a peer were restored from different data: restore all members from the same backup",
+                "this member and a peer were restored from different data: restore all members from the same backup,"
+                " with the same program and --bump-revision",
                 extra={"fields": {"peer": f"{peer:x}", "hash": f"{own:x}", "peer_hash": f"{theirs.first_state:x}"}},
             )
         return False
