@@ -9,6 +9,7 @@ from typing import Any, Protocol
 from etcdpy.client import Client, v3
 from etcdpy.client.search import BaseSession
 from etcdpy.client.tls import files_of
+from etcdpy.client.v3.session import Session
 
 
 class AnyClient(Protocol):
@@ -24,14 +25,18 @@ def v2_client_like(etcd: AnyClient) -> Client:
 
 
 def v3_client_like(etcd: AnyClient) -> v3.Client:
-    client = v3.Client(**_arguments(etcd))
+    client = v3.Client(**_arguments(etcd), namespace=_namespace(etcd))
     client.session.waits = False  # its users report an outage at once
     return client
 
 
 def settings_of(etcd: AnyClient) -> Hashable:
     """Equal for clients that reach the same cluster in the same way."""
-    return frozenset(_arguments(etcd).items())
+    return frozenset(_arguments(etcd).items()), _namespace(etcd)
+
+
+def _namespace(etcd: AnyClient) -> bytes:
+    return etcd.session.prefix if isinstance(etcd.session, Session) else b""
 
 
 def _arguments(etcd: AnyClient) -> dict[str, Any]:

@@ -107,8 +107,8 @@ class Session(BaseSession):
         namespace: str | bytes = "",
     ) -> None:
         super().__init__(endpoints, username, password, timeout, learns=learns)
-        prefix = to_bytes("namespace", namespace)
-        self._namespace = Namespace(prefix) if prefix else None
+        self.prefix = to_bytes("namespace", namespace)
+        self._namespace = Namespace(self.prefix) if self.prefix else None
         self.waits = True
         """False for tools that fail at once if all ports are closed."""
         self._cluster_id = 0

@@ -245,3 +245,14 @@ def test_with_tls_and_a_login_a_refused_key_keeps_no_other_out():
                 assert disable("web").output == "Disabled all instances of web\n"  # by its mark in v2
                 eventually(lambda: not keys(ann, "services/web/"), "removal")
             assert "'db' in v2, and v3 can't be read: etcdserver: permission denied" in disable("db").output
+
+
+def test_a_registration_stays_in_the_namespace_of_its_client(member, store):
+    options = {"port": 80, "id": "a", "check": "exec:true", "format": "grpc"}
+    with (
+        v3.Client(member.endpoints, namespace="/one/") as one,
+        v3.Client(member.endpoints, namespace="/two/") as two,
+        Registration(one, "web", **options),
+        Registration(two, "db", **options),
+    ):
+        assert keys(store, "") == {"/one/services/web/a", "/two/services/db/a"}
