@@ -24,6 +24,7 @@ POLLS_PER_SECOND: Final = 5000
 class _Probe:
     ends_at: float
     has_passed: bool | None = None
+    dropped_at: float = inf
 
 
 class Manager:
@@ -65,7 +66,9 @@ class Manager:
             yield from self.pause(deadline)
 
     def probe(self, endpoint: Endpoint, seconds: float, ask: Callable[[Endpoint, float], Flow[bool]]) -> Flow[bool]:
-        """The result of `ask`. All callers share it for these seconds."""
+        """The result of `ask`. All callers share it for these seconds.
+
+        The caller that asks drops it when its own request ends. If the member has served that, it has passed."""
         deadline = now() + seconds
         probe = self._probes.get(endpoint.url)
         if probe is None or now() >= probe.ends_at:
@@ -74,9 +77,12 @@ class Manager:
                 probe.has_passed = yield from ask(endpoint, seconds)
             except ConnectionFailed:
                 probe.has_passed = False
+            except GeneratorExit:
+                probe.dropped_at = now()
+                raise
         while probe.has_passed is None and now() < min(deadline, probe.ends_at):
             yield from self.pause(deadline)
-        return bool(probe.has_passed)
+        return bool(probe.has_passed) or endpoint.served_at >= probe.dropped_at
 
     # What the callers have seen
 

@@ -98,6 +98,7 @@ class Http2:
         self._heard_at = now()
         self._pinged_at: float | None = None
         self._may_ping_at = 0.0
+        self._awaits_ack = False
         self.is_suspect = False
         """Nothing has arrived during a whole call. It takes no new calls until something does."""
         self.reads = 0
@@ -246,9 +247,12 @@ class Http2:
         self._ping()
 
     def _ping(self) -> None:
+        """Only one is on its way. Responses that arrive before its ACK are older, so etcd would count more as abuse."""
         self._pinged_at, self._may_ping_at = now(), now() + SILENCE_SECONDS
-        with suppress(ngh2.NGH2Error):
-            self._engine.ping()
+        if not self._awaits_ack:
+            with suppress(ngh2.NGH2Error):
+                self._engine.ping()
+                self._awaits_ack = True
 
     def fail(self, failure: ConnectionFailed) -> None:
         """Ends the connection and all of its calls."""
@@ -339,6 +343,9 @@ class Http2:
         self.has_settings = True
         self._max_streams = max(event.settings.get(ngh2.Setting.MAX_CONCURRENT_STREAMS, self._max_streams), 1)
 
+    def _ping_acknowledged(self, _: ngh2.PingAcknowledged) -> None:
+        self._awaits_ack = False
+
     def _go_away_received(self, _: ngh2.GoAwayReceived) -> None:
         self.is_retired = True
 
@@ -352,6 +359,7 @@ _HANDLERS: Final[dict[type, Callable[[Http2, Any], None]]] = {
     ngh2.DataReceived: Http2._data_received,
     ngh2.StreamClosed: Http2._stream_closed,
     ngh2.SettingsReceived: Http2._settings_received,
+    ngh2.PingAcknowledged: Http2._ping_acknowledged,
     ngh2.GoAwayReceived: Http2._go_away_received,
     ngh2.ConnectionClosed: Http2._connection_closed,
 }

@@ -12,13 +12,14 @@ import uvloop
 
 from etcdpy.client import AsyncClient, ClientClosed, Unavailable, search, v3
 from etcdpy.client.endpoints import Endpoint, Endpoints
+from etcdpy.client.flow import Sleep
 from etcdpy.client.manager import Manager
 from etcdpy.client.session import Session
 from etcdpy.testing.cluster import eventually
 from tests.etcdpy.client.kinds import any_client, read, write  # noqa: F401
 from tests.etcdpy.client.listener import SILENCE, WHOLE, Listener
 from tests.etcdpy.client.relay import Relay
-from tests.etcdpy.client.script import REFUSED, SILENT
+from tests.etcdpy.client.script import REFUSED, SILENT, Script
 
 
 def test_one_caller_tries_a_lost_member_and_the_log_has_each_change_once(caplog):
@@ -119,3 +120,21 @@ def test_close_removes_the_key_of_a_candidate(any_client, etcdpy_url, caplog):
 def test_a_bad_server_name_is_named(name):
     with pytest.raises(ValueError, match=f"server_name {name!r}"):
         v3.Client("https://127.0.0.1:1", server_name=name)
+
+
+@pytest.mark.parametrize("was_served", [True, False])
+def test_a_shared_probe_passes_if_its_caller_gets_its_own_response_first(was_served):
+    def ask(*_):
+        yield Sleep(1)
+
+    def scenario():
+        first = manager.probe(endpoints.current, 1, ask)
+        next(first)
+        yield Sleep(0.1)
+        first.close()
+        if was_served:
+            manager.answered(endpoints.current)
+        return (yield from manager.probe(endpoints.current, 1, ask))
+
+    manager = Manager(endpoints := Endpoints("http://a"))
+    assert Script(id).play(scenario()) == was_served

@@ -175,6 +175,8 @@ class PendingReply(AsyncSource):
         self._channel = channel
         self._deadline = deadline
         self._reads = channel.http2.reads
+        self._overdue_at = deadline - seconds + call.attempt / 2
+        """A call that is dropped earlier, such as a probe that is no longer needed, proves no silence."""
         self._stream = channel.start(call, seconds)
         self._is_late = self._is_done = False
 
@@ -199,7 +201,7 @@ class PendingReply(AsyncSource):
     def close(self) -> None:
         channel = self._channel
         if not self._is_done and channel.is_here:
-            if self._is_late and channel.http2.reads == self._reads:
+            if self._is_late and channel.http2.reads == self._reads and now() >= self._overdue_at:
                 channel.http2.is_suspect = True
             channel.cancel(self._stream)
 

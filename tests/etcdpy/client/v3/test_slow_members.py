@@ -3,13 +3,18 @@
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
+import ngh2
 import pytest
 
 from etcdpy import __version__
 from etcdpy.client import search
+from etcdpy.client.endpoints import Endpoint
+from etcdpy.client.flow import Call, Overdue
 from etcdpy.client.v3 import AsyncClient, Unavailable
+from etcdpy.client.v3.http2 import Http2
+from etcdpy.protocol.methods import RANGE
 from etcdpy.testing.cluster import eventually, reserved_ports
-from tests.etcdpy.client.v3.fake import Asked, in_turn
+from tests.etcdpy.client.v3.fake import HEAD, Asked, in_turn
 
 
 def test_a_slow_read_stays_on_a_member_that_answers_pings_and_probes(make_client, fake, monkeypatch):
@@ -92,3 +97,43 @@ def test_a_watch_works_on_a_store_that_refuses_transactions(make_client, fake):
     )
     with make_client(member.url).watch("/a", after=1) as watch:
         assert next(watch).revision == 2
+
+
+def test_a_backlog_of_responses_causes_one_ping_because_etcd_hangs_up_on_more():
+    def pings():
+        server.receive_data(client.take_output())
+        return sum(isinstance(event, ngh2.PingReceived) for event in server.events())
+
+    call = Call(Endpoint("http://a"), RANGE.path, b"", 9, 9, 9)
+    client, server = Http2(call.endpoint), ngh2.Connection(ngh2.Role.SERVER)
+    server.initiate_connection()
+    streams = [client.start(call, 9) for _ in range(5)]
+    assert pings() == 0
+    for stream in streams:
+        server.send_response(stream.id, HEAD)
+        client.receive(server.data_to_send())
+        client.ping_early()
+    assert pings() == 1
+    later = client.start(call, 9)
+    assert pings() == 0
+    server.send_response(later.id, HEAD)
+    client.receive(server.data_to_send())
+    client.ping_early()
+    assert pings() == 1
+
+
+def test_an_attempt_that_is_dropped_early_keeps_the_connection(fake):
+    def drop(endpoint):
+        with pytest.raises(Overdue) as overdue:
+            yield Call(endpoint, RANGE.path, b"", 60, 0.001, 60, lingers=True)
+        overdue.value.pending.close()
+
+    async def scenario():
+        async with AsyncClient(member.url) as etcd:
+            await etcd.put("/a", "")
+            await etcd.run(drop(etcd.session.endpoints.current))
+            await etcd.put("/a", "")
+
+    member = fake(Range=id)
+    asyncio.run(scenario())
+    assert len(member.peers) == 1
