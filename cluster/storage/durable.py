@@ -500,6 +500,7 @@ def _choose_snapshot(
         except CorruptSnapshot as damage:
             damaged[name] = damage
             continue
+        _refuse_lost_end(wal_dir, snapshotter, unmarked, replayed)
         for newer, reason in damaged.items():
             log.error("damaged snapshot renamed; the member starts with an older one and the log: %s", reason)
             snapshotter.set_aside(newer)
@@ -507,3 +508,15 @@ def _choose_snapshot(
         return reader, replayed, tail
     missing = CorruptSnapshot(snapshotter.directory, 0, f"the snapshot before the log is missing. {_HALF_LOST}")
     raise next(iter(damaged.values()), missing)
+
+
+def _refuse_lost_end(wal_dir: str, files: Snapshotter, unmarked: list[SnapshotName], replayed: ReplayedLog) -> None:
+    """No leader has sent a snapshot of the only voter. So its entries were in this log, and it is the best copy."""
+    last = replayed.entries.last_index
+    for name in [name for name in unmarked if name.index > last + 1]:  # that of a forced new cluster is one ahead
+        try:
+            voters = files.check(name, whole=False).snapshot.conf_state.voters
+        except CorruptSnapshot:
+            continue
+        if voters == (replayed.metadata.member_id,):
+            raise CorruptLog(wal_dir, 0, f"the log ends at entry {last}, but the snapshot {name} is newer")

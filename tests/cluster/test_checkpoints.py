@@ -21,7 +21,7 @@ from cluster.storage.space import Free, Space
 from cluster.storage.syncer import InlineSyncer
 from cluster.storage.wal.record import CorruptLog
 from etcdpy.cluster_service import awaited
-from raft.messages import Entry, MessageType, Snapshot
+from raft.messages import ConfState, Entry, MessageType, Snapshot
 from tests.cluster.storage.storage_harness import METADATA, SNAP_DIR, VOTERS, WAL_DIR, finish
 from tests.cluster.storage.test_durable import grown, segments
 from tests.cluster.test_replica import Alone, Counter
@@ -254,3 +254,16 @@ def test_a_disk_is_not_full_while_old_snapshots_can_be_deleted(caplog):
         assert "disk full" not in caplog.text
 
     in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("voters", [ConfState((METADATA.member_id,)), VOTERS])
+def test_an_own_snapshot_beyond_the_log_proves_that_its_end_is_lost(voters):
+    driver = grown(5)
+    driver.snapshotter.write(Snapshot(20, 1, voters), b"header", [b"state"])
+    if voters == VOTERS:  # a leader may have sent it just before a crash
+        driver.reopen()
+        assert driver.storage.last_index == 5
+    else:
+        with pytest.raises(CorruptLog, match="ends at entry 5"):
+            driver.reopen()
+        assert SnapshotName(20, 1) in driver.snapshotter.names()
