@@ -51,7 +51,7 @@ def test_a_learner_catches_up_with_a_member_that_has_a_bad_bit(damaged):
 
 
 HARMS = {
-    "member": lambda member: shutil.rmtree(member.data_dir / "member"),
+    "member": lambda member: shutil.rmtree((member.data_dir / "member").rename(member.data_dir / "gone")),
     "log": lambda member: newest(member, "wal/*.wal").unlink(),
     "snapshot": lambda member: newest(member, "snap/0*.snap").write_bytes(b""),
     "identity": lambda member: newest(member, "identity").unlink(),

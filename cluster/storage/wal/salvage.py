@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from cluster.storage.disk import SECTOR_BYTES, Disk, opened
+from cluster.storage.failures import DataCorrupt
 from cluster.storage.wal.entries import SavedEntries
 from cluster.storage.wal.record import CorruptLog, Mark, Record, Save, decode_save, find_record
 from cluster.storage.wal.repair import Segment, checked_head
@@ -21,7 +22,7 @@ from raft.messages import Entry, Snapshot
 _READ_BYTES: Final = 256 << 10
 
 
-class ForeignLog(CorruptLog):
+class ForeignLog(DataCorrupt):
     """The log and the snapshot belong to different clusters."""
 
 

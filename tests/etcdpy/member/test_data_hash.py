@@ -75,6 +75,7 @@ def test_a_difference_changes_the_hash_of_its_part(part, commands):
     assert [name for name, a, b in zip(data_hash.PARTS, one, other, strict=True) if a != b] == [part]
 
 
+@pytest.mark.plain
 def test_a_hash_gives_way_to_a_request_that_waits_for_compacted_memory():
     machine = machine_with(v3.Put(b"a"), v3.Put(b"a"))
     found, store = machine.begin_hash(), machine.v3.store
