@@ -51,13 +51,14 @@ class SegmentFile:
     """An open segment. All bytes before `allocated` are on disk, as records or zeros. Methods raise DiskFull, which
     allows another try, or StorageFailed, which does not."""
 
-    __slots__ = ("_disk", "allocated", "handle", "path")
+    __slots__ = ("_disk", "_was_cut", "allocated", "handle", "path")
 
     def __init__(self, disk: Disk, path: str, handle: int, allocated: int) -> None:
         self.path = path
         self.allocated = allocated
         self._disk = disk
         self.handle = handle
+        self._was_cut = False
 
     @classmethod
     def create(cls, disk: Disk, path: str) -> SegmentFile:
@@ -74,8 +75,16 @@ class SegmentFile:
         file.sync()
         return file
 
+    def check_size(self) -> bool:
+        """Returns False if another program has ever shortened the file. Call this before changing its size: that hides
+        the loss behind zeros."""
+        with contextlib.suppress(OSError):
+            self._was_cut = self._was_cut or self._disk.size(self.handle) < self.allocated
+        return not self._was_cut
+
     def extend(self) -> None:
         """Adds one step of space."""
+        self.check_size()
         with writing(self.path, self.allocated):
             self._disk.pwrite(self.handle, bytes(ROOM_STEP_BYTES), self.allocated)
         self.sync()

@@ -15,7 +15,7 @@ import os
 from collections.abc import Sequence
 from typing import Final
 
-from cluster.storage.disk import Disk, FileStatus, sync_failure, syncing, writing
+from cluster.storage.disk import UNLIMITED_BYTES, Disk, FileStatus, sync_failure, syncing, writing
 from cluster.storage.failures import DiskFull, StorageFailed
 from cluster.storage.trash import Trash
 from cluster.storage.wal.record import (
@@ -95,6 +95,7 @@ class WAL:
         self.directory = directory
         self._metadata = metadata
         self._segments = tail.segments
+        self._least_sizes = {name: self._size(name) for name in tail.segments[:-1]}  # of the complete segments
         self._current = SegmentFile.open(disk, self._path(tail.segments[-1]))
         self._next: SegmentFile | None = None
         self._offset = tail.offset
@@ -286,6 +287,7 @@ class WAL:
             self._discard_next()  # another batch may come next, and needs zeros after it
             raise
         new.path = path
+        self._least_sizes[self._segments[-1]] = self._offset if self._current.check_size() else UNLIMITED_BYTES
         self._current.trim(self._offset)
         self._current.close()
         self._current, self._next = new, None
@@ -343,7 +345,7 @@ class WAL:
             except OSError as error:  # the later ones stay, too, so that there is no gap
                 log.warning("old log file %s could not be removed: %s", name, error)
                 return
-            del self._segments[0]
+            del self._segments[0], self._least_sizes[name]
 
     def _set_aside(self, name: str) -> None:
         """Syncs the directory, so that a power cut can't leave a gap between files."""
@@ -359,12 +361,16 @@ class WAL:
     # The files, as others see them. These methods block, and raise OSError.
 
     def missing_file(self, index: int) -> str | None:
-        """The path of a segment that a snapshot at `index` needs, and that is gone."""
+        """The path of a segment that a snapshot at `index` needs, and that is gone or was cut short."""
         found = self._disk.status(self._current.path)
-        if found is None or not self._is_current(found) or found.size < self._current.allocated:
+        if found is None or not self._is_current(found) or not self._current.check_size():
             return self._current.path
-        paths = [self._path(name) for name in self._segments[first_needed(self._segments, index) : -1]]
-        return next((path for path in paths if self._disk.status(path) is None), None)
+        needed = self._segments[first_needed(self._segments, index) : -1]
+        return next((self._path(name) for name in needed if self._size(name) < self._least_sizes[name]), None)
+
+    def _size(self, name: SegmentName) -> int:
+        found = self._disk.status(self._path(name))
+        return 0 if found is None else found.size
 
     def _is_current(self, found: FileStatus) -> bool:
         own = self._disk.status(self.handle)

@@ -704,3 +704,28 @@ def test_the_present_file_is_never_released() -> None:
     disk = FakeDisk()
     filled(disk, 10).release(10, keep=0)
     assert len(segments(disk)) == 1
+
+
+@pytest.mark.parametrize("place", [0, -1])
+@pytest.mark.parametrize("then", ["nothing", "more space", "more files"])
+@pytest.mark.parametrize("is_reopened", [False, True])
+def test_a_truncated_file_counts_as_missing_until_the_log_begins_again(
+    place: int, then: str, is_reopened: bool
+) -> None:
+    disk = FakeDisk()
+    wal = filled(disk, 8)
+    if is_reopened:
+        wal.close()
+        wal, _ = open_wal(disk, DIR, segment_bytes=ROOM_AHEAD_BYTES if then == "more space" else SEGMENT)
+    assert wal.missing_file(0) is None
+    path = f"{DIR}/{segments(disk)[place]}"
+    disk.truncate(disk.open(path), 512)
+    if then == "more space":
+        wal.make_room()
+    elif then == "more files":
+        for index in range(9, 16):
+            save(wal, None, [entry(index)])
+    assert wal.missing_file(0) == path
+    last = 15 if then == "more files" else 8
+    wal.write(wal.prepare(None, (), Mark(last, 1, installed=False), restart=True))
+    assert wal.missing_file(last) is None
