@@ -37,6 +37,9 @@ LAST_BYTES: Final = 1 << 30
 
 VERIFY_REST_FACTOR: Final = 10
 
+_FEW_BYTES: Final = "disk full: enlarge the volume, or delete keys and compact"
+_WRITE_REFUSED: Final = "disk full: check the free space, the inodes, the disk quota and the file size limit"
+
 Done = Callable[[ClusterError | None], None]
 
 
@@ -154,7 +157,7 @@ class Checkpoints:
         is_full = is_short or not self._storage.has_room
         if is_full and not self.is_full:
             fields = {"free_bytes": min(self._storage.free), "snapshot_bytes": self._space.next}
-            log.error("disk full: enlarge the volume, or delete keys and compact", extra={"fields": fields})
+            log.error(_FEW_BYTES if is_short else _WRITE_REFUSED, extra={"fields": fields})
         elif self.is_full and not is_full:
             log.warning("the disk has free space again")
         self.is_full = is_full

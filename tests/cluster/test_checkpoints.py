@@ -267,3 +267,18 @@ def test_an_own_snapshot_beyond_the_log_proves_that_its_end_is_lost(voters):
         with pytest.raises(CorruptLog, match="ends at entry 5"):
             driver.reopen()
         assert SnapshotName(20, 1) in driver.snapshotter.names()
+
+
+@pytest.mark.parametrize("number", [errno.ENOSPC, errno.EDQUOT, errno.EFBIG])
+def test_a_refused_write_on_a_volume_with_free_bytes_names_the_other_limits(number, caplog):
+    async def scenario():
+        alone = await with_two_snapshots()
+        async with alone.running() as replica:
+            await add(replica, 1)
+            alone.disk.fail = lambda call, path: number if call == "create" else None
+            with pytest.raises(CheckpointFailed):
+                await awaited(replica.checkpoints.ask)
+            await until(lambda: "disk full" in caplog.text)
+        assert "inodes, the disk quota and the file size limit" in caplog.text
+
+    in_simulated_time(scenario())
