@@ -147,8 +147,10 @@ class SnapshotReader:
         try:
             _, _, first = next(frames)
             self.snapshot, self.header = _unpack_first(first)
+        except CorruptSnapshot:
+            raise
         except ValueError as error:
-            raise error if isinstance(error, CorruptSnapshot) else self._corrupt(len(_MAGIC), str(error)) from error
+            raise self._corrupt(len(_MAGIC), str(error)) from error
         finally:
             frames.close()
 

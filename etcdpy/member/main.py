@@ -6,6 +6,7 @@ expected failure prints one line on stderr, never a traceback.
 
 from __future__ import annotations
 
+import errno
 import logging
 import os
 import resource
@@ -102,15 +103,17 @@ def _run(config: Config, connect: Connect | None) -> int:
         return uvloop.run(serve(config, connect or asyncio.open_connection))
     except (OSError, StorageFailed, DiskFull, DataCorrupt, ProgramTooOld) as error:
         is_damage = isinstance(error, DataCorrupt) and not isinstance(error, DataLost)
-        reason = f"{error}. {_recovery_advice(config)}" if is_damage else str(error)
+        reason = f"{error}. {_recovery_advice(config, error.__cause__)}" if is_damage else str(error)
         log.critical("member stopped", extra={"fields": {"reason": reason}})
         return FAILED
 
 
-def _recovery_advice(config: Config) -> str:
+def _recovery_advice(config: Config, cause: BaseException | None) -> str:
     from cluster.salvage import has_peers
     from etcdpy.etcd_directory.files import Layout
 
+    if isinstance(cause, OSError) and cause.errno in (errno.EACCES, errno.EPERM, errno.EROFS):
+        return "Check the file's owner and permissions, and that its volume is writable. Then start the member again"
     layout = Layout.of(config.data_dir, config.wal_dir)
     urls = ",".join(map(str, config.initial_advertise_peer_urls))
     words = [str(layout.data), *(["--source-wal-dir", str(layout.wal)] if config.wal_dir else []), "--skip-hash-check"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import logging
 import os
 import re
@@ -23,6 +24,7 @@ import etcdpy.member.server
 from cluster.members.cluster_version import ProgramTooOld
 from cluster.storage.data_dir import DataDir, DataDirInUse
 from cluster.storage.disk import RealDisk
+from cluster.storage.durable import create_storage
 from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
 from cluster.storage.wal.repair import Metadata
 from cluster.storage.wal.wal import WAL
@@ -30,6 +32,7 @@ from etcdpy import __version__
 from etcdpy.config.config import Config
 from etcdpy.member import main as command
 from etcdpy.testing.cluster import PROGRAM
+from raft.messages import ConfState, Snapshot
 from tests.support import forking
 
 SINGLE_MEMBER = [
@@ -346,3 +349,23 @@ def test_arguments_and_files_are_utf_8_in_every_locale(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "etcdpy", "--print-config", "--config-file", file]
     printed = subprocess.run(command, env=ascii_only, capture_output=True, check=True).stdout
     assert printed.startswith(f"name: grüße # {file}\n".encode())
+
+
+@pytest.mark.parametrize("number", [errno.EACCES, errno.EROFS, errno.EIO])
+def test_a_file_without_access_is_no_reason_to_restore(
+    number: int, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    def refuse(disk: RealDisk, path: str) -> int:
+        if path.endswith(".snap"):
+            raise OSError(number, os.strerror(number))
+        return os.open(path, os.O_RDWR)
+
+    wal, snap = "data/member/wal", "data/member/snap"
+    os.makedirs(wal)
+    os.makedirs(snap)
+    create_storage(RealDisk(), wal, snap, Metadata(1, 2), Snapshot(1, 1, ConfState()), b"", [])
+    monkeypatch.setattr(RealDisk, "open", refuse)
+    assert command.main([*SINGLE_MEMBER, "--data-dir", "data"]) == 1
+    line = capfd.readouterr().err.splitlines()[-1]
+    assert f".snap: offset 0: cannot be read: {os.strerror(number)}" in line
+    assert ("snapshot restore" in line, "permissions" in line) == (number == errno.EIO, number != errno.EIO)
