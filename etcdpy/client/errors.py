@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from functools import partial
 from typing import Any
 
 
@@ -29,14 +28,21 @@ class Unavailable(EtcdError):
     """No member answered, and nothing was changed. `reasons` has the reason for each URL. `unreachable` has the URLs
     where the network failed or timed out, as opposed to TLS or HTTP."""
 
-    def __init__(self, message: str, *, reasons: Mapping[str, str], unreachable: Iterable[str] = ()) -> None:
-        super().__init__(message, cause="; ".join(f"{url}: {reason}" for url, reason in reasons.items()))
-        self.reasons = dict(reasons)
+    def __init__(
+        self,
+        message: str,
+        code: int = 0,
+        cause: str = "",
+        index: int = 0,
+        *,
+        reasons: Mapping[str, str] | None = None,
+        unreachable: Iterable[str] = (),
+    ) -> None:
+        """`pickle` and Celery call it with the arguments of `EtcdError`."""
+        self.reasons = dict(reasons or {})
+        cause = cause or "; ".join(f"{url}: {reason}" for url, reason in self.reasons.items())
+        super().__init__(message, code, cause, index)
         self.unreachable = frozenset(unreachable)
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        """For `pickle`. By default, it would call this class with the arguments of `EtcdError`."""
-        return partial(Unavailable, reasons=self.reasons, unreachable=self.unreachable), (self.message,)
 
 
 class NoV2Api(EtcdError):

@@ -46,3 +46,8 @@ def test_an_error_can_go_to_another_process(error: EtcdError) -> None:
     """As in `multiprocessing`."""
     copy = pickle.loads(pickle.dumps(error))
     assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
+
+
+@pytest.mark.parametrize("error", [MISSING, AWAY])
+def test_an_error_can_be_rebuilt_from_its_arguments_as_celery_does(error: EtcdError) -> None:
+    assert str(type(error)(*error.args)) == str(error)
