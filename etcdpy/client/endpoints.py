@@ -15,6 +15,8 @@ DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 UNIX_URL: Final = re.compile(r"(?P<scheme>unixs?):(?://(?P<path>[^\0]+)|(?P<short>(?!//|\d+$)[^\0]+))")
 FIRST_BACKOFF_SECONDS: Final = 0.1
 LONGEST_BACKOFF_SECONDS: Final = 1.0
+YOUNG_SECONDS: Final = 1.0
+"""A younger connection survives a failure of its URL. Otherwise, each retry during an election would open one."""
 
 jitter: Final = partial(random.SystemRandom().uniform, 0.5, 1.0)
 """The workers of uWSGI would all get the same numbers from `random` itself."""
@@ -44,7 +46,7 @@ class Endpoint:
         self.has_answered = False
         self.member = ""
         """The id of the member that was last seen behind a given URL."""
-        self.served_at = -inf
+        self.served_at = self._avoided_at = -inf
         self.failed_at = 0.0
         """0 if it has served a request since."""
         self.failures = 0
@@ -77,7 +79,11 @@ class Endpoint:
     def avoid(self, now: float) -> None:
         """Other members come first. A learned URL must prove again that it leads to the cluster."""
         self.trusted = not self.learned
-        self.failed_at = now
+        self.failed_at = self._avoided_at = now
+
+    def has_failed_since(self, opened_at: float) -> bool:
+        """Then that connection gets no more requests: a load balancer may lead a new one to a healthy member."""
+        return self._avoided_at > opened_at + YOUNG_SECONDS
 
     def failed(self, now: float) -> None:
         """It is avoided, and its backoff doubles. Calls that fail together count once."""

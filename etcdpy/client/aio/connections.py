@@ -46,6 +46,7 @@ class Connection(asyncio.Protocol):
 
     def __init__(self, timeouts: Timeouts) -> None:
         self._timeouts = timeouts
+        self.opened_at = now()
         self.is_reused = False
         self.is_fast = False
         self.is_stream = False
@@ -211,7 +212,7 @@ class HttpPool(Pool):
         idle = self._idle[endpoint.url, request.is_fast]
         while idle:
             connection = idle.pop()
-            if not connection.has_ended():
+            if not endpoint.has_failed_since(connection.opened_at) and not connection.has_ended():
                 return connection
             connection.close()
         return None

@@ -48,6 +48,7 @@ class Connection:
             self._socket = connect(endpoint, tls, seconds, self.alpn)
         except (OSError, ValueError) as error:
             raise failure_of(error, sent=False) from None
+        self.opened_at = now()
         self._is_tls = endpoint.is_tls
         self._timeout = seconds
 
@@ -316,7 +317,7 @@ class Connections:
         with contextlib.suppress(IndexError):  # another thread may take the last one
             while True:
                 connection = idle.pop()
-                if connection.is_usable():
+                if not endpoint.has_failed_since(connection.opened_at) and connection.is_usable():
                     return connection
                 connection.close()
         connection = Connection(endpoint, self._tls, seconds)

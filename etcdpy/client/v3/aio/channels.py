@@ -8,6 +8,7 @@ import ssl
 from collections import defaultdict
 from collections.abc import Awaitable
 from functools import partial
+from math import inf
 from typing import Final, cast
 
 from etcdpy.client.aio.connections import AsyncSource, Connections
@@ -37,6 +38,7 @@ class Channel(asyncio.BufferedProtocol):
 
     def __init__(self, endpoint: Endpoint, timeouts: Timeouts) -> None:
         self.http2 = Http2(endpoint)
+        self.opened_at = inf
         self._loop = asyncio.get_running_loop()
         self._timeouts = timeouts
         self._process = os.getpid()
@@ -68,6 +70,11 @@ class Channel(asyncio.BufferedProtocol):
 
     def cancel(self, stream: Stream) -> None:
         self.http2.cancel(stream)
+        self.tend()
+
+    def retire(self) -> None:
+        """It closes after its last call."""
+        self.http2.is_retired = True
         self.tend()
 
     def tend(self) -> None:
@@ -276,6 +283,8 @@ class ChannelPool(Pool):
         if self._is_closed:
             raise ClientClosed("this client is closed")
         channels = self._channels[endpoint.url]
+        while channels and endpoint.has_failed_since(channels[0].opened_at):
+            channels.pop(0).retire()
         for channel in channels:
             if channel.http2.has_room and channel.http2.has_settings:
                 return channel
@@ -319,6 +328,7 @@ class ChannelPool(Pool):
         except TimeoutError:
             channel.http2.fail(ConnectionFailed("no answer in time", sent=False, silent=True))
         finally:
+            channel.opened_at = now()
             if self._is_closed or not channel.http2.has_settings:
                 channel.close()
         if channel.http2.is_retired:

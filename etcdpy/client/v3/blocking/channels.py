@@ -221,6 +221,9 @@ class Channels(Connections):
             except IndexError:
                 return None
             assert isinstance(channel, Channel)
+            if endpoint.has_failed_since(channel.opened_at):
+                channel.close()
+                continue
             try:
                 if channel.is_usable():
                     return channel
