@@ -1,7 +1,8 @@
 """Hashes this member's data at the Raft index that the leader names, within a CPU budget.
 
 The budget is a token bucket. A hash *hurries*, and overdraws it, if somebody waits for the result or for its memory.
-The leader then delays the next periodic comparison until the debt is paid.
+The leader then delays the next periodic comparison until the debt is paid. Without a debt, a hash also hurries if the
+last one has ended early. Otherwise, regular defragmentations or starts would keep a large store from being compared.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ class Hasher:
         self._credit = BURST_SECONDS
         self._round = 0, 0
         self._index = 0
-        self._hurries = False
+        self._hurries = self._makes_up = False
         self._hash: DataHash | None = None
         self._is_scheduled = False
         replica.node.calls.serve(HASH, self._serve)
@@ -70,7 +71,7 @@ class Hasher:
         if found is None or not found.is_open or self._is_scheduled:
             return
         self._spend(0.0)
-        if self._credit > 0 or self._hurries or found.holds_memory:
+        if self._credit > 0 or self._hurries or self._makes_up or found.holds_memory:
             self._is_scheduled = True
             self._runtime.call_later(PAUSE_SECONDS, self._take_turn)
 
@@ -83,6 +84,8 @@ class Hasher:
         if (term, number) > self._round:
             if self._hash is not None:
                 self._hash.close()
+                self._spend(0.0)
+                self._makes_up = not self._hash.is_complete and self._credit > -BURST_SECONDS
             self._round, self._index, self._hash = (term, number), index, None
             self._replica.at_index(index, self._begin)
         respond(self._report())

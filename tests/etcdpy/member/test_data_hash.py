@@ -109,8 +109,8 @@ def test_only_a_majority_of_the_voters_names_a_member(hashes, voters, named):
     assert differing(dict(enumerate(hashes, 1)), range(1, voters + 1)) == named
 
 
-@pytest.mark.parametrize("compacts", [False, True])
-def test_a_long_hash_takes_under_one_percent_also_if_it_hurries_for_a_compaction(compacts):
+@pytest.mark.parametrize("reason", [None, "compaction", "new rounds"])
+def test_a_long_hash_takes_under_one_percent_also_if_it_hurries(reason):
     machine = machine_with(*[v3.Put(b"a", bytes(1 << 16))] * 200)
     clock, timers, handlers, reports = SimpleNamespace(ns=0), [], [], []
 
@@ -125,11 +125,13 @@ def test_a_long_hash_takes_under_one_percent_also_if_it_hurries_for_a_compaction
     )
     hasher = Hasher(replica, machine, runtime)
     while not reports or reports[-1].stage != Stage.DONE:
-        handlers[0]((1, 1, 1, False), reports.append)
-        machine.apply([v3.Compact(100)] * compacts, Position(2, 1, NOW))
+        assert runtime.monotonic() < 1000
+        number = len(reports) // 10 if reason == "new rounds" else 0
+        handlers[0]((1, number, 1, False), reports.append)
+        machine.apply([v3.Compact(100)] * (reason == "compaction"), Position(2, 1, NOW))
         clock.ns += SECOND // 10
         hasher.tick()
         while timers:
             timers.pop()()
     assert 0.004 < hasher.seconds / (runtime.monotonic() + reports[-1].rest_seconds) < 0.01
-    assert (runtime.monotonic() < 5) == compacts
+    assert (runtime.monotonic() < 5) == bool(reason)
