@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.faults.test_rebuild import ids_by_name, rebuild
-from tests.faults.test_rolling_upgrade import ROOT, metrics, previous, use
+from tests.faults.test_rolling_upgrade import ROOT, compared_at, previous, use
 from tests.support.cluster import Cluster, Member, eventually
 from tests.support.v3 import Refused, call
 
@@ -57,10 +57,6 @@ def upgraded(previous: Path) -> Iterator[Cluster]:
 
 def alarms(member: Member) -> list[dict[str, str]]:
     return call(member, "maintenance/alarm", {}).get("alarms", [])
-
-
-def compared_at(member: Member) -> float:
-    return float(re.findall(r"\netcdpy_corruption_check_timestamp_seconds (\S+)", metrics(member))[0])
 
 
 def test_the_member_is_named_and_can_be_rebuilt(upgraded: Cluster) -> None:

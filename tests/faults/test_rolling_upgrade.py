@@ -79,6 +79,10 @@ def metrics(member: Member) -> str:
     return member.request("GET", "/metrics").body.decode()
 
 
+def compared_at(member: Member) -> float:
+    return float(metrics(member).partition("\netcdpy_corruption_check_timestamp_seconds ")[2].split()[0])
+
+
 def shows_versions(member: Member, *expected: str) -> bool:
     found = re.findall(r'etcdpy_member_version{member="\w+",version="([^"]*)"} 1', metrics(member))
     return sorted(found) == sorted(expected)
@@ -269,6 +273,8 @@ def test_a_rolling_upgrade_under_load_loses_no_write_and_no_lease(
     for member in cluster.members:
         assert v2 <= {node["value"] for node in member.get("/w", quorum="true").node["nodes"]}
         assert v3 <= {found["value"] for found in call(member, "kv/range", {"key": "m", "range_end": "n"})["kvs"]}
+        eventually(partial(compared_at, member), "comparison")
+        assert not call(member, "maintenance/alarm", {}).get("alarms")
 
 
 @pytest.mark.parametrize("peers", ["old", "upgraded"])
