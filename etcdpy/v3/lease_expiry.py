@@ -179,7 +179,7 @@ class LeaseExpiry:
         def finish(result: Any) -> None:
             failure = result if isinstance(result, Exception) else None
             if failure is None:
-                outages.reported(report.outage_ns, report.until_ns)
+                outages.unreported_ns -= report.outage_ns
             self._applied(result)
             if round_ is not None:
                 self._ask_all(round_, failure)

@@ -4,8 +4,8 @@ It refused them, because its disk was full or its ports were closed. Or it *stal
 waited for a disk or a quorum, or the process did not run. An idle leader notices a hanging disk only at its next
 entry. So such a stall counts up to twice, but not from before the last applied entry.
 
-Each outage is reported in the log. If the report stalls, too, the cluster is only slow, and renewals do succeed. Then a
-stall is an outage only if requests time out. Otherwise, no lease would ever end on a slow disk.
+A cluster that stalls again and again is only slow, and renewals do succeed. Then a stall is an outage only if requests
+time out. Otherwise, no lease would ever end on a slow disk.
 """
 
 from __future__ import annotations
@@ -14,8 +14,9 @@ from typing import Final
 
 from etcdpy.cluster_service import Node
 
-SLOW_FOR_NS: Final = 60_000_000_000
-"""After a report that has stalled, the cluster counts as slow for this time."""
+EXCUSED_STALLS: Final = 3
+"""After so many stalls, the cluster counts as slow, until it has had none for `CALM_NS`."""
+CALM_NS: Final = 60_000_000_000
 
 
 class Outages:
@@ -30,7 +31,7 @@ class Outages:
         self._applied_index = node.status.applied_index
         self._applied_ns = self.served_ns
         self._has_refused = False
-        self._slow_until_ns = 0
+        self._stalls = self._stalled_ns = 0
 
     def observe(self, refuses: bool) -> None:
         """Call this at each tick, and before each use of the attributes."""
@@ -45,17 +46,11 @@ class Outages:
         stall_ns = now_ns - self.served_ns
         if self._has_refused:
             self.unreported_ns += stall_ns
-        elif stall_ns > (node.request_timeout * 1e9 if now_ns < self._slow_until_ns else self._election_ns):
-            self.unreported_ns += min(2 * stall_ns, now_ns - self._applied_ns) if has_applied else stall_ns
+        elif stall_ns > self._election_ns:
+            self._stalls = 1 if self.served_ns - self._stalled_ns > CALM_NS else self._stalls + 1
+            self._stalled_ns = now_ns
+            if self._stalls <= EXCUSED_STALLS or stall_ns > node.request_timeout * 1e9:
+                self.unreported_ns += min(2 * stall_ns, now_ns - self._applied_ns) if has_applied else stall_ns
         self.served_ns, self._has_refused = now_ns, False
         if has_applied:
             self._applied_index, self._applied_ns = index, now_ns
-
-    def reported(self, outage_ns: int, until_ns: int) -> None:
-        """Call this when the report about the time before `until_ns` is applied."""
-        self.unreported_ns -= outage_ns
-        now_ns = self._node.now_ns()
-        if now_ns - until_ns <= self._election_ns:
-            self._slow_until_ns = 0
-        elif outage_ns or now_ns < self._slow_until_ns:
-            self._slow_until_ns = now_ns + SLOW_FOR_NS

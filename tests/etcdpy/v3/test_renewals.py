@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 
 import pytest
 
@@ -283,11 +284,11 @@ def test_an_outage_within_a_term_does_not_count(fault, version):
     run(scenario, version=version)
 
 
-def slow_down(disk, fsync_seconds):
-    save = disk.save
+def slow_down(disk, *fsync_seconds):
+    save, seconds = disk.save, itertools.cycle(fsync_seconds)
 
     async def slow_save(*parts, must_sync):
-        await asyncio.sleep(fsync_seconds if must_sync else 0)
+        await asyncio.sleep(next(seconds) if must_sync else 0)
         await save(*parts, must_sync=must_sync)
 
     disk.save = slow_save
@@ -304,6 +305,20 @@ def test_on_slow_disks_a_lease_lives_as_long_as_its_renewal_says_and_then_ends(f
         responded = now()
         await seconds_until_its_end(members, at_most=5 + 8 * fsync_seconds)
         assert proposed[-1] >= responded + 5 + fsync_seconds  # the round's report takes one fsync
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(("fsyncs", "pause"), [((1.1, 0), 2.2), ((1.1, 0, 0, 0), 0.1)])
+def test_a_disk_that_stalls_again_and_again_does_not_keep_the_lease_of_a_dead_client(fsyncs, pause):
+    async def scenario(members, cluster):
+        for disk in cluster.disks.values():
+            slow_down(disk, *fsyncs)
+        begun = now()
+        while members.leases.get(LEASE):
+            assert now() < begun + 16
+            members.leader.propose(Put(b"a"), lambda result: None)
+            await asyncio.sleep(pause)
 
     run(scenario)
 
