@@ -50,7 +50,9 @@ class V3Clients:
             member = self._random.choice(able)
             self._count += 1
             if self._random.random() < 0.2:
-                member.v3.store.trim(self._random.randrange(5))
+                store, limit = member.v3.store, self._random.randrange(5)
+                if store.may_trim(store.keys.compacted):
+                    store.trim(limit)
             command = self._draw(member, b"%d" % self._count)
             answered = partial(world.watch.v3_answered, command, world.now)
             if isinstance(command, LeaseRenew):
