@@ -9,6 +9,7 @@ import json
 import logging
 import math
 import time
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -42,6 +43,7 @@ class Jwts:
         self._method = method = options.sign_method
         self._ttl_seconds = ttl_seconds
         self._jws = PyJWS([method])
+        self._signed = lru_cache(maxsize=256)(self._sign)
         if method.startswith("HS"):
             self._jws.unregister_algorithm(method)
             self._jws.register_algorithm(method, _Hmac(getattr(HMACAlgorithm, f"SHA{method[2:]}")))
@@ -64,7 +66,11 @@ class Jwts:
             raise OSError(f"--auth-token: {option}={path} is no key for {self._method}: {error}") from None
 
     def sign(self, name: str, revision: int) -> str:
-        claims = {"exp": int(time.time() + self._ttl_seconds), "revision": revision, "username": name}
+        """A signature may take milliseconds, so the logins of a user in one second share it."""
+        return self._signed(name, revision, int(time.time() + self._ttl_seconds))
+
+    def _sign(self, name: str, revision: int, expires: int) -> str:
+        claims = {"exp": expires, "revision": revision, "username": name}
         return self._jws.encode(json.dumps(claims, separators=(",", ":")).encode(), self._private, self._method)
 
     def verify(self, token: str) -> Claims:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import binascii
+from functools import partial
 from typing import Final
 
 from cluster.members.cluster_version import Version
@@ -83,9 +84,15 @@ class Auth:
             is_right = await self._logins.is_right(name, password.encode(), call.address)
         except Busy:
             raise RequestError(TOO_MANY_LOGINS) from None
-        if not is_right:
+        token = is_right and await call.work.in_turn(partial(self._issue, name, self._state.users[name].password_hash))
+        if not token:
             raise await self._refusal(AUTH_FAILED)
-        return {"header": self._service.header(), "token": self._access.tokens.issue(name)}
+        return {"header": self._service.header(), "token": token}
+
+    def _issue(self, name: str, verified_hash: str) -> str | None:
+        """One password check releases many logins, so each signs in its turn. The user may have changed by then."""
+        user = self._state.users.get(name)
+        return self._access.tokens.issue(name) if user and user.password_hash == verified_hash else None
 
     async def _token_of_v2_root(self, name: str, password: str, call: Call) -> str:
         """gRPC clients can't send HTTP Basic, but they send their token back. So the token is that header."""

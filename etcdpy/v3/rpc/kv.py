@@ -149,6 +149,8 @@ class Keys:
             caller = self._access.caller(call)
             if machine.auth.enabled:
                 check_permission(machine, read, caller)
+                if caller is not None and caller.auth_revision > machine.auth.revision:  # etcd refuses only reads
+                    raise RequestError(OLD_AUTH_REVISION)
             if isinstance(read, Range):
                 return machine.store.begin_range(read)
             assert isinstance(read, Txn)

@@ -2,17 +2,23 @@
 
 import time
 
+import bcrypt
 import jwt
 import pytest
 
 from etcdpy.config.config import parse
 from etcdpy.config.flags import ConfigError
+from etcdpy.process.scheduler import LIVE
+from etcdpy.process.work import one_step
 from etcdpy.v3.auth.jwts import Jwts
 from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.auth.tokens import Tokens
 from etcdpy.v3.commands import AuthDisable, Caller, RoleAdd, UserAdd, UserChangePassword, UserDelete, UserGrantRole
 from etcdpy.v3.errors import RequestError
+from etcdpy.v3.rpc.logins import Logins
+from tests.support import v3
 from tests.support.jwt_keys import write_keys
+from tests.support.steps import new_work, use_up_the_budget
 
 INVALID, OLD = "invalid auth token", "revision of auth store is old"
 
@@ -153,3 +159,48 @@ def test_during_an_upgrade_tokens_are_those_that_older_members_know(member):
 def test_a_mistake_in_the_flag_is_named(member, options, error):
     with pytest.raises((ConfigError, OSError), match=error):
         signer("jwt," + options.format(public=member.public, private=member.private))
+
+
+def with_root(scenario, directory):
+    """The scenario gets an API with authentication and JWTs, its users, and the private key."""
+    private, _ = write_keys(directory, "ES256")
+    config = parse([f"--auth-token=jwt,sign-method=ES256,priv-key={private},ttl=1m"], {})
+
+    async def prepared(api):
+        state = api.node.state.v3.auth
+        state.change(UserAdd("root", bcrypt.hashpw(b"secret", bcrypt.gensalt(4)).decode()))
+        state.change(UserGrantRole("root", "root"))
+        state.enable(b"secret")
+        await scenario(api, state, private.read_text())
+
+    v3.run(prepared, v3.ALL[:1], jwt=config.jwt, auth_token_max_age=60)
+
+
+def test_a_token_with_a_future_revision_can_write_but_not_read_as_in_etcd(tmp_path):
+    async def scenario(api, state, key):
+        token = jwt.encode({"username": "root", "revision": state.revision + 1}, key, "ES256")
+        assert (await v3.ask(api, "kv/put", {"key": "a"}, token)).status == 200
+        for path, read in (("range", {"key": "a"}), ("txn", {"success": [{"request_range": {"key": "a"}}]})):
+            assert OLD.encode() in (await v3.ask(api, f"kv/{path}", read, token)).body
+
+    with_root(scenario, tmp_path)
+
+
+def test_the_logins_of_a_user_in_one_second_need_one_signature(member, monkeypatch):
+    """Each signature of ES256 is different."""
+    monkeypatch.setattr(time, "time", lambda: 1e9)
+    assert len({member.tokens.issue(name) for name in ("bob", "root") * 5}) == 2
+
+
+@pytest.mark.parametrize(("change", "status"), [(RoleAdd("new"), 200), (UserChangePassword("root", "new"), 400)])
+def test_a_signature_waits_for_its_turn_and_needs_the_password_of_that_moment(tmp_path, monkeypatch, change, status):
+    async def scenario(api, state, key):
+        async def is_right_on_a_busy_member(*_):
+            use_up_the_budget()
+            new_work().start(one_step(lambda: state.change(change)), print, LIVE)
+            return True
+
+        monkeypatch.setattr(Logins, "is_right", is_right_on_a_busy_member)
+        assert (await v3.ask(api, "auth/authenticate", {"name": "root", "password": "secret"})).status == status
+
+    with_root(scenario, tmp_path)
