@@ -2,7 +2,7 @@
 
 The state is frozen, and encoded in steps, as the client reads it. So there is no file on the server, and this also
 works with a full disk. While a client reads slowly, the frozen state keeps the values that the stores have dropped in
-the meantime. So there is only one client at a time, and slow clients are disconnected.
+the meantime. So there are only a few clients at a time, and slow clients are disconnected.
 """
 
 from __future__ import annotations
@@ -19,9 +19,10 @@ from etcdpy.process.work import Work
 
 log = logging.getLogger(__name__)
 
+MAX_DOWNLOADS: Final = 4
 DELIVERED_BYTES: Final = 256 << 10
 SLOWEST_BYTES_PER_SECOND: Final = 256 << 10
-STALL_SECONDS: Final = 30.0
+GRACE_SECONDS: Final = 30.0
 """A client may read slower than `SLOWEST_BYTES_PER_SECOND` for this long."""
 
 Encode: TypeAlias = Callable[[FrozenState], Iterator[bytes]]
@@ -36,7 +37,7 @@ class SnapshotSender:
 
     def __init__(self, machine: StateMachine) -> None:
         self._machine = machine
-        self._turn = asyncio.Lock()
+        self._turn = asyncio.Semaphore(MAX_DOWNLOADS)
 
     async def send(
         self, encode: Encode, deliver: Deliver, is_allowed: Callable[[], Awaitable[bool]], address: str
@@ -55,7 +56,7 @@ class SnapshotSender:
 async def _pass_on(pieces: Iterator[bytes], deliver: Deliver) -> int:
     """Returns the number of bytes."""
     clock, work = asyncio.get_running_loop().time, Work(Share())
-    sent, timeout = 0, STALL_SECONDS
+    sent, timeout = 0, GRACE_SECONDS
     while part := await work.finish(_next_part(pieces)):
         sent += len(part)
         begun = clock()
@@ -64,7 +65,7 @@ async def _pass_on(pieces: Iterator[bytes], deliver: Deliver) -> int:
                 await deliver(part)
         except TimeoutError:
             raise ConnectionAbortedError("client reads too slowly") from None
-        timeout = min(timeout - (clock() - begun) + len(part) / SLOWEST_BYTES_PER_SECOND, STALL_SECONDS)
+        timeout = min(timeout - (clock() - begun) + len(part) / SLOWEST_BYTES_PER_SECOND, GRACE_SECONDS)
     return sent
 
 

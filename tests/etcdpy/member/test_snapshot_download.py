@@ -19,8 +19,8 @@ from etcdpy.http.wire import Framing, last_chunk
 from etcdpy.member.snapshot_download import SnapshotStream
 from etcdpy.member.snapshot_stream import (
     DELIVERED_BYTES,
+    GRACE_SECONDS,
     SLOWEST_BYTES_PER_SECOND,
-    STALL_SECONDS,
     SnapshotSender,
     _pass_on,
 )
@@ -57,7 +57,7 @@ def test_a_member_without_a_majority_marks_its_snapshot_as_stale() -> None:
 
 def test_a_client_that_keeps_reading_too_slowly_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     allowed_seconds = DELIVERED_BYTES / SLOWEST_BYTES_PER_SECOND
-    monkeypatch.setattr("etcdpy.member.snapshot_stream.STALL_SECONDS", 3.5 * allowed_seconds)
+    monkeypatch.setattr("etcdpy.member.snapshot_stream.GRACE_SECONDS", 3.5 * allowed_seconds)
 
     async def download(seconds_per_piece: float) -> None:
         pieces = iter([bytes(DELIVERED_BYTES)] * 5)
@@ -79,27 +79,26 @@ def test_a_snapshot_that_fails_does_not_look_complete() -> None:
     assert call(last_chunk(Framing())) not in client.write.call_args_list
 
 
-def test_a_second_download_begins_when_the_first_has_ended() -> None:
+def test_four_downloads_run_at_once_and_the_fifth_waits() -> None:
     """Each frozen state may keep as much memory as the stores have."""
-    client = Mock(drained=lambda: asyncio.sleep(0))
 
     async def scenario() -> None:
-        sender = SnapshotSender(StateMachine(Store()))
-        streams = [stream_of(lambda: [b"state"], sender) for _ in range(2)]
-        first, second = (asyncio.create_task(stream.send(client, Framing())) for stream in streams)
-        await asyncio.sleep(0)
-        assert sender._turn.locked()
-        assert [await first, await second] == [True, True]
+        sender, reads = SnapshotSender(StateMachine(Store())), asyncio.Event()
+        client = Mock(drained=reads.wait)
+        downloads = asyncio.gather(*(stream_of(lambda: [b"state"], sender).send(client, Framing()) for _ in range(5)))
+        await asyncio.sleep(1)
+        assert client.write.call_args_list == [call(b"5\r\nstate\r\n")] * 4
+        reads.set()
+        assert await downloads == [True] * 5
 
-    asyncio.run(scenario())
-    assert client.write.call_args_list == [call(b"5\r\nstate\r\n"), call(last_chunk(Framing()))] * 2
+    in_simulated_time(scenario())
 
 
 def test_a_client_cannot_save_up_time_by_reading_fast() -> None:
     async def download() -> None:
-        count = 4 * int(STALL_SECONDS * SLOWEST_BYTES_PER_SECOND) // DELIVERED_BYTES
+        count = 4 * int(GRACE_SECONDS * SLOWEST_BYTES_PER_SECOND) // DELIVERED_BYTES
         pieces = iter([bytes(DELIVERED_BYTES)] * count)
-        pauses = iter([0] * (count - 1) + [1.5 * STALL_SECONDS])
+        pauses = iter([0] * (count - 1) + [1.5 * GRACE_SECONDS])
         await _pass_on(pieces, lambda piece: asyncio.sleep(next(pauses)))
 
     with pytest.raises(ConnectionAbortedError):
