@@ -5,20 +5,19 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from etcdpy.grpc.call import Call, Method, Route
-from etcdpy.grpc.head import TIMEOUT, Client, is_grpc, parse_head, parse_timeout
+from etcdpy.grpc.head import TIMEOUT, is_grpc, parse_head, parse_timeout
 from etcdpy.grpc.header_repair import HeaderRepair
-from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, PROTOCOL_ERROR, Http2, Listener
+from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NARROW_WINDOW, NO_ERROR, PROTOCOL_ERROR, STREAM_WINDOW, Http2, Listener
 from etcdpy.grpc.inbox import Inbox
-from etcdpy.grpc.memory import FREE_BYTES, HeldBytes
-from etcdpy.grpc.outbox import Flusher, Outbox, Stream
+from etcdpy.grpc.outbox import PIECE_BYTES, Flusher, Outbox, Stream
 from etcdpy.grpc.pings import BANDWIDTH_PROBE, Keepalive, PingPolicy
-from etcdpy.grpc.plain_stream import PlainStream
-from etcdpy.http.client_name import address_of, common_name_of
+from etcdpy.grpc.plain_stream import PlainStream, Port
+from etcdpy.http.direct import DirectPath
 from etcdpy.http.two_threads import Output
+from etcdpy.process import memory
 from etcdpy.process.scheduler import Share, Turn
 from etcdpy.protocol.framing import TRAFFIC
 from etcdpy.protocol.status import DEADLINE_EXCEEDED, UNAVAILABLE, Headers, StatusError
@@ -37,12 +36,13 @@ MAX_READ_AHEAD_BYTES: Final = 64 << 10
 CALL_BYTES: Final = 512
 """What an open call counts in the limit for memory."""
 PLAIN_BYTES: Final = 4 << 10
-"""The same for a plain request, which has a task."""
+"""The same for a plain request, which may have a task."""
 MAX_REMEMBERED: Final = 16
 MAX_REMEMBERED_BYTES: Final = 4096
 MAX_WARNINGS: Final = 256
 
 _TOO_LATE: Final = StatusError(DEADLINE_EXCEEDED, "context deadline exceeded")
+_USUAL_TYPE: Final = (b"content-type", b"application/grpc")
 _STOP_PING: Final = b"stopping"
 
 
@@ -56,13 +56,6 @@ class Limits(NamedTuple):
     keepalive_timeout: float
 
 
-class Port(NamedTuple):
-    """What a port serves. Without `has_grpc`, all requests are plain ones."""
-
-    serve_plain: Callable[[PlainStream], None]
-    has_grpc: bool
-
-
 class Shared:
     """What all connections of a server have in common."""
 
@@ -71,7 +64,6 @@ class Shared:
         self.limits = limits
         self.names_from_certificates = names_from_certificates
         self.flusher = Flusher()
-        self.held = HeldBytes()
         self.connections: set[Connection] = set()
         self.is_stopping = False
         self._ticking: list[Connection] = []
@@ -103,11 +95,11 @@ class Connection(Listener):
         self._shared = shared
         self._port = port
         self._transport = transport
-        common_name = common_name_of(transport) if shared.names_from_certificates else None
-        self._client = Client(address_of(transport), common_name)
         self._http2 = Http2(limits.max_streams)
         self._repair = HeaderRepair()
         self._share = Share()
+        self._share.connect(transport, self._close_for_memory)
+        self._path = None if port.direct is None else DirectPath(port.direct, self._share)
         self._input = Turn(self._share, self._read_input)
         self._outbox = Outbox(self._share, self._http2, Output(transport), shared.flusher, self._flushed)
         self._inbox = Inbox(self._outbox, limits.max_message_bytes)
@@ -115,7 +107,7 @@ class Connection(Listener):
         self._keepalive = Keepalive(limits.keepalive_interval, limits.keepalive_timeout, self._ping, self.abort)
         self._calls: dict[int, Call] = {}
         self._plain: dict[int, PlainStream] = {}
-        self._limits_pings = port.has_grpc and transport.get_extra_info("sslcontext") is None
+        self._limits_pings = port.has_grpc and not self._share.has_tls
         self._refused: set[int] = set()
         self._methods: dict[Headers, Method] = {}
         self._last_headers: Headers = ()  # comparing headers is faster than hashing them
@@ -124,7 +116,7 @@ class Connection(Listener):
         self._timed_up_to = 0  # the last stream that `tick` has seen
         self._read_ahead = 0
         self._call_bytes = 0
-        self._held_bytes = 0
+        self._has_narrow_windows = False
         self._is_ticking = False
         self._is_paused = False
         self._needs_flush = True
@@ -136,6 +128,7 @@ class Connection(Listener):
     # What the event loop calls.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport.set_write_buffer_limits(PIECE_BYTES)  # the default of TLS is seconds of a slow link
         if self._shared.is_stopping:
             self.abort()
 
@@ -167,7 +160,8 @@ class Connection(Listener):
         self._end()
         self._timer.cancel()
         self._input.close()
-        self._outbox.flushed = None  # without reference cycles, the memory is free at once
+        self._share.disconnect()
+        self._outbox.flushed = None
 
     # The work of one turn.
 
@@ -214,14 +208,30 @@ class Connection(Listener):
         held_bytes = self._inbox.held_bytes + outbox.queued_bytes + outbox.backlog_bytes + self._call_bytes
         if not outbox.is_writable and not self._has_ended:
             held_bytes += self._transport.get_write_buffer_size()
-        if (held_bytes > FREE_BYTES or self._held_bytes > FREE_BYTES) and not self._has_ended:
-            self._held_bytes = held_bytes
-            self._shared.held.update(self, held_bytes)
+        if (held_bytes > memory.FREE_QUEUED_BYTES or self._share.held_bytes) and not self._has_ended:
+            self._share.memory.queued.update(self._share, max(0, held_bytes - memory.FREE_QUEUED_BYTES))
+        if self._share.held_bytes or self._has_narrow_windows:
+            self._limit_windows()
+
+    def _limit_windows(self) -> None:
+        """Windows shrink only to save the connection: thousands of requests that wait for memory each fill theirs."""
+        if self._has_narrow_windows:
+            is_narrow = self._inbox.held_bytes > 16 * NARROW_WINDOW
+        else:
+            is_scarce = self._share.memory.queued.total > memory.QUEUED_BYTES // 2
+            is_narrow = is_scarce and self._inbox.held_bytes > memory.FREE_QUEUED_BYTES
+        if is_narrow != self._has_narrow_windows:
+            self._has_narrow_windows = is_narrow
+            self._http2.set_windows(NARROW_WINDOW if is_narrow else STREAM_WINDOW)
+            self._outbox.flush_soon()
 
     # HTTP/2's events.
 
     def request_received(self, stream: int, headers: Headers) -> None:
-        given, timeout, head_bytes = headers, -1.0, 0
+        if not self._port.has_grpc or not (_USUAL_TYPE in headers or is_grpc(headers)):
+            self._begin_plain(stream, headers)
+            return
+        timeout, head_bytes = -1.0, 0
         try:
             for index in range(len(headers) - 1, 2, -1):
                 if headers[index][0] == TIMEOUT:
@@ -230,16 +240,13 @@ class Connection(Listener):
                     break
             method = self._last_method if headers == self._last_headers else self._methods.get(headers)
             if method is None:  # it may keep a header, such as a token
-                if self._takes_plain(stream, given):
-                    return
                 head_bytes = _size_of(headers)
                 method = self._route(headers, head_bytes)
             else:
                 self._last_headers, self._last_method = headers, method
         except StatusError as error:
-            if not self._takes_plain(stream, given):
-                self._refused.add(stream)
-                Stream(self._outbox, stream).finish(error)
+            self._refused.add(stream)
+            Stream(self._outbox, stream).finish(error)
             return
         deadline = 0.0 if timeout < 0 else self._keepalive.heard_at + timeout
         call = self._calls[stream] = Call(self._outbox, stream, method, deadline, CALL_BYTES + head_bytes)
@@ -249,24 +256,22 @@ class Connection(Listener):
         if method.serve is None:
             self._inbox.open(call)
 
-    def _takes_plain(self, stream: int, headers: Headers) -> bool:
-        """Begins the request, unless it is gRPC. Browsers and proxies don't know gRPC's rule for PINGs."""
-        if self._port.has_grpc and is_grpc(headers):
-            return False
-        headers = self._repair.restore(headers)
-        plain = PlainStream(self._outbox, self._inbox, stream, headers, PLAIN_BYTES + _size_of(headers))
+    def _begin_plain(self, stream: int, given: Headers) -> None:
+        """Browsers and proxies don't know gRPC's rule for PINGs."""
+        headers = self._repair.restore(given)
+        plain = PlainStream(self._port, self._outbox, self._inbox, stream, headers, PLAIN_BYTES + _size_of(headers))
         self._plain[stream] = plain
         self._call_bytes += plain.held_bytes
         self._limits_pings = False
-        self._port.serve_plain(plain)
-        return True
+        plain.route(self._path if headers == given else None)
 
     def _route(self, headers: Headers, head_bytes: int) -> Method:
         """Clients repeat their headers, except the timeout. Raises StatusError."""
-        head = parse_head(self._repair.restore(headers), self._client)
+        common_name = self._share.common_name if self._shared.names_from_certificates else None
+        head = parse_head(self._repair.restore(headers), self._port.app.guard, self._share.address, common_name)
         if self._repair.invalid_authority:
             value = self._repair.invalid_authority.decode("ascii", "replace")
-            self._shared.warn("invalid :authority of a gRPC client ignored", self._client.address, value, logging.INFO)
+            self._shared.warn("invalid :authority of a gRPC client ignored", self._share.address, value, logging.INFO)
         method = Method(self._shared.route(head), head.is_gzip)
         if head_bytes <= MAX_REMEMBERED_BYTES:
             if len(self._methods) >= MAX_REMEMBERED:
@@ -299,7 +304,7 @@ class Connection(Listener):
             self._outbox.forget(stream)
         elif error_code == PROTOCOL_ERROR:
             reason = "a header is missing or invalid in HTTP/2, for example a name with a capital letter"
-            self._shared.warn("HTTP/2 request refused", self._client.address, reason)
+            self._shared.warn("HTTP/2 request refused", self._share.address, reason)
 
     def settings_received(self) -> None:
         self._has_preface = self._needs_flush = True
@@ -324,7 +329,7 @@ class Connection(Listener):
     def connection_ended(self, error_code: int, reason: str) -> None:
         """The socket stays open for a moment: closing it with unread input would discard the last output, too."""
         if error_code != NO_ERROR:
-            self._shared.warn("gRPC connection closed", self._client.address, reason or f"HTTP/2 error {error_code}")
+            self._shared.warn("gRPC connection closed", self._share.address, reason or f"HTTP/2 error {error_code}")
         self._end()
         self._outbox.flush_soon()
         self._timer.cancel()
@@ -340,7 +345,6 @@ class Connection(Listener):
     def tick(self) -> None:
         """Comes soon after any input. Starts the timers of the calls that are still open, and sends what may wait."""
         self._is_ticking = False
-        self._inbox.tick()
         self._outbox.flush_soon()
         timed_up_to = self._timed_up_to
         for call in reversed(self._calls.values()):
@@ -349,6 +353,11 @@ class Connection(Listener):
             self._timed_up_to = max(self._timed_up_to, call.id)
             if call.deadline and call.timer is None:
                 _start_timer(call)
+        for plain in reversed(self._plain.values()):
+            if plain.id <= timed_up_to:
+                break
+            self._timed_up_to = max(self._timed_up_to, plain.id)
+            plain.tick()
 
     def _require_preface(self) -> None:
         if not self._has_preface:
@@ -396,10 +405,9 @@ class Connection(Listener):
             if plain.is_endless or not only_endless:
                 plain.abort()
 
-    def force_close(self) -> None:
-        """Called by `HeldBytes`."""
-        reason = f"its calls, incomplete requests and unread responses need {self._held_bytes} bytes"
-        self._shared.warn("gRPC connection closed for lack of memory", self._client.address, reason)
+    def _close_for_memory(self) -> None:
+        reason = f"its calls, incomplete requests and unread responses need over {self._share.held_bytes} bytes"
+        self._shared.warn("gRPC connection closed for lack of memory", self._share.address, reason)
         self.abort()
 
     def abort(self) -> None:
@@ -410,7 +418,7 @@ class Connection(Listener):
         self._has_ended = True
         self._unread = b""
         self._keepalive.stop()
-        self._shared.held.update(self, 0)
+        self._share.memory.queued.update(self._share, 0)
         calls, self._calls = self._calls, {}
         for call in calls.values():
             self._inbox.forget(call.id)

@@ -5,21 +5,17 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from etcdpy.http.guard import FOREIGN_ORIGIN, Guard
 from etcdpy.protocol.status import INTERNAL, UNIMPLEMENTED, Headers, StatusError
 
 TIMEOUT: Final = b"grpc-timeout"
 
 _INVALID_ARGUMENT: Final = 3
+_PERMISSION_DENIED: Final = 7
+_FOR_GUARD: Final = (b"origin", b"sec-fetch-site", b":authority")
 _CONTENT_TYPE: Final = re.compile(rb"application/grpc([+;].*)?")
 _ZERO: Final = 0x30
 _UNITS: Final = {ord("H"): 3600.0, ord("M"): 60.0, ord("S"): 1.0, ord("m"): 1e-3, ord("u"): 1e-6, ord("n"): 1e-9}
-
-
-class Client(NamedTuple):
-    """`common_name` is from a verified certificate."""
-
-    address: str
-    common_name: str | None
 
 
 class Head(NamedTuple):
@@ -28,7 +24,8 @@ class Head(NamedTuple):
     path: str
     metadata: dict[bytes, bytes]
     is_gzip: bool
-    client: Client
+    address: str
+    common_name: str | None
 
 
 def is_grpc(headers: Headers) -> bool:
@@ -39,9 +36,12 @@ def is_grpc(headers: Headers) -> bool:
     return False
 
 
-def parse_head(headers: Headers, client: Client) -> Head:
-    """Raises StatusError."""
+def parse_head(headers: Headers, guard: Guard | None, address: str, common_name: str | None) -> Head:
+    """Raises StatusError. Any host name is allowed, because browsers speak HTTP/2 only with TLS."""
     metadata = dict(reversed(headers))
+    origin, site, host = [metadata.get(name, b"").decode("latin-1") for name in _FOR_GUARD]
+    if guard is not None and not guard.is_safe_origin("POST", origin, site, host):
+        raise StatusError(_PERMISSION_DENIED, FOREIGN_ORIGIN, 403)
     content_type = metadata.get(b"content-type", b"")
     if not _CONTENT_TYPE.fullmatch(content_type):
         text = f"invalid gRPC request content-type {_quoted(content_type)}"
@@ -51,7 +51,7 @@ def parse_head(headers: Headers, client: Client) -> Head:
     encoding = metadata.get(b"grpc-encoding", b"")
     if encoding not in (b"", b"identity", b"gzip"):
         raise StatusError(UNIMPLEMENTED, f"grpc: Decompressor is not installed for grpc-encoding {_quoted(encoding)}")
-    return Head(metadata[b":path"].decode("utf-8", "replace"), metadata, encoding == b"gzip", client)
+    return Head(metadata[b":path"].decode("utf-8", "replace"), metadata, encoding == b"gzip", address, common_name)
 
 
 def parse_timeout(value: bytes) -> float:

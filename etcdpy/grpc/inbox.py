@@ -1,8 +1,7 @@
 """Delivers the requests of a connection to their methods, and makes a client wait that sends too much.
 
 A client may send one window on a stream before the server acknowledges it. The server doesn't while the call is paused
-or congested, or while its message waits for memory (`etcdpy/process/memory.py`). Thousands of streams could each fill
-their window meanwhile, so all windows are narrow while a message waits. Small requests still fit through them.
+or congested, or while its message waits for memory (`etcdpy/process/memory.py`).
 """
 
 from __future__ import annotations
@@ -12,7 +11,6 @@ from functools import partial
 from typing import Final
 
 from etcdpy.grpc.call import Call, Receiver, status_of
-from etcdpy.grpc.http2 import NARROW_WINDOW, STREAM_WINDOW
 from etcdpy.grpc.outbox import Outbox
 from etcdpy.process.memory import PROGRESS_BYTES, UNCOUNTED_BYTES
 from etcdpy.process.scheduler import SMALL, Job
@@ -46,8 +44,6 @@ class Inbox(Job):
         self._max_message_bytes = max_message_bytes
         self._requests: dict[int, _Requests] = {}
         self._due: OrderedDict[int, Call] = OrderedDict()
-        self._without_memory: set[int] = set()
-        self._has_narrow_windows = False
 
     def open(self, call: Call) -> None:
         """Begins a call with a stream of requests."""
@@ -87,13 +83,7 @@ class Inbox(Job):
         if requests is not None:
             self.held_bytes -= requests.held_bytes
             self._due.pop(stream, None)
-            self._without_memory.discard(stream)
             self._acknowledge(requests)
-
-    def tick(self) -> None:
-        if self._has_narrow_windows and not self._without_memory:
-            self._has_narrow_windows = False
-            self._http2.set_windows(STREAM_WINDOW)
 
     def step(self) -> bool:
         while self._due and self.share.has_turn():
@@ -101,7 +91,6 @@ class Inbox(Job):
         return bool(self._due)
 
     def _read_later(self, call: Call) -> None:
-        self._without_memory.discard(call.id)
         self._due[call.id] = call
         self.schedule()
 
@@ -190,20 +179,7 @@ class Inbox(Job):
         if reservation is None:
             pool = self.share.memory.for_request(size)
             reservation = call.reservation = pool.reserve(self.share, size, partial(self._read_later, call))
-        if reservation.is_granted:
-            return True
-        self.wait_for_memory(call.id)
-        return False
-
-    def wait_for_memory(self, stream: int) -> None:
-        self._without_memory.add(stream)
-        if not self._has_narrow_windows:
-            self._has_narrow_windows = True
-            self._http2.set_windows(NARROW_WINDOW)
-            self._outbox.flush_soon()
-
-    def stop_waiting(self, stream: int) -> None:
-        self._without_memory.discard(stream)
+        return reservation.is_granted
 
     def _expect_more(self, requests: _Requests) -> None:
         call, reader = requests.call, requests.reader

@@ -35,7 +35,7 @@ PIECE_BYTES: Final = 64 << 10
 SMALL_BYTES: Final = 4 << 10
 """More than this is queued only as far as the window has room: the library frees data only when all of it is sent."""
 MAX_QUEUED_BYTES: Final = 1 << 20
-"""If the queue of a connection has more, all streams with data in it are congested."""
+"""If the queue of a connection has more, `SMALL_BYTES` in it make a stream congested."""
 MAX_BACKLOG_BYTES: Final = 8 << 20
 MAX_TURN_BYTES: Final = 256 << 10
 SECONDS_PER_BYTE: Final = 2e-9
@@ -87,7 +87,7 @@ class Outbox(Job):
         self.flushed: Callable[[], None] | None = flushed
         self.is_writable = True
         self.has_responded = False
-        self.queued_bytes = 0
+        self.queued_bytes = self.written_bytes = 0
         self.backlog_bytes = 0  # the memory of the iterators
         self._flusher = flusher
         self._is_due = False
@@ -148,6 +148,7 @@ class Outbox(Job):
             data += self._resets()
         if self.queued_bytes:
             self.queued_bytes = self.http2.queued_bytes()
+            self.written_bytes += len(data)
         if self._ready and self.http2.window() > 0:
             self.schedule()
         return data
@@ -217,13 +218,16 @@ class Stream:
     def is_congested(self) -> bool:
         """Whether the client must read before it gets more messages. Then `drained` is called later."""
         outbox = self._outbox
-        if self._backlog is None and outbox.is_writable:
-            allowed = PIECE_BYTES if outbox.queued_bytes < MAX_QUEUED_BYTES else 0
+        if self._backlog is None:
+            allowed = PIECE_BYTES if outbox.queued_bytes < MAX_QUEUED_BYTES else SMALL_BYTES
             if outbox.queued_bytes <= allowed or outbox.http2.queued_bytes(self.id) <= allowed:
                 return False
         if self.is_open:
-            outbox.wait(self)
+            self._wait()
         return self.is_open
+
+    def _wait(self) -> None:
+        self._outbox.wait(self)
 
     def drained(self) -> None:
         """The stream is not congested any more."""
@@ -248,7 +252,7 @@ class Stream:
             self._backlog.append((pieces, held_bytes))
             self._outbox.backlog_bytes += held_bytes
             self._note_progress()
-            self._outbox.wait(self)
+            self._wait()
             self._outbox.flush_soon()
 
     def finish(self, error: StatusError | None = None) -> None:
@@ -285,10 +289,10 @@ class Stream:
             self._give_up()
             self._end(error)
             return
-        except Exception:  # a part of the message may be sent, so no status can follow
-            log.exception("unhandled exception in a gRPC response")
-            self._give_up()
-            self._outbox.http2.reset(self.id, _INTERNAL_ERROR)
+        except Exception as failure:
+            if not isinstance(failure, ConnectionError):
+                log.exception("unhandled exception in a response")
+            self.reset(_INTERNAL_ERROR)
             return
         if piece is None:
             self._outbox.backlog_bytes -= backlog.popleft()[1]
@@ -303,12 +307,12 @@ class Stream:
 
     def _note_progress(self) -> None:
         self._sent_bytes = 0
-        self.work.wait_for_client(self._end_stalled)
+        self.work.wait_for_client(self.reset)
 
-    def _end_stalled(self) -> None:
-        """A part of the message may be sent, so no status can follow. Clients report RESOURCE_EXHAUSTED."""
+    def reset(self, error_code: int = ENHANCE_YOUR_CALM) -> None:
+        """No status can follow a part of a message. For the default code, clients report RESOURCE_EXHAUSTED."""
         self._give_up()
-        self._outbox.http2.reset(self.id, ENHANCE_YOUR_CALM)
+        self._outbox.http2.reset(self.id, error_code)
         self._outbox.flush_soon()
 
     def _queue_what_fits(self, piece: bytes) -> None:

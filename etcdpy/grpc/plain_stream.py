@@ -3,26 +3,50 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Iterator
+from functools import lru_cache
 from typing import Final
 
 from etcdpy.grpc.inbox import Inbox
-from etcdpy.grpc.outbox import PIECE_BYTES, SMALL_BYTES, Outbox, Stream
+from etcdpy.grpc.outbox import SMALL_BYTES, Outbox, Stream
+from etcdpy.http.app import App
+from etcdpy.http.direct import MEANINGFUL, Answer, DirectPath, DirectRoutes
+from etcdpy.http.responses import Response, text_response
+from etcdpy.http.stalls import StallTimer
+from etcdpy.http.stream import LargeResponse, LongPoll
+from etcdpy.http.wire import Framing, content_headers
+from etcdpy.login.credentials import NO_CREDENTIALS
+from etcdpy.process.scheduler import SMALL
+from etcdpy.process.work import one_step
 from etcdpy.protocol.status import Headers
+
+log = logging.getLogger(__name__)
 
 LINGER_SECONDS = 0.5
 _CANCEL: Final = 8
+_PIECE_BYTES: Final = 16 << 10
+_LINE_STARTS: Final = {b":authority": b"\r\nhost:"} | {name: b"\r\n%b:" % name for name in MEANINGFUL}
+
+
+class Port:
+    """What a port serves. Without `has_grpc`, all requests are plain ones. `in_task` serves those for `app`."""
+
+    def __init__(self, app: App, direct: DirectRoutes | None, in_task: Callable[..., object], has_grpc: bool) -> None:
+        self.app, self.direct, self.in_task, self.has_grpc = app, direct, in_task, has_grpc
+        self.framing = Framing(version=0, cors=app.cors_without_origin)  # as in HTTP/1.0, a body has no chunks
+        self.senders: dict[int, dict[PlainStream, None]] = {}  # by the id of their data; it counts for the first
 
 
 class PlainStream(Stream):
-    """The response is `begin`, any number of `write`, and `finish`. `on_change` is called when more of the body has
-    come, or when the stream can send again. `on_cancel` is called if it ends without `finish`."""
+    """The response is `reply`, or `begin`, any number of `write`, and `finish`. `on_change` is called when more of the
+    body has come, or when the stream can send again. `on_cancel` is called if it ends without `finish`."""
 
-    def __init__(self, outbox: Outbox, inbox: Inbox, stream: int, headers: Headers, held_bytes: int) -> None:
-        super().__init__(outbox, stream)
+    def __init__(self, port: Port, outbox: Outbox, inbox: Inbox, id: int, headers: Headers, held_bytes: int) -> None:
+        super().__init__(outbox, id)
+        self.port, self.framing = port, port.framing
         self.headers = headers
         self.held_bytes = held_bytes
-        self.transport = outbox.output.transport
         self.on_change: Callable[[], object] | None = None
         self.on_cancel: Callable[[], object] | None = None
         self.is_endless = False
@@ -32,8 +56,44 @@ class PlainStream(Stream):
         self._queued_bytes = 0
         self._has_ended = False  # END_STREAM is in the queue
         self._linger: asyncio.TimerHandle | None = None
+        self._answer: Answer | None = None  # of a simple request
+        self._credentials, self._content_length = NO_CREDENTIALS, 0
+        self._poll: LongPoll | None = None
+        self._stall: StallTimer | None = None
+        self._shared = b""
 
     # The request
+
+    def route(self, path: DirectPath | None) -> None:
+        """A simple request waits for its body. All others get a task."""
+        if path is not None:
+            named = dict(self.headers)
+            lines = b"".join([_LINE_STARTS[name] + value for name, value in self.headers if name in _LINE_STARTS])
+            self._answer = path.find(b"%b %b HTTP/1.1" % (named[b":method"], named.get(b":path", b"")), lines)
+            self._credentials, self._content_length = path.credentials, path.content_length
+        if self._answer is None:
+            self._serve_in_turn()
+
+    def tick(self) -> None:
+        """A body that is slow, or has no stated length, needs the limits of a task."""
+        if self._answer is not None and (not self.has_all_requests or self.received_bytes > self._content_length):
+            self._answer = None
+            self._serve_in_turn()
+
+    def _serve_in_turn(self) -> None:
+        if self.work.share.has_turn():
+            self._serve()
+        else:
+            self.work.start(one_step(self._serve), bool, SMALL)
+
+    def _serve(self) -> None:
+        try:
+            if self._answer is None:
+                self.port.in_task(self)
+            elif self.is_open:
+                self._answer(self.take_body(), self._credentials, self.work, self.reply)
+        except Exception as error:
+            self.fail(error)
 
     def receive(self, data: bytes, is_last: bool) -> None:
         """The client can send one window until `take_body`."""
@@ -45,14 +105,16 @@ class PlainStream(Stream):
         self._body += data
         self.received_bytes += len(data)
         self._inbox.held_bytes += len(data)
-        self._changed()
-
-    def wait_for_memory(self) -> None:
-        self._inbox.wait_for_memory(self.id)
+        size, work = self.received_bytes, self.work
+        if self._answer is None:
+            self._changed()
+        elif size > self._content_length:
+            self.tick()
+        elif is_last and (not size or work.reserve(work.share.memory.for_request(size), size, self._serve_in_turn)):
+            self._serve_in_turn()
 
     def expect_body(self, size: int) -> None:
         """The request has the memory for so many bytes."""
-        self._inbox.stop_waiting(self.id)
         if not self.has_all_requests:
             self._outbox.http2.widen_window(self.id, size)
             self._outbox.flush_soon()
@@ -73,47 +135,94 @@ class PlainStream(Stream):
 
     # The response
 
-    def begin(self, headers: Headers, has_body: bool) -> None:
+    def reply(self, answer: object) -> None:
+        if isinstance(answer, Response):
+            lines = answer.headers + content_headers(answer, self.framing.head_only)
+            self.begin(answer.status, lines, bool(answer.body))
+            self._write_last(answer.body)
+        elif isinstance(answer, LargeResponse):
+            self.begin(200, answer.headers, True)
+            self.send_pieces(answer.chunks(self.framing), 0)
+            self.finish()
+        elif isinstance(answer, LongPoll) and self.is_open:
+            self.begin(200, answer.headers, True)
+            self._poll, self.is_endless = answer, True
+            answer.wait(self.framing, self._write_last)
+        elif isinstance(answer, LongPoll):
+            answer.close()
+
+    def fail(self, error: BaseException) -> None:
+        is_bug = not isinstance(error, (ConnectionError, asyncio.CancelledError))
+        if is_bug:
+            log.error("unhandled exception in a request", exc_info=error)
+        if is_bug and not self._has_headers:
+            self.reply(text_response("500 Internal Server Error", status=500))
+        self.abort()
+
+    def begin(self, status: int, lines: str, has_body: bool) -> None:
         if self.is_open:
-            self._has_headers = True
-            self._has_ended = not has_body
-            self._outbox.http2.send_headers(self.id, headers, not has_body)
+            self._has_headers, self._has_ended = True, self.framing.head_only or not has_body
+            head = f":status: {status}\r\n{self.framing.cors}{lines}Date: {self.port.app.date()}"
+            self._outbox.http2.send_headers(self.id, tuple(map(_field, head.split("\r\n"))), self._has_ended)
             self._outbox.flush_soon()
 
     def write(self, data: bytes) -> None:
         if not data or not self.is_open or self._has_ended:
             return
         if self.has_backlog or (len(data) > SMALL_BYTES and (len(data) > self._room() or not self.has_room)):
-            self.send_pieces(_pieces(data), len(data))
+            self.send_pieces(_pieces(data), len(data) if self._shared else 0)
+            if not self._shared:
+                self._share(data)
         else:
             self._queue(data)
             self._outbox.flush_soon()
 
-    def write_last(self, data: bytes) -> None:
+    def _write_last(self, data: bytes, is_complete: bool = True) -> None:
         """Like `write` and `finish`, but a small body needs only one frame."""
         if self.is_open and not self._has_ended and not self.has_backlog and len(data) <= SMALL_BYTES:
             self._has_ended = True
             self._outbox.http2.send_last_data(self.id, data)
             self._outbox.queued_bytes += len(data)
-        self.write(data)
+        else:
+            self.write(data)
         self.finish()
 
-    @property
-    def progress(self) -> int:
-        """A number that changes while the client reads."""
-        unsent = 0 if self._outbox.is_writable else self.transport.get_write_buffer_size()
-        return self._queued_bytes - self._outbox.http2.queued_bytes(self.id) - unsent
+    def _share(self, data: bytes) -> None:
+        """One event may wait in thousands of streams, and counts once."""
+        self._shared, senders = data, self.port.senders.setdefault(id(data), {})
+        self._outbox.backlog_bytes += 0 if senders else len(data)
+        senders[self] = None
+
+    def _wait(self) -> None:
+        super()._wait()
+        self._stall = self._stall or StallTimer(self._outbox.output.transport, self.abort, self._progress)
+
+    def _progress(self) -> int:
+        """While its window has room, a stream only waits for the others."""
+        own = self._queued_bytes - self._outbox.http2.queued_bytes(self.id)
+        return own + (self._outbox.written_bytes if self._outbox.http2.window(self.id) > 0 else 0)
+
+    def _stop_waiting(self) -> None:
+        if self._stall is not None:
+            self._stall.cancel()
+        data, self._shared, self._stall = self._shared, b"", None
+        if data:
+            senders = self.port.senders.pop(id(data))
+            next(iter(senders))._outbox.backlog_bytes -= len(data)
+            del senders[self]
+            if senders:
+                next(iter(senders))._outbox.backlog_bytes += len(data)
+                self.port.senders[id(data)] = senders
+        self._changed()
 
     def abort(self) -> None:
         """Tells the client that the response is incomplete."""
         if self.is_open or self.has_backlog:
-            self._give_up()
-            self._outbox.http2.reset(self.id, _CANCEL)
-            self._outbox.flush_soon()
+            self.reset(_CANCEL)
 
     def drained(self) -> None:
         self.work.wait_for_client(None)
-        self._changed()
+        self._stop_waiting()
 
     def cancelled(self) -> None:
         if self.on_cancel is not None:
@@ -124,10 +233,11 @@ class PlainStream(Stream):
         super().close()
         if self._linger is not None:
             self._linger.cancel()
-        self._inbox.stop_waiting(self.id)
+        if self._poll is not None:
+            self._poll.close()
         self.take_body()
-        self._changed()
-        self.on_change = self.on_cancel = None
+        self._stop_waiting()
+        self.on_change = self.on_cancel = self._poll = None
 
     def _changed(self) -> None:
         if self.on_change is not None:
@@ -154,5 +264,11 @@ class PlainStream(Stream):
 
 
 def _pieces(data: bytes) -> Iterator[bytes]:
-    for at in range(0, len(data), PIECE_BYTES):
-        yield data[at : at + PIECE_BYTES]
+    for at in range(0, len(data), _PIECE_BYTES):
+        yield data[at : at + _PIECE_BYTES]
+
+
+@lru_cache(maxsize=64)
+def _field(line: str) -> tuple[bytes, bytes]:
+    name, _, value = line.encode("utf-8", "surrogateescape").partition(b": ")
+    return name.lower(), value.strip()

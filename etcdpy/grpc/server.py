@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from functools import partial
 from typing import Final, cast
 
+from cluster.tls.contexts import ProtocolFactory
 from etcdpy.grpc import connection, exchange
 from etcdpy.grpc.call import Route
-from etcdpy.grpc.connection import Connection, Limits, Port, Shared
+from etcdpy.grpc.connection import Connection, Limits, Shared
+from etcdpy.grpc.plain_stream import Port
 from etcdpy.http.app import App
+from etcdpy.http.direct import DirectRoutes
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n"
 """The first line of every HTTP/2 client."""
@@ -29,11 +31,11 @@ class Server:
         self._shared = Shared(route, limits, names_from_certificates)
 
     def beside(
-        self, http1: Callable[[], asyncio.BaseProtocol], app: App, *, has_grpc: bool = True
-    ) -> Callable[[], asyncio.BaseProtocol]:
+        self, http1: ProtocolFactory, app: App, direct: DirectRoutes | None = None, *, has_grpc: bool = True
+    ) -> ProtocolFactory:
         """A protocol factory that leaves all connections without HTTP/2's preface to `http1`. This also holds for TLS:
         a client that has chosen `h2` by ALPN begins with the preface. `app` gets the requests that are not gRPC."""
-        port = Port(partial(exchange.serve, app), has_grpc)
+        port = Port(app, direct, exchange.Exchange, has_grpc)
         return lambda: _ByPreface(self._shared, port, http1)
 
     async def stop(self) -> None:
@@ -62,7 +64,7 @@ class Server:
 class _ByPreface(asyncio.Protocol):
     """A connection's protocol until its first bytes show which one it needs."""
 
-    def __init__(self, shared: Shared, port: Port, http1: Callable[[], asyncio.BaseProtocol]) -> None:
+    def __init__(self, shared: Shared, port: Port, http1: ProtocolFactory) -> None:
         self._shared = shared
         self._port = port
         self._http1 = http1

@@ -7,18 +7,16 @@ prefix that ends with a slash. Then the method must be allowed.
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import time
-from collections.abc import Mapping
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from aiohttp import web
 
 from etcdpy.golang.path import BadTarget, Target, clean_path, parse_target
-from etcdpy.http.client_name import address_of, common_name_of, is_plain_loopback
 from etcdpy.http.connection import Exchange, Sent
-from etcdpy.http.guard import Guard
+from etcdpy.http.guard import FOREIGN_ORIGIN, Guard
+from etcdpy.http.incoming import Incoming
 from etcdpy.http.request import BadRequest, Handler, Request
 from etcdpy.http.responses import (
     NOT_FOUND,
@@ -32,7 +30,6 @@ from etcdpy.http.stream import LargeResponse, Stream
 from etcdpy.http.websocket import WebSocketHandler, wants_websocket
 from etcdpy.http.wire import HttpDate, cors_headers, encode, encode_stream_head, ends_with_connection
 from etcdpy.login.passwords import Busy
-from etcdpy.process.work import Work
 
 log = logging.getLogger(__name__)
 
@@ -49,30 +46,6 @@ class Route(NamedTuple):
     any_host: bool = False
     """The route shows no data, so it answers under every host name."""
     websocket: WebSocketHandler | None = None
-
-
-class Incoming(Protocol):
-    """A request in any version of HTTP. The names in `headers` have no case. `Request` explains the functions."""
-
-    method: str
-    target: str
-    work: Work
-
-    @property
-    def headers(self) -> Mapping[str, str]: ...
-
-    @property
-    def content_length(self) -> int | None: ...
-
-    @property
-    def transport(self) -> asyncio.BaseTransport | None: ...
-
-    @property
-    def has_unknown_expectation(self) -> bool: ...
-
-    async def read(self, limit: int) -> bytes: ...
-
-    def stream_begins(self) -> None: ...
 
 
 class Mux:
@@ -98,9 +71,10 @@ class App:
     ) -> None:
         """Without a `guard`, there are no CORS headers and no checks for web pages. This is for the peer port."""
         self._mux = Mux(routes)
-        self._guard = guard
+        self.guard = guard
         self._origins = guard.origins if guard is not None else frozenset[str]()
         self._names_from_certificates = names_from_certificates
+        self.cors_without_origin = cors_headers("*") if "*" in self._origins else ""
         self.date = HttpDate(time.time)
 
     async def serve(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -119,7 +93,7 @@ class App:
             exchange.work.end()
 
     async def _serve(self, request: web.BaseRequest, exchange: Exchange) -> web.StreamResponse:
-        exchange.check_head()
+        exchange.validate_head()
         if wants_websocket(request):
             target = _target_of(exchange)
             route = self._mux.find(target.path)
@@ -138,14 +112,10 @@ class App:
         is_complete = await answer.send(exchange, framing)
         return Sent(is_complete and framing.keep_alive and framing.version == 1)
 
-    @property
-    def cors_without_origin(self) -> str:
-        return cors_headers("*") if "*" in self._origins else ""
-
     async def answer(self, incoming: Incoming) -> tuple[Response | Stream, str]:
         """The response and its CORS headers. Raises `BadRequest`."""
         target = _target_of(incoming)
-        if incoming.has_unknown_expectation:
+        if incoming.headers.get("Expect") and not incoming.continue_is_due:
             return Response(417, "", close=True), ""
         if target.path == "*" and incoming.method == "OPTIONS":
             return Response(200, ""), ""
@@ -161,23 +131,21 @@ class App:
 
     def _refusal(self, incoming: Incoming, method: str, route: Route | None) -> Response | None:
         """The response to a forbidden request from a web page, or None if the request is allowed."""
-        guard, headers, transport = self._guard, incoming.headers, incoming.transport
+        guard, headers = self.guard, incoming.headers
         if guard is None:
             return None
         host = headers.get("Host", "")
-        is_plain = transport is not None and transport.get_extra_info("sslcontext") is None
-        checks_host = is_plain and not (route and route.any_host)
-        if checks_host and not guard.is_safe_host(host, on_loopback=is_plain_loopback(transport)):
+        if not (route and route.any_host) and not guard.allows_host(host, incoming.work.share):
             return http_error(403, "this host name is not allowed here (--host-whitelist)").closing()
         if route and route.is_secret and ("Origin" in headers or "Sec-Fetch-Site" in headers):
             return http_error(403, "web pages may not use this").closing()
         if not guard.is_safe_origin(method, headers.get("Origin", ""), headers.get("Sec-Fetch-Site", ""), host):
-            return http_error(403, "web pages of this origin may not write (--cors)").closing()
+            return http_error(403, FOREIGN_ORIGIN).closing()
         return None
 
     async def _handle(self, incoming: Incoming, target: Target, route: Route | None) -> Response | Stream:
         method, (path, query) = incoming.method, target
-        if method == "OPTIONS" and self._guard is not None:
+        if method == "OPTIONS" and self.guard is not None:
             return Response(200, "")
         if path == "*":
             return Response(400, "", close=True)
@@ -203,10 +171,11 @@ class App:
             incoming.headers.get("Authorization"),
             incoming.read,
             incoming.work,
-            common_name_of(incoming.transport) if self._names_from_certificates else None,
-            address_of(incoming.transport),
+            incoming.work.share.common_name if self._names_from_certificates else None,
+            incoming.work.share.address,
             incoming.headers,
             incoming.stream_begins,
+            incoming.next_piece if incoming.is_duplex else None,
         )
 
     async def _send(self, exchange: Exchange, response: Response, cors: str) -> web.StreamResponse:

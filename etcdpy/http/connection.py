@@ -1,64 +1,36 @@
 """aiohttp's connection, with the behaviour of Go's net/http server.
 
-This module has the deadlines, the responses to invalid requests, `100 Continue`, the limits for bodies, and flow
-control for writing. It knows nothing about etcd.
-
-A head must be complete `HEAD_SECONDS` after its first byte. After `BODY_GRACE_SECONDS`, a body must arrive with
-`BODY_BYTES_PER_SECOND`. A client that reads nothing for `STALL_SECONDS` while data is waiting is disconnected.
+It has the responses to invalid requests, the deadline for a head, and flow control. It knows nothing about etcd.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import re
 from collections.abc import Awaitable, Callable
-from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from aiohttp import web
 from aiohttp.abc import AbstractStreamWriter
 
 from etcdpy.http.boundaries import MAX_HEADERS, NO_BODY, Body, Head
-from etcdpy.http.request import BadRequest, BodyTooLarge
+from etcdpy.http.fast_lane import FastLane
+from etcdpy.http.incoming import Incoming
+from etcdpy.http.request import BadRequest
 from etcdpy.http.request_line import MAX_PARSED_LINE_BYTES, RequestLine, rewrite
-from etcdpy.http.waiting_bytes import WaitingBytes
+from etcdpy.http.stalls import StallTimer
 from etcdpy.http.wire import Framing, bare_error
-from etcdpy.process.memory import PROGRESS_BYTES
 from etcdpy.process.scheduler import TASK_SECONDS, Share, Turn
 from etcdpy.process.work import Work
 
 log = logging.getLogger(__name__)
 
 HEAD_SECONDS = 10.0
-BODY_GRACE_SECONDS = 10.0
-BODY_BYTES_PER_SECOND = 10_000
-STALL_SECONDS = 10.0
 IDLE_SECONDS = 3600.0
 LINGER_SECONDS = 0.5
 MAX_UNSENT_BYTES = 64 << 10
 MAX_READ_AHEAD_BYTES = 64 << 10
 FRAMES_AT_ONCE_BYTES = 8 << 10
-
-_VALID_HOST = re.compile(r"[A-Za-z0-9!$%&()*+,\-.:;=\[\]'_~]*")
-_CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
-
-
-def validate_hosts(hosts: list[str]) -> None:
-    """The values of the header `Host`. Raises `BadRequest`."""
-    if len(hosts) > 1:
-        raise BadRequest()
-    if hosts and not _VALID_HOST.fullmatch(hosts[0]):
-        raise BadRequest("400 Bad Request: malformed Host header")
-
-
-def expects_continue(expectation: str) -> bool:
-    return "100-continue" in expectation.lower().replace(" ", "").split(",")
-
-
-def body_deadline(begun: float, size: int) -> float:
-    """When more than `size` bytes of a body must be there."""
-    return begun + BODY_GRACE_SECONDS + size / BODY_BYTES_PER_SECOND
 
 
 class Sent(web.StreamResponse):
@@ -87,8 +59,8 @@ def connection_of(request: web.BaseRequest) -> Connection:
     return request.protocol
 
 
-class Exchange:
-    """One request (`etcdpy.http.app.Incoming`), and methods to write the response."""
+class Exchange(Incoming):
+    """One request, and methods to write the response."""
 
     def __init__(self, request: web.BaseRequest) -> None:
         self._request = request
@@ -96,77 +68,42 @@ class Exchange:
         self.headers = request.headers
         self.method, self.target = connection_of(request).line or (request.method, request.raw_path)
         self.work = Work(connection_of(request).share)
-        self._stall_deadline: asyncio.TimerHandle
+        self.content_length = request.content_length
         self._draining = asyncio.Lock()
-        self._continue_is_due = False
 
-    def check_head(self) -> None:
-        """Raises `BadRequest` for a head that Go's server refuses before it calls a handler."""
+    def validate_head(self) -> None:
         if self._request.version not in ((1, 0), (1, 1)):
             raise BadRequest("505 HTTP Version Not Supported")
-        hosts = self._request.headers.getall("Host", [])
-        validate_hosts(hosts)
-        if not hosts and self._is_http_1_1:
+        super().validate_head()
+        if self._request.version == (1, 0):
+            self.continue_is_due = False
+        elif "Host" not in self.headers:
             raise BadRequest("400 Bad Request: missing required Host header")
-        expectation = self._request.headers.get("Expect", "")
-        if expectation and self._is_http_1_1:
-            self._continue_is_due = expects_continue(expectation)
-
-    @property
-    def _is_http_1_1(self) -> bool:
-        return self._request.version >= (1, 1)
-
-    @property
-    def content_length(self) -> int | None:
-        return self._request.content_length
-
-    @property
-    def has_unknown_expectation(self) -> bool:
-        return bool(self._request.headers.get("Expect")) and not self._continue_is_due
 
     @property
     def framing(self) -> Framing:
         """While a client waits for `100 Continue`, it may or may not send the body. So the beginning of the next
         request is unknown, and the connection must be closed."""
         request = self._request
-        keep_alive = request.keep_alive and not (self._continue_is_due and request.body_exists)
+        keep_alive = request.keep_alive and not (self.continue_is_due and request.body_exists)
         return Framing(request.version.minor, keep_alive, self.method == "HEAD")
 
-    async def read(self, limit: int) -> bytes:
-        """Returns the body. Raises `BodyTooLarge`, `BadRequest` or ConnectionError."""
-        request = self._request
-        if (request.content_length or 0) > limit:
-            raise BodyTooLarge
-        has_room = request.content_length is not None
-        await self.work.room_for_request(request.content_length or 0)
-        if self._continue_is_due:
-            self._continue_is_due = False
-            self.write(_CONTINUE)
-        pieces: list[bytes] = []
-        size = progress_bytes = 0
-        begun = asyncio.get_running_loop().time()
-        while not request.content.at_eof():
-            if not has_room and size > MAX_READ_AHEAD_BYTES:  # most chunked bodies are small
-                await self.work.room_for_request(limit)
-                has_room, progress_bytes, begun = True, size, asyncio.get_running_loop().time()
-            if request.transport is None:  # aiohttp raises a RuntimeError if the client left before the handler ran
-                raise ConnectionResetError("client disconnected")
-            if size >= progress_bytes:
-                progress_bytes = size + PROGRESS_BYTES
-                self.work.wait_for_client(self.abort)
-            try:
-                async with asyncio.timeout_at(body_deadline(begun, size)):
-                    piece = await request.content.readany()
-            except TimeoutError:
-                raise BadRequest("408 Request Timeout") from None
-            except web.RequestPayloadError:
-                raise BadRequest() from None
-            pieces.append(piece)
-            size += len(piece)
-            if size > limit:
-                raise BodyTooLarge
-        self.work.wait_for_client(None)
-        return await self.work.in_turn(partial(b"".join, pieces))
+    async def make_room(self, size: int, limit: int) -> int:
+        if not self.content_length and not size:  # most chunked bodies are small
+            return MAX_READ_AHEAD_BYTES
+        await self.work.room_for_request(self.content_length or limit)
+        return limit
+
+    async def next_piece(self) -> bytes:
+        if self.continue_is_due:
+            self.continue_is_due = False
+            self.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+        if self._request.transport is None:  # aiohttp raises a RuntimeError if the client left before the handler ran
+            raise ConnectionResetError("client disconnected")
+        try:
+            return await self._request.content.readany()
+        except web.RequestPayloadError:
+            raise BadRequest() from None
 
     def write(self, data: bytes) -> None:
         transport = self.transport  # an attribute, to be fast: one event may go to thousands of clients
@@ -174,41 +111,25 @@ class Exchange:
             transport.write(data)
 
     @property
-    def _unsent_bytes(self) -> int:
-        return 0 if self.transport is None else self.transport.get_write_buffer_size()
-
-    @property
     def is_congested(self) -> bool:
-        return self._unsent_bytes > MAX_UNSENT_BYTES
+        return self.transport is not None and self.transport.get_write_buffer_size() > MAX_UNSENT_BYTES
 
     async def drained(self) -> None:
         """Waits until the write buffer is small. A client that reads nothing for `STALL_SECONDS` is disconnected.
 
         A timeout around `drain` would not work: after one cancellation, aiohttp cancels each further call."""
-        if self.is_congested:
+        if self.transport is not None and self.is_congested:
             async with self._draining:  # both sides of a websocket may wait
-                self._expect_progress()
+                timer = StallTimer(self.transport, self.abort)
                 try:
                     await self._request.writer.drain()
                 finally:
-                    self._stall_deadline.cancel()
-
-    def _expect_progress(self) -> None:
-        loop = asyncio.get_running_loop()
-        self._stall_deadline = loop.call_later(STALL_SECONDS, self._check_progress, self._unsent_bytes)
-
-    def _check_progress(self, unsent_before: int) -> None:
-        if self._unsent_bytes < unsent_before:
-            self._expect_progress()
-        else:
-            self.abort()
+                    timer.cancel()
 
     def stream_begins(self) -> None:
-        """Marks the response as one that lasts until the client disconnects."""
         connection_of(self._request).stream_begins()
 
     def abort(self) -> None:
-        """Closes the connection immediately. Unsent data is lost."""
         if self.transport is not None:
             self.transport.abort()
 
@@ -223,6 +144,7 @@ class Connection(web.RequestHandler):
 
     __slots__ = (
         "_body",
+        "_has_answered",
         "_has_ended",
         "_head",
         "_head_deadline",
@@ -230,18 +152,19 @@ class Connection(web.RequestHandler):
         "_is_paused",
         "_is_stream",
         "_is_websocket",
+        "_lane",
         "_received",
         "_turn",
-        "_waiting",
         "line",
         "share",
     )
 
-    def __init__(self, server: Server, **kwargs: Any) -> None:
+    def __init__(self, server: Server, lane: FastLane | None, **kwargs: Any) -> None:
         super().__init__(server, **kwargs)
-        self.share = Share()
+        self.share = Share() if lane is None else lane.share
         self._turn = Turn(self.share, self._feed)
-        self._waiting = server.waiting
+        self._lane = lane
+        self._has_answered = False
         self._received = bytearray()
         self._is_paused = False
         self._has_ended = False  # the client has closed its sending side
@@ -252,6 +175,10 @@ class Connection(web.RequestHandler):
         self._is_answering = False
         self._is_stream = False
         self._is_websocket = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.share.connect(cast(asyncio.Transport, transport), self.force_close)
+        super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
         if data:
@@ -302,7 +229,7 @@ class Connection(web.RequestHandler):
             self._feed_body()
 
     def _feed_head(self) -> bool:
-        """Returns False if the head is incomplete."""
+        """Returns False if the head is incomplete, or for the fast lane."""
         if self._received[0] in b"\r\n":  # empty lines before a request are ignored
             self._received = self._received.lstrip(b"\r\n")
         end = self._head.end(self._received) if self._received else 0
@@ -311,12 +238,27 @@ class Connection(web.RequestHandler):
                 self._head_deadline = asyncio.get_running_loop().call_later(HEAD_SECONDS, self.force_close)
             return False
         self._cancel_head_deadline()
+        if self._has_answered and self._hands_back(end):
+            return False
         head, self.line = rewrite(self._take(end))
         self._head = Head()
         self._body = Body(head)
         self._is_answering = True
         self._is_stream = False
         super().data_received(head)
+        return True
+
+    def _hands_back(self, head_bytes: int) -> bool:
+        """The fast lane would not learn that the connection ends, or that its client must read first."""
+        lane, transport = self._lane, self.transport
+        if lane is None or transport is None or transport.is_closing() or self._has_ended or self.writing_paused:
+            return False
+        if self._close or lane.find(bytes(self._received[:head_bytes]), head_bytes - 4) is None:
+            return False
+        data, self.transport = bytes(self._received), None
+        self.connection_lost(None)
+        transport.resume_reading()
+        lane.take_back(data)
         return True
 
     def _feed_body(self) -> None:
@@ -330,7 +272,7 @@ class Connection(web.RequestHandler):
         return taken
 
     def _limit_reading(self) -> None:
-        self._waiting.update(self, len(self._received))
+        self.share.memory.unparsed.update(self.share, len(self._received))
         is_paused = self._is_busy and len(self._received) > MAX_READ_AHEAD_BYTES
         if is_paused != self._is_paused and self.transport is not None:
             self._is_paused = is_paused
@@ -348,13 +290,15 @@ class Connection(web.RequestHandler):
         return is_waiting and not self._is_websocket and self.ssl_context is None
 
     def force_close(self) -> None:
-        self._received.clear()
-        self._waiting.update(self, 0)
+        if self._received:  # after `_hands_back`, the share's bytes are no longer ours
+            self._received.clear()
+            self.share.memory.unparsed.update(self.share, 0)
         super().force_close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._cancel_head_deadline()
         self._turn.close()
+        self.share.disconnect()
         super().connection_lost(exc)
 
     def stream_begins(self) -> None:
@@ -367,7 +311,7 @@ class Connection(web.RequestHandler):
         """From now on, aiohttp gets all bytes."""
         self._is_websocket = True
         self.stream_begins()
-        self._waiting.update(self, 0)
+        self.share.memory.unparsed.update(self.share, 0)
         self._feed_frames()
 
     def _close_stream(self) -> None:
@@ -381,7 +325,7 @@ class Connection(web.RequestHandler):
 
     def request_ends(self) -> None:
         """The response is written, and the connection stays open."""
-        self._is_answering = False
+        self._is_answering, self._has_answered = False, True
         self._feed()
 
     def _cancel_head_deadline(self) -> None:
@@ -412,16 +356,14 @@ class Connection(web.RequestHandler):
 class Server(web.Server):
     """Creates a `Connection` for each client."""
 
-    def __init__(
-        self, handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]], waiting: WaitingBytes
-    ) -> None:
+    def __init__(self, handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]) -> None:
         """The handler is cancelled when its client disconnects."""
         super().__init__(handler, handler_cancellation=True)
-        self.waiting = waiting
 
-    def __call__(self) -> web.RequestHandler:
+    def __call__(self, lane: FastLane | None = None) -> web.RequestHandler:
         return Connection(
             self,
+            lane,
             loop=asyncio.get_running_loop(),
             keepalive_timeout=IDLE_SECONDS,
             lingering_time=LINGER_SECONDS,

@@ -1,142 +1,52 @@
-"""A fast HTTP server for simple requests. It answers them directly in `data_received`, without tasks and futures.
+"""The HTTP/1.1 server for simple requests (`direct.py`). It answers them in `data_received`, without tasks and futures.
 
-Each connection begins here. At the first request that is not simple, the connection is passed to aiohttp's protocol,
-together with all bytes since the beginning of this request, and stays there. Such requests are streams and everything
-else that the APIs don't accept here, incomplete heads, chunked, large or slow bodies, the headers `Expect` and
-`Connection: close`, paths that are not normalised, HTTP/1.0, and invalid data. Both servers use the same functions of
-the APIs, and `wire.encode`, so their responses are the same.
+Each connection begins here. At any other request, an incomplete head or a slow body, it is passed to aiohttp's
+protocol with all unanswered bytes. It comes back with its next simple request.
 
 As in Go, the requests of a connection are answered in order, so a pipelined request sees the effects of the earlier
-ones. httptools parses the headers. Clients usually repeat the same headers, so the results are remembered. Headers with
-credentials are remembered only for their own connection. Memory is limited: a client that sends too many requests ahead
-must wait, and a client that does not read its responses is disconnected after `STALL_SECONDS`.
+ones. A client that sends too many requests ahead must wait, and one that stops reading is disconnected.
 """
 
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Callable, Iterator
-from typing import Final, NamedTuple, TypeAlias, TypeVar, cast
+from typing import Final, TypeAlias, cast
 
-import httptools
-
-from etcdpy.golang.path import BadEscape, clean_path, unescape
-from etcdpy.http.client_name import address_of, common_name_of, is_plain_loopback
-from etcdpy.http.guard import Guard
+from etcdpy.http.direct import Answer, DirectPath, DirectRoutes
 from etcdpy.http.responses import Response
+from etcdpy.http.stalls import StallTimer
 from etcdpy.http.stream import LargeResponse, LongPoll
 from etcdpy.http.two_threads import Output, Write, write_all
-from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.http.wire import Framing, encode, encode_stream_head
-from etcdpy.login.credentials import NO_CREDENTIALS, Credentials
 from etcdpy.process.scheduler import LARGE, SMALL, Share, Turn
 from etcdpy.process.work import Work
 
-Reply: TypeAlias = Callable[[object], None]
-"""Gets a `Response`, a `LargeResponse` or a `LongPoll`."""
-
-Answer: TypeAlias = Callable[[bytes, Credentials, Work, Reply], None]
-"""Answers a request with this body, by calling the function once, now or later."""
-
-Prepare: TypeAlias = Callable[[str, str, str, str | None], Answer | None]
-"""Gets the method, path, query and content type of a request. Returns None if the request is not simple. The result is
-remembered, so it must not depend on anything else."""
-
 BODY_SECONDS = 1.0
-STALL_SECONDS = 10.0
 MAX_HEAD_BYTES: Final = 8 << 10
-MAX_BODY_BYTES: Final = 64 << 10
 MAX_BUFFERED_BYTES: Final = 256 << 10
 MAX_TURN_BYTES: Final = 256 << 10
 """Responses wait for the end of an iteration of the event loop only up to this sum."""
 MANY_POLLS: Final = 64
 """If so many long polls end together, two threads send their responses."""
-MAX_REMEMBERED: Final = 4096
-MAX_REMEMBERED_OWN: Final = 8
-MAX_REMEMBERED_BYTES: Final = 1024
 
-_REQUEST_LINE: Final = re.compile(rb"(GET|PUT|POST|DELETE) (/[!\"$-~]*) HTTP/1\.1\r\n")
-_ANY_LINE: Final = b"PUT / HTTP/1.1\r\n"
-_PLAIN_HEADERS: Final = frozenset(
-    (
-        b"host",
-        b"user-agent",
-        b"accept",
-        b"accept-encoding",
-        b"accept-language",
-        b"connection",
-        b"content-type",
-        b"content-length",
-        b"authorization",
-    )
-)
-_LENGTH: Final = re.compile(rb"[0-9]{1,9}")
-_HOST: Final = re.compile(rb"[A-Za-z0-9.:_\-\[\]]+")
-
-
-class PlainHeaders(NamedTuple):
-    """The parsed headers of a simple request. `authorization` is empty without credentials. `host_is_safe` says whether
-    the host name is also allowed on a loopback address."""
-
-    content_type: str | None
-    content_length: int
-    authorization: bytes
-    host_is_safe: bool
-
-
-class PlainRequest:
-    """The head of a simple request, and the function that answers it."""
-
-    __slots__ = ("answer", "headers")
-
-    def __init__(self, headers: PlainHeaders, answer: Answer) -> None:
-        self.headers = headers
-        self.answer = answer
-
-
-Parsed = TypeVar("Parsed", PlainHeaders, PlainRequest)
-
-
-def remember(parsed: dict[bytes, Parsed], data: bytes, result: Parsed, limit: int) -> None:
-    """Clients usually send the same data again. When there are `limit` results, all are forgotten."""
-    if len(data) <= MAX_REMEMBERED_BYTES:
-        if len(parsed) >= limit:
-            parsed.clear()
-        parsed[data] = result
+SlowLane: TypeAlias = Callable[["FastLane"], asyncio.Protocol]
 
 
 class Lane:
-    """The common state of all connections. `slow_lane` creates aiohttp's protocol for a connection. `waiting`
-    counts the requests behind long polls."""
+    """The common state of all connections. `slow_lane` creates aiohttp's protocol for a connection."""
 
-    def __init__(
-        self,
-        prepare: Prepare,
-        slow_lane: Callable[[], asyncio.Protocol],
-        waiting: WaitingBytes,
-        date: Callable[[], str],
-        cors: str,
-        max_body_bytes: int,
-        guard: Guard = Guard(),  # noqa: B008 - immutable
-        names_from_certificates: bool = False,
-    ) -> None:
-        self.prepare = prepare
+    def __init__(self, routes: DirectRoutes, slow_lane: SlowLane, date: Callable[[], str], cors: str) -> None:
+        self.routes = routes
         self.slow_lane = slow_lane
-        self.waiting = waiting
         self.date = date
         self.framing = Framing(cors=cors)
-        self.max_body_bytes = min(MAX_BODY_BYTES, max_body_bytes)
-        self.guard = guard
-        self.names_from_certificates = names_from_certificates
         self.connections: set[FastLane] = set()
         self._answers: list[Write] = []
         self._ended_polls: list[LongPoll] = []
         self._in_turn = False
         self._turn_bytes = 0
         self._call_soon = asyncio.get_running_loop().call_soon
-        self._requests: dict[bytes, PlainRequest] = {}
-        self._headers: dict[bytes, PlainHeaders] = {}
 
     def __call__(self) -> asyncio.Protocol:
         return cast(asyncio.Protocol, FastLane(self))
@@ -184,85 +94,6 @@ class Lane:
         for connection in list(self.connections):
             connection.close()
 
-    def parse(self, head: bytes, own_headers: dict[bytes, PlainHeaders]) -> PlainRequest | None:
-        """Parses the head of a request. Returns None if it is not simple. `own_headers` are headers with credentials:
-        only the connection that has sent them remembers them."""
-        request = self._requests.get(head)
-        if request is None:
-            request = self._parse(head, own_headers)
-            if request is not None and not request.headers.authorization:
-                remember(self._requests, head, request, MAX_REMEMBERED)
-        return request
-
-    def _parse(self, head: bytes, own_headers: dict[bytes, PlainHeaders]) -> PlainRequest | None:
-        line = _REQUEST_LINE.match(head)
-        if line is None:
-            return None
-        headers = self._parse_headers(head[line.end() :], own_headers)
-        if headers is None:
-            return None
-        method = line[1].decode("ascii")
-        path, _, query = line[2].decode("ascii").partition("?")
-        try:
-            path = unescape(path)
-        except BadEscape:
-            return None
-        has_body = method in ("PUT", "POST")  # other methods are answered without waiting for the body
-        if clean_path(path) != path or headers.content_length > (self.max_body_bytes if has_body else 0):
-            return None
-        answer = self.prepare(method, path, query, headers.content_type)
-        return None if answer is None else PlainRequest(headers, answer)
-
-    def _parse_headers(self, block: bytes, own_headers: dict[bytes, PlainHeaders]) -> PlainHeaders | None:
-        """`block` has the headers and the empty line after them. Returns None if they are not simple."""
-        known = self._headers.get(block) or own_headers.get(block)
-        if known is not None:
-            return known
-        fields = _plain_headers(block)
-        if fields is None:
-            return None
-        host = fields[b"host"].decode("ascii")
-        if not self.guard.is_safe_host(host, on_loopback=False):
-            return None
-        headers = PlainHeaders(
-            fields[b"content-type"].decode("latin-1") if b"content-type" in fields else None,
-            int(fields.get(b"content-length", b"0")),
-            fields.get(b"authorization", b"").strip(),
-            self.guard.is_safe_host(host, on_loopback=True),
-        )
-        if headers.authorization:
-            remember(own_headers, block, headers, MAX_REMEMBERED_OWN)
-        else:
-            remember(self._headers, block, headers, MAX_REMEMBERED)
-        return headers
-
-
-class _Headers:
-    """Collects the headers that httptools has parsed."""
-
-    def __init__(self) -> None:
-        self.found: list[tuple[bytes, bytes]] = []
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        self.found.append((name.lower(), value))
-
-
-def _plain_headers(block: bytes) -> dict[bytes, bytes] | None:
-    """The headers by their lower-case names. None if a header is unknown, invalid or repeated."""
-    headers = _Headers()
-    try:
-        httptools.HttpRequestParser(headers).feed_data(_ANY_LINE + block)
-    except (httptools.HttpParserError, httptools.HttpParserUpgrade):
-        return None
-    values = dict(headers.found)
-    if len(values) != len(headers.found) or not _PLAIN_HEADERS.issuperset(values):
-        return None
-    if values.get(b"connection", b"keep-alive").lower() != b"keep-alive":
-        return None
-    if not _HOST.fullmatch(values.get(b"host", b"")) or not _LENGTH.fullmatch(values.get(b"content-length", b"0")):
-        return None
-    return values
-
 
 class FastLane:
     """A connection with simple requests. It has the methods of `asyncio.Protocol`, but does not inherit from it: that
@@ -271,24 +102,20 @@ class FastLane:
     __slots__ = (
         "_buffer",
         "_busy",
-        "_checks_host",
         "_chunks",
-        "_connection_credentials",
-        "_credentials",
         "_deadline",
         "_has_ended",
         "_is_paused",
         "_is_writable",
         "_lane",
         "_output",
-        "_own_headers",
+        "_path",
         "_poll",
         "_running",
-        "_share",
         "_transport",
         "_turn",
-        "_unsent_bytes",
         "_work",
+        "share",
     )
 
     def __init__(self, lane: Lane) -> None:
@@ -296,22 +123,18 @@ class FastLane:
         self._transport: asyncio.Transport
         self._output: Output
         self._buffer = b""
-        self._share = Share()
-        self._turn = Turn(self._share, self._take_turn)
-        self._work = Work(self._share)
+        self.share = Share()
+        self._turn = Turn(self.share, self._take_turn)
+        self._work = Work(self.share)
         self._chunks: Iterator[bytes] | None = None  # the rest of a large response
         self._busy = False  # a request is being answered, or waits for its turn
         self._poll: LongPoll | None = None  # its head is sent, and its body is not
         self._running = False  # `_run` is on the stack
         self._has_ended = False  # the client sends no more
         self._is_writable = True
-        self._unsent_bytes = 0  # at the last check
         self._is_paused = False
-        self._checks_host = True
-        self._connection_credentials = NO_CREDENTIALS
-        self._own_headers: dict[bytes, PlainHeaders] = {}
-        self._credentials = NO_CREDENTIALS  # the last ones that were sent
-        self._deadline: asyncio.TimerHandle | None = None
+        self._path = DirectPath(lane.routes, self.share)
+        self._deadline: asyncio.TimerHandle | StallTimer | None = None
 
     # What the event loop calls.
 
@@ -319,9 +142,7 @@ class FastLane:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's class is not a subclass of it
         self._output = Output(self._transport)
         self._lane.connections.add(self)
-        self._checks_host = is_plain_loopback(transport)
-        common_name = common_name_of(transport) if self._lane.names_from_certificates else None
-        self._connection_credentials = Credentials(b"", common_name, address_of(transport))
+        self.share.connect(self._transport, self.force_close)
 
     def data_received(self, data: bytes) -> None:
         self._buffer = self._buffer + data if self._buffer else data
@@ -335,7 +156,8 @@ class FastLane:
 
     def pause_writing(self) -> None:
         self._is_writable = False
-        self._expect_progress()
+        self._clear_deadline()
+        self._deadline = StallTimer(self._transport, self._transport.abort)
 
     def resume_writing(self) -> None:
         self._is_writable = True
@@ -353,7 +175,7 @@ class FastLane:
         self._work.end()
         self._chunks = None
         self._buffer = b""
-        self._own_headers = {}
+        self.share.disconnect()
         self._busy = True  # no more requests are answered
 
     def eof_received(self) -> bool:
@@ -361,10 +183,10 @@ class FastLane:
         one. (asyncio's TLS does not support half-closed connections.) A long poll may never end, so its client counts
         as disconnected."""
         self._has_ended = True
-        self._share.hang_up()
+        self.share.hang_up()
         self._lane.flush()
         is_waiting = (self._busy or not self._is_writable) and self._poll is None
-        return is_waiting and self._transport.get_extra_info("sslcontext") is None
+        return is_waiting and not self.share.has_tls
 
     # Answering the received requests in order.
 
@@ -372,13 +194,13 @@ class FastLane:
         """Answers the requests in the buffer, until one is incomplete or must wait for the cluster."""
         self._running = True
         while self._buffer and not self._busy and self._is_writable:
-            if not self._share.has_turn():
+            if not self.share.has_turn():
                 self._wait_for_turn()
             elif not self._begin_next():
                 break
         self._running = False
         if self._deadline is None and self._buffer and not self._busy and self._is_writable:
-            self._call_later(BODY_SECONDS, self._hand_over)
+            self._deadline = asyncio.get_running_loop().call_later(BODY_SECONDS, self._hand_over)
         if len(self._buffer) <= MAX_BUFFERED_BYTES:
             self._resume_reading()
 
@@ -386,35 +208,27 @@ class FastLane:
         """Begins to answer the first request in the buffer. Returns False if its body is incomplete, or if it is not
         simple."""
         buffer = self._buffer
-        head_end = buffer.find(b"\r\n\r\n") + 4
-        head = buffer[:head_end]
-        request = self._lane.parse(head, self._own_headers) if 4 <= head_end <= MAX_HEAD_BYTES else None
-        if request is None:
+        blank_line = buffer.find(b"\r\n\r\n")
+        answer = self.find(buffer, blank_line)
+        if answer is None:
             self._hand_over()
             return False
-        headers = request.headers
-        if self._checks_host and not headers.host_is_safe:
-            self._hand_over()
-            return False
-        end = head_end + headers.content_length
+        end = blank_line + 4 + self._path.content_length
         if len(buffer) < end:
             return False
         self._clear_deadline()
         self._busy = True
         self._buffer = buffer[end:]
-        credentials = (
-            self._credentials_of(headers.authorization) if headers.authorization else self._connection_credentials
-        )
-        self._work = Work(self._share)
-        request.answer(buffer[head_end:end], credentials, self._work, self._reply)
+        self._work = Work(self.share)
+        answer(buffer[blank_line + 4 : end], self._path.credentials, self._work, self._reply)
         return True
 
-    def _credentials_of(self, authorization: bytes) -> Credentials:
-        if authorization != self._credentials.authorization:
-            self._credentials = Credentials(
-                authorization, self._connection_credentials.common_name, address_of(self._transport)
-            )
-        return self._credentials
+    def find(self, data: bytes, head_bytes: int) -> Answer | None:
+        """None if the first request is not simple. `head_bytes` lacks the two line ends after its head."""
+        if not 0 < head_bytes <= MAX_HEAD_BYTES:
+            return None
+        line_end = data.find(b"\r\n")
+        return self._path.find(data[:line_end], data[line_end:head_bytes])
 
     def _reply(self, answer: object) -> None:
         if type(answer) is Response and not self._transport.is_closing():
@@ -448,7 +262,7 @@ class FastLane:
         if self._has_ended:
             self.close()
         elif self._buffer:
-            self._lane.waiting.update(self, len(self._buffer))
+            self.share.memory.unparsed.update(self.share, len(self._buffer))
 
     def _finish_poll(self, rest: bytes, is_complete: bool) -> None:
         if self._transport.is_closing():
@@ -467,7 +281,7 @@ class FastLane:
             self._lane.close_soon(self._poll)
             self._poll = None
             if self._buffer:
-                self._lane.waiting.update(self, 0)
+                self.share.memory.unparsed.update(self.share, 0)
 
     def _wait_for_turn(self) -> None:
         self._busy = True
@@ -526,11 +340,13 @@ class FastLane:
         if not self._is_writable:  # aiohttp's protocol would not notice this, so `resume_writing` calls this again
             return
         self._busy = True
+        if self._transport.is_closing():  # with TLS, `connection_lost` may already be on its way to this protocol
+            return
         self._turn.close()
         self._clear_deadline()
         self._lane.connections.discard(self)
         data, self._buffer = self._buffer, b""
-        transport, slow_lane = self._transport, self._lane.slow_lane()
+        transport, slow_lane = self._transport, self._lane.slow_lane(self)
         transport.set_protocol(slow_lane)
         slow_lane.connection_made(transport)
         self._resume_reading()
@@ -538,24 +354,16 @@ class FastLane:
         if self._has_ended and not slow_lane.eof_received():
             transport.close()
 
-    def _expect_progress(self) -> None:
-        self._unsent_bytes = self._transport.get_write_buffer_size()
-        self._call_later(STALL_SECONDS, self._check_progress)
-
-    def _check_progress(self) -> None:
-        if self._transport.get_write_buffer_size() < self._unsent_bytes:
-            self._expect_progress()
-        else:
-            self._transport.abort()
+    def take_back(self, data: bytes) -> None:
+        self._transport.set_protocol(cast(asyncio.Protocol, self))
+        self.connection_made(self._transport)
+        self._buffer, self._turn = data, Turn(self.share, self._take_turn)
+        self._wait_for_turn()
 
     def _resume_reading(self) -> None:
         if self._is_paused and not self._transport.is_closing():
             self._is_paused = False
             self._transport.resume_reading()
-
-    def _call_later(self, seconds: float, what: Callable[[], None]) -> None:
-        self._clear_deadline()
-        self._deadline = asyncio.get_running_loop().call_later(seconds, what)
 
     def _clear_deadline(self) -> None:
         if self._deadline is not None:

@@ -20,6 +20,10 @@ import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from etcdpy.process.scheduler import Share
+
+FOREIGN_ORIGIN: Final = "web pages of this origin may not write (--cors)"
+
 _PORT: Final = re.compile(r":[0-9]*\Z")
 _READS: Final = frozenset(("GET", "HEAD", "OPTIONS"))
 _FOREIGN_SITES: Final = frozenset(("cross-site", "same-site"))
@@ -31,6 +35,9 @@ class Guard(NamedTuple):
     hosts: frozenset[str] = frozenset(("*",))
     origins: frozenset[str] = frozenset(("*",))
     own_hosts: frozenset[str] = frozenset()
+
+    def allows_host(self, host: str, client: Share) -> bool:
+        return client.has_tls or self.is_safe_host(host, on_loopback=client.is_loopback)
 
     def is_safe_host(self, host: str, *, on_loopback: bool) -> bool:
         """Whether a request without TLS may have this `Host` header, which may be empty or include a port."""

@@ -46,6 +46,8 @@ class Request(NamedTuple):
     headers: Mapping[str, str] = MappingProxyType({})
     may_wait: Callable[[], None] = lambda: None
     """Call this before a wait without a limit. Then a client that closes its sending side counts as disconnected."""
+    next_piece: Callable[[], Awaitable[bytes]] | None = None
+    """Instead of `read`, if the body may go on during the response. It has no timeout, and ends with an empty piece."""
 
     @property
     def credentials(self) -> Credentials:

@@ -15,11 +15,11 @@ from etcdpy.cluster_service import ClusterService
 from etcdpy.config.config import Config
 from etcdpy.http.app import App, Route
 from etcdpy.http.connection import Server
-from etcdpy.http.fast_lane import Answer, Lane
+from etcdpy.http.direct import Answer, DirectRoutes
+from etcdpy.http.fast_lane import Lane
 from etcdpy.http.guard import Guard, own_host_names
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response, message_response
-from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.login.policy import Policy, Users
 from etcdpy.member.snapshot_download import SnapshotDownload
 from etcdpy.member.state_machine import StateMachine
@@ -102,11 +102,10 @@ def open_ports(
         **health.routes,
         **_pages(cluster, download, v2.gate, metrics),
     }
-    waiting = WaitingBytes()
     return Ports(
-        _client_port(config, policy, v2, v3, routes, audit, waiting),
-        _peer_port(cluster, page.peer_routes, peers.raft, waiting),
-        _metrics_port(config, {**health.routes, "/metrics": Route((), metrics)}, waiting),
+        _client_port(config, policy, v2, v3, routes, audit),
+        _peer_port(cluster, page.peer_routes, peers.raft),
+        _metrics_port(config, {**health.routes, "/metrics": Route((), metrics)}),
     )
 
 
@@ -117,31 +116,21 @@ def _client_port(
     v3: V3Api,
     routes: dict[str, Route],
     audit: AuditLog | None,
-    waiting: WaitingBytes,
 ) -> Listener:
     guard = Guard(config.host_whitelist, config.cors, own_host_names(map(str, config.advertise_client_urls)))
     app = App(routes, guard, config.client_cert_auth)
-    server = Server(app.serve, waiting)
+    server = Server(app.serve)
 
     def prepare(method: str, path: str, query: str, content_type: str | None) -> Answer | None:
         keys = v2.keys.prepare(method, path, query, content_type) if config.enable_v2 else None
         return keys or v3.prepare(method, path)
 
-    lane = Lane(
-        prepare,
-        server,
-        waiting,
-        app.date,
-        app.cors_without_origin,
-        config.max_request_bytes,
-        guard,
-        config.client_cert_auth,
-    )
-
+    direct = DirectRoutes(prepare, config.max_request_bytes, guard, config.client_cert_auth)
+    lane = Lane(direct, server, app.date, app.cors_without_origin)
     grpc = grpc_server(config, v3.dispatch)
     without_data = {path: route for path, route in routes.items() if route.any_host or path == "/version"}
     probes_app = App({**without_data, "/": Route((), _only_grpc)}, guard)
-    probes = Server(probes_app.serve, waiting)
+    probes = Server(probes_app.serve)
 
     catching_up = asyncio.create_task(policy.catch_up_after_start())
 
@@ -159,10 +148,10 @@ def _client_port(
         if audit:
             audit.close()
 
-    http = lane if config.fast_lane else server
+    http = partial(grpc.beside, lane, app, direct) if config.fast_lane else partial(grpc.beside, server, app)
     if config.listen_client_http_urls:
-        return Listener(grpc.beside(probes, probes_app), close, drain, grpc.beside(http, app, has_grpc=False))
-    return Listener(grpc.beside(http, app), close, drain)
+        return Listener(grpc.beside(probes, probes_app), close, drain, http(has_grpc=False))
+    return Listener(http(), close, drain)
 
 
 async def _only_grpc(request: Request) -> Response:
@@ -185,7 +174,6 @@ def _peer_port(
     cluster: ClusterService,
     routes: dict[str, Route],
     raft: Callable[[AiohttpHandler], AiohttpHandler],
-    waiting: WaitingBytes,
 ) -> Listener:
     info = Info(cluster)
     pages = {
@@ -194,12 +182,12 @@ def _peer_port(
         "/version": Route(("GET",), info.version),
         probing.PATH: Route(("GET",), probing.answer_probe),
     }
-    server = Server(raft(App(pages).serve), waiting)
+    server = Server(raft(App(pages).serve))
     return Listener(server, partial(server.shutdown, CLOSE_SECONDS))
 
 
-def _metrics_port(config: Config, routes: dict[str, Route], waiting: WaitingBytes) -> Listener:
+def _metrics_port(config: Config, routes: dict[str, Route]) -> Listener:
     """Serves programs that only watch the member. They need neither a certificate nor a password."""
     names = own_host_names(map(str, (*config.advertise_client_urls, *config.listen_metrics_urls)))
-    server = Server(App(routes, Guard(config.host_whitelist, frozenset(), names)).serve, waiting)
+    server = Server(App(routes, Guard(config.host_whitelist, frozenset(), names)).serve)
     return Listener(server, partial(server.shutdown, CLOSE_SECONDS))

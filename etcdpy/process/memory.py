@@ -1,7 +1,7 @@
 """Backpressure in bytes: a call reserves memory before it reads a large request, or builds a large response.
 
 A call that finds no room waits. Requests and responses have separate pools, so they can't wait for each other. So have
-small, medium and large sizes: slow uploads of megabytes delay no put of 100 KB, even on the same connection.
+four classes of size: slow uploads of megabytes delay no put of 100 KB, even on the same connection.
 
 A reservation may wait for its client, who reads or sends too slowly. If others need its room, its call is ended.
 Watches and locks may last for ever, so nothing may wait for them: they have a pool of their own, which refuses.
@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
+from operator import attrgetter
 from time import monotonic
 from typing import Final
 
@@ -19,6 +20,7 @@ UNCOUNTED_BYTES: Final = 1 << 10
 """So much needs no reservation."""
 SMALL_BYTES: Final = 16 << 10
 MEDIUM_BYTES: Final = 256 << 10
+LARGE_BYTES: Final = 4 << 20
 
 # The limits of each pool.
 FREE_BYTES = 128 << 10
@@ -26,6 +28,13 @@ FREE_BYTES = 128 << 10
 CONNECTION_BYTES = 16 << 20
 MEMBER_BYTES = 48 << 20
 """For the first reservation of a connection, the limit is twice as high."""
+
+# The limits for bytes without a reservation, of all connections together.
+UNPARSED_BYTES = 56 << 20
+"""HTTP/1.1's incomplete heads, and requests behind an unanswered one. A `bytearray` allocates an eighth more."""
+QUEUED_BYTES = 128 << 20
+"""HTTP/2's open calls, the data in their windows, and queued output, beyond `FREE_QUEUED_BYTES` for each connection."""
+FREE_QUEUED_BYTES: Final = 256 << 10
 
 STALL_SECONDS = 10.0
 PROGRESS_BYTES: Final = 64 << 10
@@ -185,13 +194,43 @@ def _patience(of_one_connection: list[Reservation]) -> float:
     return max(STALL_SECONDS, needed_bytes / SLOW_LINK_BYTES_PER_SECOND)
 
 
-class Memory:
-    """The pools of a member."""
+class Holder:
+    """A connection, with its bytes that have no reservation. `close` frees them."""
 
     def __init__(self) -> None:
-        self._requests = [Pool(), Pool(), Pool()]
-        self._responses = [Pool(), Pool(), Pool()]
+        self.held_bytes = 0
+        self.close: Callable[[], object] = bool
+
+
+class Buffers:
+    """Above the limit, the connection is closed that holds most, or `by_age` the one that has waited longest."""
+
+    def __init__(self, by_age: bool) -> None:
+        self.total = 0
+        self._by_age = by_age
+        self._holders: dict[Holder, None] = {}
+
+    def update(self, holder: Holder, size: int) -> None:
+        self.total += size - holder.held_bytes
+        holder.held_bytes, holders = size, self._holders
+        if not size:
+            holders.pop(holder, None)
+            return
+        holders[holder] = None
+        while self.total > (UNPARSED_BYTES if self._by_age else QUEUED_BYTES):
+            chosen = next(iter(holders)) if self._by_age else max(holders, key=attrgetter("held_bytes"))
+            chosen.close()
+            self.update(chosen, 0)
+
+
+class Memory:
+    """All that the clients of a member hold."""
+
+    def __init__(self) -> None:
+        self._requests = [Pool(), Pool(), Pool(), Pool()]
+        self._responses = [Pool(), Pool(), Pool(), Pool()]
         self.lasting = Pool()
+        self.unparsed, self.queued = Buffers(by_age=True), Buffers(by_age=False)
 
     def for_request(self, size: int) -> Pool:
         return self._requests[_class_of(size)]
@@ -201,4 +240,4 @@ class Memory:
 
 
 def _class_of(size: int) -> int:
-    return 0 if size <= SMALL_BYTES else 1 if size <= MEDIUM_BYTES else 2
+    return 0 if size <= SMALL_BYTES else 1 if size <= MEDIUM_BYTES else 2 if size <= LARGE_BYTES else 3

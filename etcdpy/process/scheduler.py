@@ -28,7 +28,8 @@ from time import monotonic, thread_time
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from etcdpy.process.memory import Memory
+from cluster.tls.certificate import common_name
+from etcdpy.process.memory import Holder, Memory
 
 log = logging.getLogger(__name__)
 
@@ -68,10 +69,19 @@ class Job:
         """Does some work, and more while `share.has_turn()`. Returns whether any is left."""
         raise NotImplementedError
 
-    def run(self) -> None:
+    def fail(self) -> None:
+        """A step has raised an exception. A job that can't end its call with an error ends the connection."""
+        if self.share.transport is not None:
+            self.share.transport.abort()
+
+    def run(self, has_turn: bool = False) -> None:
         """Begins at once if there is time."""
-        if not self.is_queued and (not self.share.has_turn() or self.step()):
-            self.schedule()
+        try:
+            if not self.is_queued and (not (has_turn or self.share.has_turn()) or self.step()):
+                self.schedule()
+        except Exception:  # a bug in one job must not stop all others
+            log.exception("unhandled exception in a job")
+            asyncio.get_running_loop().call_soon(self.fail)
 
     def schedule(self) -> None:
         """Begins later. This is safe in the middle of a change."""
@@ -95,16 +105,33 @@ class Turn(Job):
         self._work = None
 
 
-class Share:
-    """What one connection gets of the event loop, and of the `memory`. Create it in the running event loop."""
+class Share(Holder):
+    """The record of one connection: who its client is, and what it costs. Create it in the running event loop."""
 
     def __init__(self) -> None:
+        super().__init__()
+        self.transport: asyncio.Transport | None = None
+        self.address = ""  # the client's host, unless it uses a Unix socket
+        self.common_name: str | None = None  # in its verified certificate
+        self.has_tls = self.is_loopback = False
         self._scheduler = _scheduler_of(asyncio.get_running_loop())
         self._jobs: list[_Jobs | None] = [None, None, None]
         self.memory = self._scheduler.memory
         self.requests = 0  # the recent ones
         self.request_seconds = UNKNOWN_SECONDS  # their time in the lane for small jobs
         self._hung_up_at = 0.0
+
+    def connect(self, transport: asyncio.Transport, close: Callable[[], object]) -> None:
+        peer, own, certificate = [transport.get_extra_info(name) for name in ("peername", "sockname", "peercert")]
+        self.transport, self.close = transport, close
+        self.address = str(peer[0]) if isinstance(peer, tuple) else ""
+        self.common_name = (common_name(certificate) or None) if isinstance(certificate, dict) and certificate else None
+        self.has_tls = transport.get_extra_info("sslcontext") is not None
+        self.is_loopback = isinstance(own, tuple) and (own[0] == "::1" or own[0].startswith(("127.", "::ffff:127.")))
+
+    def disconnect(self) -> None:
+        """Without reference cycles, the connection's memory is free at once."""
+        self.transport, self.close = None, bool
 
     def hang_up(self) -> None:
         """The client has closed its sending side. Only a write would show whether it still waits for a response."""
@@ -324,7 +351,8 @@ class _Scheduler:
                 return steps
             self._turn_ends, self._charged = now + STEP_SECONDS, 0.0
             job = jobs.take()
-            _step(job)
+            job.is_queued = False
+            job.run(True)
             begun, now, steps = now, monotonic(), steps + 1
             seconds = now - begun
             if seconds > STEP_SECONDS / 4:  # the process may have waited for a core, and that is no client's fault
@@ -335,15 +363,6 @@ class _Scheduler:
                 self._pause_begins, self._pause_ends = now, now + min(seconds / 3, MAX_PAUSE_SECONDS)
             if now >= self._budget_ends - spared_seconds:
                 return steps
-
-
-def _step(job: Job) -> None:
-    job.is_queued = False
-    try:
-        if job.step():
-            job.schedule()
-    except Exception:  # a bug in one job must not stop all others
-        log.exception("unhandled exception in a job")
 
 
 _SCHEDULERS: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, _Scheduler]] = WeakKeyDictionary()

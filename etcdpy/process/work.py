@@ -96,14 +96,14 @@ class Work:
 
     def reserve_response(self, size: int, then: Callable[[], object]) -> None:
         """Calls `then` when there is room, or when the call has ended."""
-        if self._reserve(self.share.memory.for_response(size), size, then):
+        if self.reserve(self.share.memory.for_response(size), size, then):
             then()
 
     async def room_for_response(self, size: int) -> None:
         await self._room(self.share.memory.for_response(size), size)
 
-    async def room_for_request(self, size: int, on_waiting: Callable[[], object] | None = None) -> None:
-        await self._room(self.share.memory.for_request(size), size, on_waiting)
+    async def room_for_request(self, size: int) -> None:
+        await self._room(self.share.memory.for_request(size), size)
 
     def make_lasting(self, size: int) -> bool:
         """Before a wait without a limit: gives up the room for the request, which has this size, and counts it among
@@ -130,16 +130,15 @@ class Work:
             for reservation in self._reservations:
                 reservation.wait_for_client(on_stalled)
 
-    async def _room(self, pool: Pool, size: int, on_waiting: Callable[[], object] | None = None) -> None:
+    async def _room(self, pool: Pool, size: int) -> None:
         granted = asyncio.Event()
-        if not self._reserve(pool, size, granted.set):
-            if on_waiting is not None:
-                on_waiting()
+        if not self.reserve(pool, size, granted.set):
             await granted.wait()
         if self.has_ended:
             raise WorkEnded
 
-    def _reserve(self, pool: Pool, size: int, on_granted: Callable[[], object]) -> bool:
+    def reserve(self, pool: Pool, size: int, on_granted: Callable[[], object]) -> bool:
+        """Returns whether there is room now. Otherwise `on_granted` is called later, also if the call ends."""
         if size <= UNCOUNTED_BYTES or self.has_ended:
             return True
         reservation = pool.reserve(self.share, size, on_granted)

@@ -7,7 +7,7 @@ from functools import partial
 from etcdpy.cluster_service import ClusterService, Node
 from etcdpy.config.config import Config
 from etcdpy.http.app import Route
-from etcdpy.http.fast_lane import Answer
+from etcdpy.http.direct import Answer
 from etcdpy.login.passwords import Passwords
 from etcdpy.login.policy import Policy
 from etcdpy.process.audit_log import AuditLog
@@ -89,7 +89,7 @@ class V3Api:
         self.routes: dict[str, Route] = self._gateway.routes() if config.enable_grpc_gateway else {}
 
     def prepare(self, method: str, path: str) -> Answer | None:
-        """For the fast lane. Returns None if the request needs a task."""
+        """Returns None if the request needs a task."""
         return self._gateway.prepare(method, path) if self.routes else None
 
     def close(self) -> None:

@@ -249,7 +249,9 @@ async def _no_answer(url: str, path: str) -> NoReturn:
 
 
 @contextlib.asynccontextmanager
-async def running_api(at_start: Callable[[FakeNode], None] = lambda node: None, **options: Any) -> AsyncIterator[Api]:
+async def running_api(
+    at_start: Callable[[FakeNode], None] = lambda node: None, tls: Any = None, **options: Any
+) -> AsyncIterator[Api]:
     """`options` are fields of `Config`. `at_start` may change the node before the APIs first see it."""
     config = Config(**{"bcrypt_cost": 4, **options})
     node = FakeNode(Store(quirks=config.v2_quirks))
@@ -258,7 +260,7 @@ async def running_api(at_start: Callable[[FakeNode], None] = lambda node: None, 
     loop = asyncio.get_running_loop()
     peers = Peers(TransportStats(), lambda handler: handler, _no_answer)
     listeners = open_ports(config, cluster, node.state, peers, Sources())
-    servers = [await loop.create_server(listener.protocol, "127.0.0.1", 0) for listener in listeners]
+    servers = [await loop.create_server(listener.protocol, "127.0.0.1", 0, ssl=tls) for listener in listeners]
     ports = [server.sockets[0].getsockname()[1] for server in servers]
     try:
         yield Api(node, *ports)

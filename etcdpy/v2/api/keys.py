@@ -1,6 +1,6 @@
 """`/v2/keys`: parses a request, checks the permission, executes it, and renders the response.
 
-Both HTTP servers use it. Watches with `stream=true` work only through `serve`.
+All HTTP transports use it. Watches with `stream=true` work only through `serve`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from cluster.members.cluster_version import Version
 from etcdpy.golang.form import MAX_FORM_BYTES
-from etcdpy.http.fast_lane import Answer
+from etcdpy.http.direct import Answer
 from etcdpy.http.request import BodyTooLarge, Request
 from etcdpy.http.responses import Response, too_many_logins
 from etcdpy.http.stream import LargeResponse, Stream
@@ -103,7 +103,7 @@ class Keys:
         self.perform(method, request, reply, credentials, work)
 
     def prepare(self, method: str, path: str, query: str, content_type: str | None) -> Answer | None:
-        """Parses a request without its body (`fast_lane.Prepare`). Streams and invalid requests are not simple."""
+        """Parses a request without its body (`direct.Prepare`). Streams and invalid requests are not simple."""
         if path != KEYS_PREFIX and not path.startswith(f"{KEYS_PREFIX}/"):
             return None
         if method in ("PUT", "POST"):
@@ -249,7 +249,7 @@ class Keys:
         counters, seconds = self._counters, time.monotonic() - begun
         if seconds > SLOW_SECONDS:
             size = len(request.key) + len(getattr(request.operation, "value", None) or "")
-            counters.slow.add(seconds, method=method, key=request.key, request_size=size)
+            counters.slow.add(seconds, method=method, key=request.key, request_size=size, remote=work.share.address)
         if type(result) is Event:
             counters.durations[method].observe(seconds)
             node = self._service.node

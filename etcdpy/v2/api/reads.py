@@ -1,16 +1,19 @@
 """Executes reads. A large result is rendered in steps, and once for all clients that ask for the same.
 
 If a member fails, a thousand clients may read the same large directory at once. Those that wait together get one
-response, which shows the store at a moment after all their requests. A response is rendered whole before it is sent. So
-only one is rendered at a time, and the next one begins when there is memory for it. Huge ones have a line of their own.
+response, which shows the store at a moment after all their requests. Responses are rendered one at a time, and huge
+ones have a line of their own. If slow clients hold much memory, a response is only measured. Then each of its clients
+renders the same frozen listing again, piece by piece as it reads.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
 from typing import Any, Final
 
+from etcdpy.process import memory
 from etcdpy.process.scheduler import SMALL, Share
 from etcdpy.process.work import Work, one_step
 from etcdpy.v2.api.render import listing_parts
@@ -18,6 +21,9 @@ from etcdpy.v2.commands import Get
 from etcdpy.v2.errors import RAFT_INTERNAL, EtcdError
 from etcdpy.v2.service import Service
 from etcdpy.v2.store.listing import Listing
+from etcdpy.v2.store.store import Store
+
+log = logging.getLogger(__name__)
 
 SMALL_BYTES: Final = 128 << 10
 HUGE_BYTES: Final = 2 << 20
@@ -26,18 +32,25 @@ PARTS_AT_ONCE: Final = 100
 MAX_GROWTH: Final = 8
 MAX_EXTRA_BYTES = 256 << 20
 """A response may be this many times as large as the store, plus so much. Each key repeats the path of its directory."""
+NODE_BYTES: Final = 48
+"""What a reader of a listing needs for each node."""
+MAX_KEPT = 100_000
+"""A frozen listing is given up when this many more nodes have changed than it has."""
 
 
 class Rendered:
     """One response, with the requests that wait for it. Its own `work` ends with the last of theirs."""
 
-    def __init__(self, on_end: Callable[[Rendered], object]) -> None:
+    def __init__(self, store: Store, on_end: Callable[[Rendered], object]) -> None:
         self.index = 0
         self.size = 0
         self.work = Work(Share())
         self._pieces: list[bytes] = []
         self._waiting: list[Callable[[Any], None]] = []
         self._readers = 0
+        self._listing: Listing | None = None
+        self._nodes = self._largest_part = 0
+        self._store = store
         self._on_end = on_end
 
     def add_reader(self, work: Work, done: Callable[[Any], None]) -> None:
@@ -52,18 +65,26 @@ class Rendered:
             self._drop()
 
     def render(self, listing: Listing, max_bytes: int) -> Generator[None, None, None]:
-        self.index = listing.index
-        parts: list[str] = []
-        length = 0
-        for part in listing_parts(listing.views()):
-            parts.append(part)
-            length += len(part)
-            if length >= PIECE_BYTES:
-                self._add_piece(parts, max_bytes)
-                parts, length = [], 0
-            if not part or len(parts) % PARTS_AT_ONCE == 0:
-                yield None
-        self._add_piece(parts, max_bytes)
+        self.index, self._listing = listing.index, listing
+        for data, nodes in _rendered(listing):
+            self._pieces += _split(data)
+            self.size += len(data)
+            self._nodes += nodes
+            self._largest_part = max(self._largest_part, len(data))
+            if self.size > max_bytes:
+                raise EtcdError(RAFT_INTERNAL, f"the response has more than {max_bytes} bytes: read fewer keys at once")
+            yield None
+
+    def reserve(self, then: Callable[[], object]) -> None:
+        """Keeps either the pieces or the listing. Each listing slows all writes a little, so it counts as huge."""
+        pool, needed = self.work.share.memory.for_response(self.size), self.size
+        for_listing = max(HUGE_BYTES, self._readers * (NODE_BYTES * self._nodes + 4 * self._largest_part))
+        if for_listing < self.size and pool.total and pool.total + self.size > memory.MEMBER_BYTES:
+            self._pieces, needed = [], for_listing
+        else:
+            self._end_listing()
+        if self.work.reserve(pool, needed, then):
+            then()
 
     def respond(self, result: Any) -> None:
         waiting, self._waiting = self._waiting, []
@@ -72,22 +93,50 @@ class Rendered:
 
     def pieces(self) -> Iterator[bytes]:
         """Raises ConnectionError if all readers have stalled, and others needed the memory."""
-        for place in range(max(len(self._pieces), 1)):
-            if self.work.has_ended:
-                raise ConnectionAbortedError("the client reads too slowly")
+        listing = self._listing
+        pieces: Iterator[bytes] = iter(self._pieces) if listing is None else _pieces_of(listing)
+        for piece in pieces:
+            if self.work.has_ended or (listing is not None and listing.kept > self._nodes + MAX_KEPT):
+                self._drop()
+                break
             self.work.wait_for_client(self._drop)
-            yield self._pieces[place]
+            yield piece
+        if self.work.has_ended:
+            raise ConnectionAbortedError("the client reads too slowly")
 
-    def _add_piece(self, parts: list[str], max_bytes: int) -> None:
-        data = "".join(parts).encode()
-        self._pieces += [data[first : first + 2 * PIECE_BYTES] for first in range(0, len(data), 2 * PIECE_BYTES)]
-        self.size += len(data)
-        if self.size > max_bytes:
-            raise EtcdError(RAFT_INTERNAL, f"the response has more than {max_bytes} bytes: read fewer keys at once")
+    def _end_listing(self) -> None:
+        if self._listing is not None:
+            self._store.end_listing(self._listing)
+            self._listing = None
 
     def _drop(self) -> None:
-        self._pieces = []
+        self._pieces.clear()
+        self._end_listing()
         self.work.end()
+
+
+def _rendered(listing: Listing) -> Iterator[tuple[bytes, int]]:
+    """Parts of the response, with about the number of their nodes. An empty one only ends a step."""
+    parts: list[str] = []
+    length = 0
+    for part in listing_parts(listing.views()):
+        parts.append(part)
+        length += len(part)
+        if length >= PIECE_BYTES:
+            yield "".join(parts).encode(), len(parts)
+            parts, length = [], 0
+        elif not part or len(parts) % PARTS_AT_ONCE == 0:
+            yield b"", 0
+    yield "".join(parts).encode(), len(parts)
+
+
+def _split(data: bytes) -> list[bytes]:
+    return [data[first : first + 2 * PIECE_BYTES] for first in range(0, len(data), 2 * PIECE_BYTES)]
+
+
+def _pieces_of(listing: Listing) -> Iterator[bytes]:
+    for data, _ in _rendered(listing):
+        yield from _split(data) or [b""]
 
 
 class Reads:
@@ -114,7 +163,7 @@ class Reads:
         elif work.share.has_turn():
             self._read_now(get, work, done)
         else:
-            work.start(one_step(partial(self._read_now, get, work, done)), lambda _: None, SMALL)
+            work.start(one_step(partial(self._read_now, get, work, done)), partial(_report, done), SMALL)
 
     def _read_now(self, get: Get, work: Work, done: Callable[[Any], None]) -> None:
         if self.is_small(get):
@@ -128,6 +177,12 @@ class Reads:
         (self._huge if is_huge else self._large).add(get, work, done)
 
 
+def _report(done: Callable[[Any], None], failure: Exception | None) -> None:
+    if failure is not None and not isinstance(failure, ConnectionError):
+        log.error("unhandled exception in a read", exc_info=failure)
+        done(failure)
+
+
 class _Line:
     def __init__(self, service: Service) -> None:
         self.waiting: dict[Get, Rendered] = {}
@@ -136,7 +191,7 @@ class _Line:
 
     def add(self, get: Get, work: Work, done: Callable[[Any], None]) -> None:
         if get not in self.waiting:
-            self.waiting[get] = Rendered(partial(self._forget, get))
+            self.waiting[get] = Rendered(self._service.store, partial(self._forget, get))
         self.waiting[get].add_reader(work, done)
         self._begin_next()
 
@@ -156,14 +211,11 @@ class _Line:
         del self.waiting[get]
         store = self._service.store
         listing = store.begin_listing(get.path, get.recursive, get.sorted, self._service.now_ns())
-        try:
-            yield from response.render(listing, MAX_EXTRA_BYTES + MAX_GROWTH * store.bytes)
-        finally:
-            store.end_listing(listing)
+        yield from response.render(listing, MAX_EXTRA_BYTES + MAX_GROWTH * store.bytes)
 
     def _reserve(self, response: Rendered, failure: Exception | None) -> None:
         if failure is None:
-            response.work.reserve_response(response.size, partial(self._respond, response, response))
+            response.reserve(partial(self._respond, response, response))
         else:
             self._respond(response, failure)
 

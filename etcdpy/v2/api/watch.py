@@ -60,7 +60,7 @@ class WatchPoll(LongPoll):
             self._end(data + last_chunk(self._framing), True)
         else:
             self._work.start(
-                one_step(partial(self._end, _joined(data, last_chunk(self._framing)), True)), _ignore, LIVE
+                one_step(partial(self._end, _joined(data, last_chunk(self._framing)), True)), _raise_failure, LIVE
             )
 
     def _on_closed(self) -> None:
@@ -168,8 +168,9 @@ class WatchStream(Job):
             self._wakeup.set_result(None)
 
 
-def _ignore(result: object) -> None:
-    pass
+def _raise_failure(result: object) -> None:
+    if isinstance(result, Exception) and not isinstance(result, ConnectionError):
+        raise result
 
 
 def _headers(service: Service, watcher: Watcher) -> Headers:

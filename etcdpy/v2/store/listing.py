@@ -19,10 +19,11 @@ _NAMES_AT_ONCE: Final = 5000
 
 
 class Listing:
-    """`index` is that of the store at its moment."""
+    """`index` is that of the store at its moment. `kept` counts the old states. `views` may be used several times."""
 
     def __init__(self, node: Node, key: str, recursive: bool, in_order: bool, now_ns: int, index: int) -> None:
         self.index = index
+        self.kept = 0
         self._node = node
         self._key = key
         self._recursive = recursive
@@ -32,11 +33,15 @@ class Listing:
         self._nodes: dict[Node, NodeView] = {}
 
     def keep_entry(self, directory: Directory, name: str) -> None:
-        self._entries.setdefault(directory, {}).setdefault(name, directory.children.get(name))
+        entries = self._entries.setdefault(directory, {})
+        if name not in entries:
+            entries[name] = directory.children.get(name)
+            self.kept += 1
 
     def keep_node(self, node: Node) -> None:
         if node not in self._nodes:
             self._nodes[node] = node.view("", self._now_ns)
+            self.kept += 1
 
     def views(self) -> Iterator[tuple[int, NodeView] | None]:
         """Each node with its depth, and a directory before its children. None is only the end of a step."""

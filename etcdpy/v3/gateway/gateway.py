@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from etcdpy.grpc.head import parse_timeout
 from etcdpy.http.app import Route
-from etcdpy.http.fast_lane import Answer, Reply
+from etcdpy.http.direct import Answer, Reply
 from etcdpy.http.request import BodyTooLarge, Request
 from etcdpy.http.responses import Response, http_error
 from etcdpy.http.stream import LargeResponse, Stream
@@ -24,12 +24,14 @@ from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, TOO_MANY_REQUE
 from etcdpy.v3.gateway import responses
 from etcdpy.v3.gateway.json_codec import codec_of
 from etcdpy.v3.gateway.key_values import result_parts, result_text
+from etcdpy.v3.gateway.open_body import OpenBody
 from etcdpy.v3.gateway.outbox import ChunkedStream, Outbox
 from etcdpy.v3.gateway.requests import Limits, decode, requests_in
 from etcdpy.v3.gateway.websocket import BEARER, serve_stream, token_of, unless_closed
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.dispatch import Dispatch
 from etcdpy.v3.rpc.kv_requests import KEY_METHODS, command_of
+from etcdpy.v3.rpc.streams import run_for
 
 PREFIXES: Final = ("/v3/", "/v3beta/")
 DEADLINE_EXCEEDED: Final = ErrorKind(4, "context deadline exceeded")
@@ -54,13 +56,13 @@ class Gateway:
         return {f"{prefix}{path}": route for prefix in PREFIXES for path, route in routes.items()}
 
     def prepare(self, method: str, path: str) -> Answer | None:
-        """For the fast lane. Returns None if the request needs a task."""
+        """Returns None if the request needs a task."""
         return self._direct.get(path) if method == "POST" else None
 
     def _header(self, revision: int) -> str:
         return f'{{{self._ids},"revision":"{revision}","raft_term":"{self._dispatch.term}"}}'
 
-    # The fast lane
+    # Without a task
 
     def _answer_directly(self, method: Method) -> Answer:
         codec = codec_of(method.request)
@@ -99,6 +101,10 @@ class Gateway:
         try:
             self._dispatch.refuse_early(method, call)
             seconds = _timeout_of(request)
+            if method.streams_requests and request.next_piece is not None:
+                request.may_wait()
+                rest = OpenBody(method, request.next_piece, self._limits, call.work)
+                return await self._stream(method, await rest.next_requests(), call, rest)
             body = await request.read(self._limits.body_bytes)
             requests = await self._requests_in(method, body, call.work)
         except BodyTooLarge:
@@ -135,19 +141,25 @@ class Gateway:
             return result_parts(result, self._header(result.revision))
         return codec_of(method.response).slices(result)
 
-    async def _stream(self, method: Method, requests: list[Fields], call: Call) -> Response | Stream:
+    async def _stream(
+        self, method: Method, requests: list[Fields], call: Call, rest: OpenBody | None = None
+    ) -> Response | Stream:
         """The first response decides the HTTP status."""
         outbox = Outbox(codec_of(method.response), call.work)
         session = self._dispatch.open(method, call, outbox)
         for request in requests:
             session.receive(request)
-        session.end_of_requests()
+        if rest is None:
+            session.end_of_requests()
+        else:
+            call.work.cancel_at_end(run_for(outbox, rest.pass_on(session, outbox)))
         try:
             has_response = await outbox.has_response()
         except asyncio.CancelledError:
             session.close()
             raise
         if not has_response and outbox.error is not None:
+            session.close()
             return responses.stream_error(outbox.error.kind)
         return ChunkedStream(outbox, session)
 

@@ -81,8 +81,8 @@ class GrpcService:
         token = given.get(b"token", given.get(b"authorization"))
         caller = rpc.Call(
             None if token is None else token.decode("latin-1"),
-            head.client.common_name,
-            head.client.address,
+            head.common_name,
+            head.address,
             given.get(b"hasleader") == b"true",
         )
         endpoint = _Endpoint(self, method, caller)

@@ -84,7 +84,9 @@ class Auth:
             is_right = await self._logins.is_right(name, password.encode(), call.address)
         except Busy:
             raise RequestError(TOO_MANY_LOGINS) from None
-        token = is_right and await call.work.in_turn(partial(self._issue, name, self._state.users[name].password_hash))
+        token = None
+        if is_right:
+            token = await call.work.in_turn(partial(self._issue, name, self._state.users[name].password_hash))
         if not token:
             raise await self._refusal(AUTH_FAILED)
         return {"header": self._service.header(), "token": token}

@@ -21,6 +21,7 @@ from etcdpy.v3.commands import Compact, DeleteRange, Operation, Put, Range, Txn
 from etcdpy.v3.errors import CANCELED, EMPTY_USER, INVALID_TOKEN, OLD_AUTH_REVISION, ONLY_V2_ROOT, RequestError
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
+from etcdpy.v3.rpc.streams import INTERNAL_ERROR
 from etcdpy.v3.service import Service, as_request_error
 from etcdpy.v3.state_machine import check as check_permission
 from etcdpy.v3.store import ranges
@@ -215,6 +216,10 @@ class _Request(Job):
         else:
             self.keys.propose(self)
         return False
+
+    def fail(self) -> None:
+        if not self.call.work.has_ended:
+            self.done(RequestError(INTERNAL_ERROR))
 
     def _size_result(self) -> int:
         count = self.keys.count_records(self.command)

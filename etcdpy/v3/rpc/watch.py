@@ -25,7 +25,7 @@ from etcdpy.v3.errors import COMPACTED, DENIED, TOO_MANY_REQUESTS, RequestError
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call, Session, Sink
 from etcdpy.v3.rpc.counters import CODES
-from etcdpy.v3.rpc.streams import run_for
+from etcdpy.v3.rpc.streams import INTERNAL_ERROR, run_for
 from etcdpy.v3.service import Service
 from etcdpy.v3.store.watcher import EVENTS_AT_ONCE, Events, Watcher, event_size
 
@@ -121,10 +121,14 @@ class _Watch:
 class _Due(Job):
     """The watches of a stream that have something to send."""
 
-    def __init__(self, session: WatchSession, work: Work, kind: int) -> None:
+    def __init__(self, session: WatchSession, sink: Sink, work: Work, kind: int) -> None:
         super().__init__(work.share, kind)
         self.watches: deque[_Watch] = deque()
         self._session = session
+        self._sink = sink
+
+    def fail(self) -> None:
+        self._sink.finish(RequestError(INTERNAL_ERROR))
 
     def add(self, watch: _Watch) -> None:
         if not watch.is_due:
@@ -158,8 +162,8 @@ class WatchSession:
         self._waiting: asyncio.Task[None] | None = None
         self._postponed: deque[Fields] | None = None
         self._work = call.work
-        self.live = _Due(self, call.work, LIVE)
-        self._behind = _Due(self, call.work, LARGE)
+        self.live = _Due(self, sink, call.work, LIVE)
+        self._behind = _Due(self, sink, call.work, LARGE)
 
     # Requests
 

@@ -5,7 +5,6 @@ import asyncio
 import ngh2
 import pytest
 
-from etcdpy.grpc import memory as last_limit
 from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NARROW_WINDOW, STREAM_WINDOW
 from etcdpy.process import memory
 from tests.etcdpy.grpc.toy_server import with_toy
@@ -21,16 +20,17 @@ def window_of(client):
 @with_toy()
 async def test_a_burst_of_large_requests_waits_in_the_client_and_all_arrive(toy, monkeypatch, size):
     monkeypatch.setattr(memory, "CONNECTION_BYTES", 1 << 20)
-    monkeypatch.setattr(last_limit, "MAX_HELD_BYTES", 4 << 20)
+    monkeypatch.setattr(memory, "QUEUED_BYTES", 4 << 20)
     client, at_once = await toy.connect(), (1 << 20) // size
-    for _ in range(at_once + 1):
+    filling = at_once + (3 << 20) // min(size, STREAM_WINDOW)
+    for _ in range(filling):
         client.open("/hold", message(bytes(size)))
     await until(lambda: window_of(client) == NARROW_WINDOW)
     for _ in range(300):
         client.open("/hold", message(bytes(size)))
     assert (await client.call("/echo", b"small")).messages == [b"small"]
-    for finished in range(0, at_once + 301, at_once):
-        await until(lambda finished=finished: len(toy.held) == min(finished + at_once, at_once + 301))
+    for finished in range(0, filling + 300, at_once):
+        await until(lambda finished=finished: len(toy.held) == min(finished + at_once, filling + 300))
         for call in toy.held[finished:]:
             call.finish()
     await until(lambda: client.open("/echo", message(b"")) and window_of(client) == STREAM_WINDOW)

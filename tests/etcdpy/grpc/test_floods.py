@@ -8,9 +8,10 @@ import struct
 import ngh2
 import pytest
 
-from etcdpy.grpc import connection, memory
+from etcdpy.grpc import connection
 from etcdpy.grpc.http2 import RESETS
 from etcdpy.grpc.pings import BANDWIDTH_PROBE
+from etcdpy.process import memory
 from tests.etcdpy.grpc.toy_server import PIECE, with_toy
 from tests.support.http2 import (
     CONTINUATION,
@@ -120,7 +121,7 @@ async def test_closed_windows_make_no_response(toy):
 
 @with_toy()
 async def test_the_last_byte_of_a_response_does_not_keep_memory_that_nobody_counts(toy, monkeypatch):
-    monkeypatch.setattr(memory, "MAX_HELD_BYTES", 2 << 20)
+    monkeypatch.setattr(memory, "QUEUED_BYTES", 2 << 20)
     client = await toy.connect({ngh2.Setting.INITIAL_WINDOW_SIZE: 60_004})
     for _ in range(60):
         client.open("/echo", message(bytes(60_000)), is_read=False)
@@ -146,7 +147,7 @@ async def test_a_client_that_does_not_read_its_socket_gets_only_what_the_kernel_
 
 @with_toy()
 async def test_the_connection_that_holds_most_memory_is_closed(toy, monkeypatch, caplog):
-    monkeypatch.setattr(memory, "MAX_HELD_BYTES", 2 << 20)
+    monkeypatch.setattr(memory, "QUEUED_BYTES", 2 << 20)
     modest, greedy = [await toy.connect({ngh2.Setting.INITIAL_WINDOW_SIZE: 1}) for _ in range(2)]
     for client, count in ((modest, 10), (greedy, 50)):
         for _ in range(count):
@@ -158,7 +159,7 @@ async def test_the_connection_that_holds_most_memory_is_closed(toy, monkeypatch,
 
 @with_toy()
 async def test_the_expanded_headers_of_open_calls_count_as_memory(toy, monkeypatch):
-    monkeypatch.setattr(memory, "MAX_HELD_BYTES", 2 << 20)
+    monkeypatch.setattr(memory, "QUEUED_BYTES", 2 << 20)
     client = await toy.connect_raw()
     calls = [frame(HEADERS, END_HEADERS, stream, HEAD + b"\xbe" * 15) for stream in range(3, 200, 2)]
     client.begin(frame(HEADERS, END_HEADERS, 1, HEAD + LARGE_HEADER) + b"".join(calls))

@@ -9,6 +9,7 @@ import pytest
 
 from etcdpy.grpc import hpack
 from etcdpy.grpc.connection import Connection, Port, Shared
+from etcdpy.http.app import App
 from tests.etcdpy.grpc.toy_server import LIMITS, with_toy
 from tests.support.http2 import CONTINUATION, DATA, END_HEADERS, HEADERS, PREFACE, SETTINGS, frame, head, literal
 
@@ -46,13 +47,13 @@ class Requests:
         asyncio.run(self._receive(data, size))
 
     async def _receive(self, data, size):
-        streams = []
         transport = Mock(asyncio.Transport, is_closing=bool, get_extra_info=lambda name: None)
-        connection = Connection(Shared(None, LIMITS, False), Port(streams.append, has_grpc=False), transport)
+        connection = Connection(Shared(None, LIMITS, False), Port(App({}), None, id, has_grpc=False), transport)
         for at in range(0, len(data), size):
             connection.data_received(data[at : at + size])
         while connection._input.is_queued:  # noqa: ASYNC110
             await asyncio.sleep(0)
+        streams = connection._plain.values()
         self.found = [list(stream.headers) for stream in streams]
         self.body = b"".join(stream.take_body() for stream in streams)
         connection.connection_lost(None)

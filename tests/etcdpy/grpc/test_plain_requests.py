@@ -192,7 +192,7 @@ async def test_a_large_response_is_made_as_fast_as_the_client_reads(toy):
 
 @with_toy()
 async def test_a_client_that_reads_nothing_loses_only_that_stream(toy, monkeypatch):
-    monkeypatch.setattr("etcdpy.http.connection.STALL_SECONDS", 0.01)
+    monkeypatch.setattr("etcdpy.process.memory.STALL_SECONDS", 0.01)
     pages, client = await Pages.of(toy)
     stream = begin(client, "GET", "/large?40")
     client.unread.add(stream)
@@ -207,7 +207,7 @@ async def test_a_body_has_a_limit_and_a_deadline(toy, monkeypatch):
     _, client = await Pages.of(toy)
     assert (await ask(client, "PUT", "/upload", bytes(1_000_000))).body == b"1000000"
     assert (await ask(client, "PUT", "/upload", bytes(3_000_000))).headers[b":status"] == b"413"
-    monkeypatch.setattr("etcdpy.http.connection.BODY_GRACE_SECONDS", 0.01)
+    monkeypatch.setattr("etcdpy.http.incoming.BODY_GRACE_SECONDS", 0.01)
     assert (await ask(client, "PUT", "/upload", b"a", is_last=False)).headers[b":status"] == b"408"
 
 

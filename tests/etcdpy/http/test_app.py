@@ -547,7 +547,7 @@ def test_unexpected_errors_elsewhere_are_hidden_from_clients(caplog: pytest.LogC
 @pytest.mark.usefixtures("_short_lingering")
 def test_slow_heads_and_bodies_close_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection, "HEAD_SECONDS", 0.1)
-    monkeypatch.setattr(connection, "BODY_GRACE_SECONDS", 0.1)
+    monkeypatch.setattr("etcdpy.http.incoming.BODY_GRACE_SECONDS", 0.1)
 
     async def scenario(api: Api) -> None:
         assert await api.raw(b"GET /ver") == b""

@@ -15,12 +15,9 @@ from unittest.mock import Mock
 import pytest
 from aiohttp import web
 
-from etcdpy.http import waiting_bytes
 from etcdpy.http.app import App, Route
 from etcdpy.http.boundaries import MAX_HEADERS
 from etcdpy.http.connection import (
-    BODY_BYTES_PER_SECOND,
-    BODY_GRACE_SECONDS,
     HEAD_SECONDS,
     IDLE_SECONDS,
     MAX_READ_AHEAD_BYTES,
@@ -28,12 +25,13 @@ from etcdpy.http.connection import (
     Sent,
     Server,
 )
+from etcdpy.http.incoming import BODY_BYTES_PER_SECOND, BODY_GRACE_SECONDS
 from etcdpy.http.request import BodyTooLarge, Request
 from etcdpy.http.responses import Response
 from etcdpy.http.stream import Client
 from etcdpy.http.wire import Framing
 from etcdpy.member.ports import AiohttpHandler
-from etcdpy.process import scheduler
+from etcdpy.process import memory, scheduler
 from tests.support.http_fakes import Api, request_bytes, run
 from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
@@ -50,7 +48,7 @@ async def read_body(request: web.BaseRequest) -> web.StreamResponse:
 @pytest.mark.parametrize("turns", range(1, 6))
 def test_a_client_that_disconnects_before_its_body_is_no_error(turns: int, caplog: pytest.LogCaptureFixture) -> None:
     async def scenario() -> None:
-        connection = Server(read_body, waiting_bytes.WaitingBytes())()
+        connection = Server(read_body)()
         connection.connection_made(Mock(spec=asyncio.Transport))
         await asyncio.sleep(0)
         connection.data_received(HEAD)
@@ -74,7 +72,7 @@ def test_bodies_that_end_together_are_joined_in_turns(monkeypatch: pytest.Monkey
         return Sent(keep_alive=True)
 
     async def scenario() -> None:
-        server = Server(keep_body, waiting_bytes.WaitingBytes())
+        server = Server(keep_body)
         connections = [server() for _ in range(100)]
         for connection in connections:
             connection.connection_made(Mock(spec=asyncio.Transport))
@@ -93,7 +91,7 @@ def test_bodies_that_end_together_are_joined_in_turns(monkeypatch: pytest.Monkey
 
 
 def test_the_unfinished_heads_of_all_ports_have_one_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(waiting_bytes, "MAX_WAITING_BYTES", 2500)
+    monkeypatch.setattr(memory, "UNPARSED_BYTES", 2500)
     monkeypatch.setattr("etcdpy.http.connection.HEAD_SECONDS", 600.0)
 
     async def scenario(api: Api) -> None:
@@ -118,7 +116,7 @@ def test_a_refused_web_page_loses_its_connection() -> None:
 async def until_aborted(handler: AiohttpHandler, unsent_bytes: Callable[[], int]) -> None:
     """Sends a request on a congested connection. Only `abort` frees it: `close` waits until the client has read all."""
     transport = Mock(spec=asyncio.Transport, get_write_buffer_size=unsent_bytes, get_extra_info={}.get)
-    connection = Server(handler, waiting_bytes.WaitingBytes())()
+    connection = Server(handler)()
     connection.connection_made(transport)
     connection.pause_writing()
     connection.data_received(request_bytes("GET", "/"))
@@ -127,7 +125,7 @@ async def until_aborted(handler: AiohttpHandler, unsent_bytes: Callable[[], int]
 
 
 def test_a_slow_client_stays_connected_until_it_reads_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.http.connection.STALL_SECONDS", 0.01)
+    monkeypatch.setattr("etcdpy.process.memory.STALL_SECONDS", 0.01)
 
     async def answer(request: web.BaseRequest) -> web.StreamResponse:
         await Exchange(request).drained()
@@ -139,7 +137,7 @@ def test_a_slow_client_stays_connected_until_it_reads_nothing(monkeypatch: pytes
 
 
 def test_a_closing_connection_does_not_wait_for_a_client_that_reads_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.http.connection.STALL_SECONDS", 0.01)
+    monkeypatch.setattr("etcdpy.process.memory.STALL_SECONDS", 0.01)
 
     async def answer(request: web.BaseRequest) -> web.StreamResponse:
         asyncio.get_running_loop().call_soon(request.protocol.force_close)
@@ -155,14 +153,14 @@ def test_a_client_that_is_too_slow_for_its_handler_loses_its_connection_immediat
 
 
 def test_a_client_that_has_read_everything_stays_connected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.http.connection.STALL_SECONDS", 0)
+    monkeypatch.setattr("etcdpy.process.memory.STALL_SECONDS", 0)
     transport = Mock(spec=asyncio.Transport, get_write_buffer_size=lambda: 1 << 20)
 
     async def read_everything() -> None:
         transport.get_write_buffer_size = lambda: 0
 
     async def scenario() -> None:
-        connection = Server(read_body, waiting_bytes.WaitingBytes())()
+        connection = Server(read_body)()
         await Exchange(Mock(protocol=connection, transport=transport, writer=Mock(drain=read_everything))).drained()
         for _ in range(10):
             await asyncio.sleep(0)
@@ -181,7 +179,7 @@ def connected() -> Iterator[tuple[Callable[[bytes], None], Mock]]:
     transport = Mock(
         spec=asyncio.Transport, is_closing=lambda: False, get_write_buffer_size=lambda: 0, get_extra_info={}.get
     )
-    connection = Server(App({"/": Route((), echo)}).serve, waiting_bytes.WaitingBytes())()
+    connection = Server(App({"/": Route((), echo)}).serve)()
     connection.connection_made(transport)
     yield connection.data_received, transport
     connection.connection_lost(None)
@@ -261,7 +259,7 @@ def test_a_compressed_body_is_not_unpacked() -> None:
 
 
 def test_a_client_that_does_not_read_its_response_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.http.connection.STALL_SECONDS", 1.0)
+    monkeypatch.setattr("etcdpy.process.memory.STALL_SECONDS", 1.0)
     in_simulated_time(until_aborted(App({}).serve, lambda: 1 << 20))
 
 
@@ -300,7 +298,7 @@ def test_a_client_that_sends_no_more_gets_the_response_behind_a_finished_stream(
         transport = Mock(
             spec=asyncio.Transport, is_closing=lambda: False, get_write_buffer_size=lambda: 0, get_extra_info={}.get
         )
-        connection = Server(App({"/": Route((), answer)}).serve, waiting_bytes.WaitingBytes())()
+        connection = Server(App({"/": Route((), answer)}).serve)()
         connection.connection_made(transport)
         connection.data_received(b"".join(request_bytes("GET", path, closes=False) for path in ("/stream", "/slow")))
         if seconds_before_the_end:
@@ -339,7 +337,7 @@ def test_a_shutdown_waits_for_a_response_but_not_for_an_idle_connection(path: st
     async def scenario() -> None:
         loop, server = (
             asyncio.get_running_loop(),
-            Server(App({"/": Route((), answer)}).serve, waiting_bytes.WaitingBytes()),
+            Server(App({"/": Route((), answer)}).serve),
         )
         connection = server()
         transport = Mock(
@@ -358,12 +356,13 @@ def test_a_shutdown_waits_for_a_response_but_not_for_an_idle_connection(path: st
 
 def test_a_connection_that_is_lost_within_a_head_leaves_the_memory_at_once() -> None:
     async def scenario() -> None:
-        server = Server(read_body, waiting_bytes.WaitingBytes())
-        connection, used_by_it = server(), weakref.ref(server.waiting)
+        server = Server(read_body)
+        connection, part = server(), Mock()
+        connection.line, used_by_it = part, weakref.ref(part)
         connection.connection_made(Mock(spec=asyncio.Transport))
         connection.data_received(HEAD[:9])
         connection.connection_lost(None)
-        del server, connection
+        del server, connection, part
         await asyncio.sleep(HEAD_SECONDS / 10)
         gc.collect()
         assert used_by_it() is None
@@ -376,7 +375,7 @@ def test_only_a_connection_without_tls_can_be_half_closed(extra: dict[str, Mock]
     """With TLS, asyncio would log a warning for each such client."""
 
     async def scenario() -> None:
-        connection = Server(read_body, waiting_bytes.WaitingBytes())()
+        connection = Server(read_body)()
         connection.connection_made(Mock(spec=asyncio.Transport, get_extra_info=extra.get))
         connection.data_received(HEAD)
         assert connection.eof_received() is stays_open  # type: ignore[func-returns-value]
@@ -400,7 +399,7 @@ def test_a_body_may_be_as_large_as_its_limit(form: str, size: int, is_read: bool
         return Sent(keep_alive=False)
 
     async def scenario() -> None:
-        connection = Server(read, waiting_bytes.WaitingBytes())()
+        connection = Server(read)()
         connection.connection_made(Mock(spec=asyncio.Transport))
         connection.data_received(b"PUT / HTTP/1.1\r\nHost: x\r\n" + form.format(size=size, body="a" * size).encode())
         await asyncio.sleep(1)
@@ -430,7 +429,7 @@ def test_a_body_that_is_announced_as_too_large_is_not_asked_for_and_ends_the_con
         transport = Mock(
             spec=asyncio.Transport, is_closing=lambda: False, get_write_buffer_size=lambda: 0, get_extra_info={}.get
         )
-        connection = Server(App({"/": Route((), refuse)}).serve, waiting_bytes.WaitingBytes())()
+        connection = Server(App({"/": Route((), refuse)}).serve)()
         connection.connection_made(transport)
         headers = "Content-Length: 101\r\nExpect: 100-continue\r\n"
         connection.data_received(request_bytes("PUT", "/", headers=headers, closes=False))
@@ -516,7 +515,7 @@ def test_a_client_that_sends_no_more_may_wait_for_a_response_but_not_for_a_strea
         return Sent(keep_alive=False)
 
     async def scenario() -> None:
-        connection = Server(answer, waiting_bytes.WaitingBytes())()
+        connection = Server(answer)()
         connection.connection_made(Mock(spec=asyncio.Transport, get_extra_info={}.get))
         connection.data_received(request_bytes("GET", "/"))
         await asyncio.sleep(1)

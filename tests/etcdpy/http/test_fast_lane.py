@@ -8,24 +8,13 @@ from itertools import count
 from typing import Any
 from unittest.mock import Mock
 
-import httptools
 import pytest
 
-from etcdpy.http.fast_lane import (
-    BODY_SECONDS,
-    MANY_POLLS,
-    MAX_BUFFERED_BYTES,
-    MAX_REMEMBERED,
-    MAX_REMEMBERED_BYTES,
-    MAX_REMEMBERED_OWN,
-    Answer,
-    FastLane,
-    Lane,
-    Reply,
-)
+from etcdpy.http.direct import MAX_REMEMBERED, MAX_REMEMBERED_BYTES, Answer, DirectPath, DirectRoutes, Reply
+from etcdpy.http.fast_lane import BODY_SECONDS, MANY_POLLS, MAX_BUFFERED_BYTES, FastLane, Lane
+from etcdpy.http.guard import Guard
 from etcdpy.http.responses import Response
 from etcdpy.http.stream import LongPoll
-from etcdpy.http.waiting_bytes import WaitingBytes
 from etcdpy.login.credentials import Credentials
 from tests.support.simulated_time import in_simulated_time
 from tests.support.steps import use_up_the_budget
@@ -138,13 +127,13 @@ class Bench:
     def __init__(self) -> None:
         self.keys = FakeApi()
         self.slow: list[SlowLane] = []
-        self.lane = Lane(self.keys.prepare, self._slow_lane, WaitingBytes(), lambda: "now", "", 1 << 20)
+        self.lane = Lane(DirectRoutes(self.keys.prepare, 1 << 20, Guard(), False), self._slow_lane, lambda: "now", "")
         self.transport = FakeTransport()
         self.connection = FastLane(self.lane)
         self.transport.set_protocol(self.connection)  # type: ignore[arg-type]
         self.connection.connection_made(self.transport)
 
-    def _slow_lane(self) -> SlowLane:
+    def _slow_lane(self, lane: FastLane) -> SlowLane:
         self.slow.append(SlowLane())
         return self.slow[-1]
 
@@ -254,6 +243,11 @@ ODD = {
     "a folded header": get(headers="Host: h\r\nAccept: x\r\n y\r\n"),
     "a bare line feed": b"GET /v2/keys/a HTTP/1.1\nHost: h\r\n\r\n",
     "a bare line feed in a header": get(headers="Host: h\r\nAccept: x\nAccept: y\r\n"),
+    "a carriage return in a header": get(headers="Host: h\r\nA: x\rContent-Length: 1\r\n"),
+    "a carriage return before an ignored header": get(headers="Host: h\r\r\nA: x\r\n"),
+    "a line without a colon": get(headers="Host: h\r\nA: x\r\nB\r\n"),
+    "too many headers": get(headers="Host: h\r\n" + "A: x\r\n" * 100),
+    "metadata of gRPC": get(headers="Host: h\r\nGrpc-Metadata-Token: x\r\n"),
     "a NUL in a header": get(headers="Host: h\r\nAccept: \0\r\n"),
     "an unclean path": get("/v2/keys/a/../b"),
     "an escaped unclean path": get("/v2/keys/%2e%2e/b"),
@@ -287,7 +281,7 @@ def test_an_endless_head_is_passed_on() -> None:
     in_loop(test)
 
 
-def test_credentials_are_passed_on_and_only_their_connection_remembers_them() -> None:
+def test_credentials_are_passed_on() -> None:
     def test(bench: Bench) -> None:
         secret = "Basic YWxpY2U6c2VjcmV0"
         for _ in range(2):
@@ -296,19 +290,15 @@ def test_credentials_are_passed_on_and_only_their_connection_remembers_them() ->
         assert [given.authorization for given in bench.keys.credentials] == [secret.encode()] * 3
         bench.receive(get())
         assert bench.keys.credentials[3].authorization == b""
-        assert secret not in str([bench.lane._headers, bench.lane._requests])
-        bench.close()
-        assert not bench.connection._own_headers
 
     in_loop(test)
 
 
-def test_headers_are_parsed_once_for_all_keys() -> None:
+def test_the_same_headers_serve_all_keys() -> None:
     def test(bench: Bench) -> None:
         for key in range(5):
             bench.receive(get(f"/v2/keys/{key}"))
         assert [asked[1] for asked in bench.keys.asked] == [f"/v2/keys/{key}" for key in range(5)]
-        assert len(bench.lane._headers) == 1
 
     in_loop(test)
 
@@ -498,11 +488,10 @@ def test_only_a_limited_number_of_heads_is_remembered() -> None:
     def test(bench: Bench) -> None:
         for key in range(MAX_REMEMBERED + 10):
             bench.receive(get(f"/v2/keys/{key}", f"Host: h{key}\r\n"))
-        assert 0 < len(bench.lane._requests) <= MAX_REMEMBERED
-        assert 0 < len(bench.lane._headers) <= MAX_REMEMBERED
-        before = len(bench.lane._requests)
+        before = bench.lane.routes.remembered.cache_info()
+        assert before.currsize == MAX_REMEMBERED
         bench.receive(get("/v2/keys/" + "a" * MAX_REMEMBERED_BYTES))
-        assert len(bench.lane._requests) == before
+        assert bench.lane.routes.remembered.cache_info() == before
 
     in_loop(test)
 
@@ -519,7 +508,7 @@ def test_closing_the_lane_closes_its_connections() -> None:
 
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.http.fast_lane.STALL_SECONDS", 0.01)
+    monkeypatch.setattr("etcdpy.process.memory.STALL_SECONDS", 0.01)
 
 
 async def until_a_later_client_is_cut_off() -> None:
@@ -687,15 +676,6 @@ def test_a_connection_that_is_passed_on_ends_if_its_client_sends_no_more() -> No
     in_loop(test)
 
 
-def test_a_connection_remembers_only_a_few_credentials() -> None:
-    def test(bench: Bench) -> None:
-        for number in range(3 * MAX_REMEMBERED_OWN):
-            bench.receive(get(headers=f"Host: h\r\nAuthorization: {number}\r\n"))
-        assert 0 < len(bench.connection._own_headers) <= MAX_REMEMBERED_OWN
-
-    in_loop(test)
-
-
 def test_a_slow_reader_that_sends_no_more_gets_all_its_responses() -> None:
     def test(bench: Bench) -> None:
         bench.transport.client_is_reading = False
@@ -718,6 +698,7 @@ def test_with_tls_the_connection_ends_when_the_client_sends_no_more() -> None:
         bench.keys.answer = None
         bench.receive(get())
         bench.transport.get_extra_info = Mock(side_effect={"sslcontext": Mock()}.get)  # type: ignore[method-assign]
+        bench.connection.connection_made(bench.transport)
         assert not bench.connection.eof_received()
 
     in_loop(test)
@@ -743,7 +724,7 @@ def test_the_address_of_the_client_is_known_without_credentials_too() -> None:
 
 def test_a_repeated_request_is_prepared_once_and_its_credentials_are_reused() -> None:
     def test(bench: Bench) -> None:
-        bench.lane.prepare = prepare = Mock(wraps=bench.keys.prepare)
+        bench.lane.routes._prepare = prepare = Mock(wraps=bench.keys.prepare)
         bench.receive((get("/v2/keys/a") + get("/v2/keys/b")) * 3)
         assert prepare.call_count == 2
         bench.receive(get(headers="Host: h\r\nAuthorization: Basic YTpi\r\n") * 2)
@@ -766,8 +747,9 @@ def test_later_responses_of_a_turn_are_sent_together_at_its_end() -> None:
 
 def test_a_small_limit_for_bodies_applies_here_too() -> None:
     def test(bench: Bench) -> None:
-        lane = Lane(bench.keys.prepare, SlowLane, WaitingBytes(), lambda: "now", "", max_body_bytes=9)
-        assert [lane.parse(HEAD.format(size).encode(), {}) is not None for size in (9, 10)] == [True, False]
+        lane = FastLane(Lane(DirectRoutes(bench.keys.prepare, 9, Guard(), False), Mock(), lambda: "now", ""))
+        heads = [HEAD.format(size).encode() for size in (9, 10)]
+        assert [lane.find(head, len(head) - 4) is not None for head in heads] == [True, False]
 
     in_loop(test)
 
@@ -846,8 +828,12 @@ def begin_poll(bench: Bench) -> Callable[[bytes, bool], None]:
 
 @pytest.mark.parametrize("login", ["", "Authorization: Basic eDp5\r\n"])
 def test_known_headers_are_not_parsed_again(login: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(httptools, "HttpRequestParser", parser := Mock(wraps=httptools.HttpRequestParser))
-    in_loop(lambda bench: bench.receive(b"".join(get(f"/v2/keys/{key}", f"Host: h\r\n{login}") for key in "abc")))
+    monkeypatch.setattr(DirectPath, "_parse", parser := Mock(return_value=True))
+    in_loop(
+        lambda bench: bench.receive(
+            b"".join(get(f"/v2/keys/{key}", f"Host: h\r\nTrace: {key}\r\n{login}") for key in "abc")
+        )
+    )
     parser.assert_called_once()
 
 
@@ -892,7 +878,7 @@ def test_the_end_of_a_long_poll_is_not_written_to_a_closing_connection() -> None
 
 
 def test_requests_behind_a_short_wait_do_not_count_as_waiting_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.http.waiting_bytes.MAX_WAITING_BYTES", 0)
+    monkeypatch.setattr("etcdpy.process.memory.UNPARSED_BYTES", 0)
 
     def test(bench: Bench) -> None:
         bench.keys.answer = None

@@ -146,3 +146,29 @@ def test_a_listing_that_waits_while_authentication_begins_releases_nothing(monke
         assert (await api.ask("GET", f"/v2/keys/d{query}")).status == 401
 
     run(scenario)
+
+
+def test_slow_readers_of_huge_listings_delay_nobody_and_get_the_state_of_their_moment(monkeypatch):
+    monkeypatch.setattr("etcdpy.process.memory.MEMBER_BYTES", 8 << 20)
+
+    async def scenario():
+        store, results, expected = Store(), [], []
+        for number in range(50):
+            store.set(f"/d/{number}", "v" * 100_000, False, None, False, 0)
+        store.set("/key", "v" * 1_000_000, False, None, False, 0)
+        reads, works = reads_of(store), [new_work() for _ in range(6)]
+        for number, get in enumerate([LIST] * 5 + [LIST._replace(path="/key")]):
+            expected.append(event_body(store.get(get.path, True, True, 0)))
+            reads.read(get, works[number], results.append)
+            await until(lambda: len(results) == len(expected))
+            store.delete(f"/d/{number}", False, False, 0)
+        assert [b"".join(one.pieces()) for one in results] == expected
+        monkeypatch.setattr("etcdpy.v2.api.reads.MAX_KEPT", 0)
+        filled(store)
+        with pytest.raises(ConnectionError):
+            next(results[1].pieces())
+        for work in works:
+            work.end()
+        assert store._listings == []
+
+    asyncio.run(scenario())

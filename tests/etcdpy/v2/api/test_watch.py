@@ -14,9 +14,9 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.state_machine import Position
-from etcdpy.http import connection, waiting_bytes
 from etcdpy.http.fast_lane import MANY_POLLS
 from etcdpy.http.wire import Framing
+from etcdpy.process import memory
 from etcdpy.v2.api import watch
 from etcdpy.v2.api.render import event_body
 from etcdpy.v2.auth.access_control import make_access_control
@@ -218,7 +218,7 @@ def test_a_client_that_reads_too_slowly_is_disconnected() -> None:
 
 
 def test_a_watching_client_that_never_reads_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(connection, "STALL_SECONDS", 0.1)
+    monkeypatch.setattr(memory, "STALL_SECONDS", 0.1)
 
     async def scenario(api: Api) -> None:
         async with watching(api, "&stream=true") as client:
@@ -321,7 +321,7 @@ def test_requests_behind_a_long_poll_wait_until_its_whole_entry_is_applied() -> 
 
 @pytest.mark.parametrize("together", [True, False])
 def test_requests_behind_long_polls_have_a_common_limit(monkeypatch: pytest.MonkeyPatch, together: bool) -> None:
-    monkeypatch.setattr(waiting_bytes, "MAX_WAITING_BYTES", 3 * len(READ))
+    monkeypatch.setattr(memory, "UNPARSED_BYTES", 3 * len(READ))
 
     async def scenario(api: Api) -> None:
         async with api.connected() as one, api.connected() as other:

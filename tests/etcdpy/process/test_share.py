@@ -12,15 +12,28 @@ import pytest
 import uvloop
 
 from cluster.tls.contexts import Tls, TlsConfig
-from etcdpy.http.client_name import common_name_of, is_plain_loopback
 from etcdpy.pki.certificates import Kind, Period, issue, make_authority
 from etcdpy.pki.files import PairFiles, write_pair
+from etcdpy.process.scheduler import Share
+
+
+def share_of(transport):
+    share = Share()
+    share.connect(transport, print)
+    return share
+
+
+def record_of(connection):
+    async def connect():
+        return share_of(asyncio.Transport(connection))
+
+    return asyncio.run(connect())
 
 
 class SaysName(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         transport = cast(asyncio.Transport, transport)
-        transport.write(repr(common_name_of(transport)).encode())
+        transport.write(repr(share_of(transport).common_name).encode())
         transport.close()
 
 
@@ -57,8 +70,7 @@ def test_the_common_name_of_a_verified_certificate(tmp_path: Path) -> None:
 
 
 def test_a_connection_without_a_certificate_has_no_common_name() -> None:
-    assert common_name_of(None) is None
-    assert common_name_of(asyncio.Transport()) is None
+    assert record_of({}).common_name is None
 
 
 @pytest.mark.parametrize(
@@ -66,12 +78,14 @@ def test_a_connection_without_a_certificate_has_no_common_name() -> None:
     [
         ({"sockname": ("127.0.0.1", 1)}, True),
         ({"sockname": ("127.0.0.1", 1), "sslcontext": object()}, False),
+        ({"sockname": ("::1", 1, 0, 0)}, True),
         ({"sockname": ("10.0.0.1", 1)}, False),
     ],
 )
 def test_plain_loopback_is_a_local_address_without_tls(connection: dict[str, object], expected: bool) -> None:
-    assert is_plain_loopback(asyncio.Transport(connection)) == expected
+    share = record_of(connection)
+    assert (share.is_loopback and not share.has_tls) == expected
 
 
 def test_a_certificate_without_a_common_name_gives_none() -> None:
-    assert common_name_of(asyncio.Transport({"peercert": {"subject": ((("organizationName", "a"),),)}})) is None
+    assert record_of({"peercert": {"subject": ((("organizationName", "a"),),)}}).common_name is None

@@ -1,0 +1,292 @@
+"""Guards, limits and cancellation are the same on every transport, with and without TLS."""
+
+import asyncio
+import base64
+import socket
+import ssl
+
+import bcrypt
+import ngh2
+import pytest
+import uvloop
+
+from etcdpy.process import memory
+from etcdpy.process.scheduler import SMALL
+from etcdpy.v3.rpc.kv import Keys
+from etcdpy.v3.rpc.watch import WatchSession
+from tests.support.certificates import Authority
+from tests.support.http_fakes import running_api
+from tests.support.links import Grpc, Http1, Http2
+from tests.support.steps import new_work, use_up_the_budget
+from tests.support.waiting import until
+
+LINKS = {"fast-lane": Http1, "aiohttp": Http1, "http2": Http2, "grpc": Grpc}
+HTTP = ("fast-lane", "aiohttp", "http2")
+WATCH = {"create_request": {"key": "a"}}
+
+
+@pytest.fixture(scope="module")
+def contexts(tmp_path_factory):
+    authority = Authority(tmp_path_factory.mktemp("pki"))
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.load_cert_chain(*authority.issue("member").files)
+    return server, authority.client()
+
+
+def on(*transports, **options):
+    """The test gets an API, whose `link` opens a connection. Afterwards, nothing of any client may be left."""
+
+    def decorate(scenario):
+        async def main(transport, server_tls, client_tls, monkeypatch):
+            async def link(*arguments):
+                links.append(await LINKS[transport].connect(api.port, *arguments, ssl=client_tls))
+                return links[-1]
+
+            links = []
+            async with running_api(tls=server_tls, fast_lane=transport != "aiohttp", **options) as api:
+                api.link, api.has_tls, api.patch = link, bool(server_tls), monkeypatch.setattr
+                try:
+                    await scenario(api)
+                finally:
+                    for one in links:
+                        one.transport.abort()
+                await until(lambda: not any(leftovers(api)), "a member at rest")
+
+        @pytest.mark.parametrize("has_tls", [False, True], ids=["tcp", "tls"])
+        @pytest.mark.parametrize("transport", transports)
+        def test(transport, has_tls, contexts, monkeypatch):
+            uvloop.run(main(transport, *(contexts if has_tls else (None, None)), monkeypatch))
+
+        return test
+
+    return decorate
+
+
+def leftovers(api):
+    pools = new_work().share.memory
+    sizes = [1 << bits for bits in range(10, 30)]
+    reserved = [pool.total for size in sizes for pool in (pools.for_request(size), pools.for_response(size))]
+    watches = api.store.hub.count + api.node.state.v3.store.watches.count
+    return (
+        watches,
+        len(asyncio.all_tasks()) - 1,
+        pools.lasting.total,
+        pools.unparsed.total,
+        pools.queued.total,
+        *reserved,
+    )
+
+
+def revision(api):
+    return api.node.state.v3.store.revision
+
+
+# Guards
+
+
+@on(*LINKS, cors=frozenset(["https://friend.example"]))
+async def test_only_allowed_web_pages_can_write(api):
+    for headers in ({"origin": "https://other.example"}, {"origin": "null"}, {"sec-fetch-site": "cross-site"}):
+        link = await api.link()
+        assert await link.status(link.v3("kv/put", {"key": "a"})) == 200
+        before = revision(api)
+        assert (await link.status(link.v3("kv/put", {"key": "a"}, headers)), revision(api)) == (403, before)
+    link = await api.link()
+    assert await link.status(link.v3("kv/put", {"key": "a"}, {"origin": "https://friend.example"})) == 200
+
+
+@on(*HTTP)
+async def test_a_foreign_host_name_needs_tls(api):
+    link = await api.link()
+    assert await link.status(link.request("GET", "/v2/keys")) == 200
+    refused = link.request("GET", "/v2/keys", None, {"host": "other.example"})
+    assert await link.status(refused) == (200 if api.has_tls else 403)
+
+
+@on(*HTTP)
+async def test_each_request_of_a_connection_has_its_own_login(api):
+    auth, link = api.node.machine.auth, await api.link()
+    auth.put_user("root", bcrypt.hashpw(b"right", bcrypt.gensalt(4)).decode(), None, None, None, True)
+    auth.enable(guest_is_open=False)
+    for password, status in ((b"right", 200), (None, 401), (b"wrong", 401), (b"right", 200)):
+        login = password and {"authorization": f"Basic {base64.b64encode(b'root:' + password).decode()}"}
+        assert await link.status(link.request("GET", "/v2/keys", None, login)) == status
+
+
+@on(*LINKS)
+async def test_a_request_can_require_a_leader(api):
+    link, api.node.status = await api.link(), api.node.status._replace(lead=0)
+    headers = {"hasleader": "true", "grpc-metadata-hasleader": "true"}
+    assert await link.status(link.v3("kv/put", {"key": "a"}, headers)) in (503, 14)
+
+
+# Limits
+
+
+@on(*LINKS, max_request_bytes=5000)
+async def test_the_size_of_a_request_is_limited(api):
+    link = await api.link()
+    assert await link.status(link.v3("kv/put", {"key": "a", "value": "x" * 3000})) == 200
+    assert await link.status(link.v3("kv/put", {"key": "a", "value": "x" * 5001})) in (400, 3)
+    assert await link.status(link.request("PUT", "/v2/keys/a", "value=" + "x" * 5000)) == 413
+
+
+@on("fast-lane", "http2")
+async def test_keys_need_no_task_behind_a_proxy_and_after_other_requests(api):
+    link = await api.link()
+    for number in range(2):
+        api.node.held = []
+        proxied = {"x-forwarded-for": "192.0.2.1", "traceparent": f"00-{number}", "cookie": "a=b"}
+        response = link.request("PUT", f"/v2/keys/{number}", "value=1", proxied)
+        await until(lambda: api.node.held and len(asyncio.all_tasks()) == 1, "a proposal without a task")
+        for finish in api.node.held:
+            finish()
+        assert (await link.status(response), await link.status(link.request("GET", "/version"))) == (201, 200)
+
+
+@on(*HTTP)
+async def test_a_reader_is_dropped_only_when_it_stops(api):
+    """It reads so little that only the kernel's buffer drains."""
+    api.store.set("/large", "x" * 12_000_000, False, None, False, 0)
+    link, checks, loop = await api.link(), [], asyncio.get_running_loop()
+    if isinstance(link, Http2):
+        link.engine.update_settings({ngh2.Setting.INITIAL_WINDOW_SIZE: 1 << 30})
+    raw = link.transport.get_extra_info("socket")
+    raw.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
+    link.transport.pause_reading()
+
+    def call_later(seconds, *call, call_later=loop.call_later, **more):
+        timer = call_later(seconds, *call, **more)
+        if seconds == memory.STALL_SECONDS:
+            checks.append(lambda: timer.cancelled() or call[0](*call[1:]))
+        return timer
+
+    async def is_dropped_after_a_period(size):
+        for _ in range(100):  # the server fills all buffers
+            await asyncio.sleep(0)
+        due, checks[:] = checks[:], []
+        while size > 0:
+            size -= len(await loop.sock_recv(reading, size))
+        for check in due:
+            check()
+        return not pool.total
+
+    api.patch(loop, "call_later", call_later)
+    pool = new_work().share.memory.for_response(12_000_000)
+    link.request("GET", "/v2/keys/large")
+    await until(lambda: pool.total and checks)
+    with raw.dup() as reading:
+        reading.setblocking(False)
+        for _ in range(8):
+            assert not await is_dropped_after_a_period(400_000)
+    async with asyncio.timeout(20):
+        while not await is_dropped_after_a_period(0):
+            pass
+
+
+# Cancellation
+
+
+@on(*LINKS)
+async def test_clients_that_leave_a_busy_member_leave_nothing_behind(api):
+    def keep_busy():
+        while is_busy:
+            use_up_the_budget()
+            yield
+
+    link, is_busy = await api.link(), True
+    assert await link.status(link.v3("lock/lock", {"name": "bA=="})) == 200
+    links = [await api.link() for _ in range(12)]
+    new_work().start(keep_busy(), print, SMALL)
+    for number, one in enumerate(links):
+        one.v3(*(("watch", WATCH) if number % 2 else ("lock/lock", {"name": "bA=="})))
+        if number % 3:
+            one.transport.abort()
+        else:
+            one.transport.close()
+        for _ in range(number // 2):
+            await asyncio.sleep(0)
+    await until(lambda: all(one.is_closed for one in links))
+    is_busy = False
+    assert await link.status(link.v3("maintenance/status", {})) == 200
+
+
+@on(*HTTP)
+async def test_watches_of_v2_end_with_their_connections(api):
+    for query in ("wait=true", "wait=true&stream=true"):
+        (await api.link()).request("GET", f"/v2/keys/a?{query}")
+    await until(lambda: api.store.hub.count == 2)
+
+
+@pytest.mark.plain
+@on(*LINKS)
+async def test_an_exception_in_a_scheduled_step_ends_its_call(api):
+    link = await api.link()
+    api.patch(api.node, "read_index", lambda done: use_up_the_budget() or done(None))
+    api.patch(Keys, "read_now", lambda *_: 1 / 0)
+    api.patch(type(api.store), "fits", lambda *_: 1 / 0)
+    api.patch(WatchSession, "serve_next", lambda *_: 1 / 0)
+    assert await link.status(link.v3("kv/range", {"key": "a"})) in (500, 13)
+    assert await link.status(link.request("GET", "/v2/keys/a?quorum=true")) == 500
+    assert await link.status(link.v3("kv/put", {"key": "a"})) == 200
+    watch = link.v3("watch", {"create_request": {"key": "a", "start_revision": "1"}})
+    assert await link.status(watch) == 13 or b"internal error" in watch.body
+
+
+# Streams that share a connection
+
+
+@on("http2")
+async def test_a_burst_of_uploads_shrinks_no_window(api):
+    """Go's net/http may send data that it has counted before the new size arrived."""
+    api.patch(memory, "CONNECTION_BYTES", 400_000)
+    link = await api.link()
+    responses = [link.request("PUT", f"/v2/keys/{number}", "value=" + "x" * 200_000) for number in range(8)]
+    assert {await link.status(one) for one in responses} == {201}
+    assert sum(map(bool, link.payloads(4))) == 1
+
+
+@on("http2")
+async def test_long_polls_count_their_common_event_once(api):
+    link = await api.link({ngh2.Setting.INITIAL_WINDOW_SIZE: 100})
+    polls = [link.request("GET", "/v2/keys/a?wait=true") for _ in range(100)]
+    link.unread.update(link.responses)
+    await until(lambda: api.store.hub.count == 100)
+    api.store.set("/a", "x" * 1_500_000, False, None, False, 0)
+    await until(lambda: all(one.body for one in polls) or link.is_closed)
+    for stream in (1, 199):
+        link.engine.set_local_window_size(1 << 22, stream_id=stream)
+        link.flush()
+        assert await link.status(link.responses[stream]) == 200
+        assert len(link.responses[stream].body) > 1_500_000
+
+
+@on("http2")
+async def test_a_watch_takes_requests_while_its_body_is_open(api):
+    link, create = await api.link(), b'{"create_request":{"key":"YQ=="}}'
+    stream = link.open("/v3/watch", create + create[:9], False, {"content-type": "application/json"})
+    body = link.responses[stream].body
+    await until(lambda: body.count(b'"created"') == 1)
+    link.send(stream, create[9:] + b'\n{"cancel_request":{"watch_id":0}}')
+    await until(lambda: b'"canceled"' in body)
+    link.send(stream, b"", is_last=True)
+    link.v3("kv/put", {"key": "a"})
+    await until(lambda: b'"watch_id":"1","events"' in body)
+
+
+@on("grpc")
+async def test_renewals_arrive_while_a_response_blocks_the_socket(api):
+    link, renewals = await api.link({ngh2.Setting.INITIAL_WINDOW_SIZE: 1 << 30}), b"\0\0\0\0\2\x08\x07"
+    assert await link.status(link.v3("lease/grant", {"ID": "7", "TTL": "5"})) == 200
+    assert await link.status(link.v3("kv/put", {"key": "a", "value": "x" * 500_000})) == 200
+    stream = link.open("/etcdserverpb.Lease/LeaseKeepAlive", renewals, is_last=False)
+    await until(lambda: link.responses[stream].messages)
+    link.transport.pause_reading()
+    link.v3("kv/txn", {"success": [{"request_range": {"key": "a"}}] * 100})
+    for _ in range(5):
+        for _ in range(100):  # the server fills all buffers
+            await asyncio.sleep(0)
+        before = api.node.raft_index
+        api.node.time_ns += 2_000_000_000
+        link.send(stream, renewals)
+        await until(lambda before=before: api.node.raft_index > before, "a renewal in the log")
