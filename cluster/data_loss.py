@@ -22,7 +22,9 @@ The verdict is stored, too. Otherwise, the next start could meet a peer that kno
 
 from __future__ import annotations
 
+import hmac
 import logging
+import secrets
 from collections.abc import Callable
 from typing import Final
 
@@ -68,6 +70,7 @@ class DataLossCheck:
             raise DataLost(file.path, saved.loss.reason)
         number = (saved.runs[-1] >> _RANDOM_BITS) + 1 if saved.runs else 1
         runs = (*saved.runs, number << _RANDOM_BITS | runtime.random.getrandbits(_RANDOM_BITS))
+        saved = saved._replace(secret=saved.secret or secrets.token_bytes(16))
         file.write(saved._replace(id=saved.id or runtime.random.randrange(1, 1 << 64), runs=runs[-RUNS_KEPT:]))
         self.error: DataLost | None = None
         self._directory = file.saved  # peers hear of the new run only if it is on disk
@@ -93,7 +96,10 @@ class DataLossCheck:
     def introduce(self, peer: int) -> Introduction:
         own = self._directory
         run = own.runs[-1] if own.runs else 0
-        return Introduction(own.id, run, self._is_in_restored_cluster, *self._known(peer), own.origin, own.first_state)
+        proof = int.from_bytes(hmac.digest(own.secret, b"%d" % peer, "sha256")[:8]) if own.secret else 0
+        return Introduction(
+            own.id, run, self._is_in_restored_cluster, *self._known(peer), own.origin, own.first_state, proof
+        )
 
     def _known(self, peer: int) -> KnownPeer:
         node, known = self._node, self._directory.peers.get(peer, KnownPeer())
@@ -104,10 +110,12 @@ class DataLossCheck:
 
     async def remember(self, peer: int, theirs: Introduction) -> None:
         known = self._known(peer)._replace(directory_id=theirs.directory_id, run=theirs.run)
-        self._directory = self._directory._replace(peers={**self._directory.peers, peer: known})
+        proofs = {**self._directory.proofs, peer: theirs.proof}
+        self._directory = self._directory._replace(peers={**self._directory.peers, peer: known}, proofs=proofs)
         if self._directory.origin == Origin.OTHER and (theirs.is_restored or theirs.origin == Origin.OTHER):
             self._directory = self._directory._replace(first_state=self._directory.first_state or theirs.first_state)
-        if self._file.saved.peers.get(peer, KnownPeer())[:2] != known[:2]:
+        saved = self._file.saved
+        if saved.peers.get(peer, KnownPeer())[:2] != known[:2] or saved.proofs.get(peer) != theirs.proof:
             await self._file.save(self._directory)
 
     def tick(self) -> None:
@@ -176,6 +184,9 @@ class DataLossCheck:
 
     def recognizes(self, peer: int, theirs: Introduction) -> bool:
         return self._known(peer).directory_id == theirs.directory_id != 0
+
+    def has_proof(self, peer: int, theirs: Introduction) -> bool:
+        return self._directory.proofs.get(peer) == theirs.proof != 0
 
     def is_doubted_by(self, stranger: Introduction) -> bool:
         """An emptied member founds its cluster again, with the first members. It doesn't know those that joined later.

@@ -51,7 +51,8 @@ class Loss(NamedTuple):
 
 class Directory(NamedTuple):
     """`id` is random, and 0 before the first start. `runs` identifies the newest starts. `first_state` is the
-    hash of the data that the cluster was restored from, or 0."""
+    hash of the data that the cluster was restored from, or 0. From `secret`, this member derives a proof for each peer.
+    `proofs` are those that its peers have given it."""
 
     origin: int = Origin.OTHER
     id: int = 0
@@ -59,6 +60,8 @@ class Directory(NamedTuple):
     peers: Mapping[int, KnownPeer] = {}
     loss: Loss | None = None
     first_state: int = 0
+    secret: bytes = b""
+    proofs: Mapping[int, int] = {}
 
 
 class FirstStateHash:
@@ -92,7 +95,7 @@ def read_directory(disk: Disk, path: str) -> Directory:
         return Directory()
     origin, id_, runs, peers, loss, *later = msgpack.unpackb(packed, use_list=False, strict_map_key=False)
     return Directory(
-        origin, id_, runs, {peer: KnownPeer(*known) for peer, known in peers.items()}, loss and Loss(*loss), *later[:1]
+        origin, id_, runs, {peer: KnownPeer(*known) for peer, known in peers.items()}, loss and Loss(*loss), *later[:3]
     )
 
 

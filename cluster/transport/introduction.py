@@ -20,7 +20,7 @@ _NUMBERS_BEFORE_0_5 = 7
 class Introduction(NamedTuple):
     """The sender's directory, and the sender's knowledge of the receiver's. 0 means unknown. `is_restored` is set if
     the sender has taken part in a cluster that was restored from a backup. `origin` and `first_state` are those of its
-    directory."""
+    directory. `proof` is a secret of these two members."""
 
     directory_id: int
     run: int
@@ -30,6 +30,7 @@ class Introduction(NamedTuple):
     your_last_index: int
     origin: int = 0
     first_state: int = 0
+    proof: int = 0
 
 
 class DataCheck(Protocol):
@@ -45,7 +46,10 @@ class DataCheck(Protocol):
         """Whether this member may use a connection with the peer."""
 
     def recognizes(self, peer: int, theirs: Introduction) -> bool:
-        """Whether the caller has the peer's directory. Only members know its random id."""
+        """Whether the caller states the id of the peer's directory. All present and former members know it."""
+
+    def has_proof(self, peer: int, theirs: Introduction) -> bool:
+        """Whether the caller knows the secret that the peer has told only this member."""
 
     def is_doubted_by(self, stranger: Introduction) -> bool:
         """Whether this member has lost data, if a caller that it doesn't know is right."""

@@ -219,7 +219,7 @@ class Transport:
         self, member_id: int, headers: Mapping[str, str], certificate: Certificate | None, remote: str
     ) -> int | Refusal:
         """Checks the certificate against the known URLs. Those that the caller states count only if it has the
-        member's data directory. An unknown caller is refused, and may be accepted when it calls again."""
+        member's proof. An unknown caller is refused, and may be accepted when it calls again."""
         known, theirs, stated = self._peers.get(member_id), from_headers(headers), stated_urls(headers)
         if known is None:
             if self.data_check is not None and theirs is not None:
@@ -227,9 +227,12 @@ class Transport:
             if len(self._peers) < MAX_PEERS:
                 self._soon(self._listener.report_unknown_peer, member_id, stated)
             return Refusal(404, "sender is not a member")
+        trusted = known.urls
         if self.data_check is None or theirs is None or not self.data_check.recognizes(member_id, theirs):
             stated = ()
-        if certificate and not self._dialler.identifies(certificate, (*known.urls, *stated), remote):
+        elif self.data_check.has_proof(member_id, theirs):
+            trusted += stated
+        if certificate and not self._dialler.identifies(certificate, trusted, remote):
             return Refusal(403, "certificate is not valid for the member's host")
         if self.data_check is not None and not self.data_check.accepts(member_id, theirs):
             return Refusal(CONFLICT, "the data directories don't belong together")

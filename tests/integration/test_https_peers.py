@@ -14,6 +14,7 @@ import pytest
 from cluster.joining import NoPeerAnswers
 from cluster.transport.frame import encode_frame
 from cluster.transport.handshake import STREAM_PATH, UPGRADE, Identity, request_headers
+from cluster.transport.introduction import as_header
 from etcdpy.golang.url import Url
 from raft.messages import Message, MessageType
 from tests.support.certificates import CLIENT, SERVER, Authority
@@ -244,6 +245,24 @@ def test_the_attack_works_with_the_certificate_of_a_member(tmp_path: Path) -> No
         intruding = asyncio.create_task(answers(victim.peer_address, context, *forged_stream(victim)))
         await until(lambda: victim.server.node.status.term >= 1 << 40, "the forged term")
         assert (await intruding).startswith(b"HTTP/1.1 101 ")
+
+    run_prepared(tmp_path, mutual(pki), scenario)
+
+
+def test_what_another_peer_knows_about_a_member_does_not_prove_that_it_has_moved(tmp_path: Path) -> None:
+    pki = Authority(tmp_path)
+
+    async def scenario(cluster: Cluster) -> None:
+        await until(lambda: all_connected(cluster), "all streams")
+        victim, moved, former = cluster.members
+        transport, context = moved.server._transport, pki.client(pki.issue("former", ("127.0.0.2",)))
+        true, overheard = (transport.data_check.introduce(one.server.node.status.member_id) for one in (victim, former))
+        head, _ = forged_stream(victim, transport.identity.member_id)
+        for numbers, status in ((true[:7], b"403"), (true[:7] + overheard[7:], b"403"), (true, b"101")):
+            headers = {"X-PeerURLs": f"https://127.0.0.2:{moved.peer_address[1]}", **as_header(numbers)}
+            lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+            said = await answers(victim.peer_address, context, head[:-2] + f"{lines}\r\n".encode(), b"\xff" * 8)
+            assert said.split()[1] == status
 
     run_prepared(tmp_path, mutual(pki), scenario)
 
