@@ -11,6 +11,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Iterator
+from time import monotonic
 from typing import Final
 
 from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, Http2
@@ -38,6 +39,8 @@ MAX_QUEUED_BYTES: Final = 1 << 20
 """If the queue of a connection has more, `SMALL_BYTES` in it make a stream congested."""
 MAX_BACKLOG_BYTES: Final = 8 << 20
 MAX_TURN_BYTES: Final = 256 << 10
+SLOW_STEP_SECONDS: Final = 0.1
+"""Steps grow only while they follow each other faster. On a slow link, all other responses wait behind their output."""
 SECONDS_PER_BYTE: Final = 2e-9
 """About what it costs to frame, encrypt and write the output of a step."""
 MANY_WRITES: Final = 256
@@ -90,6 +93,7 @@ class Outbox(Job):
         self.queued_bytes = self.written_bytes = 0
         self.backlog_bytes = 0  # the memory of the iterators
         self._flusher = flusher
+        self._step_bytes, self._stepped_at = 0, 0.0
         self._is_due = False
         self._ready: dict[int, Stream] = {}  # they have something to do, and take turns
         self._blocked: dict[int, Stream] = {}  # they wait for their window
@@ -167,7 +171,10 @@ class Outbox(Job):
         if not self._can_write:
             return False
         http2, before = self.http2, self.queued_bytes
-        limit = before + min(MAX_TURN_BYTES, http2.window())
+        now: float = monotonic()
+        recent = self._step_bytes if now - self._stepped_at < SLOW_STEP_SECONDS else 0
+        self._step_bytes, self._stepped_at = min(recent + PIECE_BYTES // 4, MAX_TURN_BYTES), now
+        limit = before + min(self._step_bytes, http2.window())
         flushing: dict[int, Stream] = {}
         while self._ready and self.queued_bytes < limit:
             stream = self._ready.pop(next(iter(self._ready)))

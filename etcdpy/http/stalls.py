@@ -5,10 +5,15 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import socket
+import sys
 import termios
 from collections.abc import Callable
 
 from etcdpy.process import memory
+
+BYTES_PER_PERIOD = 256 << 10
+MAX_PERIODS = 30
+"""`curl --limit-rate` takes megabytes at once, and then pauses. So what a client has taken earns it more periods."""
 
 _BYTES_ACKED = slice(120, 128)
 """In Linux's `struct tcp_info`."""
@@ -22,26 +27,29 @@ class StallTimer:
     ) -> None:
         self._transport, self._on_stalled, self._progress = transport, on_stalled, progress
         self._timer: asyncio.TimerHandle
-        self._tick(None)
+        self._tick(None, 0)
 
-    def _tick(self, before: object) -> None:
-        state = self._progress(), self._transport.get_write_buffer_size(), _kernel_progress(self._transport)
-        if state == before:
+    def _tick(self, before: object, periods: int) -> None:
+        unsent, taken = _kernel_progress(self._transport)
+        state = self._progress(), self._transport.get_write_buffer_size(), unsent, taken
+        periods = periods + 1 if state == before else 0
+        if periods > min(taken // BYTES_PER_PERIOD, MAX_PERIODS):
             self._on_stalled()
         else:
-            self._timer = asyncio.get_running_loop().call_later(memory.STALL_SECONDS, self._tick, state)
+            self._timer = asyncio.get_running_loop().call_later(memory.STALL_SECONDS, self._tick, state, periods)
 
     def cancel(self) -> None:
         self._timer.cancel()
 
 
-def _kernel_progress(transport: asyncio.Transport) -> bytes:
-    """Changes while the kernel's buffer drains. That may take minutes before the socket is writable again."""
+def _kernel_progress(transport: asyncio.Transport) -> tuple[int, int]:
+    """The bytes in the kernel's buffer. If there are any, also those that the client has taken from it."""
     raw = transport.get_extra_info("socket")
     try:
-        unsent = fcntl.ioctl(raw, termios.TIOCOUTQ, bytes(4))
-        if not any(unsent) or raw.family == socket.AF_UNIX:
-            return unsent
-        return bytes(raw.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.stop)[_BYTES_ACKED])
+        unsent = int.from_bytes(fcntl.ioctl(raw, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+        if not unsent or raw.family == socket.AF_UNIX:
+            return unsent, 0
+        info = raw.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.stop)
     except (OSError, TypeError, ValueError):  # the socket is closed, or this is not Linux
-        return b""
+        return 0, 0
+    return unsent, int.from_bytes(info[_BYTES_ACKED], sys.byteorder)

@@ -104,7 +104,8 @@ class Gateway:
             if method.streams_requests and request.next_piece is not None:
                 request.may_wait()
                 rest = OpenBody(method, request.next_piece, self._limits, call.work)
-                return await self._stream(method, await rest.next_requests(), call, rest)
+                requests = await rest.next_requests()
+                return await self._stream(method, requests, call, rest)
             body = await request.read(self._limits.body_bytes)
             requests = await self._requests_in(method, body, call.work)
         except BodyTooLarge:

@@ -146,7 +146,7 @@ async def test_keys_need_no_task_behind_a_proxy_and_after_other_requests(api):
 
 @on(*HTTP)
 async def test_a_reader_is_dropped_only_when_it_stops(api):
-    """It reads so little that only the kernel's buffer drains."""
+    """First it reads so little that only the kernel's buffer drains. Then it pauses, as `curl --limit-rate` does."""
     api.store.set("/large", "x" * 12_000_000, False, None, False, 0)
     link, checks, loop = await api.link(), [], asyncio.get_running_loop()
     if isinstance(link, Http2):
@@ -177,8 +177,8 @@ async def test_a_reader_is_dropped_only_when_it_stops(api):
     await until(lambda: pool.total and checks)
     with raw.dup() as reading:
         reading.setblocking(False)
-        for _ in range(8):
-            assert not await is_dropped_after_a_period(400_000)
+        for size in [400_000] * 5 + [0] * 5:
+            assert not await is_dropped_after_a_period(size)
     async with asyncio.timeout(20):
         while not await is_dropped_after_a_period(0):
             pass
