@@ -31,17 +31,35 @@ MAX_BODY_BYTES: Final = 60 << 10
 """This fits into the first window of an HTTP/2 stream."""
 MAX_IGNORED_HEADERS: Final = 90
 MAX_REMEMBERED: Final = 4096
+MAX_REMEMBERED_OWN: Final = 8
 MAX_REMEMBERED_BYTES: Final = 1024
 
 _USED: Final = b"host|connection|content-type|content-length|authorization"
 _FOR_APP: Final = b"transfer-encoding|expect|upgrade|origin|sec-fetch-site|grpc-timeout|grpc-metadata-hasleader"
 MEANINGFUL: Final = (*_USED.split(b"|"), *_FOR_APP.split(b"|"), b"grpc-metadata-token")
 
+_KEPT: Final = b"|user-agent|accept|accept-encoding"
+"""Constant headers stay, so that those of a client without a proxy are remembered as they come."""
+_NAME: Final = rb"[-!#$%&'*+.^`|~\w]++"
 _VALUE: Final = rb":([\t -~\x80-\xff]*+)(?=\r\n[!-~]|\Z)"
-_IGNORED_LINE: Final = re.compile(rb"\r\n(?!(?i:%b):)[-!#$%%&'*+.^`|~\w]++%b" % (b"|".join(MEANINGFUL), _VALUE))
-_USED_LINE: Final = re.compile(rb"\r\n((?i:%b))%b" % (_USED, _VALUE))
+_IGNORED_LINE: Final = re.compile(rb"\r\n(?!(?i:%b):)%b%b" % (b"|".join(MEANINGFUL) + _KEPT, _NAME, _VALUE))
+_USED_LINE: Final = re.compile(rb"\r\n((?i:%b))%b" % (_USED + _KEPT, _VALUE))
 _REQUEST_LINE: Final = re.compile(rb"(GET|PUT|POST|DELETE) (/[!\"$-~]*) HTTP/1\.1")
 _HOST: Final = re.compile(rb"[A-Za-z0-9.:_\-\[\]]+")
+
+
+class _Headers:
+    """Parses the lines that are not ignored. They are not simple if one is invalid, repeated or for `App`."""
+
+    def __init__(self, lines: bytes, max_body_bytes: int) -> None:
+        values: dict[bytes, bytes] = {name.lower(): value.strip() for name, value in _USED_LINE.findall(lines)}
+        length, content_type = values.get(b"content-length", b"0"), values.get(b"content-type")
+        self.host, self.authorization = values.get(b"host", b""), values.get(b"authorization", b"")
+        self.content_length = int(length) if length.isdigit() and len(length) < 10 else -1
+        self.content_type = None if content_type is None else content_type.decode("utf-8", "surrogateescape")
+        is_valid = len(values) == lines.count(b"\n") and _HOST.fullmatch(self.host) is not None
+        stays_open = values.get(b"connection", b"keep-alive").lower() == b"keep-alive"
+        self.is_simple = is_valid and stays_open and 0 <= self.content_length <= max_body_bytes
 
 
 class DirectRoutes:
@@ -52,6 +70,7 @@ class DirectRoutes:
         self.max_body_bytes = min(MAX_BODY_BYTES, max_body_bytes)
         self.guard = guard
         self.names_from_certificates = names_from_certificates
+        self.headers: dict[bytes, _Headers] = {}
         self.remembered: Callable[[bytes, str | None], Answer | None] = lru_cache(MAX_REMEMBERED)(self.find)
 
     def find(self, line: bytes, content_type: str | None) -> Answer | None:
@@ -67,43 +86,40 @@ class DirectRoutes:
 
 
 class DirectPath:
-    """One connection. It remembers its last headers; `content_length` and `credentials` are from these."""
+    """One connection. `content_length` and `credentials` are those of its last simple request."""
 
     def __init__(self, routes: DirectRoutes, share: Share) -> None:
         self.content_length = 0
         self.credentials = NO_CREDENTIALS
         self._routes = routes
         self._share = share
-        self._headers = self._meaningful = b""
-        self._is_simple = False
-        self._safe_host: bytes | None = None
-        self._content_type: str | None = None
+        self._own: dict[bytes, _Headers] = {}  # headers with credentials end with their connection
+        self._safe_host = b""
 
-    def find(self, line: bytes, headers: bytes) -> Answer | None:
-        """None if the request is not simple. Both are as in HTTP/1.1, with CRLF before each header."""
-        if headers != self._headers:
-            self._headers, meaningful = headers, _IGNORED_LINE.sub(b"", headers, MAX_IGNORED_HEADERS)
-            if meaningful != self._meaningful:
-                self._meaningful, self._is_simple = meaningful, self._parse(meaningful)
-        if not self._is_simple or (self.content_length and not line.startswith(b"P")):  # only PUT and POST have a body
-            return None
-        if len(line) + len(self._content_type or "") > MAX_REMEMBERED_BYTES:
-            return self._routes.find(line, self._content_type)
-        return self._routes.remembered(line, self._content_type)
-
-    def _parse(self, headers: bytes) -> bool:
+    def find(self, line: bytes, lines: bytes) -> Answer | None:
+        """None if the request is not simple. Both are as in HTTP/1.1, with CRLF before each of the header `lines`."""
         routes, share = self._routes, self._share
-        values: dict[bytes, bytes] = {name.lower(): value.strip() for name, value in _USED_LINE.findall(headers)}
-        host, length = values.get(b"host", b""), values.get(b"content-length", b"0")
-        if len(values) != headers.count(b"\n") or not length.isdigit() or len(length) > 9:
-            return False
-        if host != self._safe_host and not (_HOST.fullmatch(host) and routes.guard.allows_host(host.decode(), share)):
-            return False
-        content_type, authorization = values.get(b"content-type"), values.get(b"authorization", b"")
-        self._safe_host, self.content_length = host, int(length)
-        self._content_type = None if content_type is None else content_type.decode("utf-8", "surrogateescape")
-        if self.credentials is NO_CREDENTIALS or authorization != self.credentials.authorization:
+        headers = routes.headers.get(lines) or self._own.get(lines) or self._parse(lines)
+        if not headers.is_simple or (headers.content_length and not line.startswith((b"PUT", b"POST"))):
+            return None
+        if headers.host != self._safe_host and not routes.guard.allows_host(headers.host.decode(), share):
+            return None
+        self._safe_host, self.content_length = headers.host, headers.content_length
+        if self.credentials is NO_CREDENTIALS or headers.authorization != self.credentials.authorization:
             common_name = share.common_name if routes.names_from_certificates else None
-            self.credentials = Credentials(authorization, common_name, share.address)
-        stays_open = values.get(b"connection", b"keep-alive").lower() == b"keep-alive"
-        return stays_open and self.content_length <= routes.max_body_bytes
+            self.credentials = Credentials(headers.authorization, common_name, share.address)
+        if len(line) + len(headers.content_type or "") > MAX_REMEMBERED_BYTES:
+            return routes.find(line, headers.content_type)
+        return routes.remembered(line, headers.content_type)
+
+    def _parse(self, lines: bytes) -> _Headers:
+        lines, common = _IGNORED_LINE.sub(b"", lines, MAX_IGNORED_HEADERS), self._routes.headers
+        headers = common.get(lines) or self._own.get(lines)
+        if headers is None:
+            headers = _Headers(lines, self._routes.max_body_bytes)
+            known, limit = (self._own, MAX_REMEMBERED_OWN) if headers.authorization else (common, MAX_REMEMBERED)
+            if len(known) >= limit:
+                known.clear()
+            if headers.is_simple and len(lines) <= MAX_REMEMBERED_BYTES:
+                known[lines] = headers
+        return headers

@@ -70,7 +70,7 @@ def host_name(host: str) -> str:
 def is_local_name(name: str) -> bool:
     if "." not in name and ":" not in name:
         return True
-    if name.endswith(".localhost"):
+    if name == "127.0.0.1" or name.endswith(".localhost"):  # parsing an address would slow each new connection
         return True
     try:
         ipaddress.ip_address(name.partition("%")[0])

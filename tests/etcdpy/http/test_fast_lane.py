@@ -10,7 +10,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcdpy.http.direct import MAX_REMEMBERED, MAX_REMEMBERED_BYTES, Answer, DirectPath, DirectRoutes, Reply
+from etcdpy.http import direct
+from etcdpy.http.direct import MAX_REMEMBERED, MAX_REMEMBERED_BYTES, Answer, DirectRoutes, Reply
 from etcdpy.http.fast_lane import BODY_SECONDS, MANY_POLLS, MAX_BUFFERED_BYTES, FastLane, Lane
 from etcdpy.http.guard import Guard
 from etcdpy.http.responses import Response
@@ -281,7 +282,7 @@ def test_an_endless_head_is_passed_on() -> None:
     in_loop(test)
 
 
-def test_credentials_are_passed_on() -> None:
+def test_credentials_are_passed_on_and_only_their_connection_remembers_them() -> None:
     def test(bench: Bench) -> None:
         secret = "Basic YWxpY2U6c2VjcmV0"
         for _ in range(2):
@@ -290,6 +291,7 @@ def test_credentials_are_passed_on() -> None:
         assert [given.authorization for given in bench.keys.credentials] == [secret.encode()] * 3
         bench.receive(get())
         assert bench.keys.credentials[3].authorization == b""
+        assert secret not in str(bench.lane.routes.headers)
 
     in_loop(test)
 
@@ -488,6 +490,7 @@ def test_only_a_limited_number_of_heads_is_remembered() -> None:
     def test(bench: Bench) -> None:
         for key in range(MAX_REMEMBERED + 10):
             bench.receive(get(f"/v2/keys/{key}", f"Host: h{key}\r\n"))
+        assert 0 < len(bench.lane.routes.headers) <= MAX_REMEMBERED
         before = bench.lane.routes.remembered.cache_info()
         assert before.currsize == MAX_REMEMBERED
         bench.receive(get("/v2/keys/" + "a" * MAX_REMEMBERED_BYTES))
@@ -676,6 +679,15 @@ def test_a_connection_that_is_passed_on_ends_if_its_client_sends_no_more() -> No
     in_loop(test)
 
 
+def test_a_connection_remembers_only_a_few_credentials() -> None:
+    def test(bench: Bench) -> None:
+        for number in range(3 * direct.MAX_REMEMBERED_OWN):
+            bench.receive(get(headers=f"Host: h\r\nAuthorization: {number}\r\n"))
+        assert 0 < len(bench.connection._path._own) <= direct.MAX_REMEMBERED_OWN
+
+    in_loop(test)
+
+
 def test_a_slow_reader_that_sends_no_more_gets_all_its_responses() -> None:
     def test(bench: Bench) -> None:
         bench.transport.client_is_reading = False
@@ -828,7 +840,7 @@ def begin_poll(bench: Bench) -> Callable[[bytes, bool], None]:
 
 @pytest.mark.parametrize("login", ["", "Authorization: Basic eDp5\r\n"])
 def test_known_headers_are_not_parsed_again(login: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(DirectPath, "_parse", parser := Mock(return_value=True))
+    monkeypatch.setattr(direct, "_Headers", parser := Mock(wraps=direct._Headers))
     in_loop(
         lambda bench: bench.receive(
             b"".join(get(f"/v2/keys/{key}", f"Host: h\r\nTrace: {key}\r\n{login}") for key in "abc")

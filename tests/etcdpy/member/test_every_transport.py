@@ -2,8 +2,10 @@
 
 import asyncio
 import base64
+import json
 import socket
 import ssl
+from random import Random
 
 import bcrypt
 import ngh2
@@ -144,10 +146,21 @@ async def test_keys_need_no_task_behind_a_proxy_and_after_other_requests(api):
         assert (await link.status(response), await link.status(link.request("GET", "/version"))) == (201, 200)
 
 
+@on("fast-lane")
+async def test_pipelined_requests_keep_their_order_between_both_servers(api):
+    link, dice, puts = await api.link(), Random(1), []
+    for number in range(30):
+        puts.append(link.request("PUT", "/v2/keys/a", f"value={number}&pad={'x' * dice.choice((0, 0, 150_000))}"))
+        if dice.random() < 0.5:  # nobody reads this body
+            link.request("PUT", "/version", "x" * dice.choice((0, 9, 300_000)))
+    assert await link.status(puts[-1]) == 200
+    assert [int(json.loads(one.body)["prevNode"]["value"]) for one in puts[1:]] == list(range(29))
+
+
 @on(*HTTP)
 async def test_a_reader_is_dropped_only_when_it_stops(api):
     """First it reads so little that only the kernel's buffer drains. Then it pauses, as `curl --limit-rate` does."""
-    api.store.set("/large", "x" * 12_000_000, False, None, False, 0)
+    api.store.set("/large", "x" * 8_000_000, False, None, False, 0)
     link, checks, loop = await api.link(), [], asyncio.get_running_loop()
     if isinstance(link, Http2):
         link.engine.update_settings({ngh2.Setting.INITIAL_WINDOW_SIZE: 1 << 30})
@@ -172,7 +185,7 @@ async def test_a_reader_is_dropped_only_when_it_stops(api):
         return not pool.total
 
     api.patch(loop, "call_later", call_later)
-    pool = new_work().share.memory.for_response(12_000_000)
+    pool = new_work().share.memory.for_response(8_000_000)
     link.request("GET", "/v2/keys/large")
     await until(lambda: pool.total and checks)
     with raw.dup() as reading:
