@@ -33,15 +33,21 @@ class Listing:
         self._nodes: dict[Node, NodeView] = {}
 
     def keep_entry(self, directory: Directory, name: str) -> None:
+        if self._is_newer(directory):
+            return
         entries = self._entries.setdefault(directory, {})
         if name not in entries:
             entries[name] = directory.children.get(name)
             self.kept += 1
 
     def keep_node(self, node: Node) -> None:
-        if node not in self._nodes:
+        if node not in self._nodes and not self._is_newer(node):
             self._nodes[node] = node.view("", self._now_ns)
             self.kept += 1
+
+    def _is_newer(self, node: Node) -> bool:
+        """A write that fails may leave directories with the next index."""
+        return node.created_index > self.index + 1
 
     def views(self) -> Iterator[tuple[int, NodeView] | None]:
         """Each node with its depth, and a directory before its children. None is only the end of a step."""

@@ -172,3 +172,16 @@ def test_slow_readers_of_huge_listings_delay_nobody_and_get_the_state_of_their_m
         assert store._listings == []
 
     asyncio.run(scenario())
+
+
+def test_a_listing_keeps_no_values_that_came_and_went_after_its_moment():
+    store = Store()
+    store.set("/d/old", "v", False, None, False, 0)
+    listing = store.begin_listing("/d", True, True, 0)
+    store.delete("/d/old", False, False, 0)
+    for _ in range(20):
+        store.set("/jobs/a", "large", False, None, False, 0)
+        store.update("/jobs/a", "larger", None, False, 0)
+        store.delete("/jobs", True, True, 0)
+    assert listing.kept == 2  # the names "old" and "jobs"
+    assert [view.key for _, view in filter(None, listing.views())] == ["/d", "/d/old"]
