@@ -273,6 +273,8 @@ class Connection(Listener):
             value = self._repair.invalid_authority.decode("ascii", "replace")
             self._shared.warn("invalid :authority of a gRPC client ignored", self._share.address, value, logging.INFO)
         method = Method(self._shared.route(head), head.is_gzip)
+        if not self._methods:
+            self._outbox.shorten_kernel_queue()
         if head_bytes <= MAX_REMEMBERED_BYTES:
             if len(self._methods) >= MAX_REMEMBERED:
                 self._methods.clear()

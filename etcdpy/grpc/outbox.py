@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 from collections import deque
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from time import monotonic
 from typing import Final
 
@@ -98,6 +100,14 @@ class Outbox(Job):
         self._ready: dict[int, Stream] = {}  # they have something to do, and take turns
         self._blocked: dict[int, Stream] = {}  # they wait for their window
         self._unwanted: set[int] = set()  # they have their status, and the client may still send
+
+    def shorten_kernel_queue(self) -> None:
+        """Otherwise a renewal's response may wait behind megabytes. Not for plain requests: their clients may pause
+        without a limit only if the kernel has taken the response."""
+        raw = self.output.transport.get_extra_info("socket")
+        if raw is not None and hasattr(socket, "TCP_NOTSENT_LOWAT"):
+            with suppress(OSError, ValueError):  # a Unix socket, or a closed one
+                raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, PIECE_BYTES)
 
     def flush_soon(self) -> None:
         if not self._is_due:

@@ -84,8 +84,6 @@ def bind(address: Address, reuse_port: bool) -> Listening:
     if hasattr(socket, "TCP_KEEPIDLE"):  # Linux
         listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEP_ALIVE_SECONDS)
         listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEP_ALIVE_SECONDS)
-        # Otherwise a small response may wait behind megabytes of a large one.
-        listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 64 << 10)
     return Listening(listening, address)
 
 

@@ -3,8 +3,12 @@
 import asyncio
 import base64
 import json
+import os
 import socket
 import ssl
+import stat
+import sys
+from contextlib import suppress
 from random import Random
 
 import bcrypt
@@ -13,6 +17,7 @@ import pytest
 import uvloop
 
 from etcdpy.process import memory
+from etcdpy.process.listening import Address, bind
 from etcdpy.process.scheduler import SMALL
 from etcdpy.v3.rpc.kv import Keys
 from etcdpy.v3.rpc.watch import WatchSession
@@ -35,8 +40,9 @@ def contexts(tmp_path_factory):
     return server, authority.client()
 
 
-def on(*transports, **options):
-    """The test gets an API, whose `link` opens a connection. Afterwards, nothing of any client may be left."""
+def on(*transports, always_tls=False, **options):
+    """The test gets an API, whose `link` opens a connection. Afterwards, nothing of any client may be left.
+    `make test` leaves out TLS, unless `always_tls`."""
 
     def decorate(scenario):
         async def main(transport, server_tls, client_tls, monkeypatch):
@@ -54,7 +60,9 @@ def on(*transports, **options):
                         one.transport.abort()
                 await until(lambda: not any(leftovers(api)), "a member at rest")
 
-        @pytest.mark.parametrize("has_tls", [False, True], ids=["tcp", "tls"])
+        @pytest.mark.parametrize(
+            "has_tls", [False, pytest.param(True, marks=() if always_tls else pytest.mark.long)], ids=["tcp", "tls"]
+        )
         @pytest.mark.parametrize("transport", transports)
         def test(transport, has_tls, contexts, monkeypatch):
             uvloop.run(main(transport, *(contexts if has_tls else (None, None)), monkeypatch))
@@ -97,7 +105,7 @@ async def test_only_allowed_web_pages_can_write(api):
     assert await link.status(link.v3("kv/put", {"key": "a"}, {"origin": "https://friend.example"})) == 200
 
 
-@on(*HTTP)
+@on(*HTTP, always_tls=True)
 async def test_a_foreign_host_name_needs_tls(api):
     link = await api.link()
     assert await link.status(link.request("GET", "/v2/keys")) == 200
@@ -197,10 +205,27 @@ async def test_a_reader_is_dropped_only_when_it_stops(api):
             pass
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+@on(*LINKS)
+async def test_only_grpc_shortens_the_queue_of_the_kernel(api):
+    """A client of HTTP may pause for any time if the kernel has taken its response."""
+    with bind(Address(socket.AF_INET, "127.0.0.1", 0), False).socket as listening:
+        assert listening.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT) == 0
+    link, limits = await api.link(), []
+    assert await link.status(link.v3("kv/put", {"key": "a"})) == 200
+    for descriptor in os.listdir("/proc/self/fd"):
+        with suppress(OSError):
+            if stat.S_ISSOCK(os.fstat(int(descriptor)).st_mode):
+                with socket.socket(fileno=os.dup(int(descriptor))) as raw:
+                    if raw.getpeername() == link.transport.get_extra_info("sockname"):
+                        limits.append(raw.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT))
+    assert limits == [64 << 10 if isinstance(link, Grpc) else 0]
+
+
 # Cancellation
 
 
-@on(*LINKS)
+@on(*LINKS, always_tls=True)
 async def test_clients_that_leave_a_busy_member_leave_nothing_behind(api):
     def keep_busy():
         while is_busy:
@@ -232,7 +257,7 @@ async def test_watches_of_v2_end_with_their_connections(api):
 
 
 @pytest.mark.plain
-@on(*LINKS)
+@on(*LINKS, always_tls=True)
 async def test_an_exception_in_a_scheduled_step_ends_its_call(api):
     link = await api.link()
     api.patch(api.node, "read_index", lambda done: use_up_the_budget() or done(None))
