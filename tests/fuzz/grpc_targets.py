@@ -35,7 +35,7 @@ KV_METHODS = {
 
 def http2(data):
     """What follows the preface. When the client has disconnected, each call has ended."""
-    log, handler = logging.getLogger("etcdpy.grpc"), logging.handlers.BufferingHandler(1000)
+    log, handler = logging.getLogger("etcdpy"), logging.handlers.BufferingHandler(1000)
     log.addHandler(handler)
     try:
         has_served = asyncio.run(_serve(data))
@@ -48,7 +48,7 @@ def http2(data):
 async def _serve(data):
     toy, errors = Toy(LIMITS), []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
-    port = Port(lambda stream: exchange.serve(App({"/": Route((), _echo)}), stream), has_grpc=True)
+    port = Port(App({"/": Route((), _echo)}), None, exchange.Exchange, has_grpc=True)
     connection = Connection(Shared(toy.route, LIMITS, False), port, _Discarding())
     for piece in (wire.PREFACE + wire.frame(wire.SETTINGS, 0, 0), data[: len(data) // 2], data[len(data) // 2 :]):
         connection.data_received(piece)
@@ -65,6 +65,9 @@ async def _echo(request):
 
 
 class _Discarding(asyncio.Transport):
+    def get_write_buffer_size(self):
+        return 0
+
     def write(self, data):
         pass
 
