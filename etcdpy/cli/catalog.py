@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Sequence
 
 import click
 
 from etcdpy.cli.clients import async_client_of
-from etcdpy.cli.connecting import connects
+from etcdpy.cli.connecting import connects, print_warnings
 from etcdpy.cli.dns import domain, prefix
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.serving import collect_garbage, listening, metrics_listen, monitored, until_stopped
@@ -44,7 +43,7 @@ def catalog(target: Target, listen: Sequence[Listen], prefix: str, domain: str, 
     whoever reaches its port can read all services.
     """
     descriptors.raise_limit()
-    logging.basicConfig(format="etcdpyctl: %(message)s")
+    print_warnings()
     asyncio.run(until_stopped(_serve(target, listen, (prefix, skydns_directory(domain)), metrics_listen)))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import logging
 import os
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -44,3 +45,9 @@ def connects(command: Callable[..., None], *, taken: Sequence[str] = ()) -> Call
             raise click.ClickException(str(error)) from None
 
     return with_connection_flags(run, taken=taken)
+
+
+def print_warnings() -> None:
+    """Without those of the client: the command itself says when it has lost the store."""
+    logging.basicConfig(format="etcdpyctl: %(message)s")
+    logging.getLogger("etcdpy.client").setLevel(logging.ERROR)

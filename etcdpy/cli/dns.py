@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import time
 from collections.abc import Sequence
 from typing import Any, NamedTuple
@@ -11,7 +10,7 @@ from typing import Any, NamedTuple
 import click
 
 from etcdpy.cli.clients import async_client_of
-from etcdpy.cli.connecting import connects
+from etcdpy.cli.connecting import connects, print_warnings
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.serving import collect_garbage, metrics_listen, monitored, until_stopped
 from etcdpy.client import AsyncClient
@@ -113,7 +112,7 @@ def dns(target: Target, **options: Any) -> None:
         if any(own.host == server.host or (own.is_any and server.is_own) for own in same_port):
             raise click.ClickException(f"--forward {server}: this is the address of this server itself")
     descriptors.raise_limit()
-    logging.basicConfig(format="etcdpyctl: %(message)s")
+    print_warnings()
     asyncio.run(until_stopped(_run(target, settings)))
 
 

@@ -16,7 +16,7 @@ import click
 
 from etcdpy.cli.child import Child, CommandWithChild
 from etcdpy.cli.clients import client_of
-from etcdpy.cli.connecting import connects
+from etcdpy.cli.connecting import connects, print_warnings
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.service.flags import Port, describes_entry, domain, formats, read_address, read_port
 from etcdpy.cli.service.output import address_of
@@ -74,7 +74,7 @@ def run(
     The first port on which COMMAND listens gets the name NAME. If there are more, they are called NAME-PORT. The exit
     code is that of COMMAND.
     """
-    logging.basicConfig(format="etcdpyctl: %(message)s")
+    print_warnings()
     log.setLevel(logging.INFO if sys.stderr.isatty() else logging.WARNING)
     etcd = client_of(target)
     Registration(etcd, name, port=1, address="127.0.0.1", **settings)  # finds mistakes before the command starts

@@ -366,6 +366,8 @@ def test_a_file_without_access_is_no_reason_to_restore(
     create_storage(RealDisk(), wal, snap, Metadata(1, 2), Snapshot(1, 1, ConfState()), b"", [])
     monkeypatch.setattr(RealDisk, "open", refuse)
     assert command.main([*SINGLE_MEMBER, "--data-dir", "data"]) == 1
+    for handler in logging.getLogger().handlers:
+        handler.close()  # writes the queued lines
     line = capfd.readouterr().err.splitlines()[-1]
     assert f".snap: offset 0: cannot be read: {os.strerror(number)}" in line
     assert ("snapshot restore" in line, "permissions" in line) == (number == errno.EIO, number != errno.EIO)
