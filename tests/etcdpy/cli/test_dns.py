@@ -221,7 +221,7 @@ def test_an_invalid_value_is_named(flag: str) -> None:
 def _no_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """The command ends before it listens. It begins with a soft limit for descriptors below the hard one."""
     monkeypatch.setattr("etcdpy.cli.dns._run", AsyncMock())
-    monkeypatch.setattr("etcdpy.cli.dns.logging", Mock())  # it would change the test's process
+    monkeypatch.setattr("etcdpy.cli.dns.print_warnings", Mock())  # it would change the test's process
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard - 1, hard))
     yield
