@@ -7,7 +7,6 @@ import shlex
 import sys
 from collections.abc import Iterable
 from importlib import metadata
-from importlib.util import find_spec
 from typing import Final
 
 OWN_PACKAGES: Final = ("etcdpy", "cluster", "raft")
@@ -30,7 +29,7 @@ def advice(command: str, extra: str, error: ModuleNotFoundError) -> str:
 
 def install_command(packages: Iterable[str]) -> str:
     """For this Python's environment. Those that uv makes have no pip."""
-    if find_spec("pip"):
+    if _is_installed("pip"):
         return shlex.join([sys.executable, "-m", "pip", "install", *packages])
     return shlex.join(["uv", "pip", "install", *packages, "--python", sys.executable])
 

@@ -31,5 +31,5 @@ def test_etcdpyctl_does_not_take_a_user_s_modules_for_ours(tmp_path):
 
 def test_without_pip_the_hint_is_for_uv(monkeypatch):
     monkeypatch.setattr(sys, "executable", "/my env/python")
-    monkeypatch.setitem(sys.modules, "pip", None)
+    monkeypatch.setattr(sys, "path", [])
     assert install_command(["a", "b>=1"]) == "uv pip install a 'b>=1' --python '/my env/python'"
