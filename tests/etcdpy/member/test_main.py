@@ -352,6 +352,7 @@ def test_arguments_and_files_are_utf_8_in_every_locale(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("number", [errno.EACCES, errno.EROFS, errno.EIO])
+@pytest.mark.plain
 def test_a_file_without_access_is_no_reason_to_restore(
     number: int, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
