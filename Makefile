@@ -20,7 +20,8 @@ PYTEST := $(BIN)/python -m pytest -rsfE --durations=10
 USUAL_TESTS := -n $(JOBS) --dist loadfile $(addprefix --ignore=,$(FAULT_TESTS) tests/docker tests/programs tests/etcd)
 MEMBERS := infra1 infra2 infra3
 HAS_GO := $(shell command -v go)
-ETCD_PROGRAMS := $(addprefix build/etcd-,3.5.36/etcdctl 3.5.36/etcdutl 3.6.5/etcd 3.6.5/etcdutl)
+ETCD_PROGRAMS := $(addprefix build/etcd-,3.5.36/etcdctl 3.5.36/etcdutl 3.6.5/etcd 3.6.5/etcdutl \
+	3.7.5/etcd 3.7.5/etcdctl 3.7.5/etcdutl)
 ETCD_SUITES := $(addprefix build/etcd-tests-,3.5.36/e2e.test 3.6.5/e2e.test 3.6.5/common.test 3.6.5/robustness.test)
 COMPILE := $(BIN)/python -m etcdpy.compile
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
