@@ -91,7 +91,7 @@ def auth(product: Product, directory: Path, scale: Scale) -> Generator[Figure, N
         load(leader, 0, KEYS)
         open_ = wrk.run(leader, USUAL_CONNECTIONS, scale.seconds, put)
         yield from _load("auth.without", open_)
-        authorization = _enable_auth(leader)
+        authorization = enable_auth(leader)
         with_password = partial(put, authorization=authorization)
         checked = wrk.run(leader, USUAL_CONNECTIONS, scale.seconds, with_password)
         yield from _load("auth.with", checked)
@@ -117,7 +117,7 @@ def v3(product: Product, directory: Path, scale: Scale) -> Generator[Figure, Non
     yield from _snapshots_under_load(planned, scale, "v3.snapshot", V3_PACE, v3_put, *compaction)
 
 
-def _enable_auth(address: Address) -> str:
+def enable_auth(address: Address) -> str:
     """Enable authentication, and return the Authorization header of root."""
     user, password = "root", "secret"
     for path, value in ((f"/v2/auth/users/{user}", {"user": user, "password": password}), ("/v2/auth/enable", None)):

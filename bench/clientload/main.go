@@ -1,0 +1,126 @@
+// clientload makes calls with etcd's own client in a closed loop, and checks each response. It exits with 1 at the first
+// wrong one.
+//
+// It prints an empty line when its connections, keys and leases exist, and begins after a line of input. In the end it
+// prints throughput and latencies as JSON. It keeps its connections until the input ends. So the caller can measure a
+// server during the calls alone.
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+)
+
+const (
+	callDeadline = 10 * time.Second
+	runDeadline  = 3 * time.Minute
+)
+
+var (
+	workName    = flag.String("work", "put", "a name in works.go")
+	addresses   = flag.String("addresses", "", "host:port of the members, with commas; the connections take turns")
+	connections = flag.Int("connections", 1, "the number of connections")
+	callers     = flag.Int("callers", 1, "the calls in flight, on all connections together")
+	duration    = flag.Duration("duration", 0, "how long to run")
+	calls       = flag.Int("calls", 0, "how many calls to make at least")
+	keys        = flag.Int("keys", 1000, "the number of keys")
+	valueBytes  = flag.Int("value-bytes", 100, "the size of a value")
+
+	value string
+)
+
+func check(err error) {
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func must[Result any](result Result, err error) Result {
+	check(err)
+	return result
+}
+
+func require(isTrue bool, otherwise string) {
+	if !isTrue {
+		check(fmt.Errorf("%s", otherwise))
+	}
+}
+
+func connect(member string) *clientv3.Client {
+	return must(clientv3.New(clientv3.Config{Endpoints: []string{member}, Logger: zap.NewNop()}))
+}
+
+func inParallel(count int, each func(number int)) {
+	var running sync.WaitGroup
+	for number := range count {
+		running.Go(func() { each(number) })
+	}
+	running.Wait()
+}
+
+func prepare(chosen work) []call {
+	members, clients := strings.Split(*addresses, ","), make([]*clientv3.Client, *connections)
+	inParallel(len(clients), func(number int) {
+		clients[number] = connect(members[number%len(members)])
+		must(clients[number].Get(context.Background(), prefix))
+	})
+	if chosen.needsKeys {
+		fill(clients[0])
+	}
+	prepared := make([]call, *callers)
+	inParallel(len(prepared), func(number int) { prepared[number] = chosen.newCaller(clients[number%len(clients)]) })
+	return prepared
+}
+
+func measure(prepared []call) map[string]float64 {
+	var started atomic.Int64
+	begun, ofCallers := time.Now(), make([][]time.Duration, len(prepared))
+	inParallel(len(prepared), func(caller int) {
+		for {
+			since, number := time.Now(), int(started.Add(1))
+			if since.Sub(begun) >= *duration && number > max(*calls, 1) {
+				return
+			}
+			ctx, cancel := context.WithTimeout(context.Background(), callDeadline)
+			prepared[caller](ctx, number)
+			cancel()
+			ofCallers[caller] = append(ofCallers[caller], time.Since(since))
+		}
+	})
+	seconds, latencies := time.Since(begun).Seconds(), slices.Concat(ofCallers...)
+	slices.Sort(latencies)
+	quantile := func(part float64) float64 { return latencies[int(part*float64(len(latencies)-1))].Seconds() * 1000 }
+	return map[string]float64{
+		"calls": float64(len(latencies)), "seconds": seconds,
+		"p50_ms": quantile(0.5), "p99_ms": quantile(0.99), "max_ms": quantile(1),
+	}
+}
+
+func main() {
+	flag.Parse()
+	debug.SetGCPercent(800)
+	time.AfterFunc(*duration+runDeadline, func() { check(fmt.Errorf("no end within %v", runDeadline)) })
+	value = strings.Repeat("v", *valueBytes)
+	chosen, isKnown := works[*workName]
+	require(isKnown, fmt.Sprintf("unknown work %q", *workName))
+	prepared, input := prepare(chosen), bufio.NewReader(os.Stdin)
+	fmt.Println()
+	must(input.ReadString('\n'))
+	check(json.NewEncoder(os.Stdout).Encode(measure(prepared)))
+	must(io.Copy(io.Discard, input))
+}
