@@ -7,7 +7,7 @@ from typing import Final
 from etcdpy.cli.etcdctl import program
 
 SUBJECTS: Final = {
-    "Keys of v3": "v3 get, v3 put, v3 del, v3 watch, v3 tree, v3 lock, v3 compact, v3 alarm, v3 status",
+    "Keys of v3": "v3 get, v3 put, v3 del, v3 watch, v3 tree, v3 du, v3 lock, v3 compact, v3 alarm, v3 status",
     "Keys of v2": "get, set, mk, update, rm, ls, tree, mkdir, setdir, updatedir, rmdir, watch, exec-watch, lock",
     "Users of v2": "user, role, auth",
     "Cluster": "dev, member, cluster-health, top, pki",
@@ -33,6 +33,7 @@ OWN_COMMANDS: Final = {
     "v3 del": "delete a key or a range of keys",
     "v3 watch": "print each change of a key or a range of keys",
     "v3 tree": "show keys as a tree",
+    "v3 du": "show which prefixes fill the store",
     "v3 lock": "run a command while holding a lock",
     "v3 compact": "discard the history before a revision",
     "v3 alarm list": "print the alarms",

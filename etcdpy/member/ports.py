@@ -92,7 +92,9 @@ def open_ports(
     v3_figures = V3Figures(v3.counters.reads, v3.counters.writes, lambda: machine.v3.store.watches.count)
     figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota, v3_figures)
     overview = Overview(cluster, figures, peers.ask)
-    page = WebUi(cluster, policy, overview, store, users, machine.v3, v3.logins.is_right, serves_v2=config.enable_v2)
+    page = WebUi(
+        cluster, policy, overview, store, users, machine.v3, v3.logins.is_right, quota, serves_v2=config.enable_v2
+    )
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
     metrics = exposition(v2.metrics, v3.metrics, health, MemberMetrics(cluster, sources), connections)
     routes = {
@@ -103,7 +105,7 @@ def open_ports(
         **_pages(cluster, download, v2.gate, metrics),
     }
     return Ports(
-        _client_port(config, policy, v2, v3, routes, audit),
+        _client_port(config, policy, v2, v3, routes, page.reports, audit),
         _peer_port(cluster, page.peer_routes, peers.raft),
         _metrics_port(config, {**health.routes, "/metrics": Route((), metrics)}),
     )
@@ -115,6 +117,7 @@ def _client_port(
     v2: V2Api,
     v3: V3Api,
     routes: dict[str, Route],
+    reports: dict[str, Route],
     audit: AuditLog | None,
 ) -> Listener:
     guard = Guard(config.host_whitelist, config.cors, own_host_names(map(str, config.advertise_client_urls)))
@@ -129,7 +132,7 @@ def _client_port(
     lane = Lane(direct, server, app.date, app.cors_without_origin)
     grpc = grpc_server(config, v3.dispatch)
     without_data = {path: route for path, route in routes.items() if route.any_host or path == "/version"}
-    probes_app = App({**without_data, "/": Route((), _only_grpc)}, guard)
+    probes_app = App({**without_data, **reports, "/": Route((), _only_grpc)}, guard, config.client_cert_auth)
     probes = Server(probes_app.serve)
 
     catching_up = asyncio.create_task(policy.catch_up_after_start())

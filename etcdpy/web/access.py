@@ -19,10 +19,10 @@ from etcdpy.golang.form import FormError, parse_query
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import JSON_TYPE, Response, message_response
 from etcdpy.login.credentials import parse_basic
-from etcdpy.login.policy import Policy
+from etcdpy.login.policy import Api, Policy, Scope
 from etcdpy.process.scheduler import SMALL
 from etcdpy.process.work import Work
-from etcdpy.protocol.freshness import DISPLAY, OPTIONAL
+from etcdpy.protocol.freshness import DISPLAY, OPTIONAL, RECOVERY, Freshness
 from etcdpy.v2.auth.access_control import AccessControl
 from etcdpy.v3.auth.model import AuthState
 
@@ -58,6 +58,8 @@ class Viewer(NamedTuple):
 View: TypeAlias = Callable[[Viewer, Mapping[str, str]], Awaitable[object]]
 """Gets the parameters of the query, and returns JSON. Raises Refusal."""
 
+Identify: TypeAlias = Callable[[Request, list[str], bool], Awaitable[Viewer]]
+
 
 def in_one_step(view: Callable[[Viewer, Mapping[str, str]], object]) -> View:
     return lambda viewer, query: viewer.work.in_turn(partial(view, viewer, query))
@@ -74,13 +76,29 @@ class Access:
 
     def for_data(self, view: View) -> Handler:
         """Without a majority, the member shows its own state."""
+        return self._after_catching_up(DISPLAY, view, self._identify)
 
+    def for_root(self, view: View, *scopes: Scope) -> Handler:
+        """For the administrators of any of these scopes. The viewer has no names."""
+
+        async def identify(request: Request, apis: list[str], is_current: bool) -> Viewer:
+            guards = {api for scope in scopes for api in self._policy.guards(scope)}
+            for api, name in ((Api.V3, "v3"), (Api.V2, "v2")):
+                if api in guards and name in apis and await self._policy.root_of(api, request.credentials):
+                    guards.clear()
+            if guards:
+                raise Refusal
+            return Viewer("", "", is_current, request.work)
+
+        return self._after_catching_up(RECOVERY, view, identify)
+
+    def _after_catching_up(self, freshness: Freshness, view: View, identify: Identify) -> Handler:
         async def handle(request: Request) -> Response:
             try:
-                is_current = await self._policy.catch_up(DISPLAY)
+                is_current = await self._policy.catch_up(freshness)
             except ClusterError:
                 return message_response(503, NOT_CAUGHT_UP)
-            return await self._respond(view, request, is_current)
+            return await self._respond(view, identify, request, is_current)
 
         return handle
 
@@ -97,17 +115,17 @@ class Access:
 
         async def handle(request: Request) -> Response:
             if self._v2.guest_is_open:
-                return await self._respond(view, request, True)
-            return await self._respond(users_only, request, await self._policy.catch_up(OPTIONAL))
+                return await self._respond(view, self._identify, request, True)
+            return await self._respond(users_only, self._identify, request, await self._policy.catch_up(OPTIONAL))
 
         return handle
 
-    async def _respond(self, view: View, request: Request, is_current: bool) -> Response:
+    async def _respond(self, view: View, identify: Identify, request: Request, is_current: bool) -> Response:
         try:
             query = parse_query(request.query)
             for _ in range(ATTEMPTS):
                 version = self._version
-                viewer = await self._identify(request, query.get("login", "v2,v3").split(","), is_current)
+                viewer = await identify(request, query.get("login", "v2,v3").split(","), is_current)
                 body = await request.work.in_turn(partial(json.dumps, await view(viewer, query)))
                 if version == self._version:
                     return Response(200, f"Cache-Control: no-store\r\n{JSON_TYPE}", body.encode())

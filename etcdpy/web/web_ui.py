@@ -7,7 +7,8 @@ from collections.abc import Mapping
 
 from etcdpy.cluster_service import ClusterService
 from etcdpy.http.app import Route
-from etcdpy.login.policy import Policy
+from etcdpy.login.policy import V2_ADMINISTRATION, V3_API, Policy
+from etcdpy.quota import Quota
 from etcdpy.v2.auth.access_control import AccessControl
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.state_machine import VersionedStateMachine
@@ -15,13 +16,14 @@ from etcdpy.web import figures
 from etcdpy.web.access import Access, IsRight, View, Viewer, in_one_step
 from etcdpy.web.files import serve_file
 from etcdpy.web.overview import Overview, without_figures
+from etcdpy.web.size_views import SizeViews
 from etcdpy.web.v2_views import V2Views
 from etcdpy.web.v3.views import V3Views
 
 
 class WebUi:
     """`routes` are for the client port, `peer_routes` for the other members. Without `serves_v2`, no route shows v2's
-    keys, but its users still protect v3."""
+    keys, but its users still protect v3. `reports` are the routes that `etcdpyctl` reads, too."""
 
     def __init__(
         self,
@@ -32,6 +34,7 @@ class WebUi:
         v2_users: AccessControl,
         v3: VersionedStateMachine,
         is_right_in_v3: IsRight,
+        quota: Quota,
         *,
         serves_v2: bool,
     ) -> None:
@@ -48,13 +51,17 @@ class WebUi:
             "v3/leases": self._v3.leases,
             "v3/users": in_one_step(self._v3.users),
         }
+        sizes = SizeViews(v2_store, v3.store, quota)
+        self.reports = {"/ui/v3/sizes": Route(("GET",), access.for_root(sizes.of_v3, V3_API))}
         if serves_v2:
+            self.reports["/ui/sizes"] = Route(("GET",), access.for_root(sizes.of_v2, V2_ADMINISTRATION))
             views |= {"search": self._v2.search, "services": self._v2.services, "value": self._v2.value}
         self.routes = {
             "/ui": Route(("GET", "HEAD"), serve_file),
             "/ui/": Route(("GET", "HEAD"), serve_file),
             "/ui/members": Route(("GET",), access.for_members(self._members)),
             **{f"/ui/{name}": Route(("GET",), access.for_data(view)) for name, view in views.items()},
+            **self.reports,
         }
         self.peer_routes = {figures.PATH: Route(("GET",), overview.own.serve)}
 

@@ -12,6 +12,7 @@ v3 = Commands(
         "del": "v3.keys",
         "watch": "v3.watch",
         "tree": "v3.tree",
+        "du": "v3.du",
         "lock": "v3.lock",
         "compact": "v3.maintenance",
         "alarm": "v3.maintenance",

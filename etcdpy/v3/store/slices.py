@@ -27,9 +27,7 @@ def records(keys: Keyspace, key: bytes, end: bytes, revision: int, wanted: int =
     size = min(wanted, SLICE_KEYS)
     while True:
         is_old = revision < keys.visible_revision
-        found = keys.living.first(key, end, size)
-        if is_old:
-            found = _first_of_both(found, keys.deleted.first(key, end, size), size)
+        found = newest(keys, key, end, size) if is_old else keys.living.first(key, end, size)
         is_last = len(found) < size
         if not is_last:
             key, size = found[-1].key + b"\0", SLICE_KEYS
@@ -38,14 +36,16 @@ def records(keys: Keyspace, key: bytes, end: bytes, revision: int, wanted: int =
             return
 
 
-def _first_of_both(living: list[Record], deleted: list[Record], size: int) -> list[Record]:
+def newest(keys: Keyspace, key: bytes, end: bytes, size: int) -> list[Record]:
+    """The newest versions of the first keys of a range, also of deleted ones."""
+    living, deleted = keys.living.first(key, end, size), keys.deleted.first(key, end, size)
     if len(living) == size:
         del deleted[bisect_right(deleted, living[-1].key, key=_KEY) :]
     return sorted(living + deleted, key=_KEY)[:size] if deleted else living
 
 
-def _as_of(keys: Keyspace, newest: list[Record], revision: int) -> list[Record]:
-    versions = [keys.milestones.as_of(record, revision) for record in newest]
+def _as_of(keys: Keyspace, found: list[Record], revision: int) -> list[Record]:
+    versions = [keys.milestones.as_of(record, revision) for record in found]
     return [record for record in versions if record is not None]
 
 

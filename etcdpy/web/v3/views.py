@@ -10,6 +10,7 @@ from etcdpy.v2.auth import model as v2
 from etcdpy.v2.auth.check import may_administrate
 from etcdpy.v3.state_machine import VersionedStateMachine, alarm_name
 from etcdpy.web.access import Refusal, Viewer
+from etcdpy.web.parameters import key_in, number_in
 from etcdpy.web.v3 import leases, revisions, tree
 from etcdpy.web.v3.readable import Readable, Span
 
@@ -40,16 +41,16 @@ class V3Views:
 
     async def keys(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?prefix=KEY&from=KEY&to=KEY`"""
-        part = Span(_key(query, "from"), _key(query, "to") or None)
+        part = Span(key_in(query, "from"), key_in(query, "to") or None)
         return await viewer.in_steps(
-            tree.page(self._machine.store, self._readable(viewer), _key(query, "prefix"), part)
+            tree.page(self._machine.store, self._readable(viewer), key_in(query, "prefix"), part)
         )
 
     def changes(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?prefix=KEY&since=REVISION`. With another `access`, the user may see other keys."""
-        readable, keys, prefix = self._readable(viewer), self._machine.store.keys, _key(query, "prefix")
+        readable, keys, prefix = self._readable(viewer), self._machine.store.keys, key_in(query, "prefix")
         return {
-            "keys": tree.changed_keys(keys, readable, prefix, _number(query, "since")),
+            "keys": tree.changed_keys(keys, readable, prefix, number_in(query, "since")),
             "count": readable.count(keys.living, Span.of_prefix(prefix)),
             "revision": keys.revision,
             "access": self._machine.auth.revision,
@@ -58,22 +59,24 @@ class V3Views:
     async def search(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?prefix=KEY&text=web`"""
         return await viewer.in_steps(
-            tree.search(self._machine.store, self._readable(viewer), _key(query, "prefix"), query.get("text", ""))
+            tree.search(self._machine.store, self._readable(viewer), key_in(query, "prefix"), query.get("text", ""))
         )
 
     def revisions(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?key=KEY&newest=REVISION&chosen=REVISION`"""
-        key = _key(query, "key")
+        key = key_in(query, "key")
         if key not in self._readable(viewer):
             raise Refusal(403, "permission denied")
-        return revisions.revisions(self._machine.store.keys, key, _number(query, "newest"), _number(query, "chosen"))
+        return revisions.revisions(
+            self._machine.store.keys, key, number_in(query, "newest"), number_in(query, "chosen")
+        )
 
     async def leases(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?text=694d&skip=100`"""
         readable, machine = self._readable(viewer), self._machine
         now_ns = 0 if machine.is_stopped else self._now_ns()
         text = query.get("text", "").lower()
-        steps = leases.page(machine.store.keys.leases, readable, text, _number(query, "skip"), now_ns)
+        steps = leases.page(machine.store.keys.leases, readable, text, number_in(query, "skip"), now_ns)
         return await viewer.in_steps(steps, 24 * len(machine.store.keys.leases))
 
     def users(self, viewer: Viewer, query: Mapping[str, str]) -> object:
@@ -102,17 +105,3 @@ class V3Views:
     def _readable(self, viewer: Viewer) -> Readable:
         self._admit(viewer)
         return Readable.of_user(self._machine.auth, viewer.v3)
-
-
-def _key(query: Mapping[str, str], name: str) -> bytes:
-    try:
-        return bytes.fromhex(query.get(name, ""))
-    except ValueError:
-        raise Refusal(400, f"{name} is {query[name]!r}, expected a key in hexadecimal") from None
-
-
-def _number(query: Mapping[str, str], name: str) -> int:
-    text = query.get(name) or "0"
-    if not (text.isascii() and text.isdigit() and len(text) < 20):
-        raise Refusal(400, f"{name} is {text!r}, expected a number")
-    return int(text)

@@ -167,3 +167,36 @@ def test_the_figures_count_both_apis():
         assert (told["reads"][-1], told["writes"][-1]) == (["+Inf", 1], ["+Inf", 3])
 
     run(scenario)
+
+
+REPORTS = ("v3/sizes", "sizes")
+
+
+async def reports_for(api, *login):
+    results = {route: await ask(api, route, *login) for route in REPORTS}
+    assert all(result == 401 or "rows" in result for result in results.values())
+    return tuple(route for route, result in results.items() if result != 401)
+
+
+def test_only_root_sees_reports_and_only_the_keys_of_its_api():
+    async def scenario(api):
+        assert await reports_for(api) == REPORTS
+        await enable_users(api)
+        assert await reports_for(api) == await reports_for(api, "ann", "other") == ()
+        assert await reports_for(api, "root", "other") == REPORTS
+        api.node.machine.auth.put_user("root", bcrypt.hashpw(b"v2", bcrypt.gensalt(4)).decode(), None, None, None, True)
+        api.node.machine.auth.enable(guest_is_open=True)
+        assert await reports_for(api, "root", "other") == REPORTS[:-1]
+        assert await reports_for(api, "root", "v2") == REPORTS[1:]
+        assert await ask(api, "v3/sizes?login=none") == 401
+
+    run(scenario)
+
+
+def test_the_users_of_v2_alone_protect_all_reports():
+    async def scenario(api):
+        await enable_v2_users(api)
+        assert await reports_for(api) == await reports_for(api, "root", "wrong") == ()
+        assert await reports_for(api, "root", "v2") == REPORTS
+
+    run(scenario)
