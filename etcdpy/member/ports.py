@@ -21,6 +21,7 @@ from etcdpy.http.guard import Guard, own_host_names
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response, message_response
 from etcdpy.login.policy import Policy, Users
+from etcdpy.member.held_metrics import HeldMetrics
 from etcdpy.member.snapshot_download import SnapshotDownload
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.monitoring import probing
@@ -96,7 +97,9 @@ def open_ports(
         cluster, policy, overview, store, users, machine.v3, v3.logins.is_right, quota, serves_v2=config.enable_v2
     )
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
-    metrics = exposition(v2.metrics, v3.metrics, health, MemberMetrics(cluster, sources), connections)
+    metrics = exposition(
+        v2.metrics, v3.metrics, health, MemberMetrics(cluster, sources), connections, HeldMetrics(machine)
+    )
     routes = {
         **(v2.routes if config.enable_v2 else {}),
         **v3.routes,

@@ -232,6 +232,11 @@ class Memory:
         self.lasting = Pool()
         self.unparsed, self.queued = Buffers(by_age=True), Buffers(by_age=False)
 
+    @property
+    def total(self) -> int:
+        pools = [*self._requests, *self._responses, self.lasting]
+        return sum([pool.total for pool in pools]) + self.unparsed.total + self.queued.total
+
     def for_request(self, size: int) -> Pool:
         return self._requests[_class_of(size)]
 

@@ -229,6 +229,11 @@ class Store:
 
     # Snapshots
 
+    @property
+    def pins(self) -> int:
+        """The number of frozen trees that are open."""
+        return len(self._frozen)
+
     def freeze(self) -> FrozenTree:
         """The present state. The caller must close it."""
         slots = list(self.history.slots())

@@ -128,6 +128,10 @@ class Store:
         """Whether the memory of a compaction at this revision is free."""
         return self.keys.trimmed >= revision
 
+    @property
+    def pins(self) -> int:
+        return sum(self._pins.values())
+
     def pin(self, revision: int) -> None:
         """A read in steps keeps this revision and all later ones, until `unpin`."""
         self._pins[revision] = self._pins.get(revision, 0) + 1
