@@ -2,8 +2,8 @@
 
     python -m tests.jepsen.bug BUG MODULE ARGUMENT...
 
-BUG is one of the simulator's (`tests/sim/MUTANTS.md`). MODULE is the program, such as `etcdpy`. It runs from its plain
-sources, because a bug can't be planted into compiled modules.
+BUG is one of the simulator's (`tests/sim/MUTANTS.md`), or of `leaks.py`. MODULE is the program, such as `etcdpy`.
+It runs from its plain sources, because a bug can't be planted into compiled modules.
 """
 
 from __future__ import annotations
@@ -14,10 +14,11 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from tests.jepsen.leaks import LEAKS
 from tests.sim.mutants import MUTANTS, planted
 from tests.support.cluster import Member
 
-BUGS: Final = {mutant.name: mutant for mutant in MUTANTS}
+BUGS: Final = {mutant.name: mutant for mutant in (*MUTANTS, *LEAKS)}
 CHECKOUT: Final = Path(__file__).parents[2]
 
 

@@ -12,6 +12,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from tests.jepsen.at_rest import AtRest
 from tests.jepsen.bug import BUGS, plant
 from tests.jepsen.checks import judge
 from tests.jepsen.checks.members import judge_members
@@ -72,6 +73,7 @@ def execute(plan: Plan, directory: Path, show: Show) -> dict[str, Verdict]:
         resources.callback(save_logs, cluster.members, directory / "members")
         problem = _start(cluster)
         if not problem:
+            at_rest = AtRest(cluster.members)
             create_accounts(cluster.members[0])
         recorder = Recorder(directory / "history.jsonl")
         resources.callback(recorder.close)
@@ -80,11 +82,14 @@ def execute(plan: Plan, directory: Path, show: Show) -> dict[str, Verdict]:
         exits: list[Exit] = []
         problem = problem or asyncio.run(_Run(plan, cluster, recorder, show, exits).live())
         save_states(cluster.members, directory / "members")
+        show("waiting until all members are at rest")
+        rest = Verdict("void", "the members are not healthy") if problem else at_rest.verdict()
     show("checking the history")
     history = read_history(directory / "history.jsonl")
     verdicts = _judge(plan, history, directory / "members")
     problem = problem or unexplained_exit(exits, history.faults)
     verdicts["members: healthy"] = Verdict("violated", problem) if problem else PASSED
+    verdicts["members: at rest"] = rest
     write_verdicts(directory / "verdicts.json", verdicts)
     write_report(directory / "report.html", history, verdicts)
     return verdicts
