@@ -7,8 +7,9 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 
 from .messages import Message, login, put, puts, span
 
-Transport: TypeAlias = Literal["grpc", "gateway", "websocket", "http"]
-Data: TypeAlias = Literal["keys", "value", "leases", "v2"]
+Transport: TypeAlias = Literal["grpc", "gateway", "websocket", "http", "http2", "shared"]
+"""`http2` carries the requests of `gateway` or `http`. `shared` is gRPC, on the connection of a quiet client."""
+Data: TypeAlias = Literal["keys", "value", "leases", "lock", "v2"]
 
 PREFIX: Final = b"noise/"
 KEYS: Final = PREFIX + b"keys/"
@@ -17,6 +18,11 @@ V2_DIRECTORY: Final = "/v2/keys/noise"
 VALUE_BYTES: Final = 500
 LEASE: Final = 1
 """The first lease of the data `leases`."""
+SHARED_LEASE: Final = 1 << 40
+"""Of the quiet client on a shared connection."""
+RENEW_SECONDS: Final = 0.5
+LOCK_NAME: Final = PREFIX + b"lock"
+"""In the data `lock`, the first lease holds it, and the second one exists."""
 USER: Final = "noisy"
 """Each user's password is its name."""
 
@@ -80,11 +86,12 @@ LEASES: Final = Rpc("/etcdserverpb.Lease/LeaseLeases", "lease/leases")
 HASH: Final = Rpc("/etcdserverpb.Maintenance/Hash", "maintenance/hash")
 HASH_KV: Final = Rpc("/etcdserverpb.Maintenance/HashKV", "maintenance/hashkv")
 SNAPSHOT: Final = Rpc("/etcdserverpb.Maintenance/Snapshot", "maintenance/snapshot")
+LOCK: Final = Rpc("/v3lockpb.Lock/Lock", "lock/lock")
 AUTHENTICATE: Final = Rpc("/etcdserverpb.Auth/Authenticate", "auth/authenticate")
 
-_V3: Final[tuple[Transport, ...]] = ("grpc", "gateway", "websocket")
-_GRPC: Final[tuple[Transport, ...]] = ("grpc",)
-_HTTP: Final[tuple[Transport, ...]] = ("http",)
+_V3: Final[tuple[Transport, ...]] = ("grpc", "gateway", "websocket", "http2", "shared")
+_GRPC: Final[tuple[Transport, ...]] = ("grpc", "shared")
+_HTTP: Final[tuple[Transport, ...]] = ("http", "http2")
 _ONE_REQUEST_MS: Final = 50
 _MANY_KEYS_MS: Final = 300
 
@@ -201,6 +208,9 @@ KINDS: Final[Mapping[str, Kind]] = {
     ),
     "lease-list": Kind(lambda _: _one(LEASES, {}), data="leases"),
     "lease-keys": Kind(lambda _: _one(TIME_TO_LIVE, {("ID", 1): LEASE, ("keys", 2): True}), data="leases"),
+    "lock": Kind(
+        lambda _: _one(LOCK, {("name", 1): LOCK_NAME, ("lease", 2): LEASE + 1}), data="lock", command_ms=_ONE_REQUEST_MS
+    ),
     "hash": Kind(lambda _: _one(HASH, {}), _GRPC, "keys", user="root"),
     "hash-kv": Kind(lambda _: _one(HASH_KV, {}), _GRPC, "keys", user="root"),
     "snapshot": Kind(lambda _: _one(SNAPSHOT, {}), data="keys", user="root"),
@@ -216,6 +226,9 @@ KINDS: Final[Mapping[str, Kind]] = {
         command_ms=_ONE_REQUEST_MS,
         is_endless=True,
         trigger=_v2_put,
+    ),
+    "v2-poll": Kind(
+        lambda _: HttpCall("GET", f"{V2_DIRECTORY}/large?wait=true"), _HTTP, command_ms=_ONE_REQUEST_MS, trigger=_v2_put
     ),
     "ui-keys": _get(f"/ui/v3/keys?prefix={KEYS.hex()}", "keys"),
     "ui-search": _get("/ui/v3/search?text=missing", "keys"),

@@ -8,12 +8,13 @@ import asyncio
 import dataclasses
 import json
 import signal
+import ssl
 import sys
 from typing import Final, NamedTuple
 
 from ..address import Address
 from ..files import allow_open_files
-from .calls import KINDS, VALUE_BYTES, Call, Sizes, Transport
+from .calls import KINDS, RENEW, SHARED_LEASE, VALUE_BYTES, Call, Sizes, Transport, V3Call
 from .draws import Draw
 from .encoding import encode
 from .wires import Job, Tally, keep_calling
@@ -25,6 +26,7 @@ _MOST_STREAMS: Final = 8
 _MOST_PIPELINED: Final = 16
 _MOST_BYTES_AT_ONCE: Final = 256 << 20
 _TRIGGER_AFTER_SECONDS: Final = 0.5
+_OVER_HTTP2: Final = ("grpc", "http2", "shared")
 
 
 class Order(NamedTuple):
@@ -33,6 +35,9 @@ class Order(NamedTuple):
     seconds: float
     revision: int
     authorization: str
+    quiet_token: str = ""
+    ca: str = ""
+    """The file of the authority, for a draw with TLS."""
 
 
 def jobs(order: Order, tally: Tally) -> tuple[Job, Job | None]:
@@ -41,20 +46,31 @@ def jobs(order: Order, tally: Tally) -> tuple[Job, Job | None]:
     sizes = Sizes(draw.size, order.revision)
 
     def job(call: Call, transport: Transport, manner: str, *, writes: bool, is_endless: bool) -> Job:
-        request = encode(call, transport, Address(order.port), order.authorization)
+        address = _address(order, transport)
+        request = encode(call, transport, address, order.authorization)
         calls = min(kind.most_calls, MOST_WRITTEN_BYTES // max(1, request.plain_bytes)) if writes else kind.most_calls
-        return Job(order.port, request, manner, 1, calls, writes, is_endless, tally)
+        return Job(address, request, manner, 1, calls, writes, is_endless, tally)
 
     writes = bool(kind.command_ms) and not kind.trigger
     noise = job(kind.call(sizes), draw.transport, draw.manner, writes=writes, is_endless=kind.is_endless)
     noise.at_once = _at_once(draw, sizes, noise)
+    noise.has_slow_link = draw.link == "slow"
+    noise.renewal = encode(V3Call(RENEW, [{("ID", 1): SHARED_LEASE}]), "grpc", noise.address, order.quiet_token)
     if not kind.trigger:
         return noise, None
     return noise, job(kind.trigger(sizes), _trigger_transport(draw), "burst", writes=True, is_endless=False)
 
 
+def _address(order: Order, transport: Transport) -> Address:
+    if not order.ca:
+        return Address(order.port)
+    context = ssl.create_default_context(cafile=order.ca)
+    context.set_alpn_protocols(["h2" if transport in _OVER_HTTP2 else "http/1.1"])
+    return Address(order.port, context)
+
+
 def _trigger_transport(draw: Draw) -> Transport:
-    return "http" if draw.transport == "http" else "grpc"
+    return KINDS[draw.rpc].transports[0]
 
 
 def _at_once(draw: Draw, sizes: Sizes, job: Job) -> int:
@@ -62,7 +78,7 @@ def _at_once(draw: Draw, sizes: Sizes, job: Job) -> int:
     data = KINDS[draw.rpc].data
     stored = sizes.keys * VALUE_BYTES if data == "keys" else sizes.value_bytes if data else 0
     total = min(_MOST_AT_ONCE, _MOST_BYTES_AT_ONCE // max(1, stored, job.request.plain_bytes))
-    if draw.transport == "grpc":
+    if draw.transport in _OVER_HTTP2:
         most = _MOST_STREAMS if job.is_endless else total
     else:
         most = 1 if job.is_endless or draw.transport == "websocket" else _MOST_PIPELINED

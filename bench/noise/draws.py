@@ -8,7 +8,8 @@ from typing import Any, Final, NamedTuple
 
 from .calls import KINDS, Transport
 
-MANNERS: Final = ("burst", "slow-read", "slow-send", "cancel")
+MANNERS: Final = ("burst", "slow-read", "slow-send", "cancel", "vanish")
+TOKENS: Final = ("simple", "jwt")
 _SIZES: Final = (2, 5, 30, 100, 100)
 _CONNECTIONS: Final = (1, 4, 32, 300)
 _MOST: Final = {"size": 100, "connections": 1000}
@@ -25,6 +26,10 @@ class Draw(NamedTuple):
     """`off`: the cluster has no authentication. `user`: the noise has a login. `anonymous`: it lacks one."""
     member: str
     """`leader` or `follower`."""
+    tls: str = "off"
+    link: str = "fast"
+    tokens: str = "simple"
+    """The members' `--auth-token`."""
 
     def __str__(self) -> str:
         """The form that `parse` reads."""
@@ -42,6 +47,9 @@ def choices(rpc: str) -> dict[str, Sequence[Any]]:
         "connections": _CONNECTIONS,
         "login": ("off",) if rpc.startswith("v2-") else logins,
         "member": ("leader", "leader", "follower"),
+        "tls": ("off", "on"),
+        "link": ("fast", "fast", "slow"),
+        "tokens": TOKENS,
     }
 
 

@@ -26,8 +26,10 @@ class Encoded(NamedTuple):
 
 
 def encode(call: Call, transport: Transport, address: Address, authorization: str) -> Encoded:
-    if isinstance(call, V3Call) and transport == "grpc":
+    if isinstance(call, V3Call) and transport in ("grpc", "shared"):
         return _grpc(call, address, authorization)
+    if transport == "http2":
+        return _http2(call, address, authorization)
     headers = f"Host: {address.authority}\r\n" + (f"Authorization: {authorization}\r\n" if authorization else "")
     if isinstance(call, HttpCall):
         line, body = f"{call.method} {call.target}", call.body
@@ -59,10 +61,6 @@ def _websocket_frame(text: bytes) -> bytes:
 
 def _grpc(call: V3Call, address: Address, token: str) -> Encoded:
     headers = {
-        ":method": "POST",
-        ":scheme": "http",
-        ":path": call.rpc.path,
-        ":authority": address.authority,
         "content-type": "application/grpc",
         "te": "trailers",
         **({"grpc-encoding": "gzip"} if call.is_compressed else {}),
@@ -71,10 +69,25 @@ def _grpc(call: V3Call, address: Address, token: str) -> Encoded:
     plain = [as_protobuf(message) + _UNKNOWN_FIELD * call.unknown_fields for message in call.messages]
     messages = [gzip.compress(message) for message in plain] if call.is_compressed else plain
     return Encoded(
-        b"".join(b"\0" + _hpack_string(name) + _hpack_string(value) for name, value in headers.items()),
+        _head("POST", call.rpc.path, address, headers),
         b"".join(struct.pack(">BI", call.is_compressed, len(message)) + message for message in messages),
         sum(map(len, plain)),
     )
+
+
+def _http2(call: Call, address: Address, authorization: str) -> Encoded:
+    headers = {"authorization": authorization} if authorization else {}
+    if isinstance(call, V3Call):
+        call = HttpCall("POST", f"/v3/{call.rpc.route}", b"".join(_json(call)))
+    else:
+        headers["content-type"] = "application/x-www-form-urlencoded"
+    return Encoded(_head(call.method, call.target, address, headers), call.body, len(call.body))
+
+
+def _head(method: str, path: str, address: Address, headers: dict[str, str]) -> bytes:
+    scheme = "https" if address.tls else "http"
+    fields = {":method": method, ":scheme": scheme, ":path": path, ":authority": address.authority, **headers}
+    return b"".join(b"\0" + _hpack_string(name) + _hpack_string(value) for name, value in fields.items())
 
 
 def _hpack_string(text: str) -> bytes:

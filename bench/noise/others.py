@@ -18,7 +18,7 @@ from .messages import Message, as_json, field, put, span, values
 
 QUIET: Final = b"quiet/"
 TTL_SECONDS: Final = 3
-RENEW_SECONDS: Final = 0.5
+SHARED_LOSS: Final = "the lease on the shared connection"
 _PAUSE_SECONDS: Final = 0.04
 _TIMEOUT_SECONDS: Final = 10.0
 _WRITTEN: Final = QUIET + b"written/"
@@ -66,9 +66,9 @@ class Other:
 
     def start(self) -> None:
         self._lease = field(self._channel.call(calls.GRANT.path, {("TTL", 1): TTL_SECONDS}), 2)
-        self._repeat("renewal", self._renew, RENEW_SECONDS)
+        self._repeat("renewal", self._renew, calls.RENEW_SECONDS)
         lock: Message = {("name", 1): QUIET + b"lock/" + self.name.encode(), ("lease", 2): self._lease}
-        self._lock = field(self._channel.call("/v3lockpb.Lock/Lock", lock), 2)
+        self._lock = field(self._channel.call(calls.LOCK.path, lock), 2)
         self._repeat("put", self._write, _PAUSE_SECONDS)
         self._repeat("linearizable range", self._read, _PAUSE_SECONDS)
         self._repeat("serializable range in the gateway", self._read_locally, _PAUSE_SECONDS)
@@ -101,6 +101,19 @@ class Other:
         try:
             if not field(self._channel.call(calls.RANGE.path, {("key", 1): self._lock}), 2):
                 self.losses.append(f"the lock on {self.name}")
+        except CallFailed as error:
+            self._fail(str(error))
+
+    def grant_shared_lease(self) -> None:
+        try:
+            self._channel.call(calls.GRANT.path, {("TTL", 1): TTL_SECONDS, ("ID", 2): calls.SHARED_LEASE})
+        except CallFailed as error:
+            self._fail(str(error))
+
+    def look_at_shared_lease(self) -> None:
+        try:
+            if not field(self._channel.call(calls.TIME_TO_LIVE.path, {("ID", 1): calls.SHARED_LEASE}), 4):
+                self.losses.append(SHARED_LOSS)
         except CallFailed as error:
             self._fail(str(error))
 

@@ -36,8 +36,9 @@ class Stage(NamedTuple):
 
 
 @contextlib.contextmanager
-def staged(draw: Draw, port: int) -> Iterator[Stage]:
-    """After an exception, the cluster stays as it is."""
+def staged(draw: Draw, port: int, when_gone: Callable[[], object]) -> Iterator[Stage]:
+    """Calls `when_gone` before it removes the data, without a connection or authentication. After an exception,
+    the cluster stays as it is."""
     with contextlib.closing(Channel(port, _TIMEOUT_SECONDS)) as channel:
         revision = field(channel.call(calls.PUT.path, put(calls.PREFIX, b"")), 1, 3)
         _store(channel, port, draw)
@@ -49,7 +50,8 @@ def staged(draw: Draw, port: int) -> Iterator[Stage]:
             yield Stage(revision, _authorization(channel, draw), _token(channel, "quiet"))
             channel.token = root
             channel.call(f"{_AUTH}AuthDisable", {})
-            channel.token = ""
+    when_gone()
+    with contextlib.closing(Channel(port, _TIMEOUT_SECONDS)) as channel:
         _clear(channel, port)
 
 
@@ -63,6 +65,10 @@ def _store(channel: Channel, port: int, draw: Draw) -> None:
         leases = range(calls.LEASE, calls.LEASE + sizes.leases)
         _for_all(leases, lambda lease: channel.call(calls.GRANT.path, {("TTL", 1): 600, ("ID", 2): lease}))
         _put_keys(channel, sizes.keys // 2, b"", calls.LEASE)
+    elif data == "lock":
+        for lease in (calls.LEASE, calls.LEASE + 1):
+            channel.call(calls.GRANT.path, {("TTL", 1): 600, ("ID", 2): lease})
+        channel.call(calls.LOCK.path, {("name", 1): calls.LOCK_NAME, ("lease", 2): calls.LEASE})
     elif data == "v2":
         load(Address(port), 0, sizes.v2_keys, _v2_put)
 
@@ -106,7 +112,7 @@ def _authorization(channel: Channel, draw: Draw) -> str:
     user = KINDS[draw.rpc].user
     if draw.login == "anonymous":
         return ""
-    if draw.transport == "http":
+    if "http" in KINDS[draw.rpc].transports:
         return f"Basic {b64encode(f'{user}:{user}'.encode()).decode()}"
     return _token(channel, user)
 

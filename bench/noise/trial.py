@@ -8,7 +8,7 @@ import json
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -29,6 +29,8 @@ _DANGEROUS_GROWTH_BYTES: Final = 2 << 30
 _POLL_SECONDS: Final = 0.05
 SECONDS: Final = float(TTL_SECONDS)
 """The shortest noise that can cost a lease."""
+_SHARED_SECONDS: Final = TTL_SECONDS + 2.0
+"""The lease on a shared connection is granted after the noise has begun."""
 
 
 class Target(NamedTuple):
@@ -60,12 +62,21 @@ class Seen(NamedTuple):
     """Of the machine."""
 
 
-def trial(draw: Draw, members: Sequence[Target], directory: Path, seconds: float = SECONDS) -> Seen:
+def trial(
+    draw: Draw,
+    members: Sequence[Target],
+    directory: Path,
+    seconds: float = SECONDS,
+    when_gone: Callable[[], object] = bool,
+) -> Seen:
     """The first member is the leader, and the directory is on the members' disk. Raises BenchError or OSError if the
-    cluster fails before the noise. If it fails afterwards, that is among the failures."""
+    cluster fails before the noise. If it fails afterwards, that is among the failures.
+
+    For a draw with TLS, the ports must serve both HTTP and HTTPS, and the directory has `ca.pem`. `when_gone` is called
+    when all clients have gone, while their keys, leases and locks are still there."""
     seen = None
     try:
-        with staged(draw, members[0].port) as stage:
+        with staged(draw, members[0].port, when_gone) as stage:
             seen = _observe(draw, members, directory, seconds, stage)
     except (BenchError, OSError) as error:
         if seen is None:
@@ -78,6 +89,10 @@ def _observe(draw: Draw, members: Sequence[Target], directory: Path, seconds: fl
     roles = ["the leader", *(f"follower {member.name}" for member in members[1:])]
     others = [Other(role, member.port, stage.quiet_token) for role, member in zip(roles, members, strict=True)]
     port = members[0 if draw.member == "leader" else 1].port
+    if draw.transport == "shared":
+        seconds = max(seconds, _SHARED_SECONDS)
+    ca = str(directory / "ca.pem") if draw.tls == "on" else ""
+    order = Order(draw, port, seconds, stage.revision, stage.noisy_authorization, stage.quiet_token, ca)
     gauges = Gauges([member.pid for member in members])
     with contextlib.ExitStack() as stack:
         for other in others:
@@ -86,7 +101,7 @@ def _observe(draw: Draw, members: Sequence[Target], directory: Path, seconds: fl
         stack.enter_context(gauges.running(directory))
         for other in others:
             other.start()
-        begun, tally = _make_noise(Order(draw, port, seconds, stage.revision, stage.noisy_authorization), gauges)
+        begun, tally = _make_noise(order, gauges, others[0])
         time.sleep(_AFTER_SECONDS)
         written = _finish(others)
     return Seen(
@@ -107,7 +122,7 @@ def _observe(draw: Draw, members: Sequence[Target], directory: Path, seconds: fl
     )
 
 
-def _make_noise(order: Order, gauges: Gauges) -> tuple[float, Tally]:
+def _make_noise(order: Order, gauges: Gauges, other: Other) -> tuple[float, Tally]:
     """Returns when it began, and what it did."""
     command = [sys.executable, "-m", "bench.noise.client"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=_CHECKOUT) as process:
@@ -117,9 +132,14 @@ def _make_noise(order: Order, gauges: Gauges) -> tuple[float, Tally]:
             json.dump(order, process.stdin)
         process.stdout.readline()
         begun = time.monotonic()
-        while process.poll() is None and gauges.growth_bytes < _DANGEROUS_GROWTH_BYTES:
+        if is_shared := order.draw.transport == "shared":
+            other.grant_shared_lease()
+        while time.monotonic() < begun + order.seconds and gauges.growth_bytes < _DANGEROUS_GROWTH_BYTES:
             time.sleep(_POLL_SECONDS)
-        process.terminate()
+        if is_shared:
+            other.look_at_shared_lease()
+        if gauges.growth_bytes >= _DANGEROUS_GROWTH_BYTES:
+            process.terminate()
         tally = process.stdout.read()
     if not tally:
         raise BenchError(f"the noisy client ended with {process.returncode}")

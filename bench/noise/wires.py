@@ -5,22 +5,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import socket
+import random
 import struct
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from typing import Final
 
 import httptools
 
-from ..address import HOST
-from .calls import Transport
+from ..address import Address
+from .calls import RENEW_SECONDS, Transport
 from .encoding import Encoded
+from .line import ENDINGS, SLOW_BYTES_PER_SECOND, Line
 
 _PAUSE_SECONDS: Final = 0.05
 _SLOW_PIECES: Final = 30
-_SLOW_READ_BYTES: Final = 4096
-_READ_BYTES: Final = 1 << 20
+_SLOW_READ_BYTES_PER_SECOND: Final = 80_000
 _CANCEL_AFTER_SECONDS: Final = (0.002, 0.02, 0.1, 0.3)
 _MOST_ATTEMPTS: Final = 100_000
 _SILENCE_SECONDS: Final = 0.2
@@ -40,13 +41,15 @@ class Tally:
     written_bytes: int = 0
     """Of the calls that ask the members to store something."""
     disconnects: int = 0
+    keep_alives: int = 0
+    """The streams that the quiet client on a shared connection has opened. It needs one, unless the member ends it."""
 
 
 @dataclass
 class Job:
     """What all connections of one kind share. `calls_left` bounds their calls."""
 
-    port: int
+    address: Address
     request: Encoded
     manner: str
     at_once: int
@@ -54,6 +57,9 @@ class Job:
     writes: bool
     is_endless: bool
     tally: Tally
+    has_slow_link: bool = False
+    renewal: Encoded | None = None
+    """Of the quiet client that shares the first connection."""
 
     def take(self) -> int:
         """The number of calls in the next round of a connection."""
@@ -75,22 +81,21 @@ class Job:
 
 
 class Link:
-    """A socket that sends and reads in the job's manner."""
+    """A line that is used in the job's manner."""
 
-    def __init__(self, job: Job, number: int, raw: socket.socket) -> None:
+    def __init__(self, job: Job, number: int, line: Line) -> None:
         self.job = job
         self.number = number
-        self._socket = raw
-        self._loop = asyncio.get_running_loop()
+        self.line = line
         self._rounds = itertools.count(number)
 
     async def send(self, data: bytes | memoryview) -> None:
-        await self._loop.sock_sendall(self._socket, data)
+        await self.line.send(data)
         self.job.tally.sent_bytes += len(data)
 
     async def pieces(self, data: bytes) -> AsyncIterator[memoryview]:
         is_slow = self.job.manner == "slow-send"
-        size = len(data) // _SLOW_PIECES + 1 if is_slow else len(data)
+        size = len(data) // _SLOW_PIECES + 1 if is_slow else len(data) + 1
         for at in range(0, len(data), size):
             yield memoryview(data)[at : at + size]
             if is_slow:
@@ -98,11 +103,7 @@ class Link:
 
     async def receive(self) -> bytes:
         """Raises EOFError."""
-        is_slow = self.job.manner == "slow-read"
-        await asyncio.sleep(_PAUSE_SECONDS if is_slow else 0)
-        data = await self._loop.sock_recv(self._socket, _SLOW_READ_BYTES if is_slow else _READ_BYTES)
-        if not data:
-            raise EOFError
+        data = await self.line.receive()
         self.job.tally.received_bytes += len(data)
         return data
 
@@ -114,19 +115,23 @@ class Link:
 
 
 async def keep_calling(job: Job, transport: Transport, number: int) -> None:
-    """One connection, and a new one whenever it ends, until the job has no calls left."""
+    """One connection, and a new one whenever it ends, until the job has no calls left.
+
+    One that vanishes lives for 0.3 ms to 2 s: it may end in the handshake, in a request or in a response."""
+    is_shared = transport == "shared" and number == 0
+    wire = _WIRES["grpc" if transport == "shared" and not is_shared else transport]
+    rate, source = SLOW_BYTES_PER_SECOND * job.has_slow_link, random.Random(number)
     for attempt in itertools.count(number):
-        if not job.calls_left:
+        if not (job.calls_left or is_shared):
             return
-        with socket.socket() as raw:
-            raw.setblocking(False)
-            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # leaves no port in TIME_WAIT
-            if job.manner == "slow-read":
-                raw.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _SLOW_READ_BYTES)
+        lifetime = 10 ** source.uniform(-3.5, 0.3) if job.manner == "vanish" and not is_shared else None
+        with contextlib.closing(Line(rate, _SLOW_READ_BYTES_PER_SECOND if job.manner == "slow-read" else rate)) as line:
             try:
-                await asyncio.get_running_loop().sock_connect(raw, (HOST, job.port))
-                await _WIRES[transport](Link(job, attempt, raw))
+                async with asyncio.timeout(lifetime):
+                    await line.connect(job.address)
+                    await wire(Link(job, attempt, line))
+            except* TimeoutError:
+                await line.prepare_ending(source.choice(ENDINGS))
             except* (OSError, EOFError):
                 job.tally.disconnects += 1
                 await asyncio.sleep(_PAUSE_SECONDS)
@@ -200,6 +205,7 @@ _CANCEL: Final = struct.pack(">I", 8)
 _DEFAULT_WINDOW: Final = 65_535
 _WIDE_WINDOW: Final = 1 << 30
 _FRAME_BYTES: Final = 16_384
+_STATUS_200: Final = b"\x88"
 
 
 @dataclass
@@ -208,9 +214,10 @@ class _Stream:
     """The member's updates of the window, minus the bytes that were sent."""
     is_sent: bool = False
     has_data: bool = False
+    is_ok: bool = False
 
 
-class _Grpc:
+class _Http2:
     """HTTP/2 with flow control. The calls of a round send one after the other, or slowly side by side. Every other slow
     reader also never widens the windows of its streams."""
 
@@ -221,9 +228,10 @@ class _Grpc:
         self._streams: dict[int, _Stream] = {}
         self._window = self._stream_window = _DEFAULT_WINDOW
         self._unreturned = 0
-        self._output = bytearray(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+        self._output = deque([b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"])
+        self._output_bytes = len(self._output[0])
         self._has_output = asyncio.Event()
-        self._has_input = asyncio.Event()
+        self._has_moved = asyncio.Event()
 
     async def run(self) -> None:
         is_narrow = self._job.manner == "slow-read" and self._link.number % 2
@@ -232,16 +240,19 @@ class _Grpc:
         self._frame(_WINDOW_UPDATE, 0, 0, struct.pack(">I", _WIDE_WINDOW))
         async with asyncio.TaskGroup() as tasks:
             background = [tasks.create_task(self._read()), tasks.create_task(self._write())]
-            while calls := self._job.take():
-                await self._round(calls)
+            await self._call()
             for task in background:
                 task.cancel()
+
+    async def _call(self) -> None:
+        while calls := self._job.take():
+            await self._round(calls)
 
     async def _round(self, calls: int) -> None:
         request = self._job.request
         self._streams = {next(self._ids): _Stream() for _ in range(calls)}
         for stream in self._streams:
-            self._frame(_HEADERS, _END_HEADERS, stream, request.head)
+            self._frame(_HEADERS, _END_HEADERS | _END_STREAM * (not request.body), stream, request.head)
         left = len(request.body)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._link.patience()):
@@ -250,7 +261,7 @@ class _Grpc:
                     for stream in list(self._streams):
                         await self._send(stream, piece, ends=not (left or self._job.is_endless))
                 while self._streams:
-                    await self._input()
+                    await self._progress()
         for stream in self._streams:
             self._frame(_RESET, 0, stream, _CANCEL)
         self._job.give_back(sum(not stream.is_sent for stream in self._streams.values()))
@@ -258,8 +269,8 @@ class _Grpc:
     async def _send(self, number: int, data: memoryview, *, ends: bool) -> None:
         while data and (stream := self._streams.get(number)):
             size = min(len(data), _FRAME_BYTES, self._window, self._stream_window + stream.credit)
-            if size <= 0:
-                await self._input()
+            if size <= 0 or self._must_wait():
+                await self._progress()
                 continue
             self._window -= size
             stream.credit -= size
@@ -267,20 +278,28 @@ class _Grpc:
             self._frame(_DATA, _END_STREAM * stream.is_sent, number, data[:size])
             data = data[size:]
 
-    async def _input(self) -> None:
-        self._has_input.clear()
-        await self._has_input.wait()
+    def _must_wait(self) -> bool:
+        return self._output_bytes > self._link.line.piece_bytes
+
+    async def _progress(self) -> None:
+        self._has_moved.clear()
+        await self._has_moved.wait()
 
     def _frame(self, kind: int, flags: int, stream: int, payload: bytes | memoryview) -> None:
-        self._output += struct.pack(">IBI", len(payload) << 8 | kind, flags, stream)
-        self._output += payload
+        self._output.append(struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload)
+        self._output_bytes += 9 + len(payload)
         self._has_output.set()
 
     async def _write(self) -> None:
         while await self._has_output.wait():
             self._has_output.clear()
-            output, self._output = self._output, bytearray()
-            await self._link.send(memoryview(output))
+            while self._output:
+                piece = bytearray()
+                while self._output and len(piece) < self._link.line.piece_bytes:
+                    piece += self._output.popleft()
+                await self._link.send(memoryview(piece))
+                self._output_bytes -= len(piece)
+                self._has_moved.set()
 
     async def _read(self) -> None:
         data = b""
@@ -301,7 +320,7 @@ class _Grpc:
             if self._unreturned > _WIDE_WINDOW // 2:
                 self._frame(_WINDOW_UPDATE, 0, 0, struct.pack(">I", self._unreturned))
                 self._unreturned = 0
-            self._has_input.set()
+            self._has_moved.set()
 
     def _on_connection(self, kind: int, flags: int, _: int, payload: memoryview) -> None:
         if kind == _WINDOW_UPDATE:
@@ -322,17 +341,64 @@ class _Grpc:
             return
         if kind == _WINDOW_UPDATE:
             stream.credit += int.from_bytes(payload)
+        elif kind == _HEADERS:
+            stream.is_ok |= payload[:1] == _STATUS_200
         elif kind == _DATA and not stream.has_data:
             stream.has_data = True
-            self._job.count(True)
-        if kind == _RESET or (kind in (_DATA, _HEADERS) and flags & _END_STREAM):
+            self._job.count(stream.is_ok)
+        if _ends_stream(kind, flags):
             del self._streams[number]
             if not stream.has_data:
                 self._job.count(False)
 
 
+class _Shared(_Http2):
+    """A quiet client renews its lease on the same connection, and waits for no response. As in gRPC's libraries, its
+    stream need not wait until the others have sent everything."""
+
+    _is_renewal_due = False
+    _keep_alive = 0
+
+    async def _call(self) -> None:
+        renewal = self._job.renewal
+        assert renewal
+        self._job.tally.keep_alives += 1
+        self._keep_alive = next(self._ids)
+        self._frame(_HEADERS, _END_HEADERS, self._keep_alive, renewal.head)
+        while self._output:
+            await self._progress()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(super()._call())
+            while True:
+                await asyncio.sleep(RENEW_SECONDS)
+                await self._renew(renewal.body)
+
+    async def _renew(self, message: bytes) -> None:
+        self._is_renewal_due = True
+        while self._window < len(message):
+            await self._progress()
+        self._is_renewal_due = False
+        self._window -= len(message)
+        self._frame(_DATA, 0, self._keep_alive, message)
+        self._output.rotate()
+
+    def _must_wait(self) -> bool:
+        return self._is_renewal_due or super()._must_wait()
+
+    def _on_stream(self, kind: int, flags: int, number: int, payload: memoryview) -> None:
+        if number == self._keep_alive and _ends_stream(kind, flags):
+            raise EOFError
+        super()._on_stream(kind, flags, number, payload)
+
+
+def _ends_stream(kind: int, flags: int) -> bool:
+    return kind == _RESET or (kind in (_DATA, _HEADERS) and bool(flags & _END_STREAM))
+
+
 _WIRES: Final[Mapping[Transport, Callable[[Link], Awaitable[None]]]] = {
-    "grpc": lambda link: _Grpc(link).run(),
+    "grpc": lambda link: _Http2(link).run(),
+    "shared": lambda link: _Shared(link).run(),
+    "http2": lambda link: _Http2(link).run(),
     "gateway": lambda link: _Http(link).run(),
     "http": lambda link: _Http(link).run(),
     "websocket": _websocket,

@@ -16,9 +16,10 @@ from bench.errors import BenchError
 from bench.noise import draws
 from bench.noise.draws import Draw
 from bench.noise.trial import SECONDS, Seen
+from tests.jepsen.at_rest import AtRest
 from tests.jepsen.checks.noise import promise_kept, slowest
-from tests.jepsen.faults.noisy_client import try_on
-from tests.jepsen.verdict import Verdict, violated, worst
+from tests.jepsen.faults.noisy_client import equip, try_on
+from tests.jepsen.verdict import PASSED, Verdict, violated, worst
 from tests.support.cluster import Cluster
 
 
@@ -49,12 +50,24 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return 0 if worst(verdicts) == "passed" else 1
 
 
+def on_new_cluster(draw: Draw, seconds: float, program: Sequence[str] | None = None) -> tuple[Seen, Verdict]:
+    """Also returns the verdict of "at rest". Another program lacks the metrics for it, and passes."""
+    with Cluster(3, program=program, flags=["--enable-v2=true"], start=False) as cluster:
+        equip(cluster, draw.tokens, has_tls=draw.tls == "on")
+        cluster.start()
+        if program:
+            return try_on(cluster, draw, seconds), PASSED
+        at_rest, verdicts = AtRest(cluster.members), [Verdict("void", "the clients could not finish")]
+        return try_on(cluster, draw, seconds, lambda: verdicts.append(at_rest.verdict())), verdicts[-1]
+
+
 def _try(draw: Draw, seconds: float, program: Sequence[str] | None) -> Verdict:
     figures = ""
     try:
-        with Cluster(3, program=program, flags=["--enable-v2=true"]) as cluster:
-            seen = try_on(cluster, draw, seconds)
-            verdict, figures = promise_kept(seen), _figures(seen)
+        seen, rest = on_new_cluster(draw, seconds, program)
+        verdict, figures = promise_kept(seen), _figures(seen)
+        if rest != PASSED:
+            verdict = Verdict(worst([verdict, rest]), "; ".join(filter(None, [verdict.reason, rest.reason])))
     except (BenchError, OSError) as error:
         verdict = Verdict("void", f"before the noise: {error}")
     except AssertionError as logs:

@@ -6,6 +6,7 @@ import random
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from bench.noise.draws import TOKENS
 from tests.jepsen.faults import FAULTS
 from tests.jepsen.faults.noisy_client import NoisyClient
 from tests.jepsen.run import Plan
@@ -61,7 +62,7 @@ def noisy(choice: Choice) -> list[Plan]:
     users = {name: WORKLOADS[name] for name in choice.workloads or NOISY_WORKLOADS}
     rest = f"WORKLOAD={','.join(users)} FAULT={NoisyClient.name} SECONDS={choice.seconds:g}"
     return [
-        Plan(seed, choice.seconds, 3, users, [NoisyClient()], f"make jepsen SEED={seed} {rest}")
+        Plan(seed, choice.seconds, 3, users, [NoisyClient(TOKENS[seed % 2])], f"make jepsen SEED={seed} {rest}")
         for seed in range(choice.seed, choice.seed + (choice.runs or 1))
     ]
 

@@ -23,6 +23,7 @@ def promise_kept(seen: Seen) -> Verdict:
         *([f"{seen.elections} elections"] if seen.elections else []),
         *([f"lost {', '.join(seen.losses)}"] if seen.losses else []),
         *([f"{len(seen.failures)} failures, first {seen.failures[0]}"] if seen.failures else []),
+        *(["the keep-alive stream on the shared connection has ended"] if seen.noise.keep_alives > 1 else []),
     ]
     is_frozen = seen.longest_stall_ms >= FROZEN_MS
     broken = [*([] if is_frozen else timely), *_events(seen), *_memory(seen)]

@@ -24,6 +24,8 @@ def waiting(ms, machine_ms=0):
         ({"elections": 1}, "violated", "1 elections"),
         ({"losses": ["the lease on m1"]}, "violated", "lost the lease on m1"),
         ({"failures": ["the watch has ended"]}, "violated", "the watch has ended"),
+        ({"noise": Tally(sent_bytes=1, keep_alives=1)}, "passed", ""),
+        ({"noise": Tally(sent_bytes=1, keep_alives=2)}, "violated", "shared connection has ended"),
         ({"wrong_events": 3}, "violated", "3 events"),
         ({"growth_bytes": 400 * MIB}, "passed", ""),
         ({"growth_bytes": 401 * MIB}, "violated", "401 MiB, allowed 400"),
