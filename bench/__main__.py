@@ -17,18 +17,23 @@ import click
 
 from . import large, plots
 from .errors import BenchError
-from .files import DATA, ETCD_V3, NO_ETCD_V3, allow_open_files, result_path
+from .files import DATA, ETCD_V3, NEWEST_ETCD, NO_ETCD_V3, NO_NEWEST_ETCD, allow_open_files, result_path
 from .generators import limits
 from .machine import describe, one_sync
 from .plain import checkout_as, plain_etcdpy
 from .quiet import MUCH_BYTES, size_of, wait_until_quiet
 from .report import markdown, quantity
-from .result import ETCD, ETCD_FOR_V3, ETCDPY, Result
+from .result import ETCD, ETCD_FOR_GO_CLIENT, ETCD_FOR_V3, ETCDPY, Result
 from .scale import FULL, QUICK, Scale
 from .servers import Product
 from .versions import BASELINE, comparison
-from .workloads import AGAINST_ETCD_V3, HEADLINES, ONCE, PARTS, QUICK_PARTS, Figure, Figures
+from .workloads import AGAINST_ETCD_V3, GO_CLIENT, HEADLINES, ONCE, PARTS, QUICK_PARTS, Figure, Figures
 from .wrk import check_installed
+
+_NEWER_ETCDS = (
+    (ETCD_FOR_V3, AGAINST_ETCD_V3, Product(ETCD, str(ETCD_V3)), NO_ETCD_V3),
+    (ETCD_FOR_GO_CLIENT, frozenset({GO_CLIENT}), Product(ETCD, str(NEWEST_ETCD), has_v2=False), NO_NEWEST_ETCD),
+)
 
 
 @click.command()
@@ -44,6 +49,8 @@ from .wrk import check_installed
     help="Compare with this checkout of etcdpy instead of etcd, and only print the result.",
 )
 @click.option("--rounds", type=click.IntRange(1), help="The number of rounds.  [default: 3, or 1 with --quick]")
+@click.option("--seconds", type=click.IntRange(1), help="The length of each load.  [default: 4, or 1 with --quick]")
+@click.option("--no-plain", is_flag=True, help="Don't repeat the headline rows with plain Python.")
 @click.option("--only", type=click.Choice([ETCD, ETCDPY, BASELINE]), help="Measure only this server.")
 def main(
     *,
@@ -53,6 +60,8 @@ def main(
     etcdpy: str,
     baseline: Path | None,
     rounds: int | None,
+    seconds: int | None,
+    no_plain: bool,
     only: str | None,
 ) -> None:
     """Compare the performance of etcdpy and etcd, and write the results to bench/results/."""
@@ -61,7 +70,7 @@ def main(
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # runs every `finally`, so no server is left running
     DATA.mkdir(exist_ok=True)
     scale = QUICK if quick else FULL
-    scale = scale._replace(rounds=rounds or scale.rounds)
+    scale = scale._replace(rounds=rounds or scale.rounds, seconds=seconds or scale.seconds)
     chosen = parts or (QUICK_PARTS if quick else tuple(PARTS))
     try:
         allow_open_files()
@@ -70,7 +79,7 @@ def main(
             return
         products = _products(etcd, etcdpy)
         with plain_etcdpy() as plain:
-            result = _measure(products, None if quick else plain, scale, chosen, only)
+            result = _measure(products, None if quick or no_plain else plain, scale, chosen, only)
     except BenchError as error:
         raise click.ClickException(str(error)) from error
     click.echo(markdown(result))
@@ -90,20 +99,23 @@ def _measure(
     products: tuple[Product, Product], plain: Product | None, scale: Scale, parts: tuple[str, ...], only: str | None
 ) -> Result:
     versions = {product.name: product.version() for product in products}
-    for_v3 = (Product(ETCD, str(ETCD_V3)), products[1]) if ETCD_V3.exists() else products
-    if AGAINST_ETCD_V3.intersection(parts):
-        versions[ETCD_FOR_V3] = for_v3[0].version()
-        if for_v3 is products:
-            _say(f"{NO_ETCD_V3}. The v3 API is compared with etcd {versions[ETCD]}.")
+    etcds = dict.fromkeys(parts, products[0])
+    for title, its_parts, newer, missing in _NEWER_ETCDS:
+        if chosen := its_parts.intersection(parts):
+            if not Path(newer.program).exists():
+                _say(f"{missing}. The v3 API is compared with etcd {versions[ETCD]}.")
+                continue
+            versions[title] = newer.version()
+            etcds |= dict.fromkeys(chosen, newer)
     also = (plain,) if plain else ()
     result = Result(_now(), scale, describe(DATA), versions, {}, {product.name: [] for product in products + also}, [])
-    if not {*large.PARTS, "disk"} >= set(parts):  # these use none of the generators
+    if not {*large.PARTS, "disk", "https", GO_CLIENT} >= set(parts):  # these use none of the generators
         _collect(limits(scale), result.limits, "generators")
     for number in range(1, scale.rounds + 1):
         for rounds in result.rounds.values():
             rounds.append({})
         for part in parts if number == 1 else (part for part in parts if part not in ONCE):
-            compared = for_v3 if part in AGAINST_ETCD_V3 else products
+            compared = etcds[part], products[1]
             for product in compared + also if part in HEADLINES else compared:
                 if only in (None, product.name):
                     _measure_part(result, product, part, f"round {number}/{scale.rounds} {product.name} {part}")

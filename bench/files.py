@@ -14,6 +14,9 @@ DATA: Final = _CHECKOUT / "data"
 ETCD_V3: Final = _CHECKOUT / "build" / "etcd-3.5.36" / "etcd"
 """The etcd with which the v3 API is compared. No distribution has this version."""
 NO_ETCD_V3: Final = "no etcd 3.5.36: `make etcd-v3` builds it with Go"
+NEWEST_ETCD: Final = _CHECKOUT / "build" / "etcd-3.7.5" / "etcd"
+"""The etcd for the headline figures of v3."""
+NO_NEWEST_ETCD: Final = "no etcd 3.7.5: `make programs` builds it with Go"
 
 CONDA_PROGRAMS: Final = _CHECKOUT / "build" / "conda" / "bin"
 

@@ -24,8 +24,8 @@ from .usage import cpu_seconds
 
 Figures = Generator[tuple[str, float], None, None]
 
-SHAPES = ((64, 1), (4, 16))
-"""Connections, and calls in flight on each."""
+CONNECTIONS = 64
+"""Each has one call in flight. `go_client.py` has several on each connection."""
 WORKS = ("put", "txn", "range")
 WATCH_SHAPES = ((WATCHERS, 1), (1, WATCHERS))
 LISTED_VALUE_BYTES = 2048
@@ -42,6 +42,10 @@ class Load(NamedTuple):
     p50_ms: float
     p99_ms: float
     max_ms: float
+
+    @property
+    def rate(self) -> float:
+        return self.calls / self.seconds
 
 
 def plain(product: Product, directory: Path, scale: Scale) -> Figures:
@@ -114,14 +118,12 @@ def _calls(name: str, cluster: Cluster, scale: Scale, **flags: object) -> Iterat
     leader = cluster.leader()
     load([leader], work="put", calls=16, **flags)
     for work in WORKS:
-        for connections, calls in SHAPES:
-            before = cpu_seconds(cluster.members)
-            duration = f"{scale.seconds}s"
-            found = load([leader], work=work, connections=connections, calls=calls, duration=duration, **flags)
-            figure = f"{name}.{work}.{connections}x{calls}"
-            yield f"{figure}.rate", found.calls / found.seconds
-            yield f"{figure}.p99.ms", found.p99_ms
-            yield f"{figure}.cpu.µs", (cpu_seconds(cluster.members) - before) / found.calls * 1e6
+        before = cpu_seconds(cluster.members)
+        found = load([leader], work=work, connections=CONNECTIONS, duration=f"{scale.seconds}s", **flags)
+        figure = f"{name}.{work}.{CONNECTIONS}x1"
+        yield f"{figure}.rate", found.rate
+        yield f"{figure}.p99.ms", found.p99_ms
+        yield f"{figure}.cpu.µs", (cpu_seconds(cluster.members) - before) / found.calls * 1e6
 
 
 class _MutualCertificates(tls.Certificates):

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
+import statistics
 from collections.abc import Iterator, Sequence
 
-from .result import ETCD, ETCD_FOR_V3, ETCDPY, Result
-from .rows import RowResult, median_of
+from .real_clients import LEADER_CPU
+from .result import ETCD, ETCD_FOR_GO_CLIENT, ETCD_FOR_V3, ETCDPY, Result
+from .rows import RowResult, evaluate, median_of, table
 from .workloads import Figures
 
 
 def markdown(result: Result) -> str:
     """The whole report."""
-    return (
-        "\n".join([*_head(result), "", *_table(result), "", *_curves(result), "", *_limits(result), *_failures(result)])
-        + "\n"
-    )
+    sections = [section(result) for section in (_head, _table, _leader_cpu, _curves, _limits)]
+    return "\n".join(["\n\n".join(filter(None, map("\n".join, sections))), *_failures(result)]) + "\n"
 
 
 def _head(result: Result) -> Iterator[str]:
@@ -35,6 +35,11 @@ def _head(result: Result) -> Iterator[str]:
     )
     if ETCD_FOR_V3 in result.versions:
         yield f"- the rows for v3 compare with etcd {result.versions[ETCD_FOR_V3]}"
+    if ETCD_FOR_GO_CLIENT in result.versions:
+        yield f"- the rows of the Go client compare with etcd {result.versions[ETCD_FOR_GO_CLIENT]}"
+    rates = [one for one in result.row_results() if one.row.figure.startswith("go.") and one.row.unit == "/s"]
+    if ratios := [one.ratio for one in rates if one.ratio]:
+        yield f"- the geometric mean of the Go client's {len(ratios)} ratios is {statistics.geometric_mean(ratios):.2f}"
 
 
 def _table(result: Result) -> Iterator[str]:
@@ -46,6 +51,15 @@ def _table(result: Result) -> Iterator[str]:
         yield from ("", "The headline rows with plain Python, which is what `pip install` gives:", "")
         yield from ("| work | etcd | etcdpy | ratio |", "|---|---:|---:|---:|")
         yield from (f"| {row_result.row.work} | {_figures(row_result)} |" for row_result in plain)
+
+
+def _leader_cpu(result: Result) -> Iterator[str]:
+    rows = (row._replace(figure=row.figure.removesuffix("rate") + LEADER_CPU, unit="µs") for row in table(result.scale))
+    found = (evaluate(row, result.rounds[ETCD], result.rounds[ETCDPY]) for row in rows)
+    if measured := [one for one in found if one.etcd or one.etcdpy]:
+        yield "The leader's CPU time for each call. etcd spreads it over all cores, and etcdpy uses one:"
+        yield from ("", "| work | etcd | etcdpy | ratio |", "|---|---:|---:|---:|")
+        yield from (f"| {row_result.row.work} | {_figures(row_result)} |" for row_result in measured)
 
 
 def _line(row_result: RowResult) -> str:

@@ -13,6 +13,7 @@ from .workloads import Figures
 ETCD, ETCDPY = "etcd", "etcdpy"
 PLAIN = "etcdpy as plain Python"
 ETCD_FOR_V3 = "etcd for v3"
+ETCD_FOR_GO_CLIENT = "etcd for the Go client"
 
 
 class Result(NamedTuple):

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import itertools
 import statistics
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from . import grpc, large, noisy, stalls
+from . import go_client, grpc, h2load, large, noisy, stalls
 from .scale import PACE, WATCHERS, Scale
 from .workloads import Figures
 
@@ -69,16 +68,16 @@ def table(scale: Scale) -> tuple[Row, ...]:
     """The rows in the order of the report."""
     keys, most, few = f"{scale.restart_keys:,} keys", f"{scale.most_stored:,}", f"{scale.stored[0]:,}"
     return (
+        *_https_rows(),
+        *_go_client_rows(),
         Row("PUT on the leader, 64 connections", "put.64.rate", "/s", at_least(2.0)),
         Row("PUT on the leader, 256 connections", "put.256.rate", "/s", at_least(2.5)),
         Row("PUT on the leader, 1 connection, p50", "put.1.p50.ms", "ms", at_most(0.9)),
         Row("PUT through a follower, 64 connections", "put.follower.rate", "/s", at_least(2.0)),
         Row("GET, 64 connections", "get.rate", "/s", at_least(1.7)),
         Row("GET quorum=true, 64 connections", "get.quorum.rate", "/s", at_least(3.0)),
-        Row("PUT over HTTPS, 64 connections", "https.put.rate", "/s", at_least(1.7)),
-        Row("GET over HTTPS, 64 connections", "https.get.rate", "/s", at_least(1.5)),
         Row(
-            "PUT with a password on each, against PUT without", "auth.held.part", "", at_least(0.8, against_etcd=False)
+            "PUT with a password on each, against PUT without", "auth.held.part", "", at_least(0.85, against_etcd=False)
         ),
         Row("PUT on the leader, 64 connections, p99", "put.64.p99.ms", "ms", at_most(1.0)),
         Row(
@@ -134,14 +133,30 @@ def table(scale: Scale) -> tuple[Row, ...]:
     )
 
 
+def _https_rows() -> Iterator[Row]:
+    for method, direct_goal in (("put", 1.76), ("get", 1.63)):
+        work = f"{method.upper()} over HTTPS"
+        for name, transport in h2load.TRANSPORTS.items():
+            goal = at_least(direct_goal if name == "http1" else 1.5)
+            yield Row(f"{work}, {transport.title}", f"https.{name}.{method}.rate", "/s", goal)
+        figure, goal = f"https.proxy.{method}.held.part", at_least(0.9, against_etcd=False)
+        yield Row(f"{work} with a proxy's headers, against without", figure, "", goal)
+
+
+def _go_client_rows() -> Iterator[Row]:
+    goals = {"keep_alive": 0.55, "watch": 1.2, "keys": 1.2, "lock": 1.3, "alone": 1.3, "connect": 1.3}
+    for name, kind in go_client.KINDS.items():
+        callers = f"{kind.callers} callers" if kind.callers > 1 else "one caller"
+        yield Row(f"Go client: {kind.title}, {callers}", f"go.{name}.rate", "/s", at_least(goals.get(name, 2)))
+    yield Row("Go client: KeepAliveOnce, against Put", "go.keep_alive.held.part", "", at_least(1, against_etcd=False))
+
+
 def _grpc_rows(scale: Scale) -> Iterator[Row]:
     works = {"put": "Put", "txn": "Txn with a compare and a put", "range": "linearizable Range of one key"}
     for part, how in (("grpc", ""), ("grpc.tls", " with mutual TLS"), ("grpc.token", " with a token")):
-        for work, (connections, calls) in itertools.product(grpc.WORKS, grpc.SHAPES):
-            shape = f"{connections} connections" + (f" with {calls} calls each" if calls > 1 else "")
-            yield Row(
-                f"gRPC{how}: {works[work]}, {shape}", f"{part}.{work}.{connections}x{calls}.rate", "/s", at_least(2)
-            )
+        for work in grpc.WORKS:
+            title = f"gRPC{how}: {works[work]}, {grpc.CONNECTIONS} connections"
+            yield Row(title, f"{part}.{work}.{grpc.CONNECTIONS}x1.rate", "/s", at_least(2))
     yield Row(f"gRPC: {grpc.listed_keys(scale):,} keys of 2 KB in pages of 500", "grpc.list.ms", "ms", at_most(1))
     for connections, watches in grpc.WATCH_SHAPES:
         work = f"gRPC: 1 put to {WATCHERS:,} watches on {'one stream' if connections == 1 else 'as many connections'}"

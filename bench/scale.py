@@ -15,7 +15,7 @@ V3_PACE = 2_000
 
 
 class Scale(NamedTuple):
-    """The sizes of one run. `seconds` is the length of each wrk measurement."""
+    """The sizes of one run. `seconds` is the length of each load."""
 
     name: str
     rounds: int
@@ -49,7 +49,7 @@ class Scale(NamedTuple):
 FULL = Scale(
     name="full",
     rounds=3,
-    seconds=5,
+    seconds=4,
     connections=(1, 16, 64, 256),
     fan_out_writes=15,
     stored=(1_000, 100_000, 250_000, 500_000),

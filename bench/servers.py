@@ -35,6 +35,7 @@ class Product(NamedTuple):
 
     name: str
     program: str
+    has_v2: bool = True
 
     def version(self) -> str:
         """The version from the program's own output."""
@@ -60,6 +61,7 @@ class Member(NamedTuple):
     address: Address
     data_dir: Path
     process: subprocess.Popen[bytes]
+    has_v2: bool = True
 
     def resident_bytes(self) -> int:
         """Resident memory of the process (VmRSS of proc(5))."""
@@ -78,6 +80,9 @@ class Member(NamedTuple):
             raise BenchError(f"{self.name} ended with {self.process.returncode}:\n{_tail(self)}")
 
     def is_leader(self) -> bool:
+        if not self.has_v2:
+            status = self.address.post_json("/v3/maintenance/status", {})
+            return bool(status.get("leader") == status["header"]["member_id"])
         return bool(self.address.get_json("/v2/stats/self")["state"] == "StateLeader")
 
     def is_healthy(self) -> bool:
@@ -147,13 +152,13 @@ def start(planned: Plan, number: int, flags: Sequence[str]) -> Member:
     command = [planned.product.program, *_flags(planned, number, address), "--data-dir", str(data_dir), *flags]
     with _log(planned.directory, name).open("ab") as log:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
-    return Member(name, address, data_dir, process)
+    return Member(name, address, data_dir, process, planned.product.has_v2)
 
 
 def _flags(planned: Plan, number: int, address: Address) -> list[str]:
     peers = [f"http://{HOST}:{port}" for port in planned.peer_ports]
     flags = [
-        "--enable-v2=true",
+        *(["--enable-v2=true"] if planned.product.has_v2 else []),
         "--log-level=error",
         *("--name", f"m{number}"),
         *("--listen-client-urls", address.url, "--advertise-client-urls", address.url),

@@ -15,11 +15,12 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from . import grpc, kubernetes, large, noisy, paced, stalls, tls, watchers, wrk
+from . import grpc, kubernetes, large, noisy, paced, stalls, watchers, wrk
 from .address import Address
 from .disk_space import disk_space
 from .errors import BenchError
 from .loader import load
+from .real_clients import https, with_go_client
 from .requests import V3_KEYS_AT_ONCE, Request, get, get_quorum, put, v3_put, v3_put_many, v3_range
 from .scale import KEYS, PACE, V3_PACE, WATCHERS, Scale
 from .servers import Cluster, Plan, Product, fixed_responder, plan, run
@@ -46,16 +47,6 @@ def traffic(product: Product, directory: Path, scale: Scale) -> Generator[Figure
         yield from _load("put.follower", wrk.run(follower, USUAL_CONNECTIONS, scale.seconds, put))
         yield from _load("get", wrk.run(leader, USUAL_CONNECTIONS, scale.seconds, get))
         yield from _load("get.quorum", wrk.run(leader, USUAL_CONNECTIONS, scale.seconds, get_quorum))
-
-
-def https(product: Product, directory: Path, scale: Scale) -> Generator[Figure, None, None]:
-    """Reads and writes in HTTPS."""
-    directory.mkdir(parents=True)
-    with run(plan(product, directory, tls.issue(directory))) as cluster:
-        leader = cluster.leader().address
-        load(leader, 0, KEYS)
-        yield from _load("https.put", wrk.run(leader, USUAL_CONNECTIONS, scale.seconds, put))
-        yield from _load("https.get", wrk.run(leader, USUAL_CONNECTIONS, scale.seconds, get))
 
 
 def watch(product: Product, directory: Path, scale: Scale) -> Generator[Figure, None, None]:
@@ -128,14 +119,17 @@ def enable_auth(address: Address) -> str:
 
 
 PARTS: dict[str, Part] = {"traffic": traffic, "https": https, "auth": auth, "watch": watch, "store": store, "v3": v3}
-PARTS |= {**grpc.PARTS, "stalls": stalls.stalls, "leases": stalls.lease_stalls, "move": move}
+GO_CLIENT = "go-client"
+"""This part compares with etcd 3.7.5."""
+PARTS |= {GO_CLIENT: with_go_client, **grpc.PARTS}
+PARTS |= {"stalls": stalls.stalls, "leases": stalls.lease_stalls, "move": move}
 PARTS |= {"kube": kubernetes.idle, "noisy": noisy.noisy, "disk": disk_space, **large.PARTS}
 ONCE = frozenset({"store", "v3", "stalls", "leases", "move", "kube", "noisy", "disk", *large.PARTS})
 """These parts load much data or start Kubernetes or many clusters, and run only in the first round."""
-QUICK_PARTS = ("traffic", "https", "auth", "watch", "store", "v3", "grpc")
+QUICK_PARTS = ("traffic", "https", "auth", "watch", "store", "v3", GO_CLIENT)
 AGAINST_ETCD_V3 = frozenset({"v3", *grpc.PARTS, "stalls", "leases", "move", "kube", "noisy", "disk", *large.PARTS})
 """These parts compare with etcd 3.5.36."""
-HEADLINES = frozenset({"traffic", "https", "grpc"})
+HEADLINES = frozenset({"https", GO_CLIENT})
 """These parts also measure plain Python."""
 
 

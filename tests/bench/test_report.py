@@ -40,6 +40,14 @@ def test_plain_python_has_its_own_rows():
     assert "PUT on the leader" not in plain
 
 
+def test_the_report_has_the_leaders_cpu_time_and_the_mean_of_the_go_clients_ratios():
+    etcd = {"go.put.rate": 10.0, "go.lock.rate": 10.0, "go.put.leader.µs": 80.0, "go.keep_alive.held.part": 3.0}
+    ours = {"go.put.rate": 40.0, "go.lock.rate": 10.0, "go.put.leader.µs": 20.0, "go.keep_alive.held.part": 1.0}
+    head, _, times = markdown(result(etcd, ours)).partition("The leader's CPU time")
+    assert "2 ratios is 2.00" in head
+    assert line(times, "Go client") == "| Go client: Put, 64 callers | 80 µs | 20 µs | 0.25 |"
+
+
 def test_missed_goals_are_marked() -> None:
     assert line(markdown(result({"get.rate": 10.0}, {"get.rate": 11.0})), "GET, 64").endswith("| 1.10 | **no** |")
 
