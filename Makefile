@@ -213,7 +213,7 @@ build/etcd-tests-%/robustness.test: $(wildcard tests/etcd/robustness/*.go) | bui
 
 build/conda/bin/coredns:
 	micromamba create --quiet --yes --prefix $(CURDIR)/build/conda --override-channels --channel conda-forge \
-		kubernetes-server=1.34 kubernetes-client=1.34 prometheus traefik coredns
+		kubernetes-server=1.34 kubernetes-client=1.34 prometheus traefik coredns docker-compose
 
 conformance-record: .venv/ready-dev
 	$(BIN)/python -m tests.conformance.record
