@@ -1,5 +1,7 @@
 """Runs a Raft member on a real machine: its log, snapshots, connections, membership and main loop.
 
+Begin with `open_member`. docs/raft.md has an example.
+
 These are the public names. Each module is imported when one of its names is first used, because programs that need few
 of them, such as `etcdpyctl`, must start quickly.
 """
@@ -12,7 +14,12 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from cluster.bootstrap import InitialCluster as InitialCluster
     from cluster.bootstrap import create_first_member as create_first_member
+    from cluster.embedded.machine import ApplyFailed as ApplyFailed
+    from cluster.embedded.member import LocalMember as LocalMember
+    from cluster.embedded.opening import open_member as open_member
     from cluster.errors import ClusterError as ClusterError
+    from cluster.errors import RequestTimeout as RequestTimeout
+    from cluster.members.membership import MembershipError as MembershipError
     from cluster.replica import Replica as Replica
     from cluster.replica import ReplicaConfig as ReplicaConfig
     from cluster.runtime import Runtime as Runtime
@@ -23,12 +30,19 @@ if TYPE_CHECKING:
     from cluster.storage.disk import RealDisk as RealDisk
     from cluster.storage.durable import open_storage as open_storage
     from cluster.storage.syncer import WorkerThread as WorkerThread
+    from cluster.tls.contexts import TlsConfig as TlsConfig
     from cluster.transport.dial import Dialler as Dialler
     from cluster.transport.handler import peer_handler as peer_handler
     from cluster.transport.handshake import Identity as Identity
     from cluster.transport.transport import Transport as Transport
 
 _MODULES = {
+    "open_member": "embedded.opening",
+    "LocalMember": "embedded.member",
+    "ApplyFailed": "embedded.machine",
+    "RequestTimeout": "errors",
+    "MembershipError": "members.membership",
+    "TlsConfig": "tls.contexts",
     "InitialCluster": "bootstrap",
     "create_first_member": "bootstrap",
     "ClusterError": "errors",

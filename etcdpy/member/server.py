@@ -10,29 +10,27 @@ import asyncio
 import contextlib
 import gc
 import logging
-import random
 import signal
 import time
 from functools import partial
 
 import raft.rawnode
-from cluster.bootstrap import CannotJoin, InitialCluster, create_first_member, create_joining_member
-from cluster.joining import NoPeerAnswers, fetch_membership
+from cluster.assembly import Assembly
+from cluster.bootstrap import CannotJoin, InitialCluster
+from cluster.joining import NoPeerAnswers
 from cluster.members.cluster_version import ClusterVersion
 from cluster.new_cluster import force_new_cluster
-from cluster.replica import Replica, ReplicaConfig
+from cluster.replica import ReplicaConfig
 from cluster.runtime import real_runtime
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
-from cluster.storage.durable import StorageConfig, open_storage, storage_exists
+from cluster.storage.durable import StorageConfig
 from cluster.storage.flusher import Flusher, NoFlusher
 from cluster.storage.measured_disk import MeasuredDisk
 from cluster.storage.snapshot_format import CorruptSnapshot
 from cluster.storage.syncer import WorkerThread
 from cluster.transport.dial import Connect, Dialler
 from cluster.transport.handler import peer_handler
-from cluster.transport.handshake import Identity
-from cluster.transport.transport import Transport
 from etcdpy import __version__
 from etcdpy.cluster_service import ClusterService
 from etcdpy.compiled import is_compiled
@@ -97,33 +95,22 @@ async def serve(config: Config, connect: Connect = asyncio.open_connection) -> i
 async def open_server(config: Config, directory: DataDir, connect: Connect = asyncio.open_connection) -> Server:
     """Creates the member's files at its first start, and opens them."""
     tls = make_tls(config, directory.path)
-    dialler = Dialler(tls.peers, connect)
-    if not storage_exists(RealDisk(), directory.wal_dir):
-        await _create_files(config, directory, dialler)
+    assembly = Assembly(
+        directory,
+        InitialCluster(config.name, config.initial_cluster, config.initial_cluster_token),
+        tuple(map(str, config.initial_advertise_peer_urls)),
+        Dialler(tls.peers, connect),
+        _replica_config(config),
+        StorageConfig(segments_kept=config.max_wals, snapshots_kept=config.max_snapshots),
+    )
+    await assembly.ensure_files(StateMachine(Store()).dump, joins=config.initial_cluster_state != "new")
     if config.force_new_cluster:
-        files = open_storage(
-            RealDisk(), directory.wal_dir, directory.snap_dir, WorkerThread(), config=_storage_config(config)
-        )
+        files = assembly.open_files(RealDisk(), WorkerThread())
         await force_new_cluster(files, StateMachine(Store()), ClusterVersion(__version__, since))
     with contextlib.suppress(CorruptSnapshot, SnapshotFormatError):
-        return Server(config, directory, tls, dialler, hopeful=True)
+        return Server(config, assembly, tls, hopeful=True)
     gc.collect()  # what was loaded before the damage
-    return Server(config, directory, tls, dialler)
-
-
-async def _create_files(config: Config, directory: DataDir, dialler: Dialler) -> None:
-    initial = InitialCluster(config.name, config.initial_cluster, config.initial_cluster_token)
-    empty_state = StateMachine(Store()).dump()
-    if config.initial_cluster_state == "new":
-        create_first_member(RealDisk(), directory, initial, empty_state)
-        return
-    others = [url for name, urls in config.initial_cluster.items() if name != config.name for url in urls]
-    membership = await fetch_membership(others, config.initial_cluster[config.name], dialler)
-    create_joining_member(RealDisk(), directory, initial, membership, empty_state)
-
-
-def _storage_config(config: Config) -> StorageConfig:
-    return StorageConfig(segments_kept=config.max_wals, snapshots_kept=config.max_snapshots)
+    return Server(config, assembly, tls)
 
 
 def _replica_config(config: Config) -> ReplicaConfig:
@@ -143,36 +130,24 @@ def _replica_config(config: Config) -> ReplicaConfig:
 class Server:
     """A replica of the store, with its ports."""
 
-    def __init__(
-        self, config: Config, directory: DataDir, tls: MemberTls, dialler: Dialler, *, hopeful: bool = False
-    ) -> None:
+    def __init__(self, config: Config, assembly: Assembly, tls: MemberTls, *, hopeful: bool = False) -> None:
         """Opens the member's files and rebuilds its state. Raises DataCorrupt, StorageFailed, OSError. `hopeful` is
         that of `open_storage`."""
         self._config = config
         self._tls = tls
-        self._dialler = dialler
+        self._dialler = assembly.dialler
+        directory = assembly.directory
         tick_seconds = config.heartbeat_interval_ms / 1000
         self._sources = Sources(tls.expiries, directory.wal_dir, directory.snap_dir, tick_seconds)
         fsync = not config.unsafe_no_fsync
         disk = MeasuredDisk(self._sources.log_synced, self._sources.snapshot_fsyncs.observe, fsync)
         self._sources.log_bytes = lambda: disk.log_bytes_written
         syncer = WorkerThread(flusher=Flusher(self._sources.log_synced) if fsync else NoFlusher())
-        files = open_storage(
-            disk, directory.wal_dir, directory.snap_dir, syncer, config=_storage_config(config), hopeful=hopeful
-        )
-        urls = tuple(map(str, config.initial_advertise_peer_urls))
-        identity = Identity(
-            files.metadata.cluster_id, files.metadata.member_id, __version__, urls, config.initial_cluster_token
-        )
+        files = assembly.open_files(disk, syncer, hopeful=hopeful)
         self.store = Store(config.v2_quirks, config.watch_history)
         self._state_machine = StateMachine(self.store)
-        self._transport = Transport(identity, dialler=dialler, snapshots=files.snapshots, random=random.Random())
+        self.replica, self._transport = assembly.open_replica(files, self._state_machine)
         runtime = real_runtime(asyncio.get_running_loop())
-        try:
-            self.replica = Replica(files, self._state_machine, self._transport, runtime, _replica_config(config))
-        except BaseException:
-            files.storage.close()
-            raise
         self._lease_expiry = add_regular_work(self.replica, self._state_machine, config, runtime, Work(Share()).start)
         self._initial_check = add_corruption_checks(self.replica, self._state_machine, config, runtime)
         self._sources.compared_at = lambda: self._initial_check.compared_at

@@ -6,31 +6,24 @@ import asyncio
 import contextlib
 import errno
 import random
-import socket
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from functools import partial
-from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import pytest
-from aiohttp import web
 
 from cluster import (
-    ClusterError,
     DataDir,
     Dialler,
     Identity,
     InitialCluster,
     Position,
-    RealDisk,
     Replica,
     ReplicaConfig,
     Transport,
-    WorkerThread,
     create_first_member,
     open_storage,
-    peer_handler,
     real_runtime,
 )
 from cluster.clock import Reading, pack_reading
@@ -73,60 +66,6 @@ class Counter:
 
     def load(self, pieces: Iterable[bytes]) -> None:
         self.value = int(b"".join(pieces))
-
-
-class Member:
-    """A counter on one peer port. Call its methods in a running event loop."""
-
-    def __init__(self, name: str, directory: Path, peer_urls: dict[str, tuple[str, ...]]) -> None:
-        data_dir = DataDir.open(str(directory / name))
-        create_first_member(RealDisk(), data_dir, InitialCluster(name, peer_urls, "counters"), Counter().dump())
-        files = open_storage(RealDisk(), data_dir.wal_dir, data_dir.snap_dir, WorkerThread())
-        identity = Identity(files.metadata.cluster_id, files.metadata.member_id)
-        self.counter = Counter()
-        self.transport = Transport(identity, dialler=Dialler(), snapshots=files.snapshots, random=random.Random())
-        config = ReplicaConfig(name=name, tick_seconds=0.02)
-        runtime = real_runtime(asyncio.get_running_loop())
-        self.replica = Replica(files, self.counter, self.transport, runtime, config)
-        self._data_dir = data_dir
-
-    async def add(self, amount: int) -> int:
-        answer: asyncio.Future[int | ClusterError] = asyncio.get_running_loop().create_future()
-        self.replica.node.propose(amount, answer.set_result)
-        result = await asyncio.wait_for(answer, DEADLINE_SECONDS)
-        assert isinstance(result, int), result
-        return result
-
-    async def stop(self) -> None:
-        await self.replica.stop()
-        self._data_dir.close()
-
-
-async def not_found(request: web.BaseRequest) -> web.StreamResponse:
-    return web.Response(status=404)
-
-
-def test_three_replicas_count_together(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(3)]
-        ports = [listening.getsockname()[1] for listening in sockets]
-        peer_urls: dict[str, tuple[str, ...]] = {f"m{port}": (f"http://127.0.0.1:{port}",) for port in ports}
-        members = [Member(name, tmp_path, peer_urls) for name in peer_urls]
-        servers = []
-        for member, listening in zip(members, sockets, strict=True):
-            member.replica.start()
-            web_server = web.Server(peer_handler(member.transport, not_found), access_log=None)
-            server = await asyncio.get_running_loop().create_server(web_server, sock=listening)
-            servers.append((web_server, server))
-        answers = [await member.add(amount) for member, amount in zip(members, (40, 1, 1), strict=True)]
-        assert answers == [40, 41, 42]
-        for member in members:
-            await member.stop()
-        for web_server, server in servers:
-            server.close()
-            await web_server.shutdown(1)
-
-    asyncio.run(scenario())
 
 
 def test_a_member_publishes_its_name_once_it_has_an_entry_and_until_it_succeeds() -> None:

@@ -77,8 +77,8 @@ def test_a_member_that_has_ended_has_released_its_port_and_its_directory(
 
 @pytest.mark.plain
 def test_the_flags_reach_the_replica_and_its_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.member.server.Replica", replica := Mock(wraps=Replica))
-    monkeypatch.setattr("etcdpy.member.server.open_storage", storage := Mock(wraps=open_storage))
+    monkeypatch.setattr("cluster.assembly.Replica", replica := Mock(wraps=Replica))
+    monkeypatch.setattr("cluster.assembly.open_storage", storage := Mock(wraps=open_storage))
     flags = {"election_timeout_ms": 500, "max_wals": 2, "max_snapshots": 3, "snapshot_count": 77}
     in_process.run(tmp_path, in_process.Cluster.settle, 1, **flags)
     config, files = replica.call_args.args[-1], storage.call_args.kwargs["config"]
@@ -163,7 +163,7 @@ def test_a_member_that_stops_closes_the_connections_of_all_its_ports(
 def test_a_new_member_asks_only_the_others_and_fails_without_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("etcdpy.member.server.fetch_membership", fetch := AsyncMock(side_effect=CannotJoin("refused")))
+    monkeypatch.setattr("cluster.assembly.fetch_membership", fetch := AsyncMock(side_effect=CannotJoin("refused")))
     members: dict[str, tuple[str, ...]] = {"default": ("http://own:1",), "other": ("http://a:1", "http://b:1")}
     config = Config(data_dir=str(tmp_path), initial_cluster=members, initial_cluster_state="existing")
     assert asyncio.run(serve(config)) == 1

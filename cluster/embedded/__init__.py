@@ -1,0 +1,1 @@
+"""A member inside any asyncio program."""

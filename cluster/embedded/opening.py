@@ -1,0 +1,78 @@
+"""`open_member`, the entry point of this library."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, closing
+
+from cluster.assembly import Assembly
+from cluster.bootstrap import InitialCluster
+from cluster.embedded.machine import CheckedMachine
+from cluster.embedded.member import LocalMember, Machine
+from cluster.embedded.peer_port import PeerPort, valid_urls
+from cluster.replica import ReplicaConfig
+from cluster.storage.data_dir import DataDir
+from cluster.storage.disk import RealDisk
+from cluster.storage.durable import StorageConfig
+from cluster.storage.syncer import WorkerThread
+from cluster.tls.contexts import Tls, TlsConfig
+from cluster.transport.dial import Dialler
+
+
+@asynccontextmanager
+async def open_member(
+    state_machine: Machine,
+    *,
+    name: str,
+    peers: Mapping[str, str | Sequence[str]],
+    data_dir: str | os.PathLike[str],
+    join: bool = False,
+    tls: TlsConfig | None = None,
+    token: str = "cluster",
+    config: ReplicaConfig = ReplicaConfig(),  # noqa: B008 - immutable
+) -> AsyncIterator[LocalMember[Machine]]:
+    """Runs one member until the end of the block, which begins without waiting for the others.
+
+    `peers` has the URL of each member by name, and this one listens on its own. With data in `data_dir`, it restarts.
+    Otherwise it founds a cluster, or with `join` joins one that has added it. All founders need the same `peers`,
+    `token` and initial state. With `tls`, the members verify each other's certificates.
+    """
+    machine = CheckedMachine(state_machine)
+    initial = InitialCluster(name, _valid_peers(name, peers, has_tls=tls is not None), token)
+    if tls is not None and not tls.trusted_ca_file:
+        raise ValueError(f"tls.trusted_ca_file is {tls.trusted_ca_file!r}: expected the authority of the members")
+    contexts = None if tls is None else Tls(tls._replace(verify_clients=True))
+    urls = initial.peer_urls[name]
+    # Only published client URLs prove that a member has run, and so must not vote with an empty directory.
+    config = config._replace(name=name, client_urls=config.client_urls or urls)
+    with closing(DataDir.open(os.fspath(data_dir))) as directory:
+        assembly = Assembly(directory, initial, urls, Dialler(contexts), config, StorageConfig())
+        await assembly.ensure_files(machine.dump, joins=join)
+        replica, transport = assembly.open_replica(assembly.open_files(RealDisk(), WorkerThread()), machine)
+        port = PeerPort(transport, replica.membership, contexts)
+        try:
+            own = replica.membership.get(replica.id)
+            if own is not None and (own.name, sorted(own.peer_urls)) != (name, sorted(urls)):
+                raise ValueError(f"data_dir {directory.path} belongs to {own.name!r} at {', '.join(own.peer_urls)}")
+            for url in urls:
+                await port.bind(url)
+        except BaseException:
+            replica.storage.close()
+            await port.stop_listening()
+            raise
+        member = LocalMember(state_machine, replica, port)
+        try:
+            yield member
+        finally:
+            await member.close()
+
+
+def _valid_peers(name: str, peers: Mapping[str, str | Sequence[str]], *, has_tls: bool) -> dict[str, tuple[str, ...]]:
+    if not isinstance(peers, Mapping) or name not in peers:
+        raise ValueError(f"peers is {peers!r}: expected the URLs of all members by name, also that of {name!r}")
+    valid = {peer: valid_urls(peer, urls, has_tls=has_tls) for peer, urls in peers.items()}
+    listed = [url for urls in valid.values() for url in urls]
+    if repeated := [url for url in listed if listed.count(url) > 1]:
+        raise ValueError(f"peers has the URL {repeated[0]} twice")
+    return valid
