@@ -41,11 +41,11 @@ HOT = {
     "etcdpy/v2/api": "counters keys parse reads render watch",
     "etcdpy/v2/auth": "access_control check model",
     "etcdpy/v2/store": "event event_history frozen key_node listing snapshot stats store ttl_heap watcher watcher_hub",
-    "etcdpy/v3": "checks service state_machine",
+    "etcdpy/v3": "checks renewals service state_machine",
     "etcdpy/v3/auth": "model permissions tokens",
     "etcdpy/v3/gateway": "gateway json_codec key_values requests responses",
-    "etcdpy/v3/grpc": "events inspection kv_requests kv_responses records service wire",
-    "etcdpy/v3/rpc": "access admission call counters dispatch kv kv_requests streams watch",
+    "etcdpy/v3/grpc": "events inspection kv_requests kv_responses records service small_messages wire",
+    "etcdpy/v3/rpc": "access admission call counters dispatch keep_alive kv kv_requests streams watch",
     "etcdpy/v3/store": "compaction comparisons counters frozen history keyspace leases milestones ranges record runs"
     " slices snapshot sorted_records state_hash store transaction unread watch_index watcher watches",
 }

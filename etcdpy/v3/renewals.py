@@ -21,7 +21,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from cluster.errors import LeaderChanged, RequestTimeout, Stopped, TooManyRequests
 from etcdpy.cluster_service import Node
-from etcdpy.v3.commands import LeaseRenew
+from etcdpy.v3.commands import LeaseRenew, from_row
 from etcdpy.v3.errors import ErrorKind, RequestError
 from etcdpy.v3.service import as_request_error
 from etcdpy.v3.store.store import Store
@@ -164,7 +164,8 @@ class Renewals:
             return
         revision, results = response
         for renewal, result in zip(batch.renewals, results, strict=True):
-            _finish(renewal, Renewed(revision, result) if isinstance(result, int) else RequestError(ErrorKind(*result)))
+            is_ttl = isinstance(result, int)
+            _finish(renewal, from_row(Renewed, (revision, result)) if is_ttl else RequestError(ErrorKind(*result)))
         if self._under_way is batch:
             self._under_way = None
         self._forget_finished()

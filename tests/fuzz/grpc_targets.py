@@ -17,6 +17,7 @@ from etcdpy.v3.commands import Op
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.grpc import codec
 from etcdpy.v3.grpc.kv_requests import KvReader
+from etcdpy.v3.grpc.small_messages import layout_of
 from etcdpy.v3.grpc.wire import Unusual
 from etcdpy.v3.rpc.kv import is_read
 from etcdpy.v3.rpc.kv_requests import command_of
@@ -103,12 +104,22 @@ def _messages(pieces):
 def protobuf(data):
     """The request of any method. If our own decoder takes it, the `protobuf` package reads the same."""
     for method in methods.METHODS:
+        is_small_message(method.request, data)
         try:
             fields = codec.decode(method.request, data, MAX_VALUES)
         except RequestError:
             continue
         assert codec.decode(method.request, codec.encode(method.request, fields), 1 << 31) == fields
     return sum(is_decoded_directly(op, data) for op in KV_METHODS) > 0
+
+
+def is_small_message(message, data):
+    try:
+        fields = layout_of(message).decode(data)
+    except Unusual:
+        return False
+    assert fields == codec.decode(message, data, MAX_VALUES)
+    return True
 
 
 def is_decoded_directly(op, data):

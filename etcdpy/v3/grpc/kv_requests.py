@@ -54,9 +54,11 @@ class KvReader(Reader):
 
     def _range(self) -> Any:
         key, end = self.read_bytes(1 << 3 | LENGTH), self.read_bytes(2 << 3 | LENGTH)
+        self._ranges += 1
+        if self._at == self._end:
+            return from_row(Range, (key, end, 0, 0, 0, 0, False, False, 0, 0, 0, 0, _RANGE))
         limit, revision = self.read_int64(3 << 3 | VARINT), self.read_int64(4 << 3 | VARINT)
         order, target = self.read_enum(5 << 3 | VARINT), self.read_enum(6 << 3 | VARINT)
-        self._ranges += 1
         if self.read_bool(7 << 3 | VARINT):
             self._serializable_ranges += 1
         keys_only, count_only = self.read_bool(8 << 3 | VARINT), self.read_bool(9 << 3 | VARINT)
@@ -70,6 +72,8 @@ class KvReader(Reader):
 
     def _put(self) -> Any:
         key, value = self.read_bytes(1 << 3 | LENGTH), self.read_bytes(2 << 3 | LENGTH)
+        if self._at == self._end:
+            return from_row(Put, (key, value, 0, False, False, False, _PUT))
         lease, prev_kv = self.read_int64(3 << 3 | VARINT), self.read_bool(4 << 3 | VARINT)
         ignore_value, ignore_lease = self.read_bool(5 << 3 | VARINT), self.read_bool(6 << 3 | VARINT)
         return from_row(Put, (key, value, lease, prev_kv, ignore_value, ignore_lease, _PUT))

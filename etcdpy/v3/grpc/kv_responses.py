@@ -12,7 +12,7 @@ from etcdpy.grpc.call import Call
 from etcdpy.grpc.outbox import PIECE_BYTES
 from etcdpy.protocol.framing import prefix
 from etcdpy.v3.grpc.records import RECORDS_AT_ONCE, Records, append_record, pieces_of
-from etcdpy.v3.grpc.wire import LENGTH, VARINT, message_field, number_field, tagged
+from etcdpy.v3.grpc.wire import LENGTH, VARINT, message_field, number_field, tagged, varint
 from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.transaction import DeleteResult, OperationResult, PutResult, TxnResult
 
@@ -28,19 +28,22 @@ class Headers:
         self._ids = number_field(1 << 3 | VARINT, cluster_id) + number_field(2 << 3 | VARINT, member_id)
         self._revision = -1
         self._term = -1
-        self._field = b""
+        self._term_field = self._field = b""
 
     def field(self, revision: int, term: int) -> bytes:
-        if revision != self._revision or term != self._term:
-            self._revision, self._term = revision, term
-            fields = self._ids + number_field(3 << 3 | VARINT, revision) + number_field(4 << 3 | VARINT, term)
-            self._field = message_field(1 << 3 | LENGTH, fields)
+        if term != self._term:
+            self._revision, self._term, self._term_field = -1, term, number_field(4 << 3 | VARINT, term)
+        if revision != self._revision:
+            self._revision = revision
+            fields = b"%b\x18%b%b" % (self._ids, varint(revision), self._term_field)  # 0x18 is the tag of field 3
+            self._field = tagged(1 << 3 | LENGTH, len(fields)) + fields
         return self._field
 
 
 def send_result(call: Call, result: OperationResult, header: bytes) -> None:
-    room = PIECE_BYTES if call.has_room else _RECORD_BYTES
-    if _room_after(result, room) >= 0:
+    if isinstance(result, PutResult) and result.previous is None:
+        call.send(header)
+    elif _room_after(result, PIECE_BYTES if call.has_room else _RECORD_BYTES) >= 0:
         call.send(encode_result(result, header))
     else:
         call.send_pieces(result_in_pieces(result, header), _operations(result) * _RECORD_BYTES)

@@ -26,6 +26,7 @@ from etcdpy.v3.grpc.events import send_events
 from etcdpy.v3.grpc.kv_requests import KvReader
 from etcdpy.v3.grpc.kv_responses import Headers, send_result
 from etcdpy.v3.grpc.records import pieces_of
+from etcdpy.v3.grpc.small_messages import Layout, layout_of
 from etcdpy.v3.grpc.wire import VARINT, Unusual, number_field
 from etcdpy.v3.rpc import call as rpc
 from etcdpy.v3.rpc.dispatch import Dispatch
@@ -112,6 +113,8 @@ class _Endpoint:
         self.dispatch = service.dispatch
         self.headers = service.headers
         self.method = method
+        self._request: Layout = layout_of(method.request)
+        self._response: Layout = layout_of(method.response)
         self._caller = caller
         self._max_values = service.max_values
         self._op = int(_KV_OPS.get(method.path, 0))
@@ -160,9 +163,19 @@ class _Endpoint:
         try:
             if len(data) > self._max_bytes:
                 raise RequestError(REQUEST_TOO_LARGE)
-            return codec.decode(self.method.request, data, self._max_values)
+            try:
+                return self._request.decode(data)
+            except Unusual:
+                return codec.decode(self.method.request, data, self._max_values)
         except RequestError as error:
             raise self._refusal(error) from None
+
+    def send(self, call: Call, response: Fields) -> None:
+        data = self._response.encode(response, self.headers)
+        if data is None:
+            _send(call, self.method.response, response)
+        else:
+            call.send(data)
 
     def _refusal(self, error: RequestError) -> StatusError:
         if not self.method.streams_responses:  # a session counts its own end
@@ -186,7 +199,7 @@ class _Reply:
             return
         try:
             if isinstance(response, dict):
-                _send(call, endpoint.method.response, response)
+                endpoint.send(call, response)
             else:
                 send_result(call, response, endpoint.headers.field(response.revision, endpoint.dispatch.term))
         except Exception as error:  # the caller may be applying the log
@@ -202,9 +215,8 @@ class _Stream:
         self.session: rpc.Session | None = None
         self._endpoint = endpoint
         self._call = call
-        self._drained = asyncio.Event()
+        self._drained: asyncio.Event | None = None  # most streams never wait
         call.on_cancel = self._close
-        call.on_drained = self._drained.set
 
     def receive(self, message: bytes) -> None:
         if self.session is not None:
@@ -218,12 +230,13 @@ class _Stream:
         session, self.session = self.session, None
         if session is not None:
             session.close()
-        self._drained.set()
+        if self._drained is not None:
+            self._drained.set()
 
     def send(self, response: Fields) -> None:
         events = response.get("events")
         if events is None:
-            _send(self._call, self._endpoint.method.response, response)
+            self._endpoint.send(self._call, response)
             return
         header = response["header"]
         start = self._endpoint.headers.field(header["revision"], header["raft_term"])
@@ -238,6 +251,9 @@ class _Stream:
 
     async def drained(self) -> None:
         while self._call.is_congested:
+            if self._drained is None:
+                self._drained = asyncio.Event()
+                self._call.on_drained = self._drained.set
             self._drained.clear()
             await self._drained.wait()
 

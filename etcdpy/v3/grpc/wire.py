@@ -15,35 +15,33 @@ GROUP: Final = 3
 GROUP_END: Final = 4
 FIXED_32: Final = 5
 
-_TWO_TO_63: Final = 1 << 63
 _TWO_TO_64: Final = 1 << 64
+_BYTES: Final = tuple([bytes([byte]) for byte in range(256)])
+
+
+def varint(value: int) -> bytes:
+    """Compiled, a format with bytes from a table is several times faster than `to_bytes`."""
+    if value < 0:
+        value += _TWO_TO_64
+    if value < 1 << 7:
+        return _BYTES[value]
+    first = _BYTES[value & 0x7F | 0x80]
+    if value < 1 << 14:
+        return first + _BYTES[value >> 7]
+    second = _BYTES[value >> 7 & 0x7F | 0x80]
+    if value < 1 << 21:
+        return b"%b%b%b" % (first, second, _BYTES[value >> 14])
+    return b"%b%b%b%b" % (first, second, _BYTES[value >> 14 & 0x7F | 0x80], varint(value >> 21))
 
 
 def tagged(tag: int, value: int) -> bytes:
     """A tag of one byte, and a varint: a number, or the length of the bytes that follow."""
-    if 0 <= value < 1 << 7:
-        return (tag | value << 8).to_bytes(2, "little")
-    if 0 <= value < 1 << 14:
-        return (tag | 0x8000 | (value & 0x7F) << 8 | value >> 7 << 16).to_bytes(3, "little")
-    if value < 0:
-        value += _TWO_TO_64
-    encoded, size = tag, 1
-    while value > 0x7F:
-        encoded |= (value & 0x7F | 0x80) << 8 * size
-        value >>= 7
-        size += 1
-    return (encoded | value << 8 * size).to_bytes(size + 1, "little")
+    return _BYTES[tag] + (_BYTES[value] if 0 <= value < 1 << 7 else varint(value))
 
 
 def tagged_size(value: int) -> int:
     """The length of `tagged(tag, value)`."""
-    if value < 0:
-        return 11
-    size = 2
-    while value > 0x7F:
-        value >>= 7
-        size += 1
-    return size
+    return number_size(value) or 2
 
 
 def number_field(tag: int, value: int) -> bytes:
@@ -51,7 +49,12 @@ def number_field(tag: int, value: int) -> bytes:
 
 
 def number_size(value: int) -> int:
-    return tagged_size(value) if value else 0
+    """The length of `number_field(tag, value)`."""
+    if value < 1 << 7:
+        return 2 if value > 0 else 11 if value else 0
+    if value < 1 << 21:
+        return 3 if value < 1 << 14 else 4
+    return 1 + (value.bit_length() + 6) // 7
 
 
 def message_field(tag: int, encoded: bytes) -> bytes:
@@ -84,7 +87,14 @@ class Reader:
         return False
 
     def read_bytes(self, tag: int) -> bytes:
-        return self.bytes_value() if self.has(tag) else b""
+        """Most keys and many values have a length of one byte."""
+        data, start = self._data, self._at + 2
+        if start <= self._end and data[start - 2] == tag < 0x80:
+            size = data[start - 1]
+            if size < 0x80 and start + size <= self._end:
+                self._at = start + size
+                return data[start : start + size]
+        return self.bytes_value() if self._at < self._end and self.has(tag) else b""
 
     def read_int64(self, tag: int) -> int:
         return self.int64_value() if self.has(tag) else 0
@@ -127,7 +137,7 @@ class Reader:
 
     def int64_value(self) -> int:
         value = self._varint()
-        return value - _TWO_TO_64 if value >= _TWO_TO_63 else value
+        return value - _TWO_TO_64 if value >> 63 else value
 
     def enter(self) -> int:
         """Begins the nested message after a tag. Pass the result to `leave`."""

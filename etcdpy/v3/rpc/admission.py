@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from etcdpy.protocol.freshness import LINEARIZABLE, OPTIONAL
+from etcdpy.protocol.freshness import LINEARIZABLE, OPTIONAL, SERIALIZABLE
 from etcdpy.protocol.methods import Method, Who
 from etcdpy.v3.errors import LEARNER_REFUSES, NO_LEADER, UNAVAILABLE, ErrorKind, RequestError
 from etcdpy.v3.rpc.access import Access
@@ -36,6 +36,21 @@ class Admission:
         if call.requires_leader and not self.has_leader():
             return RequestError(NO_LEADER)
         return None
+
+    def admit_at_once(self, method: Method, call: Call) -> Call | None:
+        """For a stream. None if `admit` may have to wait, or would refuse the call."""
+        access = self._access
+        is_fresh = access.policy.has_caught_up and method.freshness.wanted <= SERIALIZABLE.wanted
+        if self.is_stopped or not is_fresh or not self._service.is_capable or self.refusal(call, method.on_learners):
+            return None
+        if access.shuts_out(call) or (call.token is not None and not access.name_of(call)):
+            return None
+        call = access.lasting(call)
+        try:
+            access.authorize(method.who, call)
+        except RequestError:
+            return None
+        return call
 
     async def admit(self, method: Method, call: Call) -> Call:
         """Returns the call for the service, which must begin at once. Raises RequestError."""

@@ -109,11 +109,16 @@ class Dispatch:
         call.work.cancel_at_end(ending)
 
     def open(self, method: Method, call: Call, sink: Sink) -> Session:
-        """Begins a stream. The transport must close the session in the end."""
-        call.work.share.charge(TASK_SECONDS)
-        admit = partial(self._admission.admit, method, call)
-        counters = self.counters.methods[method]
-        return self._streams.open(admit, self._openers[method], call.requires_leader, sink, counters)
+        """Begins a stream. The transport must close the session in the end. The gateway passes all requests of a body
+        at once, so it needs the task that delivers them in steps."""
+        stream = self._streams.open(call.requires_leader, sink, self.counters.methods[method])
+        admitted = None if call.is_gateway else self._admission.admit_at_once(method, call)
+        if admitted is not None:
+            stream.begin(admitted, self._openers[method])
+        else:
+            call.work.share.charge(TASK_SECONDS)
+            stream.begin_later(partial(self._admission.admit, method, call), self._openers[method])
+        return stream
 
     def refused(self, method: Method, code: int) -> None:
         """Counts a call that the transport has refused, because of its size or its encoding."""

@@ -8,31 +8,24 @@ is not, this member catches up, and tries once more.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import hashlib
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster.errors import RequestTimeout
-from etcdpy.cluster_service import awaited
 from etcdpy.protocol.kinds import Fields
-from etcdpy.protocol.methods import Who
 from etcdpy.v3.commands import Caller, PermissionKind
 from etcdpy.v3.errors import EMPTY_USER, INVALID_TOKEN, ONLY_V2_ROOT, RequestError
 from etcdpy.v3.renewals import Renewals, Renewed
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call, Session, Sink
 from etcdpy.v3.rpc.streams import run_for
-from etcdpy.v3.service import Service, as_request_error
+from etcdpy.v3.service import Service
 from etcdpy.v3.state_machine import check_lease
 
 MAX_WAITING_RENEWALS: Final = 1000
 """A stream with more must wait."""
-
-LATE_GRANT_SECONDS: Final = 0.1
-"""A follower renews the lease of a grant that has taken longer."""
 
 _OF_LOGINS: Final = frozenset((EMPTY_USER, INVALID_TOKEN, ONLY_V2_ROOT))
 
@@ -47,51 +40,27 @@ class Login(NamedTuple):
     is_old: bool = False
 
 
+_ANONYMOUS: Final = Login(None)
+
+
 class KeepAlive:
     """Create it in the running event loop."""
 
     def __init__(self, service: Service, access: Access, election_seconds: float) -> None:
-        self._service = service
+        self.service = service
         self._access = access
         self._auth = service.machine.auth
-        self._election_seconds = election_seconds
+        self.election_seconds = election_seconds
         call_later = asyncio.get_running_loop().call_later
         self.renewals = Renewals(
             service.cluster.node, service.machine.store, self._authorize, call_later, election_seconds
         )
 
     def open(self, call: Call, sink: Sink) -> Session:
-        return _Session(self, self._service, self._access, call, sink)
+        return _Session(self, self.service, self._access, call, sink)
 
-    @contextlib.asynccontextmanager
-    async def while_granting(self, id: int, call: Call) -> AsyncIterator[None]:
-        """The TTL runs from the moment at which the leader applies a grant. A follower with a slow disk responds much
-        later, so it renews the lease until then. Raises RequestError if the lease has ended nevertheless."""
-        loop = asyncio.get_running_loop()
-        timer: asyncio.TimerHandle
-
-        def keep() -> None:
-            nonlocal timer
-            timer = loop.call_later(self._election_seconds, keep)
-            if self._service.machine.store.keys.leases.get(id) is None:  # otherwise, it is another client's
-                with contextlib.suppress(RequestError):
-                    self._renew_as_follower(id, call, lambda result: None)
-
-        begun, timer = loop.time(), loop.call_later(self._election_seconds, keep)
-        try:
-            yield
-        finally:
-            timer.cancel()
-        if loop.time() - begun > LATE_GRANT_SECONDS:
-            renewed = None
-            with contextlib.suppress(RequestError, TimeoutError):  # a renewal that still waits keeps the lease, too
-                async with asyncio.timeout(self._election_seconds):
-                    renewed = await awaited(partial(self._renew_as_follower, id, call))
-            if renewed is not None and not renewed.ttl:
-                raise as_request_error(RequestTimeout())
-
-    def _renew_as_follower(self, id: int, call: Call, done: Callable[[Any], None]) -> None:
-        node = self._service.cluster.node
+    def renew_as_follower(self, id: int, call: Call, done: Callable[[Any], None]) -> None:
+        node = self.service.cluster.node
         if node.newest_lead == node.status.member_id:
             done(None)
         else:
@@ -101,8 +70,9 @@ class KeepAlive:
         """By this member's state. Raises RequestError."""
         caller = self._access.caller(call)
         if caller is None:
-            self._access.authorize(Who.USERS, call)
-            return Login(call.v2_login)
+            if self._auth.enabled:
+                raise RequestError(EMPTY_USER)
+            return _ANONYMOUS if call.v2_login is None else Login(call.v2_login)
         return Login(call.v2_login, caller.user, self._proof(caller.user), caller.auth_revision < self._auth.revision)
 
     def _proof(self, name: str) -> bytes:
@@ -123,7 +93,7 @@ class KeepAlive:
                 raise RequestError(INVALID_TOKEN)
             else:
                 caller = Caller(user, 0 if is_old else self._auth.revision)
-                check_lease(self._service.machine, id, caller, PermissionKind.WRITE)
+                check_lease(self.service.machine, id, caller, PermissionKind.WRITE)
         except (TypeError, ValueError):  # from a peer
             raise RequestError(INVALID_TOKEN) from None
 

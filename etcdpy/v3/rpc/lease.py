@@ -17,6 +17,7 @@ from etcdpy.v3.commands import LeaseGrant, LeaseRevoke, PermissionKind
 from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.rpc.keep_alive import KeepAlive
+from etcdpy.v3.rpc.late_grants import while_granting
 from etcdpy.v3.service import Service
 from etcdpy.v3.state_machine import check_lease
 
@@ -46,7 +47,7 @@ class Leases:
             await awaited(self._service.refuse_without_space)
         grant = LeaseGrant(id, max(ttl, self._shortest_ttl))
         check(grant)
-        async with self._keep_alive.while_granting(id, call):
+        async with while_granting(self._keep_alive, id, call):
             revision, lease = await self._access.write(grant, call)
         return {"header": self._service.header(revision), "ID": lease.id, "TTL": lease.ttl}
 

@@ -36,15 +36,9 @@ class Streams:
         self._timer: asyncio.TimerHandle | None = None
         self._without_leader = 0
 
-    def open(
-        self,
-        admit: Callable[[], Awaitable[Call]],
-        opener: Opener,
-        requires_leader: bool,
-        sink: Sink,
-        counters: MethodCounters,
-    ) -> Session:
-        stream = _Stream(admit, opener, sink, counters, self._open.pop)
+    def open(self, requires_leader: bool, sink: Sink, counters: MethodCounters) -> _Stream:
+        """The caller must begin it."""
+        stream = _Stream(sink, counters, self._open.pop)
         self._open[stream] = requires_leader
         if requires_leader and self._timer is None:
             self._without_leader = 0
@@ -67,23 +61,23 @@ class Streams:
 class _Stream:
     """A `Session` for the transport, and a `Sink` for the service. Requests wait here until the call is admitted."""
 
-    def __init__(
-        self,
-        admit: Callable[[], Awaitable[Call]],
-        opener: Opener,
-        sink: Sink,
-        counters: MethodCounters,
-        on_end: Callable[[_Stream], object],
-    ) -> None:
+    def __init__(self, sink: Sink, counters: MethodCounters, on_end: Callable[[_Stream], object]) -> None:
         counters.started += 1
         self._sink = sink
         self._counters = counters
         self._on_end = on_end
         self._begun: float = perf_counter()
         self._session: Session | None = None
-        self._early: deque[Fields] | None = deque()
+        self._early: deque[Fields] | None = None
         self._has_all_requests = False
         self._has_ended = False
+        self._admission: asyncio.Task[None] | None = None
+
+    def begin(self, admitted: Call, opener: Opener) -> None:
+        self._session = opener(admitted, self)
+
+    def begin_later(self, admit: Callable[[], Awaitable[Call]], opener: Opener) -> None:
+        self._early = deque()
         self._admission = run_for(self, self._begin(admit, opener))
 
     async def _begin(self, admit: Callable[[], Awaitable[Call]], opener: Opener) -> None:
@@ -154,9 +148,11 @@ class _Stream:
         self._has_ended = True
         self._counters.finished(code, perf_counter() - self._begun)
         self._on_end(self)
-        self._admission.cancel()
-        if self._session is not None:
-            self._session.close()
+        if self._admission is not None:
+            self._admission.cancel()
+        session, self._session = self._session, None  # without this cycle, the garbage collector has no work
+        if session is not None:
+            session.close()
 
 
 class ServerStream:

@@ -120,11 +120,14 @@ def _fill(result: RangeResult, keys: Keyspace, request: Range, revision: int) ->
             yield from _count(result, keys, request, revision)
             break
         yield None
-    ordered = merge(*parts, key=_SORT_KEYS[target], reverse=descends) if is_sorted else chain(*parts)
-    records = islice(ordered, wanted)
-    while part := list(islice(records, slices.SLICE_KEYS)):
-        result.records += part
-        yield None
+    if len(parts) == 1:
+        result.records += parts[0]
+    else:
+        ordered = merge(*parts, key=_SORT_KEYS[target], reverse=descends) if is_sorted else chain(*parts)
+        records = islice(ordered, wanted)
+        while part := list(islice(records, slices.SLICE_KEYS)):
+            result.records += part
+            yield None
     if len(result.records) == wanted:
         result.more = True
         result.records.pop()

@@ -14,11 +14,12 @@ from etcdpy.v3.grpc import codec
 from etcdpy.v3.grpc.events import events_in_pieces
 from etcdpy.v3.grpc.kv_requests import KvReader
 from etcdpy.v3.grpc.kv_responses import Headers, encode_result, result_in_pieces
+from etcdpy.v3.grpc.small_messages import layout_of
 from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.record import Record
 from etcdpy.v3.store.transaction import DeleteResult, PutResult, TxnResult
 from etcdpy.v3.store.watcher import Events
-from tests.fuzz.grpc_targets import KV_METHODS, is_decoded_directly
+from tests.fuzz.grpc_targets import KV_METHODS, is_decoded_directly, is_small_message
 from tests.support.random_messages import NUMBERS, random_fields
 
 HEADER = {"cluster_id": 2**64 - 1, "member_id": 5, "revision": 300, "raft_term": 2}
@@ -63,6 +64,29 @@ def test_each_usual_compare_is_decoded_directly(target):
     name = ("version", "create_revision", "mod_revision", "value", "lease")[target]
     compare = {"result": 3, "target": target, "key": b"a", name: b"" if name == "value" else 0, "range_end": b"b"}
     assert is_decoded_directly(Op.TXN, codec.encode(messages.TXN_REQUEST, {"compare": [compare]}))
+
+
+def test_small_requests_are_decoded_alike_on_both_ways_also_if_they_are_cut_or_joined():
+    dice, taken = random.Random(4), set()
+    for message in [method.request for method in METHODS] * 5 + [messages.WATCH_REQUEST] * 200:
+        data, more = (codec.encode(message, random_fields(message, dice)) for _ in range(2))
+        if data and is_small_message(message, data):
+            taken.add(message)
+        is_small_message(message, data + more)
+        is_small_message(message, data[: dice.randint(0, len(data))])
+    assert {messages.WATCH_REQUEST, messages.LEASE_KEEP_ALIVE_REQUEST, messages.LEASE_GRANT_REQUEST} <= taken
+
+
+def test_small_responses_are_encoded_as_protobuf_does():
+    dice, headers, taken = random.Random(5), Headers(2**64 - 1, 5), set()
+    for message in [method.response for method in METHODS] * 5 + [messages.WATCH_RESPONSE] * 50:
+        fields = random_fields(message, dice)
+        if "header" in fields:
+            fields["header"] = HEADER | {"revision": dice.choice(NUMBERS), "raft_term": dice.choice((2, 300))}
+        if (data := layout_of(message).encode(fields, headers)) is not None:
+            assert codec.decode(message, data, MAX_VALUES) == fields
+            taken.add(message)
+    assert {messages.WATCH_RESPONSE, messages.LEASE_KEEP_ALIVE_RESPONSE} <= taken
 
 
 def test_deep_nesting_and_long_lists_are_refused():

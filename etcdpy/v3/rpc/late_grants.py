@@ -1,0 +1,49 @@
+"""Keeps a new lease alive until its client has it.
+
+The TTL runs from the moment at which the leader applies a grant. A follower with a slow disk responds much later.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from functools import partial
+from typing import Final
+
+from cluster.errors import RequestTimeout
+from etcdpy.cluster_service import awaited
+from etcdpy.v3.errors import RequestError
+from etcdpy.v3.rpc.call import Call
+from etcdpy.v3.rpc.keep_alive import KeepAlive
+from etcdpy.v3.service import as_request_error
+
+LATE_GRANT_SECONDS: Final = 0.1
+"""A follower renews the lease of a grant that has taken longer."""
+
+
+@contextlib.asynccontextmanager
+async def while_granting(keep_alive: KeepAlive, id: int, call: Call) -> AsyncIterator[None]:
+    """Raises RequestError if the lease has ended nevertheless."""
+    loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
+
+    def keep() -> None:
+        nonlocal timer
+        timer = loop.call_later(keep_alive.election_seconds, keep)
+        if keep_alive.service.machine.store.keys.leases.get(id) is None:  # otherwise, it is another client's
+            with contextlib.suppress(RequestError):
+                keep_alive.renew_as_follower(id, call, lambda result: None)
+
+    begun, timer = loop.time(), loop.call_later(keep_alive.election_seconds, keep)
+    try:
+        yield
+    finally:
+        timer.cancel()
+    if loop.time() - begun > LATE_GRANT_SECONDS:
+        renewed = None
+        with contextlib.suppress(RequestError, TimeoutError):  # a renewal that still waits keeps the lease, too
+            async with asyncio.timeout(keep_alive.election_seconds):
+                renewed = await awaited(partial(keep_alive.renew_as_follower, id, call))
+        if renewed is not None and not renewed.ttl:
+            raise as_request_error(RequestTimeout())
