@@ -48,6 +48,7 @@ HOT = {
     "etcdpy/v3/rpc": "access admission call counters dispatch keep_alive kv kv_requests streams watch",
     "etcdpy/v3/store": "compaction comparisons counters frozen history keyspace leases milestones ranges record runs"
     " slices snapshot sorted_records state_hash store transaction unread watch_index watcher watches",
+    "etcdpy/web": "sizes",
 }
 """The modules that handle requests, messages between members, and starts: a directory, and names in it.
 The commands of v2 and v3 stay plain Python, because mypyc drops the annotations from which their checks follow."""

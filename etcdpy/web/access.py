@@ -24,6 +24,7 @@ from etcdpy.process.scheduler import SMALL
 from etcdpy.process.work import Work
 from etcdpy.protocol.freshness import DISPLAY, OPTIONAL, RECOVERY, Freshness
 from etcdpy.v2.auth.access_control import AccessControl
+from etcdpy.v2.auth.check import may_administrate
 from etcdpy.v3.auth.model import AuthState
 
 NOT_CAUGHT_UP: Final = "this member has not caught up with the cluster yet"
@@ -101,6 +102,12 @@ class Access:
             return await self._respond(view, identify, request, is_current)
 
         return handle
+
+    def is_root(self, viewer: Viewer) -> bool:
+        """Of any API that has authentication. True if none has."""
+        if self._v2.state.enabled and may_administrate(self._v2.state, viewer.v2):
+            return True
+        return self._v3.is_administrator(viewer.v3) if self._v3.enabled else not self._v2.state.enabled
 
     def for_members(self, view: View) -> Handler:
         """Operators need this view most when there is no majority. Only `--auth-guest=none` restricts it."""

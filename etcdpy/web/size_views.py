@@ -22,6 +22,10 @@ class SizeViews:
         self._v3 = v3_store
         self._quota = quota
 
+    @property
+    def fullest_api(self) -> str:
+        return "v2" if self._v2.bytes > self._v3.bytes else "v3"
+
     async def of_v3(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?prefix=KEY&depth=2&limit=100`"""
         steps = sizes.of_v3(self._v3, key_in(query, "prefix"), number_in(query, "depth", 1), _limit(query))
@@ -42,7 +46,8 @@ class SizeViews:
             "leases": self._v3.bytes - keys.bytes,
             "v2": self._v2.bytes,
         }
-        return {"rows": rows, "parts": parts, "quota": self._quota.limit_bytes, "revision": keys.revision}
+        revisions = {"revision": keys.revision, "compacted": keys.compacted}
+        return {"rows": rows, "parts": parts, "quota": self._quota.limit_bytes, **revisions}
 
 
 def _limit(query: Mapping[str, str]) -> int:

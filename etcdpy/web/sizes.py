@@ -6,6 +6,7 @@ was at its step. Only the largest prefixes are kept.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Generator, Iterator
 from heapq import heappop, heappush
 from typing import Any, Final
@@ -74,6 +75,8 @@ def of_v3(store: Store, prefix: bytes, depth: int, limit: int) -> Steps:
     is complete before the next begins. Old versions and deleted keys are history."""
     largest, begin, end = _Largest(prefix, limit), prefix, Span.of_prefix(prefix).end or OPEN_END
     name, is_prefix = prefix, depth == 0
+    up_to_depth = re.compile(rb"(?:[^/]*+/){%d}" % min(depth, MAX_NAME_BYTES)).match
+    start = len(prefix) + 1  # a slash directly after the prefix is no level, so `/app` has the rows of `/app/`
     keys = size = history = versions = 0
     while records := slices.newest(store.keys, begin, end, AT_ONCE):
         for record in records:
@@ -81,8 +84,8 @@ def of_v3(store: Store, prefix: bytes, depth: int, limit: int) -> Steps:
             if not (is_prefix and key.startswith(name)):
                 if size or history:
                     largest.add(name, keys, size, history)
-                length = _length_at_depth(key, len(prefix), depth)
-                name, is_prefix = (key[:length], True) if length else (key, False)
+                found = up_to_depth(key, start)
+                name, is_prefix = (key, False) if found is None else (key[: found.end()], True)
                 keys = size = history = 0
             if record.version:
                 keys += 1
@@ -101,15 +104,6 @@ def of_v3(store: Store, prefix: bytes, depth: int, limit: int) -> Steps:
     if size or history:
         largest.add(name, keys, size, history)
     return (yield from largest.rows())
-
-
-def _length_at_depth(key: bytes, start: int, depth: int) -> int:
-    """0 if the key is not so deep. A slash directly at `start` is no level, so `/app` has the same rows as `/app/`."""
-    length = start + 1
-    while length and depth:
-        length = key.find(b"/", length) + 1
-        depth -= 1
-    return length
 
 
 def of_v2(store: v2.Store, prefix: bytes, limit: int) -> Steps:

@@ -42,7 +42,7 @@ class WebUi:
         self._serves_v2 = serves_v2
         self._v2 = V2Views(v2_store, v2_users)
         self._v3 = V3Views(v3, v2_users.state, policy, cluster.node.now_ns)
-        access = Access(policy, v2_users, v3.auth, is_right_in_v3)
+        self._access = access = Access(policy, v2_users, v3.auth, is_right_in_v3)
         views: dict[str, View] = {
             "v3/keys": self._v3.keys,
             "v3/changes": in_one_step(self._v3.changes),
@@ -51,7 +51,7 @@ class WebUi:
             "v3/leases": self._v3.leases,
             "v3/users": in_one_step(self._v3.users),
         }
-        sizes = SizeViews(v2_store, v3.store, quota)
+        self._sizes = sizes = SizeViews(v2_store, v3.store, quota)
         self.reports = {"/ui/v3/sizes": Route(("GET",), access.for_root(sizes.of_v3, V3_API))}
         if serves_v2:
             self.reports["/ui/sizes"] = Route(("GET",), access.for_root(sizes.of_v2, V2_ADMINISTRATION))
@@ -76,4 +76,5 @@ class WebUi:
             "v3_login": self._v3.login(viewer),
             "serves_v2": self._serves_v2,
             "first_api": "v2" if begins_with_v2 else "v3",
+            "fullest_api": self._sizes.fullest_api if self._access.is_root(viewer) else "v3",
         }

@@ -8,6 +8,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.support.cluster import Cluster
+from tests.support.etcdctl import etcdpyctl
 from tests.support.large_store import cluster_with_v3_keys
 from tests.support.v3 import call
 
@@ -100,6 +101,26 @@ def test_leases_and_alarms(visit, member):
     expect(page.get_by_role("status")).to_contain_text("alarm NOSPACE")
 
 
+def test_the_advice_for_a_full_store_names_the_cause_and_a_cure_that_works(visit):
+    with Cluster(1, flags=["--quota-backend-bytes=1000000", "--unsafe-no-fsync"]) as cluster:
+        (member,) = cluster.members
+        for key in ["/other", *[f"/app/{SCRIPT}"] * 8]:
+            put(member, key, bytes(100_000))
+        page = visit(member=member)
+        advice = page.get_by_label("Advice")
+        expect(advice).to_contain_text(f"largest v3 prefix is /app/, with 802 kB (89 %). In it, /app/{SCRIPT} has")
+        expect(advice).to_contain_text("deleting keys frees nothing")
+        cure = advice.get_by_text("etcdpyctl v3 compact").inner_text().removeprefix("etcdpyctl")
+        advice.get_by_role("link", name="/app/", exact=True).click()
+        expect(page.get_by_label("Quota")).to_contain_text("902 kB of 1 MB (90 % of the quota)")
+        expect(page.get_by_role("row", name=SCRIPT).get_by_role("cell")).to_have_text(["89 %", "100 kB", "701 kB", "1"])
+        assert etcdpyctl(f"{cure} --physical --endpoints {member.endpoint}").code == 0
+        member.put("/logs/big", value="x" * 700_000)
+        page.get_by_role("link", name="Store").click()
+        expect(advice).to_contain_text(re.compile("largest v2 prefix is /logs/.*v2 keys take 700 kB"))
+        expect(page.get_by_role("row", name="/logs/").get_by_role("cell")).to_have_text(["78 %", "700 kB", "1"])
+
+
 def test_a_v3_user_sees_only_what_it_may_read(visit, member):
     for key in ("app/color", "secret/password"):
         put(member, key, "value")
@@ -125,6 +146,10 @@ def test_a_v3_user_sees_only_what_it_may_read(visit, member):
     expect(page.get_by_role("main")).to_contain_text("Log in as one of its users")
     log_in("root")
     expect(row(page, "secret")).to_be_visible()
+    page.get_by_role("link", name="Store").click()
+    expect(page.get_by_role("rowheader")).to_have_text(["secret/", "app/"])
+    page.go_back()
+    expect(row(page, "secret")).to_be_visible()
     page.get_by_role("button", name="Log out").click()
     expect(page.get_by_role("treeitem")).to_have_count(0)
     log_in("ann")
@@ -132,6 +157,8 @@ def test_a_v3_user_sees_only_what_it_may_read(visit, member):
     page.get_by_role("link", name="Users").click()
     expect(page.get_by_role("table", name="v3 roles")).to_contain_text("prefix app/")
     expect(page.get_by_role("table", name="v3 users").get_by_role("rowheader")).to_have_text(["ann"])
+    page.get_by_role("link", name="Store").click()
+    expect(page.get_by_role("main")).to_contain_text("Log in as root")
 
 
 def test_services_have_a_filter(visit, member):

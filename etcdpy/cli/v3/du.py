@@ -43,7 +43,9 @@ def du(target: Target, prefix: str, depth: int, write_out: str | None) -> None:
     click.echo(f"\nThe store has {size(used)}: " + ", ".join(f"{size(parts[one])} {PARTS[one]}" for one in PARTS) + ".")
     if quota < sys.maxsize:
         click.echo(f"That is {used / quota:.0%} of the quota of {size(quota)}.")
-    if 2 * parts["history"] > used:
+    if parts["history"] and report["compacted"] == report["revision"]:
+        click.echo("The keys that the newest revision deleted stay: write or delete another key, and compact again.")
+    elif 2 * parts["history"] > used:
         click.echo(f"To discard the history of all keys, run `etcdpyctl v3 compact {report['revision']}`.")
 
 

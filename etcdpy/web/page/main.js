@@ -8,11 +8,12 @@ import { Leases } from "./leases.js";
 import { Login, Session } from "./login.js";
 import { Members } from "./members.js";
 import { Services } from "./services.js";
+import { Store } from "./store.js";
 import { Users } from "./users.js";
 import { V3Keys } from "./v3keys.js";
 import { summary, verdict } from "./verdict.js";
 
-const VIEWS = { members: "Members", keys: "Keys", leases: "Leases", services: "Services", users: "Users" };
+const VIEWS = { members: "Members", store: "Store", keys: "Keys", leases: "Leases", services: "Services", users: "Users" };
 
 function Page() {
   const [place, path] = usePlace();
@@ -24,16 +25,21 @@ function Page() {
     if (!members) return html`<p class="note">${cluster.isLost ? "This member doesn't answer." : "Loading…"}</p>`;
     const user = JSON.stringify([login.user, v3_login]); // another user begins with empty views
     if (view === "keys") return keys(user);
+    if (view === "store") return store(user);
     if (view === "leases") return html`<${Leases} key=${user + path} login=${v3_login} id=${path} />`;
     if (view === "services") return serves_v2 ? html`<${Services} key=${user} />` : html`<p class="note">The service registry needs the v2 API, which this member doesn't serve.</p>`;
     if (view === "users") return html`<${Users} key=${user} cluster=${cluster} />`;
-    return html`<${Members} cluster=${cluster} />`;
+    return html`<${Members} key=${user} cluster=${cluster} />`;
   };
   const keys = (user) => {
     const api = place === "v3" || !serves_v2 ? "v3" : "v2";
     const choice = serves_v2 && html`<${ApiChoice} api=${api} />`;
     if (api === "v2") return html`<${Keys} directory=${directoryOf(path)} login=${login} choice=${choice} hasV3=${cluster.first_api === "v3"} />`;
     return html`<${V3Keys} key=${user + path} place=${place === "v3" ? fromPath(path) : ""} login=${v3_login} choice=${choice} />`;
+  };
+  const store = (user) => {
+    const [, chosen = cluster.fullest_api, prefix = ""] = path.match(/^(v[23])\/(.*)$/s) ?? [];
+    return html`<${Store} key=${user + chosen + prefix} cluster=${cluster} api=${serves_v2 ? chosen : "v3"} prefix=${fromPath(prefix)} />`;
   };
   const hashOf = (name) => (name !== "keys" ? `#/${name}` : cluster.first_api === "v3" ? "#/v3/" : "#/keys/");
   return html`

@@ -1,9 +1,10 @@
 // The members: is the cluster well, who leads it, and how much do they work?
 
 import { html } from "../libraries/htm/standalone.module.js";
+import { Advice } from "./advice.js";
 import { Chart } from "./chart.js";
 import { bytes, plural, round } from "./text.js";
-import { verdict } from "./verdict.js";
+import { lacksSpace, verdict } from "./verdict.js";
 
 export function Members({ cluster }) {
   const { members, history, alarms } = cluster;
@@ -13,6 +14,7 @@ export function Members({ cluster }) {
       <h1>${title}</h1>
       <p>${detail}</p>
     </section>
+    ${lacksSpace(cluster) && html`<${Advice} cluster=${cluster} />`}
     ${alarms.length > 0 && html`<${Alarms} alarms=${alarms} members=${members} />`}
     <section class="card">
       <table aria-label="Members">
@@ -32,7 +34,7 @@ export function Members({ cluster }) {
 }
 
 const ALARMS = {
-  NOSPACE: "The v3 API refuses puts. Delete keys and compact, then run etcdctl alarm disarm.",
+  NOSPACE: "The v3 API refuses puts. Free space, then disarm the alarm.",
   CORRUPT: "The v3 API refuses writes. Rebuild this member, then run etcdctl alarm disarm.",
 };
 
@@ -56,7 +58,7 @@ function Row({ member, activity }) {
     <td>${lag ? plural(lag, "change") : "–"}</td>
     <td class="wide">${rate(activity?.reads)}</td>
     <td class="wide">${rate(activity?.writes)}</td>
-    <td class="wide">${member.bytes == null ? "–" : bytes(member.bytes)}</td>
+    <td class="wide">${member.bytes == null ? "–" : bytes(member.bytes)}${Number.isSafeInteger(member.quota) && ` of ${bytes(member.quota)}`}</td>
     <td class="wide">${memory == null ? "–" : bytes(memory)}</td>
     <td class="wide">${version ?? "–"}</td>
   </tr>`;

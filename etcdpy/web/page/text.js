@@ -12,6 +12,10 @@ export function round(number) {
   return number.toLocaleString("en", { maximumFractionDigits: number < 9.95 ? 1 : 0 });
 }
 
+export function percent(part, whole) {
+  return `${Math.round((100 * part) / Math.max(whole, 1))} %`;
+}
+
 export function duration(seconds) {
   const [size, unit] = [[86400, "d"], [3600, "h"], [60, "min"]].find(([size]) => seconds >= size) ?? [1, "s"];
   return `${Math.floor(seconds / size)} ${unit}`;

@@ -14,20 +14,32 @@ export function verdict({ members, alarms, isLost }) {
     return { level: "bad", title: "No leader", detail: "Nothing can be written until a majority of the members is back." };
   }
   if (alarms.length) return { level: "bad", title: `Alarm: ${kindsOf(alarms)}`, detail: "The v3 API refuses some requests until the alarm is disarmed." };
+  if (members.some((member) => member.bytes >= member.quota)) return { level: "bad", title: "The store is full", detail: "It refuses writes." };
   const spare = healthy - majority;
   const ill = members.filter((member) => !member.healthy).map((member) => member.name);
   if (ill.length) {
     const hope = spare ? `and can lose ${spare} more` : "but can't lose another member";
     return { level: "warning", title: `${ill.join(", ")}: not healthy`, detail: `The cluster works, ${hope}.` };
   }
-  const full = members.find((member) => member.bytes >= member.quota * QUOTA_WARNING);
-  if (full) return { level: "warning", title: "The store is almost full", detail: "Soon, it will refuse writes. Deleting keys makes room." };
+  if (isAlmostFull({ members })) return { level: "warning", title: "The store is almost full", detail: "Soon, it will refuse writes." };
   return { level: "good", title: "All is well", detail: spare ? `The cluster keeps working if ${plural(spare, "member fails", "members fail")}.` : "" };
 }
 
 export function summary({ members, alarms, isLost }) {
   if (isLost) return "No answer from this member";
   return `${members.filter((member) => member.healthy).length} of ${members.length} members healthy${alarms.length ? `, alarm ${kindsOf(alarms)}` : ""}`;
+}
+
+export function isAlmostFull({ members }) {
+  return members.some((member) => member.bytes >= member.quota * QUOTA_WARNING);
+}
+
+export function hasNoSpaceAlarm({ alarms }) {
+  return alarms.some(({ kind }) => kind === "NOSPACE");
+}
+
+export function lacksSpace(cluster) {
+  return isAlmostFull(cluster) || hasNoSpaceAlarm(cluster);
 }
 
 function kindsOf(alarms) {

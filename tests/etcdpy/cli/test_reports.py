@@ -22,6 +22,8 @@ def test_du_explains_the_size_and_keys_stay_text(cluster, etcd):
     assert "etcdpyctl v3 compact 7" in lines[-2]
     assert etcdpyctl("v3 du none -w json").output == "[]\n"
     assert "'--depth': '-1'" in etcdpyctl("v3 du --depth -1").errors
+    assert etcdpyctl("v3 del /app/hot").code == etcdpyctl("v3 compact 8 --physical").code == 0
+    assert "compact again" in etcdpyctl("v3 du").output
 
 
 def test_root_gets_reports_at_both_kinds_of_urls_without_v2():

@@ -33,6 +33,7 @@ def compact(store, revision):
         pass
 
 
+@pytest.mark.plain
 @pytest.mark.parametrize("seed", range(10))
 def test_the_rows_explain_the_store_and_a_compaction_frees_their_history(seed, monkeypatch):
     monkeypatch.setattr(sizes, "AT_ONCE", 7)
