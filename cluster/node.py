@@ -57,6 +57,9 @@ TELL_TIME: Final = frozenset({MessageType.HEARTBEAT, MessageType.VOTE_RESP})
 TELL_NEW_TIME: Final = frozenset({MessageType.APP, *TELL_TIME})
 """The same for a new leader. A follower must not get its entries and keep the time of the previous leader."""
 
+_from_row: Final[Any] = tuple.__new__
+"""Each linearizable read sends heartbeats, and `_replace` is interpreted."""
+
 _CALL: Final = int(MessageType.CALL)
 _HEARTBEAT: Final = int(MessageType.HEARTBEAT)
 
@@ -208,7 +211,8 @@ class ClusterNode:
         if refusal is not None:
             done(refusal)
             return None
-        self._wake()
+        if not self._is_called:
+            self._wake()
         return self._proposals.ask(command, done, self._monotonic(), client)
 
     @property
@@ -337,7 +341,8 @@ class ClusterNode:
         if self.stopping:
             done(Stopped())
             return None
-        self._wake()
+        if not self._is_called:
+            self._wake()
         return self._reads.ask(done, self._monotonic())
 
     def receive(self, message: Message) -> None:
@@ -513,17 +518,17 @@ class ClusterNode:
         types = TELL_NEW_TIME if self._applier.applied_term < self._raw.term else TELL_TIME
         if not any(message.type in types for message in ready.messages + ready.persisted_messages):
             return ready
-        return ready._replace(
-            messages=self._stamped(ready.messages, types),
-            persisted_messages=self._stamped(ready.persisted_messages, types),
-        )
+        soft, hard, entries, snapshot, committed, messages, persisted, reads, must_sync = ready
+        messages, persisted = self._stamped(messages, types), self._stamped(persisted, types)
+        return Ready(soft, hard, entries, snapshot, committed, messages, persisted, reads, must_sync)
 
     def _stamped(self, messages: tuple[Message, ...], types: frozenset[MessageType]) -> tuple[Message, ...]:
         return tuple([self._with_stamp(message) if message.type in types else message for message in messages])
 
     def _with_stamp(self, message: Message) -> Message:
         if self.is_leader:
-            return message._replace(stamp_ns=self._clock.stamp_ns())
+            stamped: Message = _from_row(Message, (*message[:-1], self._clock.stamp_ns()))
+            return stamped
         reading = self._clock.reading
         context = pack_reading(reading) if message.type == MessageType.VOTE_RESP else message.context
         return message._replace(stamp_ns=reading.now_ns if reading.is_known else 0, context=context)

@@ -54,12 +54,8 @@ class ClusterVersion:
         self.program = program
         self.own = Version.parse(program)
         self.current, self.text = FIRST, str(FIRST)
+        self.is_newest = self.current >= self.own  # whether it allows all commands of this program
         self._since = since
-
-    @property
-    def is_newest(self) -> bool:
-        """Whether the cluster's version allows all commands of this program."""
-        return self.current >= self.own
 
     def refusal(self, command: Any) -> NotCapable | None:
         """The error for a command that must not be proposed yet."""
@@ -86,6 +82,7 @@ class ClusterVersion:
             )
         if version > self.current:
             self.current, self.text = version, str(version)
+            self.is_newest = version >= self.own
 
     def explain(self, unknown: Exception) -> ProgramTooOld:
         """The error for an entry that this program doesn't know."""

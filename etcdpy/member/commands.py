@@ -144,10 +144,11 @@ def expected_seconds(commands: Sequence[Any], stores: Stores) -> float:
 def is_quick(row: Any) -> bool:
     """Whether a row takes microseconds in any state. This is much cheaper than an estimate."""
     op = row[-1]
+    while op in _WRAPPERS:
+        row = row[-2]
+        op = row[-1]
     if op in _QUICK:
         return True
-    if op in _WRAPPERS:
-        return is_quick(row[-2])
     if op == _DELETE_RANGE:
         return not row[_END]
     if op != _TXN:
