@@ -25,7 +25,6 @@ _RAREST_SHOWN = 0.05
 @click.option("--record", is_flag=True, help="Make these counts the recorded ones.")
 def main(kinds: tuple[str, ...], *, functions: bool, record: bool) -> None:
     """Count a member's Python calls for one request of each kind. Fail if a kind needs more than is recorded."""
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # runs every `finally`, so no server is left running
     recorded = json.loads(RECORDED.read_text())
     click.echo("| request | recorded | own calls | with its share of batches |\n|---|---:|---:|---:|")
     for _ in range(_ATTEMPTS):  # unusually small batches add calls
@@ -61,4 +60,5 @@ def _print_functions(count: Count) -> None:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # runs every `finally`, so no server is left running
     main()
