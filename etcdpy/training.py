@@ -12,14 +12,16 @@ import base64
 import random
 import sys
 from collections.abc import AsyncIterable, Awaitable, Callable
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, closing, suppress
 from typing import Any
+from urllib.parse import urlsplit
 
 import aiohttp
+import ngh2
 
 from etcdpy.client import AsyncClient, v3
 from etcdpy.client.errors import CompareFailed, EtcdError, HistoryCleared, KeyNotFound, Unavailable, UnknownOutcome
-from etcdpy.client.tls import make_context
+from etcdpy.client.tls import File, make_context
 from etcdpy.testing import Cluster, Member
 
 FLAGS = ("--enable-v2", "--snapshot-count=2000", "--heartbeat-interval=100", "--election-timeout=3000")
@@ -32,6 +34,8 @@ TASKS = 24
 
 ROOT = {"name": "root", "password": "training"}
 
+_FORM = "application/x-www-form-urlencoded"
+
 _LOST = (Unavailable, UnknownOutcome, aiohttp.ClientError, TimeoutError)
 """What an election does to a request."""
 
@@ -43,9 +47,12 @@ class TrainingError(Exception):
 class Visitor:
     """The clients of one member, and what they do."""
 
-    def __init__(self, name: str, v2: AsyncClient, grpc: v3.AsyncClient, http: aiohttp.ClientSession) -> None:
+    def __init__(
+        self, member: Member, ca: File | None, v2: AsyncClient, grpc: v3.AsyncClient, http: aiohttp.ClientSession
+    ) -> None:
         self.v2, self.grpc, self.http = v2, grpc, http
-        self.random = random.Random(name)
+        self.endpoint, self.ca = member.endpoint, ca
+        self.random = random.Random(member.name)
 
     def key(self) -> str:
         number = self.random.randrange(KEYS)
@@ -87,6 +94,14 @@ class Visitor:
         if self.random.random() < 0.8:
             await self.grpc.leases.revoke(lease)
 
+    async def short_watch(self) -> None:
+        async with self.grpc.watch(self.key()):
+            pass
+
+    async def lock(self) -> None:
+        async with self.grpc.lock(f"/locks/{self.random.randrange(3)}", ttl=60, wait=TIMEOUT):
+            await self.grpc.get_prefix("/registry/", keys_only=True)
+
     async def json(self) -> None:
         key, value = (base64.b64encode(text.encode()).decode() for text in (self.key(), self.value()))
         put = {"key": key, "value": value}
@@ -108,6 +123,39 @@ class Visitor:
         with suppress(KeyNotFound):
             await self.v2.get(self.key(), quorum=self.random.random() < 0.4)
 
+    def v2_request(self) -> tuple[str, str, dict[str, str], bytes]:
+        """The method, path, headers and body of curl behind a proxy."""
+        trace = f"00-{self.random.randbytes(16).hex()}-{self.random.randbytes(8).hex()}-01"
+        headers = {"user-agent": "curl/8.14.1", "accept": "*/*", "x-forwarded-for": "192.0.2.7", "traceparent": trace}
+        if self.random.random() < 0.6:
+            return "GET", f"/v2/keys{self.key()}", headers, b""
+        body = f"value={self.value()}".encode()
+        return "PUT", f"/v2/keys{self.key()}", headers | {"content-type": _FORM, "content-length": str(len(body))}, body
+
+    async def v2_through_proxy(self) -> None:
+        method, path, headers, body = self.v2_request()
+        async with self.http.request(method, path, headers=headers, data=body or None) as response:
+            await response.read()
+            _validate_status(response.status)
+
+    async def v2_over_http2(self) -> None:
+        """Some requests on a new connection."""
+        url, context = urlsplit(self.endpoint), make_context(self.ca, None, None) if self.ca else None
+        if context is not None:
+            context.set_alpn_protocols(["h2"])
+        reader, writer = await asyncio.open_connection(url.hostname, url.port, ssl=context)
+        engine = ngh2.Connection(ngh2.Role.CLIENT)
+        engine.initiate_connection()
+        with closing(writer):
+            for _ in range(12):
+                method, path, headers, body = self.v2_request()
+                head = {":method": method, ":scheme": url.scheme, ":authority": url.netloc, ":path": path} | headers
+                encoded = [(name.encode(), value.encode()) for name, value in head.items()]
+                stream = engine.send_request(encoded, end_stream=not body)
+                if body:
+                    engine.send_data(stream, body, end_stream=True)
+                _validate_status(await asyncio.wait_for(_exchange(engine, reader, writer), TIMEOUT))
+
     async def v2_others(self) -> None:
         with suppress(KeyNotFound, CompareFailed):
             job = (await self.v2.create_in_order("/jobs", self.value())).node
@@ -125,8 +173,12 @@ class Visitor:
             self.delete: 2,
             self.lease: 2,
             self.json: 5,
-            self.v2_set: 12,
-            self.v2_get: 17,
+            self.short_watch: 3,
+            self.lock: 1,
+            self.v2_set: 8,
+            self.v2_get: 12,
+            self.v2_through_proxy: 8,
+            self.v2_over_http2: 1,
             self.v2_others: 1,
         }
         lost = 0
@@ -148,6 +200,28 @@ class Visitor:
         )
 
 
+async def _exchange(engine: ngh2.Connection, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> int:
+    """Sends the request that the engine has, and returns the status of its response."""
+    status = 0
+    writer.write(engine.data_to_send())
+    while data := await reader.read(1 << 16):
+        engine.receive_data(data)
+        for event in engine.events():
+            if isinstance(event, ngh2.ResponseReceived):
+                status = int(event.headers[0][1])
+            elif isinstance(event, ngh2.StreamClosed):
+                return status
+        writer.write(engine.data_to_send())
+    raise TrainingError("a member closed an HTTP/2 connection before its response")
+
+
+def _validate_status(status: int) -> None:
+    if status >= 500:
+        raise aiohttp.ClientError(f"status {status}")
+    if status not in (200, 201, 404):
+        raise TrainingError(f"a request of v2 got status {status}")
+
+
 async def _drain(items: AsyncIterable[object]) -> None:
     async for _ in items:
         pass
@@ -160,7 +234,8 @@ async def _visit(member: Member, cluster: Cluster, actions: int, login: bool) ->
     connector = aiohttp.TCPConnector(ssl=make_context(cluster.ca, None, None) if cluster.ca else True)
     async with AsyncExitStack() as stack:
         visitor = Visitor(
-            member.name,
+            member,
+            cluster.ca,
             await stack.enter_async_context(AsyncClient(member.endpoint, **options)),
             await stack.enter_async_context(v3.AsyncClient(member.endpoint, **options, **user)),
             await stack.enter_async_context(aiohttp.ClientSession(member.endpoint, connector=connector)),

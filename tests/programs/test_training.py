@@ -1,11 +1,14 @@
 """The load of a guided build. Only `make wheel` runs all of it."""
 
+import pytest
+
 from etcdpy import training
 from etcdpy.testing import Cluster
 
 
-def test_a_member_answers_each_kind_of_request_of_the_training():
-    with Cluster(1, flags=training.FLAGS) as cluster:
+@pytest.mark.parametrize("tls", [False, True])
+def test_a_member_answers_each_kind_of_request_of_the_training(tls):
+    with Cluster(1, tls=tls, flags=training.FLAGS) as cluster:
         training._load(cluster, 15)
         training._maintain(cluster)
         assert (cluster.directory / "backup.db").stat().st_size
