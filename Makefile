@@ -31,7 +31,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled guided wheel sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
+.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled guided wheel sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-calls bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
@@ -73,6 +73,7 @@ help:
 	@echo 'make powercuts           simulate power cuts while clients write (as root); SINGLE=300 CLUSTER=100'
 	@echo 'make bench               compare the performance with etcd, using the guided modules'
 	@echo 'make bench-quick         the same in less than two minutes, with less precise results'
+	@echo 'make bench-calls         count the Python calls for each kind of request, and fail if there are more than recorded'
 	@echo 'make bench-clients       compare the Python clients with python-etcd, python-etcd3 and aetcd'
 	@echo 'make bench-dns           measure the DNS server for registered services'
 	@echo 'make bench-registry      measure 10,000 registered instances and 1,000 watchers on one cluster'
@@ -240,9 +241,13 @@ powercuts: .venv/ready-dev
 
 bench: .venv/ready-dev guided programs
 	$(BIN)/python -m bench
+	$(BIN)/python -m bench.calls
 
 bench-quick: .venv/ready-dev compiled
 	$(BIN)/python -m bench --quick
+
+bench-calls: .venv/ready-dev
+	$(BIN)/python -m bench.calls
 
 bench-clients: .venv/ready-dev compiled build/python-etcd3/ready
 	$(BIN)/python -m bench.clients
