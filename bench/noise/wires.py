@@ -23,6 +23,8 @@ _PAUSE_SECONDS: Final = 0.05
 _SLOW_PIECES: Final = 30
 _SLOW_READ_BYTES_PER_SECOND: Final = 80_000
 _CANCEL_AFTER_SECONDS: Final = (0.002, 0.02, 0.1, 0.3)
+_HASTY_SHARE: Final = 0.25
+"""Of the connections that vanish. The others finish their handshake, or none would reach a busy member."""
 _MOST_ATTEMPTS: Final = 100_000
 _SILENCE_SECONDS: Final = 0.2
 _CLOSE: Final = b"\x88\x02\x03\xe8"
@@ -127,8 +129,9 @@ async def keep_calling(job: Job, transport: Transport, number: int) -> None:
         lifetime = 10 ** source.uniform(-3.5, 0.3) if job.manner == "vanish" and not is_shared else None
         with contextlib.closing(Line(rate, _SLOW_READ_BYTES_PER_SECOND if job.manner == "slow-read" else rate)) as line:
             try:
-                async with asyncio.timeout(lifetime):
+                async with asyncio.timeout(lifetime if source.random() < _HASTY_SHARE else None):
                     await line.connect(job.address)
+                async with asyncio.timeout(lifetime):
                     await wire(Link(job, attempt, line))
             except* TimeoutError:
                 await line.prepare_ending(source.choice(ENDINGS))
