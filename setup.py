@@ -47,7 +47,7 @@ HOT = {
     "etcdpy/v3/grpc": "events inspection kv_requests kv_responses records service small_messages wire",
     "etcdpy/v3/rpc": "access admission call counters dispatch keep_alive kv kv_requests streams watch",
     "etcdpy/v3/store": "compaction comparisons counters frozen history keyspace leases milestones ranges record runs"
-    " slices snapshot sorted_records state_hash store transaction unread watch_index watcher watches",
+    " range_chunks slices snapshot sorted_records state_hash store transaction unread watch_index watcher watches",
     "etcdpy/web": "sizes",
 }
 """The modules that handle requests, messages between members, and starts: a directory, and names in it.

@@ -12,8 +12,10 @@ from typing import Any, Final, Protocol
 
 from cluster.calls import Calls
 from cluster.errors import NotEnoughStartedMembers, RequestTimeout
+from cluster.members.cluster_version import FIRST, Version
 from cluster.members.membership import Member, Membership, compute_member_id
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES
+from etcdpy.etcd_version import CLUSTER_VERSION, MIXED_CLUSTER_VERSION
 from etcdpy.process.work import Cancellable
 from raft.messages import ConfChangeType
 
@@ -169,6 +171,14 @@ class ClusterService:
     @property
     def leader(self) -> Member | None:
         return self.node.membership.get(self.node.status.lead)
+
+    @property
+    def etcd_version(self) -> str:
+        """The version of etcd that all members serve. Until a new cluster has agreed, the connected members count."""
+        oldest = Version.parse(self.node.cluster_version)
+        if oldest == FIRST:
+            oldest = min([Version.parse(one) for one in self.node.member_versions().values() if one], default=FIRST)
+        return CLUSTER_VERSION if oldest >= Version(0, 5) else MIXED_CLUSTER_VERSION
 
     @property
     def is_leader(self) -> bool:

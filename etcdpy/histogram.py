@@ -6,6 +6,8 @@ from bisect import bisect_left
 from typing import Final
 
 REQUEST_BUCKETS: Final = tuple(0.0005 * 2**exponent for exponent in range(13))
+RPC_BUCKETS: Final = tuple(0.0005 * 2**exponent for exponent in range(15))
+RANGE_BUCKETS: Final = tuple(0.0001 * 2**exponent for exponent in range(20))
 DISK_BUCKETS: Final = tuple(0.001 * 2**exponent for exponent in range(14))
 NETWORK_BUCKETS: Final = tuple(0.0001 * 2**exponent for exponent in range(16))
 """Upper bounds in seconds, the same as in etcd."""

@@ -30,6 +30,7 @@ from etcdpy.config.flag_values import (
     boolean,
     comma_separated,
     duration,
+    integer,
     optional,
     progress_interval,
     text,
@@ -74,6 +75,7 @@ class PrintRequested(Exception):
 _EXPERIMENTAL = {
     "experimental-watch-progress-notify-interval": (progress_interval, "10m"),
     "experimental-peer-skip-client-san-verification": (boolean, "false"),
+    "experimental-max-learners": (integer(0), "1"),
     "experimental-corrupt-check-time": (duration, "1m"),
     "experimental-compact-hash-check-time": (duration, "1m"),
 }

@@ -145,6 +145,7 @@ class Config:
     advertise_client_urls: tuple[Url, ...] = _clustering(
         DEFAULT_CLIENT_URL, _or_client_default(client_urls), "This member's client URLs, as clients reach them."
     )
+    max_learners: int = _clustering("1", integer(0), "Maximum number of members that are added as learners.")
     strict_reconfig_check: bool = _clustering(
         "true", boolean, "Reject membership changes that would cost the cluster its quorum."
     )
@@ -299,6 +300,11 @@ class Config:
     @property
     def compact_hash_check(self) -> bool:
         return self.feature_gates.get(COMPACT_HASH_CHECK, False)
+
+    @property
+    def features(self) -> Mapping[str, bool]:
+        """All gates that have an effect."""
+        return {INITIAL_CORRUPT_CHECK: False, COMPACT_HASH_CHECK: False, **self.feature_gates}
 
     @property
     def watch_progress_notify_interval(self) -> float:

@@ -32,7 +32,6 @@ _TEXTS = {
     _ROTATION: "log-rotation-config-json",
     _TRACING: "distributed-tracing-sampling-rate distributed-tracing-*",
     "all metrics are exported": "metrics",
-    "as in etcd 3.5, one member may be added with isLearner": "max-learners",
     "connections between members have fixed timeouts": "raft-read-timeout raft-write-timeout",
     "downgrades are not supported": "downgrade-check-time",
     "generated certificates last ten years": "self-signed-cert-validity",

@@ -9,7 +9,7 @@ import sys
 
 from cluster.members import json_form
 from etcdpy.cluster_service import ClusterService
-from etcdpy.etcd_version import CLUSTER_VERSION, ETCD_VERSION
+from etcdpy.etcd_version import ETCD_VERSION
 from etcdpy.golang import json_values
 from etcdpy.golang.json_string import quote
 from etcdpy.golang.json_values import JsonError, Object, as_text
@@ -38,7 +38,8 @@ class Info:
 
     async def version(self, request: Request) -> Response:
         known = self._cluster.node.status.applied_index > 0
-        return json_response({"etcdserver": ETCD_VERSION, "etcdcluster": CLUSTER_VERSION if known else "not_decided"})
+        cluster, storage = (self._cluster.etcd_version,) * 2 if known else ("not_decided", "unknown")
+        return json_response({"etcdserver": ETCD_VERSION, "etcdcluster": cluster, "storage": storage})
 
     async def members(self, request: Request) -> Response:
         """Used by joining members, and to check unknown peers (`cluster.joining`)."""

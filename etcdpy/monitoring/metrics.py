@@ -16,7 +16,7 @@ from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_late
 from prometheus_client.registry import Collector
 
 from etcdpy.cluster_service import ClusterService
-from etcdpy.etcd_version import CLUSTER_VERSION, ETCD_VERSION
+from etcdpy.etcd_version import ETCD_VERSION
 from etcdpy.histogram import Histogram
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response
@@ -27,6 +27,7 @@ Family = CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily
 
 _WITHOUT_TOTAL: Final = re.compile(rb"(etcd_server_health_(?:success|failures))_total")
 """In etcd, the names of these counters don't end with `_total`. The library always adds it."""
+_PADDED_EXPONENT: Final = re.compile(rb"e\+0(\d\d\n)")
 
 
 class MemberMetrics(Collector):
@@ -74,7 +75,7 @@ class MemberMetrics(Collector):
         node = self._cluster.node
         yield labelled("etcd_server_id", "Server ID in hexadecimal.", "server_id", f"{node.status.member_id:x}")
         yield labelled("etcd_server_version", "Which version is running.", "server_version", ETCD_VERSION)
-        minor = CLUSTER_VERSION.rpartition(".")[0]
+        minor = self._cluster.etcd_version.rpartition(".")[0]
         yield labelled("etcd_cluster_version", "Which version the cluster has.", "cluster_version", minor)
         family = GaugeMetricFamily(
             "etcdpy_member_version", "Which version of etcdpy each connected member runs.", labels=["member", "version"]
@@ -140,7 +141,12 @@ def exposition(*collectors: Collector) -> Handler:
     GCCollector(registry=registry)
 
     async def handle(request: Request) -> Response:
-        text = _WITHOUT_TOTAL.sub(rb"\1", await request.work.in_turn(lambda: generate_latest(registry)))
+        text = await request.work.in_turn(lambda: _as_etcd_prints(generate_latest(registry)))
         return Response(200, f"Content-Type: {CONTENT_TYPE_PLAIN_0_0_4}\r\n", text)
 
     return handle
+
+
+def _as_etcd_prints(text: bytes) -> bytes:
+    """Go writes `1` and `1e+10`, and the library `1.0` and `1e+010`."""
+    return _PADDED_EXPONENT.sub(rb"e+\1", _WITHOUT_TOTAL.sub(rb"\1", text).replace(b".0\n", b"\n"))

@@ -33,6 +33,10 @@ class PeerMetrics(Collector):
         for member_id in others:
             connected.add_metric([f"{own_id:x}", f"{member_id:x}"], int(versions.get(member_id) is not None))
         yield connected
+        known = GaugeMetricFamily("etcd_network_known_peers", "All members, also this one.", labels=["Local", "Remote"])
+        for member in self._cluster.members:
+            known.add_metric([f"{own_id:x}", f"{member.id:x}"], 1)
+        yield known
         yield from self._of_traffic(others)
         yield self._of_round_trips(others)
         yield from self._of_members()

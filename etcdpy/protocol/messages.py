@@ -1,4 +1,4 @@
-"""The messages of etcd 3.5 (rpc.proto, kv.proto, auth.proto, v3lock.proto and v3election.proto).
+"""The messages of etcd 3.7 (rpc.proto, kv.proto, auth.proto, v3lock.proto and v3election.proto).
 
 In a response, the value of a `KEY_VALUE` is a `Record` of the store.
 """
@@ -54,6 +54,7 @@ RANGE_RESPONSE: Final = Message(
     Field("more", 3, BOOL),
     Field("count", 4, INT64),
 )
+RANGE_STREAM_RESPONSE: Final = Message("etcdserverpb.RangeStreamResponse", Field("range_response", 1, RANGE_RESPONSE))
 PUT_REQUEST: Final = Message(
     "etcdserverpb.PutRequest",
     Field("key", 1, BYTES),
@@ -235,6 +236,9 @@ ALARM_RESPONSE: Final = Message(
     "etcdserverpb.AlarmResponse", _HEADER, Field("alarms", 2, ALARM_MEMBER, is_repeated=True)
 )
 STATUS_REQUEST: Final = Message("etcdserverpb.StatusRequest")
+DOWNGRADE_INFO: Final = Message(
+    "etcdserverpb.DowngradeInfo", Field("enabled", 1, BOOL), Field("targetVersion", 2, STRING)
+)
 STATUS_RESPONSE: Final = Message(
     "etcdserverpb.StatusResponse",
     _HEADER,
@@ -247,6 +251,9 @@ STATUS_RESPONSE: Final = Message(
     Field("errors", 8, STRING, is_repeated=True),
     Field("dbSizeInUse", 9, INT64),
     Field("isLearner", 10, BOOL),
+    Field("storageVersion", 11, STRING),
+    Field("dbSizeQuota", 12, INT64),
+    Field("downgradeInfo", 13, DOWNGRADE_INFO),
 )
 DEFRAGMENT_REQUEST: Final = Message("etcdserverpb.DefragmentRequest")
 DEFRAGMENT_RESPONSE: Final = Message("etcdserverpb.DefragmentResponse", _HEADER)
@@ -254,11 +261,19 @@ HASH_REQUEST: Final = Message("etcdserverpb.HashRequest")
 HASH_RESPONSE: Final = Message("etcdserverpb.HashResponse", _HEADER, Field("hash", 2, UINT32))
 HASH_KV_REQUEST: Final = Message("etcdserverpb.HashKVRequest", Field("revision", 1, INT64))
 HASH_KV_RESPONSE: Final = Message(
-    "etcdserverpb.HashKVResponse", _HEADER, Field("hash", 2, UINT32), Field("compact_revision", 3, INT64)
+    "etcdserverpb.HashKVResponse",
+    _HEADER,
+    Field("hash", 2, UINT32),
+    Field("compact_revision", 3, INT64),
+    Field("hash_revision", 4, INT64),
 )
 SNAPSHOT_REQUEST: Final = Message("etcdserverpb.SnapshotRequest")
 SNAPSHOT_RESPONSE: Final = Message(
-    "etcdserverpb.SnapshotResponse", _HEADER, Field("remaining_bytes", 2, UINT64), Field("blob", 3, BYTES)
+    "etcdserverpb.SnapshotResponse",
+    _HEADER,
+    Field("remaining_bytes", 2, UINT64),
+    Field("blob", 3, BYTES),
+    Field("version", 4, STRING),
 )
 MOVE_LEADER_REQUEST: Final = Message("etcdserverpb.MoveLeaderRequest", Field("targetID", 1, UINT64))
 MOVE_LEADER_RESPONSE: Final = Message("etcdserverpb.MoveLeaderResponse", _HEADER)

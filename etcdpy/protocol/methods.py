@@ -1,4 +1,4 @@
-"""One row for each RPC of etcd 3.5: its names, its messages, and the rules that the server applies to it."""
+"""One row for each RPC of etcd 3.7: its names, its messages, and the rules that the server applies to it."""
 
 from __future__ import annotations
 
@@ -18,8 +18,6 @@ class Who(Enum):
     """It depends on the request, so the service decides."""
     USERS = auto()
     ROOT = auto()
-    MAINTAINERS = auto()
-    """The same as ROOT, but etcd refuses others with its internal error."""
 
 
 class Method:
@@ -66,6 +64,15 @@ class Method:
 # KV
 
 RANGE: Final = Method("/etcdserverpb.KV/Range", "kv/range", m.RANGE_REQUEST, m.RANGE_RESPONSE, Who.PERMITTED)
+RANGE_STREAM: Final = Method(
+    "/etcdserverpb.KV/RangeStream",
+    "",
+    m.RANGE_REQUEST,
+    m.RANGE_STREAM_RESPONSE,
+    Who.PERMITTED,
+    freshness=SERIALIZABLE,
+    streams_responses=True,
+)
 PUT: Final = Method("/etcdserverpb.KV/Put", "kv/put", m.PUT_REQUEST, m.PUT_RESPONSE, Who.PERMITTED, changes=True)
 DELETE_RANGE: Final = Method(
     "/etcdserverpb.KV/DeleteRange",
@@ -200,7 +207,7 @@ DEFRAGMENT: Final = Method(
     "maintenance/defragment",
     m.DEFRAGMENT_REQUEST,
     m.DEFRAGMENT_RESPONSE,
-    Who.MAINTAINERS,
+    Who.ROOT,
     freshness=LOCAL,
 )
 HASH: Final = Method(
@@ -208,7 +215,7 @@ HASH: Final = Method(
     "maintenance/hash",
     m.HASH_REQUEST,
     m.HASH_RESPONSE,
-    Who.MAINTAINERS,
+    Who.ROOT,
     freshness=SERIALIZABLE,
 )
 HASH_KV: Final = Method(
@@ -216,7 +223,7 @@ HASH_KV: Final = Method(
     "maintenance/hashkv",
     m.HASH_KV_REQUEST,
     m.HASH_KV_RESPONSE,
-    Who.MAINTAINERS,
+    Who.ROOT,
     freshness=SERIALIZABLE,
 )
 SNAPSHOT: Final = Method(
@@ -224,7 +231,7 @@ SNAPSHOT: Final = Method(
     "maintenance/snapshot",
     m.SNAPSHOT_REQUEST,
     m.SNAPSHOT_RESPONSE,
-    Who.MAINTAINERS,
+    Who.ROOT,
     freshness=RECOVERY,
     on_learners=True,
     streams_responses=True,
@@ -260,7 +267,7 @@ AUTH_DISABLE: Final = Method(
     changes=True,
 )
 AUTH_STATUS: Final = Method(
-    "/etcdserverpb.Auth/AuthStatus", "auth/status", m.AUTH_STATUS_REQUEST, m.AUTH_STATUS_RESPONSE, Who.ROOT
+    "/etcdserverpb.Auth/AuthStatus", "auth/status", m.AUTH_STATUS_REQUEST, m.AUTH_STATUS_RESPONSE, Who.PERMITTED
 )
 AUTHENTICATE: Final = Method(
     "/etcdserverpb.Auth/Authenticate",

@@ -18,6 +18,7 @@ from etcdpy.v3.commands import (
     LeaseGrant,
     Put,
     Range,
+    SortOrder,
     SortTarget,
     Txn,
 )
@@ -37,6 +38,7 @@ MAX_NESTED_OPERATIONS: Final = 2048
 """The limit for all nested transactions together. etcd has none: there, 128 operations can contain millions of nested
 ones, and each member would need seconds for them."""
 
+_LAST_SORT_ORDER: Final = int(SortOrder.DESCEND)
 _LAST_SORT_TARGET: Final = int(SortTarget.VALUE)
 
 Request: TypeAlias = Range | Put | DeleteRange | Txn | LeaseGrant
@@ -70,7 +72,9 @@ def _check_one(request: Request) -> None:
             raise RequestError(VALUE_PROVIDED)
         if request.ignore_lease and request.lease:
             raise RequestError(LEASE_PROVIDED)
-    elif isinstance(request, Range) and not 0 <= request.sort_target <= _LAST_SORT_TARGET:
+    elif isinstance(request, Range) and not (
+        0 <= request.sort_target <= _LAST_SORT_TARGET and 0 <= request.sort_order <= _LAST_SORT_ORDER
+    ):
         raise RequestError(INVALID_SORT_OPTION)
 
 

@@ -31,6 +31,7 @@ from etcdpy.v3.rpc.lock import Locks
 from etcdpy.v3.rpc.logins import Logins
 from etcdpy.v3.rpc.maintenance import Maintenance
 from etcdpy.v3.rpc.metrics import V3Metrics
+from etcdpy.v3.rpc.range_stream import RangeStreams
 from etcdpy.v3.rpc.snapshot import Snapshots, SnapshotSource
 from etcdpy.v3.rpc.streams import Opener, ServerStream
 from etcdpy.v3.rpc.watch import WatchService
@@ -69,21 +70,22 @@ class V3Api:
         handlers: dict[Method, Handler] = {
             methods.COMPACT: keys.compact,
             **_leases(leases),
-            **_members(Members(service, access)),
+            **_members(Members(service, access, config.max_learners)),
             **_maintenance(Maintenance(service, access)),
             **_auth(Auth(service, access, self._passwords, logins)),
             **_locks(locks, elections),
         }
         openers: dict[Method, Opener] = {
+            methods.RANGE_STREAM: partial(ServerStream, RangeStreams(service, keys).send),
             methods.WATCH: watches.open,
             methods.LEASE_KEEP_ALIVE: keep_alive.open,
             methods.OBSERVE: partial(ServerStream, elections.observe),
-            methods.SNAPSHOT: partial(ServerStream, Snapshots(snapshot, access).send),
+            methods.SNAPSHOT: partial(ServerStream, Snapshots(snapshot, access, cluster).send),
         }
         audit = Audit(audit_log) if audit_log else None
         self.dispatch = Dispatch(service, access, keys, handlers, openers, audit, config.election_timeout_ms / 1000)
         self.counters = self.dispatch.counters
-        self.metrics = V3Metrics(self.counters, watches, machine)
+        self.metrics = V3Metrics(self.counters, keys, watches, machine, config.features)
         self.administrator = logins.administrator
         self._gateway = Gateway(self.dispatch, Limits(config.max_request_bytes, config.max_txn_ops))
         self.routes: dict[str, Route] = self._gateway.routes() if config.enable_grpc_gateway else {}

@@ -47,7 +47,7 @@ CAUSE_INDEX = re.compile(r"(?<=\[)(\d+)(/| != )(\d+)(?=\])")
 IN_ORDER_KEY = re.compile(r"(?<=/)0\d{19}")
 DURATION = re.compile(r'"uptime":"[0-9hm.]*[0-9.]+(ns|µs|ms|s)"')
 COUNTER = re.compile(r'((?:Cnt|Rate)":)[\d.e+-]+')
-VERSION = re.compile(r'"etcdserver":"3.\d+.\d+","etcdcluster":"3.\d+.0"')
+VERSION = re.compile(r'"etcdserver":"3.\d+.\d+","etcdcluster":"3.\d+.0"(,"storage":"3.\d+.0")?')
 TTL_SECONDS_OF_GRACE = 2
 
 

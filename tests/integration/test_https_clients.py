@@ -156,7 +156,7 @@ def test_the_ports_for_metrics_need_no_client_certificate(tmp_path: Path) -> Non
         for url, context in ((secure, pki.client()), (plain, None)):
             said = await answers(("127.0.0.1", url.port), context, GET.replace(b"/v2/keys/a", b"/metrics"))
             assert said.startswith(b"HTTP/1.1 200 OK")
-            assert b"etcd_server_has_leader 1.0" in said
+            assert b"etcd_server_has_leader 1" in said
             assert b"404 page not found" in await answers(("127.0.0.1", url.port), context, GET)
 
     run_prepared(tmp_path, demanding(pki, listen_metrics_urls=(secure, plain)), scenario, size=1)

@@ -33,6 +33,6 @@ def test_each_metric_exists_or_the_manual_names_it_and_grpc_bytes_are_counted(tm
         assert f"`{missing}` is missing" in (ROOT / "docs" / "operations.md").read_text()
         assert 300_000 < after["received"] - before["received"] < 300_200
         assert 600_000 < after["sent"] - before["sent"] < 600_400
-        assert 'etcd_cluster_version{cluster_version="3.5"} 1' in text
+        assert 'etcd_cluster_version{cluster_version="3.7"} 1' in text
 
     in_process.run(tmp_path, scenario, size=1)

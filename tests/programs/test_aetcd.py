@@ -62,7 +62,7 @@ def test_keys_leases_watches_locks_and_maintenance_work_across_members():
         "60 [b'jobs/2']",
         "[('PUT', b'jobs/1'), ('PUT', b'jobs/1'), ('PUT', b'jobs/2'), ('DELETE', b'jobs/2')]",
         "True",
-        "['m1', 'm2', 'm3'] 3.5.36",
+        "['m1', 'm2', 'm3'] 3.7.5",
         "compacted",
         "32",
     ]

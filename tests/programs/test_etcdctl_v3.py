@@ -1,4 +1,4 @@
-"""etcd's own `etcdctl` prints the same for etcdpy as for etcd 3.5.36.
+"""etcd's own `etcdctl` prints the same for etcdpy as for etcd 3.7.5.
 
 Each file in `etcdctl_lines/` runs against both servers, on the same ports, so that all ids are the same. In a line, the
 text after `<<<` is the input, and `[N]` ends a command that would run for ever after N lines of output.
@@ -31,7 +31,7 @@ VARYING = (
     (r"\b(mutex|office)/[0-9a-f]+", r"\1/LEASE"),
     (r'"(dbSize|dbSizeInUse|raftIndex|raftAppliedIndex)":[1-9]\d*', r"\1"),
     (r'"(DBSize|DBSizeInUse|RaftIndex|RaftAppliedIndex)" : [1-9]\d*', r"\1"),
-    (r"(?m)(3\.5\.36), [\d.]+ .B, (true, false, \d+), \d+, \d+, $", r"\1 \2"),
+    (r"(?m)(3\.7\.5), [\d.]+ .B, (true, false, \d+), \d+, \d+, $", r"\1 \2"),
     (r"(?m)^(http\S+), \d+$", r"\1, HASH"),
 )
 """What differs between two runs of etcd, or depends on its files."""
@@ -101,7 +101,7 @@ def transcripts(etcdctl, lines, common_name, directory):
         ours = member.command
         flags = ours[next(place for place, one in enumerate(ours) if one.startswith("--")) :]
         [data] = [flag.partition("=")[2] for flag in flags if flag.startswith("--data-dir=")]
-        for member.command in ([program("etcd", "3.5.36"), *flags], ours):
+        for member.command in ([program("etcd", "3.7.5"), *flags], ours):
             member.start()
             ready = [etcdctl, f"--endpoints={member.endpoint}", *options, "--dial-timeout=20s", "--command-timeout=20s"]
             wait_for_port(member)

@@ -62,6 +62,7 @@ def stream_error(kind: ErrorKind) -> Response:
         "http_code": status,
         "message": kind.message,
         "http_status": HTTPStatus(status).phrase,
+        "code": kind.code,  # etcd 3.7 has only this and the message
     }
     return Response(status, STREAM_HEADERS, json_values.dumps({"error": description}).encode())
 

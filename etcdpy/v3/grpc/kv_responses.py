@@ -99,6 +99,19 @@ def result_in_pieces(result: OperationResult, header: bytes) -> Iterator[bytes]:
     yield from pieces_of(plan.slices())
 
 
+def send_chunk(call: Call, chunk: RangeResult, header: bytes) -> None:
+    """Sends a RangeStreamResponse."""
+    call.send_pieces(_chunk_in_pieces(chunk, header), _RECORD_BYTES)
+
+
+def _chunk_in_pieces(chunk: RangeResult, header: bytes) -> Iterator[bytes]:
+    plan = _Plan()
+    yield from plan.add(chunk, header)
+    start = tagged(1 << 3 | LENGTH, plan.size)
+    plan.parts.insert(0, prefix(len(start) + plan.size) + start)
+    yield from pieces_of(plan.slices())
+
+
 class _Plan:
     """The parts of a large response, in which the records are not encoded yet."""
 

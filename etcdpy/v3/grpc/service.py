@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Iterator
 from itertools import chain
 from typing import Any, Final
@@ -20,11 +21,19 @@ from etcdpy.protocol.methods import DELETE_RANGE, METHODS, PUT, RANGE, TXN, Meth
 from etcdpy.protocol.status import UNIMPLEMENTED, StatusError
 from etcdpy.v3.checks import MAX_NESTED_OPERATIONS
 from etcdpy.v3.commands import Op
-from etcdpy.v3.errors import INVALID_ARGUMENT, REQUEST_TOO_LARGE, TOO_MANY_REQUESTS, ErrorKind, RequestError
+from etcdpy.v3.errors import (
+    FAILED_PRECONDITION,
+    INVALID_ARGUMENT,
+    LEARNER_REFUSES,
+    REQUEST_TOO_LARGE,
+    TOO_MANY_REQUESTS,
+    ErrorKind,
+    RequestError,
+)
 from etcdpy.v3.grpc import codec
 from etcdpy.v3.grpc.events import send_events
 from etcdpy.v3.grpc.kv_requests import KvReader
-from etcdpy.v3.grpc.kv_responses import Headers, send_result
+from etcdpy.v3.grpc.kv_responses import Headers, send_chunk, send_result
 from etcdpy.v3.grpc.records import pieces_of
 from etcdpy.v3.grpc.small_messages import Layout, layout_of
 from etcdpy.v3.grpc.wire import VARINT, Unusual, number_field
@@ -43,6 +52,7 @@ _GO_MIN_PING_SECONDS: Final = 300.0
 _METHODS: Final = {method.path: method for method in METHODS}
 _SERVICES: Final = frozenset(path.rpartition("/")[0] for path in (*_METHODS, *health.METHODS))
 _KV_OPS: Final = {RANGE.path: Op.RANGE, PUT.path: Op.PUT, DELETE_RANGE.path: Op.DELETE_RANGE, TXN.path: Op.TXN}
+_FROM_3_6: Final = re.compile(r"3\.([6-9]|\d\d)|[4-9]\.")
 _INVALID_API_VERSION: Final = ErrorKind(INVALID_ARGUMENT, "etcdserver: invalid client api version")
 
 
@@ -76,7 +86,7 @@ class GrpcService:
             return _other_method(head.path)
         given = head.metadata
         try:
-            given.get(b"client-api-version", b"").decode()
+            api_version = given.get(b"client-api-version", b"").decode()
         except UnicodeDecodeError:
             raise _to_status(_INVALID_API_VERSION) from None
         token = given.get(b"token", given.get(b"authorization"))
@@ -86,7 +96,7 @@ class GrpcService:
             head.address,
             given.get(b"hasleader") == b"true",
         )
-        endpoint = _Endpoint(self, method, caller)
+        endpoint = _Endpoint(self, method, caller, api_version)
         if method.streams_requests:
             return ManyRequests(endpoint.open)
         if method.streams_responses:
@@ -109,13 +119,14 @@ def _other_method(path: str) -> OneRequest:
 class _Endpoint:
     """One RPC for one caller. It serves all calls of a connection with the same headers."""
 
-    def __init__(self, service: GrpcService, method: Method, caller: rpc.Call) -> None:
+    def __init__(self, service: GrpcService, method: Method, caller: rpc.Call, api_version: str) -> None:
         self.dispatch = service.dispatch
         self.headers = service.headers
         self.method = method
         self._request: Layout = layout_of(method.request)
         self._response: Layout = layout_of(method.response)
         self._caller = caller
+        self._api_version = api_version
         self._max_values = service.max_values
         self._op = int(_KV_OPS.get(method.path, 0))
         is_limited = method is not RANGE and not method.streams_responses  # etcd limits what goes into its log
@@ -177,6 +188,13 @@ class _Endpoint:
         else:
             call.send(data)
 
+    def status_of(self, error: RequestError) -> StatusError:
+        """Go's client leaves a learner only if the code is that of its own version of etcd. But all versions open a
+        watch or a keep-alive again only after Unavailable."""
+        if error.kind == LEARNER_REFUSES and not self.method.streams_requests and _FROM_3_6.match(self._api_version):
+            return StatusError(FAILED_PRECONDITION, error.kind.message)
+        return _to_status(error.kind)
+
     def _refusal(self, error: RequestError) -> StatusError:
         if not self.method.streams_responses:  # a session counts its own end
             self.dispatch.refused(self.method, error.kind.code)
@@ -195,7 +213,7 @@ class _Reply:
         if not call.is_open:
             return
         if isinstance(response, RequestError):
-            call.finish(_to_status(response.kind))
+            call.finish(endpoint.status_of(response))
             return
         try:
             if isinstance(response, dict):
@@ -236,7 +254,7 @@ class _Stream:
     def send(self, response: Fields) -> None:
         events = response.get("events")
         if events is None:
-            self._endpoint.send(self._call, response)
+            self._send_other(response)
             return
         header = response["header"]
         start = self._endpoint.headers.field(header["revision"], header["raft_term"])
@@ -244,6 +262,14 @@ class _Stream:
         if response.get("fragment"):
             start += number_field(7 << 3 | VARINT, 1)
         send_events(self._call, start, events)
+
+    def _send_other(self, response: Fields) -> None:
+        endpoint, chunk = self._endpoint, response.get("range_response")
+        if chunk is None:
+            endpoint.send(self._call, response)
+        else:
+            header = endpoint.headers.field(chunk.revision, endpoint.dispatch.term) if chunk.revision else b""
+            send_chunk(self._call, chunk, header)
 
     @property
     def is_congested(self) -> bool:
@@ -258,7 +284,7 @@ class _Stream:
             await self._drained.wait()
 
     def finish(self, error: RequestError | None) -> None:
-        self._call.finish(None if error is None else _to_status(error.kind))
+        self._call.finish(None if error is None else self._endpoint.status_of(error))
         self._close()
 
     def pause_requests(self) -> None:

@@ -25,7 +25,7 @@ from etcdpy.protocol.freshness import Freshness
 from etcdpy.protocol.methods import Who
 from etcdpy.v3.auth.tokens import Tokens
 from etcdpy.v3.commands import Admitted, Caller, Command, OnBehalf, Op, from_row
-from etcdpy.v3.errors import EMPTY_USER, ONLY_V2_ROOT, TOO_MANY_LOGINS, UNKNOWN, ErrorKind, RequestError
+from etcdpy.v3.errors import EMPTY_USER, ONLY_V2_ROOT, TOO_MANY_LOGINS, RequestError
 from etcdpy.v3.rpc.call import Call, LastingLogin
 from etcdpy.v3.service import Service, as_request_error, result_of
 
@@ -183,12 +183,7 @@ class Access:
 
     def authorize(self, who: Who, call: Call) -> None:
         """Raises RequestError."""
-        if who is Who.MAINTAINERS and self._auth.enabled:
-            try:
-                self.authorize(Who.ROOT, call)
-            except RequestError as refusal:
-                raise RequestError(ErrorKind(UNKNOWN, str(refusal).replace("etcdserver:", "auth:"))) from None
-        elif who is Who.ANYONE or (who is Who.PERMITTED and self._auth.enabled):
+        if who is Who.ANYONE or (who is Who.PERMITTED and self._auth.enabled):
             return
         caller = self.caller(call)
         if who is Who.ROOT:

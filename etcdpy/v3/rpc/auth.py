@@ -13,12 +13,14 @@ from etcdpy.login.credentials import Credentials
 from etcdpy.login.passwords import MAX_PASSWORD_BYTES, BadPassword, Busy, Passwords
 from etcdpy.protocol.freshness import RECOVERY
 from etcdpy.protocol.kinds import Fields
-from etcdpy.v3.auth.model import UNUSABLE_HASH, AuthState
+from etcdpy.v3.auth.model import ROOT, UNUSABLE_HASH, AuthState
 from etcdpy.v3.auth.tokens import new_secret
 from etcdpy.v3.commands import (
+    OPEN_END,
     AuthChange,
     AuthDisable,
     AuthEnable,
+    PermissionKind,
     RoleAdd,
     RoleDelete,
     RoleGrantPermission,
@@ -114,6 +116,8 @@ class Auth:
         return await self._change(AuthDisable(), call)
 
     async def status(self, request: Fields, call: Call) -> Fields:
+        """Needs no login, but refuses an invalid token."""
+        self._access.caller(call)
         return {
             "header": self._service.header(),
             "enabled": self._state.enabled,
@@ -176,6 +180,8 @@ class Auth:
         if name not in self._state.roles:
             raise RequestError(ROLE_NOT_FOUND)
         permissions = [{"permType": one.kind, "key": one.key, "range_end": one.end} for one in self._state.roles[name]]
+        if name == ROOT:
+            permissions = [{"permType": int(PermissionKind.READWRITE), "range_end": OPEN_END}]
         return {"header": self._service.header(), "perm": permissions}
 
     async def list_roles(self, request: Fields, call: Call) -> Fields:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable
 from typing import Any, Final
 
@@ -41,7 +42,9 @@ _REFUSALS: Final[dict[type[MembershipError], ErrorKind]] = {
 
 
 class Members:
-    def __init__(self, service: Service, access: Access) -> None:
+    def __init__(self, service: Service, access: Access, max_learners: int) -> None:
+        self._max_learners = max_learners
+        self._adding = asyncio.Lock()
         self._service = service
         self._access = access
 
@@ -51,9 +54,10 @@ class Members:
         self._access.authorize(Who.ROOT, call)  # after the URLs, as in etcd
         if any(url in member.peer_urls for member in cluster.members for url in urls):
             raise RequestError(PEER_URL_EXISTS)
-        if stays_learner and any(member.stays_learner for member in cluster.members):
-            raise RequestError(TOO_MANY_LEARNERS)
-        added = await self._changed(cluster.add_member(urls, stays_learner=stays_learner))
+        async with self._adding:  # so that concurrent requests count each other's learners
+            if stays_learner and sum(member.stays_learner for member in cluster.members) >= self._max_learners:
+                raise RequestError(TOO_MANY_LEARNERS)
+            added = await self._changed(cluster.add_member(urls, stays_learner=stays_learner))
         return {**self._answer(), "member": _fields(added)}
 
     async def remove(self, request: Fields, call: Call) -> Fields:

@@ -6,7 +6,7 @@ import logging
 from functools import partial
 from typing import Any, Final
 
-from etcdpy.histogram import REQUEST_BUCKETS, Histogram
+from etcdpy.histogram import REQUEST_BUCKETS, RPC_BUCKETS, Histogram
 from etcdpy.process.limited_warnings import SlowWarning
 from etcdpy.protocol.methods import METHODS, Method
 from etcdpy.v3.errors import RequestError
@@ -51,11 +51,14 @@ class MethodCounters:
         self.handled = [0] * len(CODES)
         self.received = 0
         self.sent = 0
-        self.durations = Histogram(REQUEST_BUCKETS)
+        self.durations = Histogram(RPC_BUCKETS)
+        self.failures = Histogram(RPC_BUCKETS)  # a part of `durations`
 
     def finished(self, code: int, seconds: float) -> None:
         self.handled[code] += 1
         self.durations.observe(seconds)
+        if code != OK:
+            self.failures.observe(seconds)
 
 
 class Counters:

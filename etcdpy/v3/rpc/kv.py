@@ -10,9 +10,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator
 from functools import partial
+from time import perf_counter
 from typing import Any, Final, TypeAlias
 
 from etcdpy.cluster_service import awaited
+from etcdpy.histogram import RANGE_BUCKETS, Histogram
 from etcdpy.process.memory import UNCOUNTED_BYTES
 from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
 from etcdpy.protocol.kinds import Fields
@@ -51,6 +53,8 @@ class Keys:
         self._access = access
         self._max_txn_operations = max_txn_operations
         self._tasks: set[asyncio.Task[None]] = set()
+        self.ranges = Histogram(RANGE_BUCKETS)  # the latency of a Range without its ReadIndex
+        self.failed_ranges = Histogram(RANGE_BUCKETS)
 
     def execute(self, command: Operation, serializable: bool, call: Call, done: Done) -> None:
         """Calls `done` once, now or later. Without `serializable`, a read sees everything that was acknowledged before
@@ -137,7 +141,7 @@ class Keys:
 
         def done(failure: Exception | None) -> None:
             result.rest = None
-            request.done(result if failure is None else as_request_error(failure))
+            request.respond(result if failure is None else as_request_error(failure))
 
         if request.reads and request.kind == LARGE:
             steps = _while_wanted(steps, request.share)
@@ -197,6 +201,7 @@ class _Request(Job):
         self.call = call
         self.done = done
         self.attempts = 0
+        self.read_at = 0.0
         self.oldest = 0  # the revision that a proposed transaction has pinned
 
     def confirmed(self, failure: RequestError | None) -> None:
@@ -212,6 +217,7 @@ class _Request(Job):
         elif not self.has_memory and (size := self._size_result()) > UNCOUNTED_BYTES:
             work.reserve_response(size, self.run)
         elif self.reads:
+            self.read_at = perf_counter()
             self.finish(self.keys.read_now(self.command, self.call))
         else:
             self.keys.propose(self)
@@ -224,7 +230,7 @@ class _Request(Job):
     def _size_result(self) -> int:
         count = self.keys.count_records(self.command)
         self.has_memory, self.kind = True, SMALL if count <= SMALL_RECORDS else LARGE
-        return REFERENCE_BYTES * count + ENCODED_BYTES * min(count, ENCODED_AT_ONCE)
+        return result_bytes(count)
 
     def finish(self, result: Any) -> None:
         if isinstance(result, RequestError) and self.attempts < LOGIN_ATTEMPTS and self._may_pass_later(result):
@@ -233,13 +239,23 @@ class _Request(Job):
         elif isinstance(result, (RangeResult, TxnResult)) and result.rest is not None:
             self.keys.complete(self, result, result.rest)
         else:
-            self.done(result)
+            self.respond(result)
+
+    def respond(self, result: Any) -> None:
+        if self.read_at and isinstance(self.command, Range):
+            latencies = self.keys.ranges if isinstance(result, RangeResult) else self.keys.failed_ranges
+            latencies.observe(perf_counter() - self.read_at)
+        self.done(result)
 
     def _may_pass_later(self, refusal: RequestError) -> bool:
         """None of these refusals has changed anything."""
         if refusal.kind == EMPTY_USER:
             return self.call.token is not None or (self.call.common_name is not None and not self.call.is_gateway)
         return refusal.kind in (ONLY_V2_ROOT, INVALID_TOKEN, OLD_AUTH_REVISION)
+
+
+def result_bytes(records: int) -> int:
+    return REFERENCE_BYTES * records + ENCODED_BYTES * min(records, ENCODED_AT_ONCE)
 
 
 def _while_wanted(steps: Iterator[None], share: Share) -> Iterator[None]:

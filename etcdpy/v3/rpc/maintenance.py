@@ -80,6 +80,9 @@ class Maintenance:
             "errors": errors,
             "dbSizeInUse": max(used - keys.bytes + keys.living_bytes, EMPTY_BYTES),
             "isLearner": self._service.is_learner,
+            "storageVersion": self._service.cluster.etcd_version,
+            "dbSizeQuota": self._service.quota.limit_bytes,
+            "downgradeInfo": {},
         }
 
     async def defragment(self, request: Fields, call: Call) -> Fields:
@@ -101,7 +104,12 @@ class Maintenance:
         state = self._service.machine.store.hash(request.get("revision", 0))
         steps = iter(lambda: state.step(HASHED_AT_ONCE), False)
         await awaited(partial(self._service.read_in_steps, call.work, state.revision, steps))
-        return {"header": header, "hash": state.value, "compact_revision": state.compacted}
+        return {
+            "header": header,
+            "hash": state.value,
+            "compact_revision": state.compacted,
+            "hash_revision": state.revision,
+        }
 
     async def move_leader(self, request: Fields, call: Call) -> Fields:
         """Returns when the other member leads."""

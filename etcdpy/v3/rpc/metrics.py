@@ -1,8 +1,8 @@
-"""The metrics of the v3 API, with the names of etcd 3.5 and of go-grpc-prometheus."""
+"""The metrics of the v3 API, with the names of etcd 3.7 and of go-grpc-prometheus."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, TypeAlias
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
@@ -10,6 +10,7 @@ from prometheus_client.registry import Collector
 
 from etcdpy.protocol.methods import Method
 from etcdpy.v3.rpc.counters import CODES, OK, Counters
+from etcdpy.v3.rpc.kv import Keys
 from etcdpy.v3.rpc.watch import WatchService
 from etcdpy.v3.state_machine import VersionedStateMachine
 
@@ -32,13 +33,24 @@ _ALERTED: Final = frozenset(
 
 
 class V3Metrics(Collector):
-    def __init__(self, counters: Counters, watches: WatchService, machine: VersionedStateMachine) -> None:
+    def __init__(
+        self,
+        counters: Counters,
+        keys: Keys,
+        watches: WatchService,
+        machine: VersionedStateMachine,
+        features: Mapping[str, bool],
+    ) -> None:
+        self._keys = keys
+        self._features = features
         self._counters = counters
         self._watches = watches
         self._machine = machine
 
     def collect(self) -> Iterable[Family]:
         yield from self._of_calls()
+        yield from self._of_latencies()
+        yield self._of_features()
         yield from self._of_store()
         yield from self._of_operations()
         yield from self._of_watches()
@@ -60,6 +72,31 @@ class V3Metrics(Collector):
             if counted.started and not is_stream and not method.waits:
                 durations.add_metric(labels, counted.durations.cumulative(), counted.durations.sum)
         yield from (started, handled, received, sent, durations)
+
+    def _of_latencies(self) -> Iterator[Family]:
+        requests = HistogramMetricFamily(
+            "etcd_server_request_duration_seconds", "Latency of each type of request.", labels=["success", "type"]
+        )
+        for method, counted in self._counters.methods.items():
+            if not counted.started or not (kind := _request_type(method)):
+                continue
+            total, failed = counted.durations.cumulative()[1:], counted.failures.cumulative()[1:]  # from 1 ms on
+            passed = [(bound, count - part) for (bound, count), (_, part) in zip(total, failed, strict=True)]
+            requests.add_metric(["true", kind], passed, counted.durations.sum - counted.failures.sum)
+            if failed[-1][1]:
+                requests.add_metric(["false", kind], failed, counted.failures.sum)
+        ranges = HistogramMetricFamily(
+            "etcd_server_range_duration_seconds", "Latency of ranges in the store.", labels=["success"]
+        )
+        for success, latencies in (("true", self._keys.ranges), ("false", self._keys.failed_ranges)):
+            ranges.add_metric([success], latencies.cumulative(), latencies.sum)
+        yield from (requests, ranges)
+
+    def _of_features(self) -> Family:
+        family = GaugeMetricFamily("etcd_server_feature_enabled", "Whether a feature is on.", labels=["name", "stage"])
+        for name, is_enabled in self._features.items():
+            family.add_metric([name, "ALPHA"], is_enabled)
+        return family
 
     def _of_store(self) -> Iterator[Family]:
         keys = self._machine.store.keys
@@ -102,6 +139,16 @@ class V3Metrics(Collector):
             ),
         ):
             yield GaugeMetricFamily(f"etcd_debugging_mvcc_{name}", text, value)
+
+
+def _request_type(method: Method) -> str:
+    """Empty for the methods that etcd doesn't measure."""
+    service, name = method.path.split("/")[1:]
+    if service == "etcdserverpb.Auth":
+        return "Auth" + name.removeprefix("Auth")
+    if name == "Compact":
+        return "Compaction"
+    return name if name in ("Range", "Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke", "Alarm") else ""
 
 
 def _labels(method: Method) -> list[str]:

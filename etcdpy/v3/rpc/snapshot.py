@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias
 
 from etcdpy.bbolt.pages import file_size
+from etcdpy.cluster_service import ClusterService
 from etcdpy.login.credentials import Credentials
 from etcdpy.protocol.kinds import Fields
 from etcdpy.protocol.methods import Who
@@ -23,18 +24,19 @@ BLOB_BYTES: Final = 32 << 10
 
 
 class Snapshots:
-    def __init__(self, source: SnapshotSource | None, access: Access) -> None:
+    def __init__(self, source: SnapshotSource | None, access: Access, cluster: ClusterService) -> None:
+        self._cluster = cluster
         self._source = source
         self._access = access
 
     async def send(self, request: Fields, call: Call, sink: Sink) -> None:
         async def is_allowed() -> bool:
-            self._access.authorize(Who.MAINTAINERS, call)
+            self._access.authorize(Who.ROOT, call)
             return True
 
         if self._source is None:
             raise RequestError(ErrorKind(UNIMPLEMENTED, "etcdserver: this member makes no snapshots for clients"))
-        blobs = _Blobs(sink)
+        blobs = _Blobs(sink, self._cluster.etcd_version)
 
         async def deliver(piece: bytes) -> None:
             await is_allowed()
@@ -52,8 +54,9 @@ class Snapshots:
 class _Blobs:
     """Cuts the file into etcd's messages. The checksum is a message of its own."""
 
-    def __init__(self, sink: Sink) -> None:
+    def __init__(self, sink: Sink, version: str) -> None:
         self._sink = sink
+        self._version = version
         self._rest = b""
         self._remaining: int | None = None
 
@@ -63,7 +66,7 @@ class _Blobs:
 
     def finish(self) -> None:
         self._send(self._rest, 1)
-        self._sink.send({"blob": self._rest})
+        self._sink.send({"blob": self._rest, "version": self._version})
 
     def _send(self, data: bytes, at_least: int) -> None:
         start = 0
@@ -72,5 +75,5 @@ class _Blobs:
             blob = data[start : start + min(BLOB_BYTES, remaining)]
             start += len(blob)
             self._remaining = remaining - len(blob)
-            self._sink.send({"remaining_bytes": self._remaining, "blob": blob})
+            self._sink.send({"remaining_bytes": self._remaining, "blob": blob, "version": self._version})
         self._rest = data[start:]

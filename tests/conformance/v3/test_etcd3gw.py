@@ -20,7 +20,7 @@ def etcd(monkeypatch: pytest.MonkeyPatch) -> Iterator[Etcd3Client]:
 
 
 def test_keys(etcd: Etcd3Client) -> None:
-    assert etcd.status()["version"].startswith("3.5.")
+    assert etcd.status()["version"].startswith("3.7.")
     assert len(etcd.members()) == 1
     assert etcd.put("/a", "1")
     assert not etcd.create("/a", "2")

@@ -357,7 +357,7 @@ def test_a_body_that_looks_like_a_request_line_is_not_parsed() -> None:
             assert (await reader.readline()).startswith(b"HTTP/1.1 200")
             await reader.readuntil(b"{" + b'"dir":true}}\n')
             writer.write(line + b"Connection: close\r\n\r\n")
-            assert (await reader.read()).endswith(b'{"etcdserver":"3.5.36","etcdcluster":"3.5.0"}')
+            assert (await reader.read()).endswith(b'{"etcdserver":"3.7.5","etcdcluster":"3.5.0","storage":"3.5.0"}')
 
     run(scenario)
 

@@ -87,7 +87,7 @@ def test_version(capsys: pytest.CaptureFixture[str]) -> None:
     assert command.main(["--version"]) == 0
     out, err = capsys.readouterr()
     assert err == ""
-    assert "etcd Version: 3.5.36" in out.splitlines()
+    assert "etcd Version: 3.7.5" in out.splitlines()
     assert f"etcdpy Version: {__version__}" in out.splitlines()
 
 

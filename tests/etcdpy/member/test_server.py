@@ -99,7 +99,7 @@ def test_a_member_watches_itself_until_it_stops(
         assert "does not verify their identity" in caplog.text
         await until(lambda: garbage.return_value.check.called, "a garbage collection")
         async with cluster.session.get(f"{member.url}/metrics", headers={"Connection": "close"}) as metrics:
-            assert "\netcd_disk_wal_write_bytes_total 0.0" not in await metrics.text()
+            assert "\netcd_disk_wal_write_bytes_total 0\n" not in await metrics.text()
         await member.stop()
         await until(lambda: len(asyncio.all_tasks()) == 1, "the end of its tasks")
         await member.start()

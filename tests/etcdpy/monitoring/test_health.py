@@ -73,9 +73,9 @@ def test_a_member_without_a_majority_lives_but_is_not_ready() -> None:
         assert answer.body == b"[-]linearizable_read failed: etcdserver: no leader\n\n"
 
         lines = (await api.ask("GET", "/metrics")).body.decode().splitlines()
-        assert 'etcd_server_healthcheck{name="linearizable_read",type="readyz"} 0.0' in lines
-        assert 'etcd_server_healthcheck{name="serializable_read",type="livez"} 1.0' in lines
-        failed = 'etcd_server_healthchecks_total{name="linearizable_read",status="error",type="readyz"} 2.0'
+        assert 'etcd_server_healthcheck{name="linearizable_read",type="readyz"} 0' in lines
+        assert 'etcd_server_healthcheck{name="serializable_read",type="livez"} 1' in lines
+        failed = 'etcd_server_healthchecks_total{name="linearizable_read",status="error",type="readyz"} 2'
         assert failed in lines
 
     run(scenario)
@@ -87,7 +87,7 @@ def test_a_learner_is_not_ready() -> None:
         api.node.status = api.node.status._replace(member_id=1)
         answer = await api.ask("GET", "/readyz/non_learner")
         assert (answer.status, answer.body) == (503, b"[-]non_learner failed: not supported for learner\n\n")
-        assert "etcd_server_is_learner 1.0" in (await api.ask("GET", "/metrics")).body.decode().splitlines()
+        assert "etcd_server_is_learner 1" in (await api.ask("GET", "/metrics")).body.decode().splitlines()
 
     run(scenario)
 
@@ -108,7 +108,7 @@ def test_the_port_for_metrics_is_open_and_has_no_keys() -> None:
         assert (await api.ask("GET", "/metrics")).status == 401
         answer = await api.ask_metrics("GET", "/metrics")
         assert answer.status == 200
-        assert "etcd_server_has_leader 1.0" in answer.body.decode().splitlines()
+        assert "etcd_server_has_leader 1" in answer.body.decode().splitlines()
         assert answer.header("Access-Control-Allow-Origin") is None
         for target in ("/health", "/livez", "/readyz", "/readyz/serializable_read"):
             assert (await api.ask_metrics("GET", target)).status == 200
@@ -154,8 +154,8 @@ def test_the_metrics_have_the_latest_result_of_a_check_and_count_all_answers() -
         api.node.propose(Alarm(True, 1, 1), lambda result: None)
         assert (await api.ask("GET", "/health")).status == 503
         lines = (await api.ask("GET", "/metrics")).body.decode().splitlines()
-        assert 'etcd_server_healthcheck{name="linearizable_read",type="readyz"} 1.0' in lines
-        assert {"etcd_server_health_success 2.0", "etcd_server_health_failures 3.0"} <= set(lines)
+        assert 'etcd_server_healthcheck{name="linearizable_read",type="readyz"} 1' in lines
+        assert {"etcd_server_health_success 2", "etcd_server_health_failures 3"} <= set(lines)
 
     run(scenario)
 
@@ -170,7 +170,7 @@ def test_only_an_alarm_of_corruption_makes_a_member_not_ready() -> None:
         lines = (await api.ask("GET", "/metrics")).body.decode().splitlines()
         for status in ("success", "error"):
             assert (
-                f'etcd_server_healthchecks_total{{name="data_corruption",status="{status}",type="readyz"}} 1.0' in lines
+                f'etcd_server_healthchecks_total{{name="data_corruption",status="{status}",type="readyz"}} 1' in lines
             )
 
     run(scenario)
@@ -182,7 +182,7 @@ def test_a_member_that_is_not_in_its_own_list_is_no_learner() -> None:
     async def scenario(api: Api) -> None:
         api.node.status = api.node.status._replace(member_id=1)
         assert (await api.ask("GET", "/readyz/non_learner")).status == 200
-        assert "etcd_server_is_learner 0.0" in (await api.ask("GET", "/metrics")).body.decode().splitlines()
+        assert "etcd_server_is_learner 0" in (await api.ask("GET", "/metrics")).body.decode().splitlines()
 
     run(scenario)
 

@@ -20,20 +20,20 @@ def test_metrics() -> None:
         assert answer.header("Content-Type") == "text/plain; version=0.0.4; charset=utf-8"
         lines = answer.body.decode().splitlines()
         for line in (
-            'etcd_http_received_total{method="PUT"} 1.0',
-            'etcd_http_received_total{method="QGET"} 1.0',
-            'etcd_http_failed_total{code="404",method="QGET"} 1.0',
-            'etcd_http_successful_duration_seconds_count{method="PUT"} 1.0',
-            'etcd_debugging_store_writes_total{action="set"} 1.0',
-            "etcd_debugging_store_watchers 0.0",
-            "etcd_server_has_leader 1.0",
-            "etcd_server_is_leader 1.0",
-            "etcd_server_proposals_committed_total 5.0",
-            'etcd_server_id{server_id="2e1259d415f2a040"} 1.0',
-            'etcd_server_version{server_version="3.5.36"} 1.0',
-            'etcdpy_member_version{member="2e1259d415f2a040",version="0.4.0"} 1.0',
-            'etcdpy_member_version{member="7",version="0.1.0"} 1.0',
-            'etcdpy_cluster_version{version="0.4.0"} 1.0',
+            'etcd_http_received_total{method="PUT"} 1',
+            'etcd_http_received_total{method="QGET"} 1',
+            'etcd_http_failed_total{code="404",method="QGET"} 1',
+            'etcd_http_successful_duration_seconds_count{method="PUT"} 1',
+            'etcd_debugging_store_writes_total{action="set"} 1',
+            "etcd_debugging_store_watchers 0",
+            "etcd_server_has_leader 1",
+            "etcd_server_is_leader 1",
+            "etcd_server_proposals_committed_total 5",
+            'etcd_server_id{server_id="2e1259d415f2a040"} 1',
+            'etcd_server_version{server_version="3.7.5"} 1',
+            'etcdpy_member_version{member="2e1259d415f2a040",version="0.4.0"} 1',
+            'etcdpy_member_version{member="7",version="0.1.0"} 1',
+            'etcdpy_cluster_version{version="0.4.0"} 1',
         ):
             assert line in lines
         for name in ("process_resident_memory_bytes ", "python_gc_collections_total{"):

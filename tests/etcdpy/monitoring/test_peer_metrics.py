@@ -29,6 +29,7 @@ def test_a_connected_member_and_one_that_never_was() -> None:
     assert (round_trips[:half][-2:], set(round_trips[half:])) == ([1, 0.25], {0})  # the count and the sum come last
     assert shown == {
         "etcd_network_active_peers": [1, 0],
+        "etcd_network_known_peers": [1, 1, 1],
         "etcd_network_peer_sent_bytes": [100, 0],
         "etcd_network_peer_received_bytes": [20, 0],
         "etcd_network_peer_sent_failures": [4, 0],
@@ -47,6 +48,7 @@ def test_the_labels_are_those_of_etcd_with_hexadecimal_ids(monkeypatch: pytest.M
     families = PeerMetrics(ClusterService(node, lambda: 1.0), TransportStats(), probes).collect()
     assert {family.name: family.samples[-1].labels for family in families} == {
         "etcd_network_active_peers": {"Local": "2e1259d415f2a040", "Remote": "ab"},
+        "etcd_network_known_peers": {"Local": "2e1259d415f2a040", "Remote": "2e1259d415f2a040"},
         "etcd_network_peer_sent_bytes": {"To": "ab"},
         "etcd_network_peer_received_bytes": {"From": "ab"},
         "etcd_network_peer_sent_failures": {"To": "ab"},

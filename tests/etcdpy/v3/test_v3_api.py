@@ -41,7 +41,7 @@ def test_while_there_may_be_old_members_only_their_list_and_the_status_work(monk
             api.node.cluster_version = "0.1.0"
             assert await refusal(api, "kv/put", {"key": "a"}) == (503, "not capable")
             assert len((await result(api, "cluster/member/list", {}))["members"]) == 1
-            assert (await result(api, "maintenance/status", {}))["version"].startswith("3.5.")
+            assert (await result(api, "maintenance/status", {}))["version"].startswith("3.7.")
             api.node.cluster_version = "0.2.0"
             assert await result(api, "kv/put", {"key": "a"}) == {}
 
@@ -63,7 +63,7 @@ FOR_ADMINISTRATORS = (
     "kv/compaction",
     *(f"cluster/member/{change}" for change in ("add", "remove", "update", "promote")),
     *(f"maintenance/{work}" for work in ("alarm", "defragment", "hash", "hashkv", "transfer-leadership")),
-    *(f"auth/{switch}" for switch in ("enable", "disable", "status")),
+    *(f"auth/{switch}" for switch in ("enable", "disable")),
     *(f"auth/user/{method}" for method in ("add", "get", "list", "delete", "changepw", "grant", "revoke")),
     *(f"auth/role/{method}" for method in ("add", "get", "list", "delete", "grant", "revoke")),
 )
@@ -82,7 +82,7 @@ def test_only_administrators_may_manage_the_cluster() -> None:
         for path in FOR_ADMINISTRATORS:
             assert (await refusal(api, path, message, ann))[1].endswith("permission denied"), path
             assert (await refusal(api, path, message))[1].endswith("user name is empty"), path
-        assert await refusal(api, "maintenance/hash", {}, ann) == (500, "auth: permission denied"), "as in etcd"
+        assert await refusal(api, "maintenance/hash", {}, ann) == (403, "permission denied")
 
     run(scenario)
 

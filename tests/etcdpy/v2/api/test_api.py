@@ -12,7 +12,7 @@ def test_a_watch_is_counted_apart_from_other_requests() -> None:
         api.store.set("/a", "1", False, None, False, 0)
         assert (await api.ask("GET", "/v2/keys/a?wait=true&waitIndex=1")).status == 200
         lines = (await api.ask("GET", "/metrics")).body.decode().splitlines()
-        assert "etcd_debugging_store_watch_requests_total 1.0" in lines
+        assert "etcd_debugging_store_watch_requests_total 1" in lines
         received = [line for line in lines if line.startswith("etcd_http_received_total{")]
         assert received
         assert all(line.endswith(" 0.0") for line in received)
@@ -30,10 +30,10 @@ def test_each_request_is_counted_and_slow_ones_are_logged(
         for key in ("", "missing", "missing"):
             await api.ask("GET", f"/v2/keys/{key}")
         assert set((await api.ask("GET", "/metrics")).body.decode().splitlines()) >= {
-            'etcd_http_received_total{method="GET"} 3.0',
-            'etcd_http_failed_total{code="404",method="GET"} 2.0',
-            'etcd_http_successful_duration_seconds_count{method="GET"} 1.0',
-            "etcd_server_slow_apply_total 3.0",
+            'etcd_http_received_total{method="GET"} 3',
+            'etcd_http_failed_total{code="404",method="GET"} 2',
+            'etcd_http_successful_duration_seconds_count{method="GET"} 1',
+            "etcd_server_slow_apply_total 3",
         }
 
     run(scenario)

@@ -146,7 +146,7 @@ def test_machines_and_version() -> None:
         assert answer.body == b"http://0:2, http://0:3, http://127.0.0.1:2379"
         assert own_headers(answer) == [TEXT]
         answer = await api.ask("GET", "/version")
-        assert answer.body == b'{"etcdserver":"3.5.36","etcdcluster":"3.5.0"}'
+        assert answer.body == b'{"etcdserver":"3.7.5","etcdcluster":"3.5.0","storage":"3.5.0"}'
         assert own_headers(answer) == [JSON]
 
     run(scenario)

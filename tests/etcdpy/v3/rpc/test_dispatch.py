@@ -54,6 +54,8 @@ def test_a_member_that_is_behind_admits_no_anonymous_call(api_version, text):
         await (enable_v2_users if api_version == "v2" else enable_users)(api)
         auth = getattr(api.node.state, api_version).auth
         for method in CURRENT:
+            if (api_version, method) == ("v3", methods.AUTH_STATUS):  # needs no login
+                continue
             auth.enabled = False
             lags(api.node, lambda: setattr(auth, "enabled", True))
             answer = await ask(api, method.routes[0], {**MESSAGE, "name": "YQ=="})
@@ -246,7 +248,7 @@ def test_a_snapshot_comes_in_the_messages_of_etcd():
     async def scenario(api):
         root, ann = await enable_users(api)
         await result(api, "kv/put", {"key": "a", "value": "x" * 100_000}, root)
-        assert json.loads((await ask(api, "maintenance/snapshot", {}, ann)).body)["error"]["grpc_code"] == 2
+        assert json.loads((await ask(api, "maintenance/snapshot", {}, ann)).body)["error"]["code"] == 7
         async with streaming(api, "maintenance/snapshot", {}, token=root) as stream:
             messages = [await stream.next()]
             while "remaining_bytes" in messages[-1]:

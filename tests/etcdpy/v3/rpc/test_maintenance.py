@@ -96,7 +96,7 @@ def test_a_hash_covers_all_keys_at_the_revision_that_was_asked_for() -> None:
         store.compact(3)
         assert (await result(api, "maintenance/hashkv", {}))["hash"] != before
         old = await result(api, "maintenance/hashkv", {"revision": revision})
-        assert old == {"hash": before, "compact_revision": "3"}
+        assert old == {"hash": before, "compact_revision": "3", "hash_revision": str(revision)}
 
     run(scenario)
 
