@@ -28,7 +28,7 @@ HOT = {
     "cluster/transport": "frame inbound outbound stats transport",
     "etcdpy": "cluster_service histogram quota snapshot_rows sorting",
     "etcdpy/bbolt": "reader writer",
-    "etcdpy/etcd_snapshot": "file versions writing",
+    "etcdpy/etcd_snapshot": "file kv_hash versions writing",
     "etcdpy/golang": "form json_string path quote",
     "etcdpy/grpc": "call connection head header_repair hpack http2 inbox outbox pings plain_stream",
     "etcdpy/http": "boundaries direct fast_lane guard request request_line responses stream two_threads wire",

@@ -254,6 +254,8 @@ class Applier:
         saved = self._read_snapshot(snapshot)
         membership, self.stamp_ns, *version = unpack_value(saved.header)
         self._version.change(version[0] if version else str(FIRST))
+        if version_restored := getattr(self._state_machine, "version_restored", None):
+            version_restored(self._version.current)
         self._membership.load(membership)
         pieces = iter(saved.pieces())
         self._state_machine.load(pieces)

@@ -43,6 +43,7 @@ class StateMachine(Protocol):
     - `is_quick(command) -> bool` tells the applier that it need not look at the clock after this command.
     - `term_began(version)` is called at the first entry of each leader, and when the cluster's version rises. It gets
       that version, and may change the state.
+    - `version_restored(version)` gets the version in a snapshot, before `load`.
     - `freeze() -> FrozenState` must be quick. With it, a snapshot needs no child process, and so no copy of the memory.
     - `dump_bytes() -> int` is a quick estimate of a dump's size, rather too high. The member keeps room for it.
     - `adds_data(command) -> bool`: such commands are refused when space is short, so that deletions still have room.

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import chain
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from etcdpy.bbolt.pages import DamagedFile
 from etcdpy.etcd_snapshot import buckets
@@ -19,11 +19,8 @@ from etcdpy.snapshot_rows import counted
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, Reader, Unusual
 from etcdpy.v3.store.keyspace import KEY_BYTES, VERSION_BYTES
 from etcdpy.v3.store.record import Record
-from etcdpy.v3.store.snapshot import FORMAT
+from etcdpy.v3.store.snapshot import FORMAT, row_of
 from etcdpy.v3.store.store import LEASE_BYTES
-
-Row: TypeAlias = tuple[bytes, bytes, int, int, int, int]
-"""Key, value, create_revision, mod_revision, version, lease. The version of a tombstone is 0."""
 
 _ROW_FORMAT: Final = 1
 _SECOND: Final = 1_000_000_000
@@ -52,9 +49,10 @@ def store_rows(file: SnapshotFile) -> Iterator[Any]:
     for key in sorted(existing):
         record = existing.pop(key)
         file.store_bytes += KEY_BYTES + len(key) + VERSION_BYTES + len(record.value)
-        yield _row(record)
+        yield row_of(record, record.sub_revision if record.mod_revision < first else 0)
     yield "compacted"
-    yield from map(_row, at_compaction)
+    for place, record in enumerate(at_compaction):
+        yield row_of(record, record.sub_revision if record.sub_revision > place else 0)
     yield "changes"
     changes = yield from counted(_changes(file, later, living, first, revision))
     yield "end"
@@ -69,10 +67,6 @@ def _leases(file: SnapshotFile) -> Iterator[tuple[int, int, int]]:
             raise DamagedFile(f"lease {key[:8].hex()} has the id {lease.id:x} and the TTL {lease.ttl}")
         remaining = lease.remaining_ttl if 0 < lease.remaining_ttl < lease.ttl else lease.ttl
         yield lease.id, lease.ttl, remaining * _SECOND
-
-
-def _row(record: Record) -> Row:
-    return record.key, record.value, record.create_revision, record.mod_revision, record.version, record.lease
 
 
 def _versions(file: SnapshotFile, leases: set[int]) -> Iterator[Record]:
@@ -92,6 +86,7 @@ def _versions(file: SnapshotFile, leases: set[int]) -> Iterator[Record]:
                     orphans = _orphans(file, leases)
                 if place in orphans:
                     found.lease = 0  # etcd logs "failed to attach a lease", and keeps the key for ever
+            found.sub_revision = int.from_bytes(place[-4:], "big")
             yield found
 
 

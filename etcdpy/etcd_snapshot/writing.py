@@ -17,12 +17,9 @@ from etcdpy.v3.auth.model import UNUSABLE_HASH, AuthState, Permission, User
 from etcdpy.v3.grpc.records import append_key_value, record_size
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, message_field, number_field
 from etcdpy.v3.state_machine import VersionedStateMachine
+from etcdpy.v3.store.frozen import FrozenKeys
 from etcdpy.v3.store.leases import Lease
 from etcdpy.v3.store.record import Record
-
-Versions: TypeAlias = Callable[[], Iterable[Record | None]]
-"""Returns the same records each time, in the order of their revisions: those that existed at the compacted revision,
-and all changes from it on. None only lets other work run."""
 
 Pieces: TypeAlias = Callable[[], Iterable[bytes]]
 """Returns the same dump of v2 each time. An empty piece only lets other work run."""
@@ -30,7 +27,7 @@ Pieces: TypeAlias = Callable[[], Iterable[bytes]]
 _pack_revision: Final[Callable[..., bytes]] = REVISION.pack
 
 
-def encoded_from(v2: Pieces, versions: Versions, v3: VersionedStateMachine, now_ns: int) -> Iterator[bytes]:
+def encoded_from(v2: Pieces, versions: FrozenKeys, v3: VersionedStateMachine, now_ns: int) -> Iterator[bytes]:
     """Yields the database, and its SHA-256 as the last piece. Each piece takes little time, and many are empty. `v3`
     may change as soon as this function returns. `now_ns` is the cluster's time."""
     keys, auth = v3.store.keys, v3.auth
@@ -57,30 +54,41 @@ def _with_hash(pieces: Iterator[bytes]) -> Iterator[bytes]:
     yield checksum.digest()
 
 
-def _entries(versions: Versions, last: int) -> Iterator[Item | None]:
+def key_entries(versions: FrozenKeys) -> Iterator[tuple[Record, bytes, bytes] | None]:
+    """Each version, with its key and its value in the bucket `key`. None only lets other work run."""
     revision, number = 1, 0
-    for record in versions():
+    for record in versions.by_revision():
         if record is None:
             yield None
             continue
-        number = number + 1 if record.mod_revision == revision else 0
+        number = max(number + 1 if record.mod_revision == revision else 0, versions.sub_revision(record))
         revision = record.mod_revision
         place = _pack_revision(revision, SEPARATOR, number)
         if record.version:
             parts: list[bytes] = []
             append_key_value(parts, record, True)
-            yield place, b"".join(parts)
+            yield record, place, b"".join(parts)
         else:
-            yield place + TOMBSTONE, _tombstone(record)
+            yield record, place + TOMBSTONE, _tombstone(record)
+
+
+def _entries(versions: FrozenKeys, last: int) -> Iterator[Item | None]:
+    revision = 1
+    for entry in key_entries(versions):
+        if entry is None:
+            yield None
+        else:
+            revision = entry[0].mod_revision
+            yield entry[1], entry[2]
     if revision < last:
         # A restore has raised the revision. `etcdutl` takes the revision from the last entry, and no key is empty.
         yield _pack_revision(last, SEPARATOR, 0) + TOMBSTONE, b""
 
 
-def _lengths(versions: Versions, last: int) -> Iterator[tuple[int, int] | None]:
+def _lengths(versions: FrozenKeys, last: int) -> Iterator[tuple[int, int] | None]:
     """Those of `_entries`, without copying a value."""
     revision = 1
-    for record in versions():
+    for record in versions.by_revision():
         if record is None:
             yield None
             continue

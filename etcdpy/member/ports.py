@@ -13,6 +13,7 @@ from cluster.transport.dial import Ask
 from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
 from etcdpy.config.config import Config
+from etcdpy.etcd_snapshot.kv_hash import kv_hash
 from etcdpy.http.app import App, Route
 from etcdpy.http.connection import Server
 from etcdpy.http.direct import Answer, DirectRoutes
@@ -89,7 +90,17 @@ def open_ports(
     v2: V2Api = V2Api(config, cluster, machine.v2, peers.stats, quota, audit, policy)
     users = v2.access_control
     download = SnapshotDownload(cluster, machine, policy, v2.gate)
-    v3: V3Api = V3Api(config, cluster, machine.v3, quota, policy, audit, v2_logins=machine.v2, snapshot=download.for_v3)
+    v3: V3Api = V3Api(
+        config,
+        cluster,
+        machine.v3,
+        quota,
+        policy,
+        audit,
+        kv_hash=kv_hash,
+        v2_logins=machine.v2,
+        snapshot=download.for_v3,
+    )
     v3_figures = V3Figures(v3.counters.reads, v3.counters.writes, lambda: machine.v3.store.watches.count)
     figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota, v3_figures)
     overview = Overview(cluster, figures, peers.ask)

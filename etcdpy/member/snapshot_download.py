@@ -86,9 +86,7 @@ class SnapshotDownload:
 
     def _encode_for_etcd(self, state: FrozenState) -> Iterator[bytes]:
         """The same state in etcd's format."""
-        return writing.encoded_from(
-            state.dump_v2, state.keys.by_revision, self._machine.v3, self._cluster.node.now_ns()
-        )
+        return writing.encoded_from(state.dump_v2, state.keys, self._machine.v3, self._cluster.node.now_ns())
 
     def _encode(self, state: FrozenState) -> Iterator[bytes]:
         """The content of a snapshot file with the present state."""

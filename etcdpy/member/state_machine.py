@@ -104,6 +104,9 @@ class StateMachine:
     def membership_changed(self, position: Position) -> None:
         self.v2.membership_changed(position)
 
+    def version_restored(self, version: Version) -> None:
+        self.v3.set_version(version)
+
     def term_began(self, version: Version) -> None:
         self.v3.term_began(version)
 

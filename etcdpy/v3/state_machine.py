@@ -23,6 +23,8 @@ from etcdpy.v3.store.store import Store
 Result: TypeAlias = Any
 """The store's result for keys and renewals, `Applied` for other commands, or a RequestError."""
 
+SUB_REVISIONS_SINCE: Final = Version(0, 5)
+"""The snapshots of older members lose the sub-revisions of compacted versions."""
 PROLONGS_SINCE: Final = Version(0, 4)
 """From this version of the cluster on, a new term prolongs the leases."""
 
@@ -70,6 +72,7 @@ class VersionedStateMachine:
         self.auth = AuthState()
         self.alarms: set[tuple[int, int]] = set()
         self.is_stopped = False
+        self._has_old_members = False
 
     @property
     def is_empty(self) -> bool:
@@ -85,7 +88,11 @@ class VersionedStateMachine:
     def is_corrupt(self) -> bool:
         return any(kind == AlarmKind.CORRUPT for _, kind in self.alarms)
 
+    def set_version(self, version: Version) -> None:
+        self._has_old_members = version < SUB_REVISIONS_SINCE
+
     def term_began(self, version: Version) -> None:
+        self.set_version(version)
         if version >= PROLONGS_SINCE and not self.is_stopped:
             self.store.keys.leases.begin_term(version >= COUNTS_TIME_SINCE)
 
@@ -144,6 +151,8 @@ class VersionedStateMachine:
             store.keys.leases.count_time(min(command.until_ns, now_ns), command.outage_ns)
         elif op == Op.COMPACT:
             store.compact(command.revision)
+            if self._has_old_members:
+                store.keys.sub_revisions_from = command.revision
         else:
             self._change_auth(command, is_admitted)
         return Applied(store.revision, value)

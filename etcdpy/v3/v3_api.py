@@ -29,7 +29,7 @@ from etcdpy.v3.rpc.kv import Keys
 from etcdpy.v3.rpc.lease import Leases
 from etcdpy.v3.rpc.lock import Locks
 from etcdpy.v3.rpc.logins import Logins
-from etcdpy.v3.rpc.maintenance import Maintenance
+from etcdpy.v3.rpc.maintenance import KvHash, Maintenance
 from etcdpy.v3.rpc.metrics import V3Metrics
 from etcdpy.v3.rpc.range_stream import RangeStreams
 from etcdpy.v3.rpc.snapshot import Snapshots, SnapshotSource
@@ -53,6 +53,7 @@ class V3Api:
         audit_log: AuditLog | None,
         *,
         v2_logins: V2Logins,
+        kv_hash: KvHash,
         snapshot: SnapshotSource | None = None,
     ) -> None:
         service = Service(cluster, machine, quota)
@@ -71,7 +72,7 @@ class V3Api:
             methods.COMPACT: keys.compact,
             **_leases(leases),
             **_members(Members(service, access, config.max_learners)),
-            **_maintenance(Maintenance(service, access)),
+            **_maintenance(Maintenance(service, access, kv_hash)),
             **_auth(Auth(service, access, self._passwords, logins)),
             **_locks(locks, elections),
         }

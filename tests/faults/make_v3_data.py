@@ -12,9 +12,10 @@ import json
 import subprocess
 import sys
 import tarfile
-from base64 import b64encode
+from base64 import b64decode, b64encode
 from pathlib import Path
 from typing import Any
+from zlib import crc32
 
 from tests.faults.make_data_dir import TEN_YEARS, write_everything
 from tests.support.cluster import Answer, Cluster, Member, eventually
@@ -109,8 +110,18 @@ def state(member: Member) -> Any:
 def history(v3: V3) -> Any:
     """The hash of each revision, or the status of its refusal."""
     last = v3("kv/range", key="a")["header"]
-    answers = [v3.ask("maintenance/hashkv", revision=revision) for revision in range(1, last + 1)]
-    return [answer.json.get("hash", answer.status) for answer in answers]
+    answers = [v3.ask("kv/range", **ALL, revision=revision) for revision in range(1, last + 1)]
+    return [_hash(answer.json.get("kvs", [])) if answer.status == 200 else answer.status for answer in answers]
+
+
+def _hash(kvs: Any) -> int:
+    """The HashKV of the releases up to 0.4."""
+    crc = 1
+    for kv in kvs:
+        key, value = b64decode(kv["key"]), b64decode(kv.get("value", ""))
+        numbers = [int(kv.get(name, 0)) for name in ("create_revision", "mod_revision", "version", "lease")]
+        crc = crc32(b"%d %d %d %d %d %d " % (len(key), len(value), *numbers) + key + value, crc)
+    return crc
 
 
 def main() -> None:

@@ -201,6 +201,31 @@ def test_both_releases_install_and_open_the_snapshots_of_the_other(
     assert state_of_v3(new, (1, 2, 3)) == state_of_v3(old, (1, 2, 3)) == expected
 
 
+@pytest.mark.parametrize("release", ["0.4.0"])
+def test_all_members_have_the_same_hash_at_each_step_of_an_upgrade(
+    cluster: Cluster, previous: Path, release: str
+) -> None:
+    def change_and_compare(prefix: str) -> None:
+        for keys in ("cba", "b"):
+            puts = [{"request_put": {"key": prefix + key}} for key in keys]
+            revision = call(cluster.leader, "kv/txn", {"success": puts})["header"]["revision"]
+        call(cluster.leader, "kv/compaction", {"revision": revision})
+        check_writes(cluster)
+        assert len({call(member, "maintenance/hashkv", {})["hash"] for member in cluster.members}) == 1
+
+    for member in cluster.members:
+        use(member, previous)
+    cluster.start()
+    for member in cluster.members:
+        change_and_compare(member.name)
+        assert {one.ask("/version")["etcdcluster"] for one in cluster.members} == {"3.5.0"}
+        restart(cluster, member, ROOT)
+    eventually(lambda: {one.ask("/version")["etcdcluster"] for one in cluster.members} == {"3.7.0"}, "version 3.7")
+    change_and_compare("upgraded")
+    restart(cluster, cluster.followers[0], ROOT)
+    change_and_compare("restarted")
+
+
 def grant_leases(member: Member) -> range:
     """Returns those with a key. Nobody renews lease 100."""
     leases = range(1, 10)

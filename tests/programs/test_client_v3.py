@@ -1,4 +1,4 @@
-"""The client for v3 on the older versions of etcd, and on clusters whose members fail."""
+"""The client for v3 on other versions of etcd, and on clusters whose members fail."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -11,7 +11,7 @@ from tests.etcdpy.client.v3.test_security import *  # noqa: F403
 from tests.etcdpy.client.v3.test_servers import *  # noqa: F403
 
 
-@pytest.fixture(scope="module", params=["3.4", "3.5.36"])
+@pytest.fixture(scope="module", params=["3.4", "3.5.36", "3.7.5"])
 def server(request):
     return request.param
 

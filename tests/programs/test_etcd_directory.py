@@ -1,4 +1,4 @@
-"""etcdpy starts with etcd's flags on the data directory of real etcd 3.4, 3.5 and 3.6."""
+"""etcdpy starts with etcd's flags on the data directory of real etcd 3.4 to 3.7."""
 
 import json
 import re

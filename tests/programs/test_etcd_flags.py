@@ -9,7 +9,7 @@ from tests.support.etcd_flags import EXAMPLES
 from tests.support.programs import program
 
 
-@pytest.mark.parametrize("version", [None, "3.5.36", "3.6.5"])
+@pytest.mark.parametrize("version", [None, "3.5.36", "3.6.5", "3.7.5"])
 def test_every_flag_of_the_help_is_listed_with_a_valid_value(version):
     etcd = program("etcd", version)
     usage = subprocess.run([etcd, "--help"], capture_output=True, text=True)

@@ -1,4 +1,4 @@
-"""Snapshots move between etcdpy and real etcd 3.4, 3.5 and 3.6, and both serve the same data from them."""
+"""Snapshots move between etcdpy and real etcd 3.4 to 3.7, and both serve the same data from them."""
 
 import contextlib
 import json

@@ -32,7 +32,6 @@ VARYING = (
     (r'"(dbSize|dbSizeInUse|raftIndex|raftAppliedIndex)":[1-9]\d*', r"\1"),
     (r'"(DBSize|DBSizeInUse|RaftIndex|RaftAppliedIndex)" : [1-9]\d*', r"\1"),
     (r"(?m)(3\.7\.5), [\d.]+ .B, (true, false, \d+), \d+, \d+, $", r"\1 \2"),
-    (r"(?m)^(http\S+), \d+$", r"\1, HASH"),
 )
 """What differs between two runs of etcd, or depends on its files."""
 

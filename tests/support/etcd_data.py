@@ -1,4 +1,4 @@
-"""Real etcd 3.4, 3.5 and 3.6, data of every kind for them, and all that a client can see of it."""
+"""Real etcd 3.4 to 3.7, data of every kind for them, and all that a client can see of it."""
 
 import base64
 import contextlib
@@ -11,7 +11,7 @@ from tests.support import forking
 from tests.support.cluster import Cluster, clean_environment
 from tests.support.programs import program
 
-VERSIONS = ("3.4", "3.5.36", "3.6.5")
+VERSIONS = ("3.4", "3.5.36", "3.6.5", "3.7.5")
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 NO_FSYNC = "--unsafe-no-fsync"
 """Saves time, and loses nothing when a process is killed."""

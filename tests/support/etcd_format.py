@@ -6,4 +6,4 @@ from etcdpy.v3.store.frozen import FrozenKeys
 
 def encoded(v2, v3, now_ns):
     """The state must not change until the last piece."""
-    return encoded_from(v2.dump, FrozenKeys(v3.store.keys).by_revision, v3, now_ns)
+    return encoded_from(v2.dump, FrozenKeys(v3.store.keys), v3, now_ns)

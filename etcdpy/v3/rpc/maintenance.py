@@ -1,14 +1,16 @@
-"""The service Maintenance (etcd 3.5, v3rpc/maintenance.go)."""
+"""The service Maintenance (etcd 3.7, v3rpc/maintenance.go)."""
 
 from __future__ import annotations
 
+import asyncio
 import re
+from collections.abc import Callable, Generator, Iterator
 from functools import partial
-from typing import Final
+from typing import Any, Final, TypeAlias
 
 from cluster.errors import ClusterError, NoSpace
 from etcdpy.cluster_service import awaited
-from etcdpy.etcd_version import ETCD_VERSION
+from etcdpy.etcd_version import ETCD_VERSION, MIXED_CLUSTER_VERSION
 from etcdpy.protocol.kinds import Fields
 from etcdpy.protocol.methods import Who
 from etcdpy.v3.commands import Alarm
@@ -25,6 +27,11 @@ from etcdpy.v3.rpc.access import Access
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.service import Service, as_request_error
 from etcdpy.v3.state_machine import alarm_name
+from etcdpy.v3.store.keyspace import Keyspace
+from etcdpy.v3.store.state_hash import StateHash
+
+KvHash: TypeAlias = Callable[[Keyspace, int], Generator[None, None, int]]
+"""Calculates etcd's hash up to a revision, in steps."""
 
 GET: Final = 0
 ACTIVATE: Final = 1
@@ -42,7 +49,9 @@ NO_DOWNGRADE: Final = ErrorKind(FAILED_PRECONDITION, "etcdserver: no inflight do
 
 
 class Maintenance:
-    def __init__(self, service: Service, access: Access) -> None:
+    def __init__(self, service: Service, access: Access, kv_hash: KvHash) -> None:
+        self._kv_hash = kv_hash
+        self._hashing = asyncio.Lock()  # each hash needs memory for a list of all versions
         self._service = service
         self._access = access
 
@@ -95,21 +104,27 @@ class Maintenance:
         return {}
 
     async def hash(self, request: Fields, call: Call) -> Fields:
-        answer = await self.hash_kv({}, call)
-        return {"header": answer["header"], "hash": answer["hash"]}
+        header = self._service.header()
+        return {"header": header, "hash": await self._own_hash(self._service.machine.store.hash(), call)}
 
     async def hash_kv(self, request: Fields, call: Call) -> Fields:
-        """The hash is the same on all members. It differs from that of etcd."""
-        header = self._service.header()
-        state = self._service.machine.store.hash(request.get("revision", 0))
-        steps = iter(lambda: state.step(HASHED_AT_ONCE), False)
-        await awaited(partial(self._service.read_in_steps, call.work, state.revision, steps))
-        return {
-            "header": header,
-            "hash": state.value,
-            "compact_revision": state.compacted,
-            "hash_revision": state.revision,
-        }
+        """The hash is etcd's. While the cluster has members of version 0.4, it is theirs, so that all agree."""
+        service, store = self._service, self._service.machine.store
+        async with self._hashing:
+            header, state = service.header(), store.hash(request.get("revision", 0))
+            if service.cluster.etcd_version == MIXED_CLUSTER_VERSION:
+                value = await self._own_hash(state, call)
+            else:
+                steps = self._kv_hash(store.keys, state.revision)
+                value = await self._in_steps(steps, state.compacted, call)
+        return {"header": header, "hash": value, "compact_revision": state.compacted, "hash_revision": state.revision}
+
+    async def _own_hash(self, state: StateHash, call: Call) -> int:
+        await self._in_steps(iter(lambda: state.step(HASHED_AT_ONCE), False), state.revision, call)
+        return state.value
+
+    async def _in_steps(self, steps: Iterator[object], oldest: int, call: Call) -> Any:
+        return await awaited(partial(self._service.read_in_steps, call.work, oldest, steps))
 
     async def move_leader(self, request: Fields, call: Call) -> Fields:
         """Returns when the other member leads."""

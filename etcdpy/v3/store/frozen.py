@@ -7,16 +7,12 @@ a moment, and 8 bytes for each version. Afterwards, compaction goes on, however 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from operator import attrgetter
-from typing import Final
 
 from etcdpy.sorting import sorted_in_steps
 from etcdpy.v3.commands import OPEN_END
 from etcdpy.v3.store import slices
 from etcdpy.v3.store.keyspace import Keyspace
 from etcdpy.v3.store.record import Record
-
-_REVISION: Final = attrgetter("mod_revision")
 
 
 class FrozenKeys:
@@ -36,6 +32,7 @@ class FrozenKeys:
         self.at_first: list[Record] = []
         self.later: list[Record] = []
         self._keys: Keyspace | None = keys
+        self._sub_revisions_from = keys.sub_revisions_from
         self._unpin = unpin
         self._older: list[Record] | None = None
 
@@ -61,6 +58,13 @@ class FrozenKeys:
                 yield None
         self.close()
 
+    def sub_revision(self, record: Record) -> int:
+        """As far as all members know it."""
+        return record.sub_revision if record.mod_revision >= self._sub_revisions_from else 0
+
+    def _place(self, record: Record) -> int:
+        return record.mod_revision << 32 | self.sub_revision(record)
+
     def by_revision(self) -> Iterator[Record | None]:
         """All versions, with the oldest first. None is only the end of a step. May be called again."""
         older = self._older
@@ -70,7 +74,7 @@ class FrozenKeys:
             for begin in range(0, len(self.kept), slices.SLICE_KEYS):
                 older += [one for one in self.kept[begin : begin + slices.SLICE_KEYS] if one.mod_revision < self.first]
                 yield None
-            older = yield from sorted_in_steps(older, _REVISION)
+            older = yield from sorted_in_steps(older, self._place)
             self._older = older
         for records in (older, self.at_first, self.later):
             yield from records

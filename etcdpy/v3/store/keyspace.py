@@ -34,6 +34,8 @@ class Keyspace:
         self.revision = 1
         self.next_revision = 2
         self.compacted = -1
+        self.sub_revisions_from = 0
+        """The sub-revisions of older versions count as 0, because members of version 0.4 may have lost them."""
         self.cut = 0
         self.trimmed = 0
         self.freed = 0  # the number of versions that compaction has freed
@@ -63,7 +65,7 @@ class Keyspace:
             if lease or existing.lease:
                 lease = self.leases.move(existing.key, existing.lease, lease)
             created, version = existing.create_revision, existing.version + 1
-            record = Record(existing.key, value, created, revision, version, lease, existing)
+            record = Record(existing.key, value, created, revision, version, lease, existing, len(self.changes))
             self.living_bytes += len(value) - len(existing.value)
             if version % VERSIONS_APART == 0:
                 self.milestones.add(record)
@@ -117,7 +119,7 @@ class Keyspace:
         if lease:
             lease = self.leases.move(key, 0, lease)
         self.living_bytes += KEY_BYTES + len(key) + VERSION_BYTES + len(value)
-        return Record(key, value, revision, revision, 1, lease, deletion)
+        return Record(key, value, revision, revision, 1, lease, deletion, len(self.changes))
 
     def _tombstones(self, records: list[Record]) -> list[Record]:
         revision, size = self.next_revision, 0

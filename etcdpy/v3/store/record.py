@@ -3,13 +3,16 @@
 A deletion is a version, too: its `version`, `create_revision` and `lease` are 0, as in etcd's events. `previous` is the
 version before, and None if there was none, or if it was compacted. So all versions of a key are a linked list, from the
 newest to the oldest.
+
+`sub_revision` is the place of a put among the changes of its revision. etcd's hash depends on it, also after compaction
+has dropped the other changes.
 """
 
 from __future__ import annotations
 
 
 class Record:
-    __slots__ = ("create_revision", "key", "lease", "mod_revision", "previous", "value", "version")
+    __slots__ = ("create_revision", "key", "lease", "mod_revision", "previous", "sub_revision", "value", "version")
 
     def __init__(
         self,
@@ -20,6 +23,7 @@ class Record:
         version: int,
         lease: int,
         previous: Record | None = None,
+        sub_revision: int = 0,
     ) -> None:
         self.key = key
         self.value = value
@@ -28,6 +32,7 @@ class Record:
         self.version = version
         self.lease = lease
         self.previous = previous
+        self.sub_revision = sub_revision
 
     def __repr__(self) -> str:
         numbers = f"{self.create_revision}, {self.mod_revision}, {self.version}, {self.lease}"

@@ -13,7 +13,8 @@ The format, version 1, is a stream of msgpack values:
 revision, for watches that begin there. `changes` has a row for each later revision, and a row has several changes if a
 transaction made them. A change with only a key is a deletion. Loading repeats these changes. Without a compaction,
 `keys` is empty. A lease has the fourth field if it is prolonged (true), or awaits the time for that (false). Neither
-happens before version 0.4. From 0.5 on, the header may have `"lease_time": [counted_ns, await_time]`.
+happens before version 0.4. From 0.5 on, the header may have `"lease_time": [counted_ns, await_time]`, and a row
+ends with its sub-revision, unless that is 0 or follows from its place in `compacted`.
 
 Equal stores give equal bytes, no matter how much memory `compaction` has freed already. The snapshot file has
 checksums, so this module checks only for other versions and for incomplete data.
@@ -71,11 +72,16 @@ def _values(keys: FrozenKeys) -> Iterator[Any]:
     yield "leases"
     for lease in sorted_rows(keys.leases):
         yield lease if lease is PAUSE or lease[3] or keys.leases_await_time else lease[:3]
-    for marker, records in (("keys", keys.kept), ("compacted", keys.at_first)):
-        yield marker
-        records.reverse()
-        while records:
-            yield _row(records.pop())
+    yield "keys"
+    keys.kept.reverse()
+    while keys.kept:
+        record = keys.kept.pop()
+        yield row_of(record, keys.sub_revision(record) if record.mod_revision < keys.first else 0)
+    yield "compacted"
+    keys.at_first.reverse()
+    for place in range(len(keys.at_first)):
+        record = keys.at_first.pop()
+        yield row_of(record, record.sub_revision if record.sub_revision > place else 0)
     yield "changes"
     later = keys.later
     later.reverse()
@@ -99,8 +105,9 @@ def _changes_in_revision(records: list[Record]) -> int:
     return count
 
 
-def _row(record: Record) -> Any:
-    return record.key, record.value, record.create_revision, record.mod_revision, record.version, record.lease
+def row_of(record: Record, sub_revision: int) -> Any:
+    row: Any = record.key, record.value, record.create_revision, record.mod_revision, record.version, record.lease
+    return (*row, sub_revision) if sub_revision else row
 
 
 def _change(record: Record) -> Any:
@@ -134,11 +141,12 @@ class _Loading:
 
     def _take_keys(self, rows: Iterable[Any]) -> int:
         keys = self.keys
-        for key, value, created, modified, version, lease in rows:
+        for row in rows:
+            key, value, created, modified, version, lease = row[:6]
             if created == modified:
                 modified = created  # uses the same object for both numbers, which saves memory
             lease = keys.leases.move(key, 0, self._known(lease))
-            keys.living.put(Record(key, value, created, modified, version, lease))
+            keys.living.put(Record(key, value, created, modified, version, lease, None, row[6] if len(row) > 6 else 0))
             keys.bytes += KEY_BYTES + len(key) + VERSION_BYTES + len(value)
         keys.living_bytes = keys.bytes
         return len(keys.living)
@@ -147,13 +155,14 @@ class _Loading:
         """Uses the records of `keys` again, except for versions that ended in the same revision."""
         keys = self.keys
         keys.compacted = revision
-        changes = []
+        changes: list[Record] = []
         for row in rows:
             record = keys.living.get(row[0])
-            if record is None or _row(record) != row:
-                record = Record(*row)
+            if record is None or row_of(record, 0) != row[:6]:
+                record = Record(*row[:6])
                 if keys.living.get(record.key) is None:
                     keys.deleted.put(record)
+            record.sub_revision = row[6] if len(row) > 6 else len(changes)
             changes.append(record)
         keys.bytes += sum(KEY_BYTES + len(one.key) + VERSION_BYTES for one in keys.deleted.values())
         if revision > 1:

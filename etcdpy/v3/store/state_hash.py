@@ -1,4 +1,4 @@
-"""A hash over all keys at a revision, to compare members (etcd: HashKV).
+"""A hash of all keys at a revision (the method Hash, and HashKV beside members of version 0.4).
 
 Members get the same hash for the same revision, no matter how much they have compacted. It differs from etcd's hash. It
 is calculated in small portions, and meanwhile the store may change: old revisions can still be read.

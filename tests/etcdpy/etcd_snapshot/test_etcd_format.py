@@ -124,8 +124,7 @@ def test_the_file_has_the_state_of_the_call_although_it_changes_between_the_piec
     machine = StateMachine(Store())
     apply(machine, v3.LeaseGrant(1, 30), v3.Put(b"a", b"1", 1), v3.UserAdd("ann", "$2a$y"), v3.RoleAdd("app"))
     expected = b"".join(encoded(machine.v2, machine.v3, NOW))
-    versions = [None, machine.v3.store.keys.living[b"a"], None]
-    pieces = encoded_from([b"", *machine.v2.dump()].copy, versions.copy, machine.v3, NOW)
+    pieces = encoded_from([b"", *machine.v2.dump()].copy, machine.v3.store.freeze(), machine.v3, NOW)
     apply(machine, v3.LeaseRevoke(1), v3.UserGrantRole("ann", "app"), v3.RoleAdd("new"), v3.Compact(3))
     apply(machine, v3.Alarm(True, 1, v3.AlarmKind.NOSPACE))
     assert b"".join(pieces) == expected

@@ -76,7 +76,7 @@ def test_a_snapshot_and_a_backup_have_the_state_of_their_moment(seed):
     expected, snapshot = b"".join(machine.dump()), machine.freeze()
     member.change(20)
     expected_backup, backup = b"".join(encoded(machine.v2, machine.v3, NOW)), machine.freeze()
-    pieces = writing.encoded_from(backup.dump_v2, backup.keys.by_revision, machine.v3, NOW)
+    pieces = writing.encoded_from(backup.dump_v2, backup.keys, machine.v3, NOW)
     assert member.while_changing(snapshot.dump()) == expected
     snapshot.close()
     assert member.while_changing(pieces) == expected_backup

@@ -12,6 +12,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from cluster.members.membership import Membership
 from etcdpy.cluster_service import ClusterService, awaited
 from etcdpy.config.config import Config
+from etcdpy.etcd_snapshot.kv_hash import kv_hash
 from etcdpy.process import scheduler
 from etcdpy.protocol import methods
 from etcdpy.protocol.freshness import LINEARIZABLE
@@ -156,7 +157,9 @@ def test_the_root_of_v2_logs_in_through_grpc_and_enables_authentication_in_v3():
 
 def api_of(node):
     cluster, quota = ClusterService(node, lambda: 1.0), Quota(int, 1 << 20)
-    return V3Api(Config(), cluster, node.state.v3, quota, policy_of(node), None, v2_logins=node.state.v2)
+    return V3Api(
+        Config(), cluster, node.state.v3, quota, policy_of(node), None, kv_hash=kv_hash, v2_logins=node.state.v2
+    )
 
 
 @pytest.mark.plain

@@ -11,6 +11,7 @@ from unittest.mock import AsyncMock, Mock
 
 from etcdpy.cluster_service import ClusterService
 from etcdpy.config.config import Config
+from etcdpy.etcd_snapshot.kv_hash import kv_hash
 from etcdpy.http.request import Request
 from etcdpy.http.responses import Response
 from etcdpy.http.wire import Framing
@@ -165,6 +166,7 @@ def test_renewals_wait_for_a_client_that_does_not_read_their_answers() -> None:
             Quota(lambda: 0, 1),
             policy_of(node),
             None,
+            kv_hash=kv_hash,
             v2_logins=node.state.v2,
         )
         path, body = "/v3/lease/keepalive", b'{"ID":7}' * 10

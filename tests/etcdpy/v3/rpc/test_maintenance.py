@@ -11,6 +11,7 @@ import pytest
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member, Membership
 from etcdpy.cluster_service import ClusterService
+from etcdpy.etcd_snapshot.kv_hash import kv_hash
 from etcdpy.quota import Quota
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put, Txn
@@ -155,7 +156,7 @@ def test_the_header_of_a_hash_has_the_hashed_revision(monkeypatch) -> None:
         store = node.state.v3.store
         store.txn(Txn([], [Put(b"%d" % number) for number in range(HASHED_AT_ONCE)], []))
         maintenance = Maintenance(
-            Service(ClusterService(node, lambda: 1.0), node.state.v3, Quota(int, 1)), Mock(Access)
+            Service(ClusterService(node, lambda: 1.0), node.state.v3, Quota(int, 1)), Mock(Access), kv_hash
         )
         asyncio.get_running_loop().call_soon(store.put, Put(b"between two portions"))
         assert ((await maintenance.hash_kv({}, Call()))["header"]["revision"], store.revision) == (2, 3)
