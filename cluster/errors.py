@@ -76,6 +76,12 @@ class NotEnoughStartedMembers(ClusterError):
     text = "etcdserver: re-configuration failed due to not enough started members"
 
 
+class Unhealthy(NotEnoughStartedMembers):
+    """The same change can succeed when the unreachable members are back."""
+
+    text = "etcdserver: unhealthy cluster"
+
+
 class NotCapable(ClusterError):
     """The request needs a newer version of the cluster. It was refused before it was proposed, and had no effect."""
 

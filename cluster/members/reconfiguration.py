@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from cluster.errors import NotEnoughStartedMembers
+from cluster.errors import NotEnoughStartedMembers, Unhealthy
 from raft.messages import ConfChange, ConfChangeType
 
 CAUGHT_UP_ENTRIES = 100
@@ -17,10 +17,12 @@ CAUGHT_UP_ENTRIES = 100
 
 
 def check_reconfiguration(change: ConfChange, voters: Collection[int], reachable: Collection[int]) -> None:
-    """`reachable` includes this member itself. Raises NotEnoughStartedMembers."""
+    """`reachable` includes this member itself. Raises NotEnoughStartedMembers, Unhealthy."""
     if change.type != ConfChangeType.REMOVE or change.node_id not in voters:
         return
     remaining = [voter for voter in voters if voter != change.node_id]
     alive = [voter for voter in remaining if voter in reachable]
-    if not remaining or len(alive) <= len(remaining) // 2:
+    if not remaining:
         raise NotEnoughStartedMembers
+    if len(alive) <= len(remaining) // 2:
+        raise Unhealthy

@@ -17,6 +17,7 @@ from cluster.errors import (
     NotEnoughStartedMembers,
     RequestTooLarge,
     TooManyRequests,
+    Unhealthy,
 )
 from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import ClusterService, awaited
@@ -138,6 +139,8 @@ def as_request_error(failure: Exception) -> RequestError:
             return RequestError(CANCELED)
         case NotCapable():
             return RequestError(NOT_CAPABLE)
+        case Unhealthy():
+            return RequestError(ErrorKind(UNAVAILABLE, str(failure)))
         case NotEnoughStartedMembers() | TooManyRequests():  # in etcd, these have no code
             return RequestError(ErrorKind(UNKNOWN, str(failure)))
         case LearnerNotReady():

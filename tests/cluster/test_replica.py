@@ -28,7 +28,7 @@ from cluster import (
 )
 from cluster.clock import Reading, pack_reading
 from cluster.codec import Kind, pack_commands, pack_value, with_prefix
-from cluster.errors import NotCapable, NotEnoughStartedMembers, Stopped
+from cluster.errors import NotCapable, Stopped, Unhealthy
 from cluster.members import membership
 from cluster.members.cluster_version import Version
 from cluster.node import ANNOUNCE_SECONDS
@@ -426,7 +426,7 @@ def test_a_learner_is_promoted_as_soon_as_it_has_caught_up() -> None:
     in_simulated_time(scenario())
 
 
-@pytest.mark.parametrize(("strict", "refusals"), [(True, [NotEnoughStartedMembers]), (False, [])])
+@pytest.mark.parametrize(("strict", "refusals"), [(True, [Unhealthy]), (False, [])])
 def test_only_a_strict_member_refuses_a_removal_that_loses_the_majority(strict: bool, refusals: list[type]) -> None:
     async def scenario() -> None:
         async with Alone().running(strict_reconfig=strict) as replica:

@@ -31,7 +31,7 @@ def test_a_removal_is_allowed_if_the_reachable_members_keep_a_majority(
     if is_allowed:
         check_reconfiguration(change, voters, reachable)
     else:
-        with pytest.raises(NotEnoughStartedMembers):
+        with pytest.raises(NotEnoughStartedMembers, match="unhealthy cluster" if voters - reachable else "not enough"):
             check_reconfiguration(change, voters, reachable)
 
 
