@@ -26,6 +26,10 @@ def is_weak(name: str) -> bool:
     return name.startswith("TLS_") and any(part in name for part in _WEAK_PARTS)
 
 
+def is_known(name: str) -> bool:
+    return name in _TLS_1_2 or name in _TLS_1_3 or is_weak(name)
+
+
 def exclude_tls_1_2(names: Sequence[str]) -> bool:
     """Whether this choice leaves no allowed suite for TLS 1.2."""
     return bool(names) and _TLS_1_2.keys().isdisjoint(names)

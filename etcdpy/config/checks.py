@@ -60,6 +60,17 @@ def _check_discovery(config: Config, given: Mapping[str, Any]) -> None:
         raise ConfigError("--discovery-srv needs a single URL in --initial-advertise-peer-urls")
 
 
+def validate_discovery_service(config: Config, given: Mapping[str, Any]) -> None:
+    if not (config.discovery_token and config.discovery_endpoints):
+        raise ConfigError("both --discovery-token and --discovery-endpoints must be set")
+    for other in ("initial-cluster", "discovery-srv"):
+        if given.get(other) and given[other] != Config().initial_cluster:
+            raise ConfigError(f"--{other} and --discovery-endpoints are both given: choose one of them")
+    if config.initial_cluster_state != "new":
+        raise ConfigError("--initial-cluster-state=existing needs --initial-cluster instead of --discovery-endpoints")
+    _check_pair(config.discovery_cert, config.discovery_key, "discovery-", "")
+
+
 def validate_initial_cluster(config: Config, resolve: Callable[[str], str]) -> None:
     own = config.initial_cluster.get(config.name)
     if own is None:
@@ -106,9 +117,9 @@ def _check_tls(config: Config) -> None:
         raise ConfigError("--tls-max-version is older than --tls-min-version")
 
 
-def _check_pair(cert_file: str | None, key_file: str | None, prefix: str) -> None:
+def _check_pair(cert_file: str | None, key_file: str | None, prefix: str, suffix: str = "-file") -> None:
     if bool(cert_file) != bool(key_file):
-        raise ConfigError(f"--{prefix}cert-file and --{prefix}key-file must both be given, or neither")
+        raise ConfigError(f"--{prefix}cert{suffix} and --{prefix}key{suffix} must both be given, or neither")
 
 
 def _check_certificate(kind: str, urls: tuple[Url, ...], cert_file: str | None, auto_tls: bool) -> None:

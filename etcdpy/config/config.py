@@ -28,12 +28,12 @@ from etcdpy.config.flag_values import (
     Value,
     advertised_urls,
     boolean,
-    comma_separated,
     duration,
     integer,
+    lenient_choice,
     optional,
+    outputs,
     progress_interval,
-    text,
 )
 from etcdpy.config.flags import Flag, Given, Setting, read_flags
 from etcdpy.config.foreign_flags import FOREIGN, first_start_warnings
@@ -91,13 +91,21 @@ _OTHER_NAMES = (
     ),
     Flag(
         "v2-deprecation",
-        text,
+        lenient_choice(
+            "not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone", otherwise="write-only"
+        ),
         "not-yet",
         "Deprecated",
         "Any value but 'not-yet' makes false the default of --enable-v2.",
     ),
-    Flag("logger", text, "", "Deprecated", "'zap' makes json the default of --log-format."),
-    Flag("log-output", comma_separated, "", "Deprecated", "The same as --log-outputs."),
+    Flag(
+        "logger",
+        lenient_choice("zap", "capnslog", otherwise="capnslog"),
+        "",
+        "Deprecated",
+        "'zap' makes json the default of --log-format.",
+    ),
+    Flag("log-output", outputs, "", "Deprecated", "The same as --log-outputs."),
     Flag("debug", boolean, "false", "Deprecated", "The same as --log-level=debug."),
     Flag("ca-file", optional, "", "Deprecated", "The same as --trusted-ca-file and --client-cert-auth."),
     Flag("peer-ca-file", optional, "", "Deprecated", "The same as --peer-trusted-ca-file and --peer-client-cert-auth."),
@@ -157,7 +165,11 @@ def parse(argv: Sequence[str], environ: Mapping[str, str], machine: Machine = NO
     is_printed = command_line.values.get(_PRINT_CONFIG.name)
     has_data = machine.has_data(config)
     given.warnings.extend(first_start_warnings(given, has_data))
-    if not has_data:
+    if has_data:
+        config = dataclasses.replace(config, discovery_endpoints=())
+    elif config.discovery_token or config.discovery_endpoints:
+        checks.validate_discovery_service(config, given.values)
+    else:
         if not config.discovery_srv:
             checks.validate_initial_cluster(config, machine.resolve)
         elif not is_printed:
@@ -193,7 +205,7 @@ def _printed(config: Config, given: Given) -> str:
         "data-dir": config.data_dir,
         "log-format": config.log_format,
         "log-outputs": ",".join(config.log_outputs),
-        "initial-cluster": "" if config.discovery_srv else ",".join(members),
+        "initial-cluster": "" if config.discovery_srv or config.discovery_token else ",".join(members),
         "initial-advertise-peer-urls": ",".join(map(str, config.initial_advertise_peer_urls)),
     }
     defaults = {name: Setting(text, text, DEFAULT) for name, text in dependent.items()}
@@ -202,7 +214,11 @@ def _printed(config: Config, given: Given) -> str:
         *FIELDS,
         *(flag for flag in _OTHER_NAMES if flag.name in given.settings and flag.name not in _EXPERIMENTAL),
     )
-    return config_file_text(flags, {**defaults, **_without_prefix(given.settings)})
+    settings = {**defaults, **_without_prefix(given.settings)}
+    for name, shown in (("discovery-user", config.discovery_user.partition(":")[0]), ("discovery-password", "")):
+        if name in settings and settings[name].text != shown:
+            settings[name] = Setting(shown, shown, f"{settings[name].source}, without the password")
+    return config_file_text(flags, settings)
 
 
 def _without_prefix(given: Mapping[str, Value]) -> dict[str, Value]:

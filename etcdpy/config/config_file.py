@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from typing import Any, Final
 
-from etcdpy.config.flag_values import boolean, names, optional, text, unicode_text
+from etcdpy.config.flag_values import Adjusted, boolean, names, optional, text, unicode_text
 from etcdpy.config.flags import PREFIX, ConfigError, Flag, Given, find_flag, similar_name
 from etcdpy.golang.quote import quote
 
@@ -44,6 +44,10 @@ SECTIONS: Final[Mapping[str, Mapping[str, str]]] = {
 """For each section, the names of its settings, and their flags."""
 _FOR_BOTH: Final = {"cipher-suites": "cipher-suites"}
 """Accepted in both sections, but belongs outside of them."""
+
+_DISCOVERY: Final = "discovery-config"
+_DISCOVERY_GROUPS: Final = ("client", "secure", "auth")
+"""The sections within it. Their settings have the names of the flags, without `discovery-`."""
 
 _OLD_SAMPLE: Final = "peer-client-cert-auth"
 """etcd's sample file had this wrong name in its section, where etcd ignores it."""
@@ -92,10 +96,12 @@ def _settings(
         if name in SECTIONS:
             section = {inner: by_name[flag] for inner, flag in {**SECTIONS[name], **_FOR_BOTH}.items()}
             yield from _in_section(section, name, node, path, warnings)
+        elif name == _DISCOVERY:
+            yield from _in_discovery(flags, node, path, warnings)
         elif flag := find_flag(flags, name):
             yield flag, name, node
         else:
-            used = [*SECTIONS, *(flag.name for flag in flags if not flag.ignored and not flag.removed)]
+            used = [*SECTIONS, _DISCOVERY, *(flag.name for flag in flags if not flag.ignored and not flag.removed)]
             warnings.append(_unknown(place, name, "", used))
 
 
@@ -109,6 +115,22 @@ def _in_section(
             yield flag, name, node
         else:
             warnings.append(_unknown(place, name, f" in {title}", list(section)))
+
+
+def _in_discovery(
+    flags: Sequence[Flag], entries: Node, path: str, warnings: list[str], depth: int = 0
+) -> Iterator[tuple[Flag, str, Node]]:
+    known = {flag.name.removeprefix("discovery-"): flag for flag in flags if flag.name.startswith("discovery-")}
+    known["username"] = known["user"]
+    if depth:
+        del known["token"]  # there, it is the token of a login
+    for place, name, node in _entries(entries, path, depth):
+        if name in _DISCOVERY_GROUPS:
+            yield from _in_discovery(flags, node, path, warnings, depth + 1)
+        elif name in known:
+            yield known[name], name, node
+        elif not _is_empty(node):
+            warnings.append(_unknown(place, name, f" in {_DISCOVERY}", _DISCOVERY_GROUPS))
 
 
 def _unknown(place: str, name: str, within: str, known: Sequence[str]) -> str:
@@ -178,6 +200,7 @@ def _take(given: Given, flag: Flag, name: str, node: Node, path: str) -> None:
         return
     if flag.ignored or flag.removed:
         given.warnings.append(f"{place}: {name} is ignored: {flag.ignored or flag.removed.replace('--', '')}")
+        given.warnings.extend(_value_warnings(flag, name, node, place))
         return
     value = _text(flag, name, node, place)
     if _UNDECODED in value:
@@ -188,6 +211,18 @@ def _take(given: Given, flag: Flag, name: str, node: Node, path: str) -> None:
         given.add(flag, flag.name, value, path)
     except ValueError as error:
         raise ConfigError(f"{place}: invalid value {quote(value)} for {name}: {error}") from None
+
+
+def _value_warnings(flag: Flag, name: str, node: Node, place: str) -> Iterator[str]:
+    """An invalid value of an ignored setting is no error."""
+    if node.id != "scalar":
+        return
+    try:
+        value = flag.parse(_plain(flag, str(node.value)))
+    except ValueError as error:
+        value = Adjusted(None, str(error))
+    if isinstance(value, Adjusted):
+        yield f"{place}: invalid value {quote(str(node.value))} for {name}: {value.warning}"
 
 
 def _is_empty(node: Node) -> bool:

@@ -31,6 +31,7 @@ from etcdpy.config.flag_values import (
     names,
     optional,
     optional_listen_urls,
+    outputs,
     progress_interval,
     quota,
     retention,
@@ -66,6 +67,7 @@ class Section:
 
 _member = Section("Member")
 _clustering = Section("Clustering")
+_discovery = Section("Discovery service")
 _corruption = Section("Corruption checks")
 _api = Section("API")
 _grpc = Section("gRPC")
@@ -85,7 +87,7 @@ _or_peer_default = partial(with_synonyms, synonyms={"": DEFAULT_PEER_URL})
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class Config:
     """A member's settings. `initial_cluster` maps each member's name to its peer URLs; `warnings` are for the log.
-    `listen_client_urls` includes `listen_client_http_urls`."""
+    `listen_client_urls` includes `listen_client_http_urls`. A member with data has no `discovery_endpoints`."""
 
     name: str = _member("default", unicode_text, "Human-readable name of this member.")
     data_dir: str = _member("", text, "Directory for this member's data (default: ${name}.etcd).")
@@ -149,6 +151,28 @@ class Config:
     strict_reconfig_check: bool = _clustering(
         "true", boolean, "Reject membership changes that would cost the cluster its quorum."
     )
+
+    discovery_token: str = _discovery(
+        "", unicode_text, "Name under which the members of a new cluster find each other, instead of --initial-cluster."
+    )
+    discovery_endpoints: tuple[str, ...] = _discovery(
+        "", comma_separated, "Client URLs of the v3 store in which they do so."
+    )
+    discovery_dial_timeout: float = _discovery("2s", duration, "Time for connecting. It adds to the request timeout.")
+    discovery_request_timeout: float = _discovery("5s", duration, "Timeout of a request to that store.")
+    discovery_keepalive_time: float = _discovery(
+        "2s", duration, "Idle time after which a waiting member probes the store (0: never)."
+    )
+    discovery_keepalive_timeout: float = _discovery("6s", duration, "Timeout of such a probe.")
+    discovery_insecure_transport: bool = _discovery(
+        "true", boolean, "Use no TLS for endpoints without a scheme, unless a flag for TLS is given."
+    )
+    discovery_insecure_skip_tls_verify: bool = _discovery("false", boolean, "Don't verify the store's certificate.")
+    discovery_cacert: str | None = _discovery("", optional, "CA certificates used to verify the store.")
+    discovery_cert: str | None = _discovery("", optional, "Certificate that this member shows to the store.")
+    discovery_key: str | None = _discovery("", optional, "Private key for --discovery-cert.")
+    discovery_user: str = _discovery("", text, "User in the store: NAME or NAME:PASSWORD.")
+    discovery_password: str = _discovery("", text, "Password of --discovery-user.")
 
     corrupt_check_time: float = _corruption(
         "1m", duration, "Time between comparisons of the members' data (0: none). A large store takes longer."
@@ -280,7 +304,7 @@ class Config:
         "Format of the log lines: text or json.",
     )
     log_outputs: tuple[str, ...] = _logging(
-        "default", comma_separated, "Where the log goes: stderr (default), stdout or files, separated by commas."
+        "default", outputs, "Where the log goes: stderr (default), stdout or files, separated by commas."
     )
 
     force_new_cluster: bool = _unsafe("false", boolean, "Start a new cluster of one member from this member's data.")

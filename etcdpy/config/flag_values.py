@@ -6,6 +6,7 @@ Numbers and booleans have the syntax of Go 1.19's `strconv`. Nothing here knows 
 
 from __future__ import annotations
 
+import difflib
 import ipaddress
 import re
 import sys
@@ -21,6 +22,7 @@ _FALSE = frozenset(("0", "f", "F", "FALSE", "false", "False"))
 _DIGITS = re.compile(r"[0-9][0-9a-zA-Z_]{0,99}")
 _OLD_OCTAL = re.compile(r"0[0-7_]+")
 _LISTEN_URL = re.compile(r"\s*(https?://)(?:[^/]*@)?([^/?#]*:)0*([0-9]*)(?:[?#].*)?\s*", re.IGNORECASE)
+_LOG_STREAMS = ("default", "stderr", "stdout", "systemd/journal")
 _MAX_UINT = (1 << 64) - 1
 _MAX_UINT32 = (1 << 32) - 1
 ETCD_TOKEN_SECONDS = 300
@@ -148,6 +150,18 @@ def choice(*values: str) -> Callable[[str], str]:
     return parse
 
 
+def lenient_choice(*values: str, otherwise: str) -> Callable[[str], Any]:
+    """Like `choice`, in any case. An unknown value gets a warning, and counts as `otherwise`."""
+
+    def parse(value: str) -> str | Adjusted:
+        try:
+            return value and choice(*values)(value.strip().lower())
+        except ValueError as error:
+            return Adjusted(otherwise, f"{error}, so it counts as {otherwise}")
+
+    return parse
+
+
 def with_synonyms(parse: Callable[[str], Value], synonyms: Mapping[str, str]) -> Callable[[str], Value]:
     return lambda value: parse(synonyms.get(value, value))
 
@@ -167,6 +181,16 @@ def level(value: str) -> str:
 def comma_separated(value: str) -> tuple[str, ...]:
     """A list, separated by commas."""
     return tuple(filter(None, (each.strip() for each in value.split(","))))
+
+
+def outputs(value: str) -> Any:
+    """Streams and files for the log. As in etcd, `STDERR` is a file."""
+    given = comma_separated(value)
+    for output in given:
+        meant = difflib.get_close_matches(output.lower(), _LOG_STREAMS, 1, 0.8)
+        if meant and meant != [output]:
+            return Adjusted(given, f"{quote(output)} is taken as a file's name (did you mean {meant[0]}?)")
+    return given
 
 
 def allow_list(value: str) -> frozenset[str]:

@@ -1,4 +1,4 @@
-"""Flags of etcd, up to version 3.6, that this server does not support.
+"""Flags of etcd, up to version 3.7, that this server does not support.
 
 A command line or an environment made for etcd starts a member here, too, and each flag without effect gets a warning.
 No flag in this file restricts access: those are fields of `Config`. Discovery by URL and proxy mode are refused at the
@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from etcdpy.config.flag_values import boolean, flag_or_text, text, unsupported
+from etcdpy.config.flag_values import boolean, flag_or_text, lenient_choice, text, unsupported
 from etcdpy.config.flags import ConfigError, Flag, Given
 from etcdpy.golang.quote import quote
 
 _DISCOVERY = "discovery by URL is not supported"
-_USE_SRV = f"{_DISCOVERY}, use --initial-cluster or --discovery-srv"
+_USE_SRV = f"{_DISCOVERY}, use --initial-cluster or --discovery-srv, or --discovery-token"
 _PROXY = "proxy mode is not supported"
 _ROTATION = "use logrotate with copytruncate"
 _BBOLT = "it tunes etcd's database file, and here the keys are in memory"
@@ -25,9 +25,7 @@ _LEASES = "leases always keep their remaining time"
 _TEXTS = {
     _BBOLT: "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type backend-*"
     " bootstrap-defrag-threshold-megabytes compaction-batch-limit compaction-sleep-interval compaction-*",
-    _DISCOVERY: "discovery-cacert discovery-cert discovery-config discovery-dial-timeout discovery-fallback"
-    " discovery-keepalive-time discovery-keepalive-timeout discovery-key discovery-password discovery-proxy"
-    " discovery-request-timeout discovery-user",
+    _DISCOVERY: "discovery-fallback discovery-proxy",
     _PROXY: "proxy-*",
     _ROTATION: "log-rotation-config-json",
     _TRACING: "distributed-tracing-sampling-rate distributed-tracing-*",
@@ -45,7 +43,6 @@ _TEXTS = {
 }
 _BOOLEANS = {
     _BBOLT: "memory-mlock stop-grpc-service-on-defrag txn-mode-write-with-shared-buffer",
-    _DISCOVERY: "discovery-insecure-skip-tls-verify discovery-insecure-transport",
     _LEASES: "enable-lease-checkpoint enable-lease-checkpoint-persist",
     _ROTATION: "enable-log-rotation",
     _TRACING: "enable-distributed-tracing",
@@ -66,10 +63,14 @@ _OF_0_4 = {
 }
 """For each reason, the flags that are ignored. etcd ignores the last kind, too."""
 
+_CHOICES = {
+    "backend-bbolt-freelist-type": lenient_choice("array", "map", otherwise="map"),
+    "discovery-fallback": lenient_choice("exit", "proxy", otherwise="exit"),
+    "metrics": lenient_choice("basic", "extensive", otherwise="extensive"),
+}
+
 FIRST_START: Mapping[str, Callable[[str], str]] = {
     "discovery": unsupported(_USE_SRV, ""),
-    "discovery-endpoints": unsupported(_USE_SRV, ""),
-    "discovery-token": unsupported(_USE_SRV, ""),
     "proxy": unsupported(f"{_PROXY}, give your clients the URLs of all members", "off", ""),
 }
 """As in etcd, these don't matter once the member has data."""
@@ -91,7 +92,11 @@ _DROPPED = ("cpuprofile", "http-read-timeout", "http-write-timeout", "max-cluste
 
 
 def _ignored(flags: Mapping[str, str], parse: Callable[[str], Any], prefix: str = "") -> list[Flag]:
-    return [Flag(prefix + name, parse, ignored=reason) for reason, names in flags.items() for name in names.split()]
+    return [
+        Flag(prefix + name, _CHOICES.get(name, parse), ignored=reason)
+        for reason, names in flags.items()
+        for name in names.split()
+    ]
 
 
 _IGNORED = [
@@ -122,4 +127,4 @@ def first_start_warnings(given: Given, has_data: bool) -> Iterator[str]:
             if not has_data:
                 shown = f"flag -{name}" if setting.source == f"--{name}" else f"{name} ({setting.source})"
                 raise ConfigError(f"invalid value {quote(setting.text)} for {shown}: {error}") from None
-            yield f"--{name} is ignored: the member already has data"
+            yield f"--{name} is ignored: the member already has data, so {quote(setting.text)} has no effect"

@@ -91,6 +91,14 @@ def _run(config: Config, connect: Connect | None) -> int:
     resource.setrlimit(resource.RLIMIT_CORE, (0, hard_limit))
     if os.getpid() == 1:  # the first process of a container gets only signals that have a handler
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
+    if config.discovery_endpoints:
+        from etcdpy.member.discovery import DiscoveryFailed, discover
+
+        try:
+            config = discover(config)
+        except DiscoveryFailed as reason:
+            log.critical("discovery failed", extra={"fields": {"reason": str(reason)}})
+            return FAILED
     # Imported late: `--help` and errors in flags appear without waiting for the server's modules.
     import asyncio
 

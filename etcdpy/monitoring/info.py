@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import logging
+import re
 import resource
 import sys
 
@@ -17,6 +18,8 @@ from etcdpy.http.request import BodyTooLarge, Request
 from etcdpy.http.responses import Response, json_response, message_response
 
 MAX_LOG_REQUEST_BYTES = 64 << 10
+
+_LOGIN_FLAG = re.compile(r"(\0--?discovery-(?:password|user)[=\0])[^\0]*")
 
 _LEVELS = {
     name: level
@@ -51,7 +54,7 @@ class Info:
         status = self._cluster.node.status
         soft_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         shown: dict[str, json_values.Json] = {
-            "cmdline": sys.argv,
+            "cmdline": _LOGIN_FLAG.sub(r"\1***", "\0".join(sys.argv)).split("\0"),
             "file_descriptor_limit": soft_limit,
             "raft.status": {
                 "id": f"{status.member_id:x}",

@@ -17,7 +17,7 @@ from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from cluster.tls.certificate import extension, has_hosts
-from cluster.tls.ciphers import exclude_tls_1_2, is_weak
+from cluster.tls.ciphers import exclude_tls_1_2, is_known, is_weak
 from cluster.tls.contexts import Tls, TlsConfig, TlsError
 from cluster.tls.loader import Loader
 from etcdpy.config.config import Config
@@ -113,6 +113,8 @@ def _client_warnings(config: Config) -> Iterator[str]:
 
 
 def _cipher_warnings(config: Config) -> Iterator[str]:
+    if unknown := [name for name in config.cipher_suites if not is_known(name)]:  # with TLS, this is an error
+        yield f"--cipher-suites has unknown names: {','.join(unknown)}"
     if weak := list(filter(is_weak, config.cipher_suites)):
         yield f"--cipher-suites: left out, because they lack forward secrecy or AEAD: {','.join(weak)}"
     if exclude_tls_1_2(config.cipher_suites):

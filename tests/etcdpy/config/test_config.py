@@ -220,7 +220,7 @@ def test_bad_urls_to_listen_on(urls: str) -> None:
         (
             "--discovery http://d",
             'invalid value "http://d" for flag -discovery: discovery by URL is not supported,'
-            " use --initial-cluster or --discovery-srv",
+            " use --initial-cluster or --discovery-srv, or --discovery-token",
         ),
         ("-peers a", "flag -peers is no longer supported: use --initial-cluster"),
         (" ".join([*TLS_CLIENT, "--cert-file c"]), "--cert-file and --key-file must both be given, or neither"),

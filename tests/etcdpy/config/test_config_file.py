@@ -279,7 +279,7 @@ def test_a_printed_file_has_the_warnings_of_a_start_and_any_path_stays_in_its_co
         ("addr: a", "line 1: addr is ignored: use advertise-client-urls"),
         ("max-wals: 1\nmax-wals: 2", "line 2: max-wals is given twice"),
         ("max-wals: 2\n---\nmax-wals: 1", "line 3: only the first YAML document is read"),
-        ("discovery-config: {dial-timeout: 1}", "line 1: discovery-config is ignored"),
+        ("discovery-config: {max-recv-bytes: 1}", "line 1: unknown name max-recv-bytes in discovery-config is ignored"),
     ],
 )
 def test_what_etcd_ignores_is_ignored_with_a_warning(content: str, warning: str) -> None:

@@ -111,4 +111,73 @@ def test_unusual_values(arguments, field, value, warning):
 def test_discovery_and_proxy_mode_are_refused_only_at_the_first_start(name):
     with pytest.raises(ConfigError, match=f"-{name}: .* not supported"):
         parse([f"--{name}=on"], {})
-    assert parse([f"--{name}=on"], {}, HAS_DATA).warnings == (f"--{name} is ignored: the member already has data",)
+    assert parse([f"--{name}=on"], {}, HAS_DATA).warnings == (
+        f'--{name} is ignored: the member already has data, so "on" has no effect',
+    )
+
+
+CHOICES = {
+    "auth-guest": "none",
+    "auth-token": "simple",
+    "auto-compaction-mode": "revision",
+    "backend-bbolt-freelist-type": "array",
+    "discovery-fallback": "exit",
+    "enable-v2": "false",
+    "fast-lane": "off",
+    "initial-cluster-state": "existing",
+    "log-format": "json",
+    "log-level": "debug",
+    "log-outputs": "stdout",
+    "logger": "zap",
+    "metrics": "basic",
+    "pre-vote": "true",
+    "proxy": "off",
+    "tls-max-version": "TLS1.2",
+    "tls-min-version": "TLS1.3",
+    "v2-deprecation": "not-yet",
+    "v2-quirks": "etcd",
+}
+
+
+@pytest.mark.parametrize(("name", "right"), CHOICES.items())
+def test_a_value_from_a_fixed_set_is_understood_or_named(name, right):
+    expected = dataclasses.replace(parse([f"--{name}={right}"], {}, HAS_DATA), warnings=())
+    for value in (right.swapcase(), f"{right}."):
+        machine = HAS_DATA._replace(read_file={"a": f"{name}: {value}"}.get)
+        variable = "ETCD_" + name.upper().replace("-", "_")
+        for source in (([f"--{name}={value}"], {}), ([], {variable: value}), (["--config-file=a"], {})):
+            try:
+                config = parse(*source, machine)
+                said, is_understood = str(config.warnings), dataclasses.replace(config, warnings=()) == expected
+            except ConfigError as error:
+                said, is_understood = str(error), False
+            assert value in said or (is_understood and not value.endswith(".")), source
+
+
+def test_discovery_in_the_sections_of_etcd_s_file_is_printed_without_the_password():
+    client = "{endpoints: [a, b], dial-timeout: 3000000000, secure: {cacert: c},"
+    client += " auth: {username: u, password: hush, token: x}}"
+    machine = Machine(read_file=lambda path: f"discovery-config: {{token: t, client: {client}}}")
+    flags = [
+        f"--discovery-{one}"
+        for one in ("token=t", "endpoints=a,b", "dial-timeout=3s", "cacert=c", "user=u", "password=hush")
+    ]
+    assert dataclasses.replace(parse(["--config-file=a"], {}, machine), warnings=()) == parse(flags, {})
+    with pytest.raises(PrintRequested) as printed:
+        parse([*flags, "--discovery-user=u:hush", "--print-config"], {})
+    assert "hush" not in printed.value.text
+
+
+@pytest.mark.parametrize(
+    "flag",
+    [
+        "--discovery-token=",
+        "--initial-cluster=a=http://a:1",
+        "--discovery-srv=a",
+        "--initial-cluster-state=existing",
+        "--discovery-key=k",
+    ],
+)
+def test_what_conflicts_with_discovery_is_refused(flag):
+    with pytest.raises(ConfigError, match=flag.partition("=")[0]):
+        parse(["--discovery-token=t", "--discovery-endpoints=a", flag], {})

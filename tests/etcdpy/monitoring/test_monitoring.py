@@ -131,3 +131,13 @@ def test_each_level_of_etcd_has_its_effect(caplog: pytest.LogCaptureFixture) -> 
                 assert (answer.status, logging.getLogger().level) == (204, level), word
 
     run(scenario)
+
+
+def test_the_command_line_is_shown_without_passwords(monkeypatch):
+    monkeypatch.setattr("sys.argv", ["etcd", "--discovery-user=a:b", "-discovery-password", "b", "--name=c"])
+
+    async def scenario(api):
+        shown = json.loads((await api.ask("GET", "/debug/vars")).body)["cmdline"]
+        assert shown == ["etcd", "--discovery-user=***", "-discovery-password", "***", "--name=c"]
+
+    run(scenario)
