@@ -1,7 +1,8 @@
 """Converts the fields of messages from and to JSON, as etcd's gateway does (Go: golang/protobuf 1.5, jsonpb).
 
 Each kind of value decodes a parsed JSON value, and encodes a Python value. A number may be in quotes, and 64-bit
-numbers always are in answers. Values that are zero are left out of answers.
+numbers always are in answers. Values that are zero are left out of answers. Requests may also have the forms that
+etcd accepts since 3.6: base64 without padding or with the alphabet for URLs, and integers such as `1.0` and `1e3`.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ LEVELS: Final = 200
 """The limit for the levels of nested transactions. Valid ones have fewer."""
 
 _BASE64_LETTERS: Final = string.ascii_letters + string.digits + "+/"
-_INTEGER: Final = re.compile(r"-?(0|[1-9][0-9]*)")
+_SHORT_NUMBER: Final = re.compile(r"(-?[0-9]{1,40})(?:\.([0-9]{1,40}))?(?:[eE]([-+]?0?[0-9]{1,2}))?")
 
 
 class Kind(Protocol):
@@ -40,11 +41,14 @@ class Bytes:
         if not isinstance(value, str) or isinstance(value, Number):
             raise _wrong_type(value, "[]uint8")
         text = value.replace("\r", "").replace("\n", "")
+        if "+" not in text and "/" not in text:
+            text = text.replace("-", "+").replace("_", "/")
+        padded = text if text.endswith("=") else text + "=" * (-len(text) % 4)
         try:
-            decoded = binascii.a2b_base64(text, strict_mode=True)
+            decoded = binascii.a2b_base64(padded, strict_mode=True)
         except ValueError:
             raise _base64_error(text) from None
-        if len(text) != (len(decoded) + 2) // 3 * 4:  # Python accepts too much padding
+        if len(padded) != (len(decoded) + 2) // 3 * 4:  # Python accepts too much padding
             raise _base64_error(text)
         return decoded
 
@@ -86,7 +90,7 @@ class Integer:
                 return 0
         if not isinstance(value, Number):
             raise _wrong_type(value, self._name)
-        number = int(value) if _INTEGER.fullmatch(value) and len(value) <= 20 else None
+        number = _whole_number(value)
         if number is None or not self._smallest <= number <= self._largest:
             raise JsonError(f"json: cannot unmarshal number {value} into Go value of type {self._name}")
         return number
@@ -289,6 +293,17 @@ def key_value(record: Record, has_value: bool) -> str:
 
 def base64(value: bytes) -> str:
     return binascii.b2a_base64(value, newline=False).decode("ascii")
+
+
+def _whole_number(text: str) -> int | None:
+    """The exact value of a JSON number. None if it has a fraction, or is far too long for 64 bits."""
+    parts = _SHORT_NUMBER.fullmatch(text)
+    if parts is None:
+        return None
+    whole, fraction, exponent = parts.groups("")
+    shift = int(exponent or "0") - len(fraction)
+    number, rest = divmod(int(whole + fraction + "0" * shift), int("1" + "0" * -shift))
+    return None if rest else number
 
 
 def _wrong_type(value: Parsed, wanted: str) -> JsonError:

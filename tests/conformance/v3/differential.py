@@ -1,4 +1,4 @@
-"""Sends the same random requests to the gateways of etcd 3.5.36 and of etcdpy, and compares every answer.
+"""Sends the same random requests to the gateways of etcd 3.7.5 and of etcdpy, and compares every answer.
 
 python -m tests.conformance.v3.differential --seeds 20 --requests 2000
 """
@@ -16,14 +16,20 @@ from contextlib import closing, contextmanager
 from typing import Any, Final, NamedTuple, Self
 from urllib.parse import urlsplit
 
-from bench.files import ETCD_V3, NO_ETCD_V3
 from tests.conformance.v3.requests import Ask, Generator
 from tests.support.cluster import Cluster
+from tests.support.programs import program
 
 FLAGS: Final = ("--bcrypt-cost=4",)
 SHOWN_CHARACTERS: Final = 1500
-IDS: Final = re.compile(r'"(cluster_id|member_id|raft_term|hash)":"?\d+"?,?')
+IDS: Final = re.compile(r'"(cluster_id|member_id|raft_term)":"?\d+"?,?')
 """They differ between any two clusters."""
+
+HASH: Final = re.compile(r',"hash":\d+')
+"""That of `Hash` covers a member's whole database. That of `HashKV` must be equal."""
+
+LEASE: Final = re.compile(r'("version":"\d+"),"lease":"\d+"')
+"""Of a key without a value. With `keys_only`, etcd 3.7.5 leaves it out, which is a bug."""
 
 TIME_LEFT: Final = re.compile(r'"TTL":"\d+"(?=,"grantedTTL")')
 KEYS: Final = re.compile(r'(?<="keys":\[)[^]]+')
@@ -53,10 +59,27 @@ class Answer(NamedTuple):
     def __str__(self) -> str:
         return f"{self.status} {self.body[:SHOWN_CHARACTERS]}"
 
-    def comparable(self, path: str) -> Answer:
-        body = IDS.sub("", self.body).replace('"header":{,', '"header":{')
+    def comparable(self, ask: Ask) -> Answer:
+        body = IDS.sub("", "\n".join(map(_canonical, self.body.splitlines()))).replace('"header":{,', '"header":{')
+        if ask.path == "maintenance/hash":
+            body = HASH.sub("", body)
+        if "keys_only" in ask.body:
+            body = LEASE.sub(r"\1", body)
         body = TOKEN.sub('"token":"T"', TIME_LEFT.sub('"TTL":"T"', body))
         return Answer(self.status, KEYS.sub(lambda keys: ",".join(sorted(keys[0].split(","))), body))
+
+
+def _canonical(line: str) -> str:
+    """etcd 3.7 puts random spaces into its JSON. Our errors also keep the fields of 3.5, which clients read."""
+    try:
+        message = json.loads(line)
+    except ValueError:
+        return line
+    if "code" in message:
+        message.pop("error", None)
+    elif "error" in message:
+        message["error"] = {field: message["error"].get(field) for field in ("code", "message")}
+    return json.dumps(message, separators=(",", ":"))
 
 
 class Server:
@@ -139,17 +162,17 @@ def differences(servers: tuple[Server, Server], seed: int, requests: int, *, pro
             raise EtcdEnded(f"etcd gave no answer to {ask.path} {ask.body}") from None
         found = re.search(r'"revision":"(\d+)"', answers[0].body)
         generator.revision = int(found[1]) if found else generator.revision
-        one, other = (answer.comparable(ask.path) for answer in answers)
-        if one != other and NO_PASSWORD not in one.body:
+        one, other = (answer.comparable(ask) for answer in answers)
+        is_unparsable = '"message":"proto:' in one.body and other.body.startswith('{"code":3,')  # with 3.5's text
+        if one != other and NO_PASSWORD not in one.body and not is_unparsable:
             yield Difference(ask, user, one, other)
 
 
 @contextmanager
-def both() -> Iterator[tuple[Server, Server]]:
+def both(version: str = "3.7.5") -> Iterator[tuple[Server, Server]]:
     """New members with empty stores."""
-    assert ETCD_V3.exists(), NO_ETCD_V3
     with (
-        Cluster(1, program=[str(ETCD_V3)], flags=[*FLAGS, "--unsafe-no-fsync"]) as etcd,
+        Cluster(1, program=[program("etcd", version)], flags=[*FLAGS, "--unsafe-no-fsync"]) as etcd,
         Cluster(1, flags=FLAGS) as etcdpy,
         Server(etcd.endpoints[0]) as one,
         Server(etcdpy.endpoints[0]) as other,

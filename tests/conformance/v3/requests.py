@@ -18,14 +18,23 @@ USERS = ("root", "ann", "bob", "")
 ROLES = ("root", "app", "other", "")
 PASSWORDS = ("p", "q", "")
 MALFORMED = (
-    "", " ", "null", "{", "x", "[]", "5", '"a"', '{"key":5}', '{"key":"YQ"}', '{"key":"Y Q="}', '{"key":null}',
-    '{"key":"YQ==","limit":"x"}', '{"key":"YQ==","limit":1.0}', '{"key":"YQ==","limit":"5"}', '{"key":"YQ==","nope":1}',
+    "", " ", "{", "x", "[]", "5", '"a"', '{"key":5}', '{"key":"Y"}', '{"key":"Y Q="}', '{"key":null}',
+    '{"key":"YQ==","limit":"x"}', '{"key":"YQ==","limit":1.5}', '{"key":"YQ==","limit":"5"}', '{"key":"YQ==","nope":1}',
     '{"key":"YQ==","limit":99999999999999999999}', '{"key":"YQ==","serializable":1}', '{"key":"YQ=="} trailing',
-    '{"key":"YQ==","rangeEnd":"Yg==","range_end":"AA=="}', '{"key":"YQ==","sort_order":"UP"}', '{"key":"YQ==",}',
-    '{"key":"YQ==","sortOrder":"DESCEND"}', '{"key":"YQ==","sort_order":7}', '{"key":"YQ==","limit":" 5"}',
+    '{"key":"YQ==",}', '{"key":"YQ==","sortOrder":"DESCEND"}', '{"key":"-/8="}',
     '{"key":"YQ==","limit":""}', '{"key":"YQ==","limit":true}', '{"key":"YQ==","compare":5}',
     '{"key":"YQ="}', '{"key":"YWFh="}', '{"key":"YQ==YQ=="}', '{"key":"YQ=a"}', '{"a":tru', '{"a":1.}', "\f",
     '{"key":"YQ==","sort_order":true}',
+)  # fmt: skip
+AS_IN_3_5 = (
+    "null", '{"key":"YQ==","rangeEnd":"Yg==","range_end":"AA=="}', '{"key":"YQ==","limit":" 5"}',
+    '{"key":"YQ==","sort_order":"UP"}',
+)  # fmt: skip
+"""The versions of etcd disagree. etcdpy accepts what one of them accepts, but 3.7 also ignores a misspelled enum."""
+
+AS_IN_3_7 = (
+    '{"key":"YQ"}', '{"key":"_w=="}', '{"key":"YQ==","sort_order":7}', '{"key":"YQ==","sort_order":1.0}',
+    *(f'{{"key":"AA==","range_end":"AA==","limit":{limit}}}' for limit in ("1.0", '"1e2"', "20e-1", "0.2E+1")),
 )  # fmt: skip
 
 
@@ -185,7 +194,7 @@ class Generator:
         return Ask(path, json.dumps(fields))
 
     def _malformed(self) -> Ask:
-        return Ask(self._one_of("kv/range", "kv/put", "kv/txn"), self._one_of(*MALFORMED))
+        return Ask(self._one_of("kv/range", "kv/put", "kv/txn"), self._one_of(*MALFORMED, *AS_IN_3_7))
 
     def _auth(self) -> Ask:
         user, role, password = self._one_of(*USERS), self._one_of(*ROLES), self._one_of(*PASSWORDS)

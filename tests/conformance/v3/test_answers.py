@@ -1,4 +1,4 @@
-"""The answers of the JSON gateway are those of etcd 3.5.36."""
+"""The answers of the JSON gateway are those of etcd 3.7.5, and errors keep the form of 3.5.36."""
 
 from __future__ import annotations
 
@@ -7,9 +7,8 @@ from typing import Any, Final
 
 import pytest
 
-from bench.files import ETCD_V3, NO_ETCD_V3
-from tests.conformance.v3.differential import both, differences
-from tests.conformance.v3.requests import MALFORMED, Ask
+from tests.conformance.v3.differential import IDS, both, differences
+from tests.conformance.v3.requests import AS_IN_3_5, MALFORMED, Ask
 
 REQUESTS: Final = 600
 
@@ -74,10 +73,7 @@ LOCKS: Final[tuple[tuple[str, Any], ...]] = (
     ("lock/lock", {"lease": 7}),
     ("maintenance/downgrade", {"version": "x"}),
     ("maintenance/downgrade", {"version": "3.1"}),
-    ("maintenance/downgrade", {"action": "CANCEL"}),
 )
-
-pytestmark = pytest.mark.skipif(not ETCD_V3.exists(), reason=NO_ETCD_V3)
 
 
 @pytest.mark.parametrize("seed", [1, 2], ids=["without users", "with users"])
@@ -92,20 +88,22 @@ def test_known_requests_get_etcds_answers(requests: tuple[tuple[str, Any], ...])
     with both() as servers:
         for path, message in requests:
             ask = Ask(path, "" if message is None else json.dumps(message))
-            etcd, etcdpy = (server.ask(ask).comparable(path) for server in servers)
+            etcd, etcdpy = (server.ask(ask).comparable(ask) for server in servers)
             assert etcd.status == 200
             assert etcdpy == etcd, path
 
 
-def test_malformed_requests_get_etcds_answers() -> None:
-    with both() as servers:
-        for ask in [Ask("/kv/range", "{}"), Ask("lease/keepalive", "{"), *(Ask("kv/range", one) for one in MALFORMED)]:
-            etcd, etcdpy = (server.ask(ask).comparable(ask.path) for server in servers)
+def test_malformed_requests_get_the_answers_of_etcd_3_5() -> None:
+    others = [Ask("/kv/range", "{}"), Ask("lease/keepalive", "{"), Ask("maintenance/downgrade", '{"action":"CANCEL"}')]
+    with both("3.5.36") as servers:
+        for ask in [*others, *(Ask("kv/range", one) for one in MALFORMED + AS_IN_3_5)]:
+            etcd, etcdpy = ((status, IDS.sub("", body)) for status, body in (one.ask(ask) for one in servers))
             assert etcdpy == etcd, ask
 
 
 def test_locks_elections_and_downgrades_get_etcds_answers() -> None:
     with both() as servers:
         for path, message in LOCKS:
-            etcd, etcdpy = (server.ask(Ask(path, json.dumps(message))).comparable(path) for server in servers)
+            ask = Ask(path, json.dumps(message))
+            etcd, etcdpy = (server.ask(ask).comparable(ask) for server in servers)
             assert etcdpy == etcd, (path, message)

@@ -29,6 +29,11 @@ MESSAGE = Message(("a", "b"), range_end=TEXT, a=INT64, b=INT64, inner=Message(fl
     ("kind", "text", "value"),
     [
         (BYTES, r'"YW\r\nI="', b"ab"),
+        (BYTES, '"YQ"', b"a"),
+        (BYTES, '"-_8"', b"\xfb\xff"),
+        (INT64, "-1.0", -1),
+        (INT64, "2500e-2", 25),
+        (INT64, '"9.223372036854775807e+18"', 2**63 - 1),
         (INT64, '"-9223372036854775808"', -(2**63)),
         (INT64, "9223372036854775807", 2**63 - 1),
         (UINT64, '"18446744073709551615"', 2**64 - 1),
@@ -50,7 +55,8 @@ def test_values_are_read(kind: Kind, text: str, value: Any) -> None:
 @pytest.mark.parametrize(
     ("kind", "text", "message"),
     [
-        (BYTES, '"YQ"', "illegal base64 data at input byte 0"),
+        (BYTES, '"Y"', "illegal base64 data at input byte 0"),
+        (BYTES, '"-/8="', "illegal base64 data at input byte 0"),
         (BYTES, '"YQ="', "illegal base64 data at input byte 3"),
         (BYTES, '"YQ=a"', "illegal base64 data at input byte 2"),
         (BYTES, '"YWFh="', "illegal base64 data at input byte 4"),
@@ -63,7 +69,9 @@ def test_values_are_read(kind: Kind, text: str, value: Any) -> None:
         (BYTES, '"Y!Q="', "illegal base64 data at input byte 1"),
         (BOOLEAN, '"false"', "cannot unmarshal string"),
         (INT64, "true", "cannot unmarshal bool"),
-        (INT64, "1.0", "cannot unmarshal number 1.0"),
+        (INT64, "1.5", "cannot unmarshal number 1.5"),
+        (INT64, "1e-1", "cannot unmarshal number 1e-1"),
+        (INT64, "1e999999999", "cannot unmarshal number 1e999999999"),
         (INT64, "9223372036854775808", "into Go value of type int64"),
         (UINT64, "-1", "into Go value of type uint64"),
         (ORDER, '"DOWN"', "for enum Order"),
