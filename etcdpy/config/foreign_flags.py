@@ -21,11 +21,17 @@ _ROTATION = "use logrotate with copytruncate"
 _BBOLT = "it tunes etcd's database file, and here the keys are in memory"
 _TRACING = "distributed tracing is not supported"
 _LEASES = "leases always keep their remaining time"
+_NO_PREFIX = "its name has no prefix"
+_WITHOUT_PREFIX = (
+    "feature-gates log-output log-outputs logger discovery-cacert discovery-cert discovery-dial-timeout discovery-key"
+    " discovery-keepalive-time discovery-keepalive-timeout discovery-password discovery-request-timeout discovery-user"
+)
 
 _TEXTS = {
     _BBOLT: "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type backend-*"
     " bootstrap-defrag-threshold-megabytes compaction-batch-limit compaction-sleep-interval compaction-*",
     _DISCOVERY: "discovery-fallback discovery-proxy",
+    "it is a section of the configuration file": "discovery-config",
     _PROXY: "proxy-*",
     _ROTATION: "log-rotation-config-json",
     _TRACING: "distributed-tracing-sampling-rate distributed-tracing-*",
@@ -109,7 +115,10 @@ _IGNORED = [
 FOREIGN = (
     *(Flag(name, text) for name in FIRST_START),
     *sorted(_IGNORED, key=lambda flag: flag.name.endswith("*")),
-    *_ignored({"its name has no prefix": "feature-gates log-output log-outputs logger"}, text, "experimental-"),
+    *_ignored({_NO_PREFIX: _WITHOUT_PREFIX}, text, "experimental-"),
+    *_ignored(
+        {_NO_PREFIX: "discovery-insecure-skip-tls-verify discovery-insecure-transport"}, boolean, "experimental-"
+    ),
     Flag("experimental-*", text, ignored="it is experimental in etcd"),
     Flag("socket-options", text, ignored="see --socket-reuse-port"),
     *(Flag(name, text, removed=f"use --{new}") for name, new in _RENAMED.items()),

@@ -127,6 +127,7 @@ class _Endpoint:
         self._response: Layout = layout_of(method.response)
         self._caller = caller
         self._api_version = api_version
+        self._client = service.dispatch.counters.of_client(api_version, method)
         self._max_values = service.max_values
         self._op = int(_KV_OPS.get(method.path, 0))
         is_limited = method is not RANGE and not method.streams_responses  # etcd limits what goes into its log
@@ -143,15 +144,18 @@ class _Endpoint:
             return
         except RequestError as error:
             raise self._refusal(error) from None
+        self._client.calls += 1
         caller = self._caller.with_work(call.work)
         self.dispatch.kv(self.method, command, reader.all_serializable, caller, _Reply(self, call))
 
     def serve(self, call: Call, data: bytes) -> None:
+        self._client.calls += 1
         if self.method.waits:
             self._make_lasting(call, data)
         self.dispatch.unary(self.method, self.decode(data), self._caller.with_work(call.work), _Reply(self, call))
 
     def open(self, call: Call) -> _Stream:
+        self._client.calls += 1
         stream = _Stream(self, call)
         stream.session = self.dispatch.open(self.method, self._caller.with_work(call.work), stream)
         return stream

@@ -40,6 +40,8 @@ CODES: Final = [
 SLOW_SECONDS: Final = 0.3
 """etcd warns about a request after this time, too."""
 SHOWN_KEY_BYTES: Final = 200
+API_VERSIONS: Final = frozenset(f"3.{minor}" for minor in range(20))
+"""Clients can add no other label values."""
 
 
 class MethodCounters:
@@ -61,14 +63,27 @@ class MethodCounters:
             self.failures.observe(seconds)
 
 
+class ClientCounter:
+    def __init__(self) -> None:
+        self.calls = 0
+
+
 class Counters:
     """`reads` and `writes` have the latencies of the successful requests for keys."""
 
     def __init__(self) -> None:
         self.methods: dict[Method, MethodCounters] = {method: MethodCounters() for method in METHODS}
+        self.clients: dict[tuple[str, str], ClientCounter] = {}
         self.reads = Histogram(REQUEST_BUCKETS)
         self.writes = Histogram(REQUEST_BUCKETS)
         self.slow = SlowWarning(log, "v3 request took too long", SLOW_SECONDS)
+
+    def of_client(self, api_version: str, method: Method) -> ClientCounter:
+        labels = (
+            api_version if api_version in API_VERSIONS else "unknown",
+            "stream" if method.streams_responses else "unary",
+        )
+        return self.clients.setdefault(labels, ClientCounter())
 
     def add_slow(self, seconds: float, method: Method, request: Any, response: Any) -> None:
         """`request` and `response` are fields, or a command for keys and the store's result."""

@@ -51,6 +51,7 @@ class V3Metrics(Collector):
         yield from self._of_calls()
         yield from self._of_latencies()
         yield self._of_features()
+        yield self._of_clients()
         yield from self._of_store()
         yield from self._of_operations()
         yield from self._of_watches()
@@ -67,7 +68,7 @@ class V3Metrics(Collector):
             received.add_metric(labels, counted.received if is_stream else counted.started)
             sent.add_metric(labels, counted.sent if is_stream else counted.handled[OK])
             for code, count in zip(CODES, counted.handled, strict=True):
-                if count or code == "OK" or (counted.started and code in _ALERTED):
+                if count or code == "OK" or ((counted.started or is_stream) and code in _ALERTED):
                     handled.add_metric([*labels, code], count)
             if counted.started and not is_stream and not method.waits:
                 durations.add_metric(labels, counted.durations.cumulative(), counted.durations.sum)
@@ -91,6 +92,16 @@ class V3Metrics(Collector):
         for success, latencies in (("true", self._keys.ranges), ("false", self._keys.failed_ranges)):
             ranges.add_metric([success], latencies.cumulative(), latencies.sum)
         yield from (requests, ranges)
+
+    def _of_clients(self) -> Family:
+        family = CounterMetricFamily(
+            "etcd_server_client_requests",
+            "gRPC calls by the version of their client.",
+            labels=["client_api_version", "type"],
+        )
+        for labels, counted in self._counters.clients.items():
+            family.add_metric(labels, counted.calls)
+        return family
 
     def _of_features(self) -> Family:
         family = GaugeMetricFamily("etcd_server_feature_enabled", "Whether a feature is on.", labels=["name", "stage"])

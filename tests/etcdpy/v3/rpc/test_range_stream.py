@@ -23,7 +23,7 @@ def test_the_chunks_are_the_response_of_range():
     dice = Random(1)
 
     def compare(client):
-        requests = [{}, {"limit": CHUNK_KEYS}, {"count_only": True}, {"key": b"z"}, {"key": b"7", "range_end": b""}]
+        requests = [{}, {"limit": 10}, {"count_only": True}, {"key": b"z"}, {"key": b"7", "range_end": b""}]
         for _ in range(12):
             key, limit, revision = dice.randrange(90, 100), dice.choice((-1, 1, 11, 50)), dice.choice((0, 950, 1101))
             requests.append({"key": b"%d" % key, "limit": limit, "revision": revision, "keys_only": key % 2 == 0})

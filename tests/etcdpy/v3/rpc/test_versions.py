@@ -47,6 +47,9 @@ def test_a_learner_refuses_with_the_code_that_makes_the_client_retry():
                 assert json.loads((await ask(api, path, {"key": "a"}, **metadata)).body)["code"] == code
             async with streaming(api, "watch", **metadata) as stream:
                 assert await stream.error() == (14, "rpc not supported for learner")
+        metrics = (await api.ask("GET", "/metrics")).body.decode()
+        for version, kind, calls in (("3.7", "unary", 2), ("unknown", "stream", 1)):
+            assert f'client_requests_total{{client_api_version="{version}",type="{kind}"}} {calls}\n' in metrics
 
     run(scenario, ALL[2:])
 
