@@ -34,6 +34,7 @@ async def force_new_cluster(files: OpenedStorage, state_machine: StateMachine, v
     applier, membership = replay(files.snapshot, kept, state_machine, version)
     if [member.id for member in membership.members] != [own_id]:
         _remove_others(membership, own_id)
+        applier.stamp_ns += 1  # the old cluster may have reached the same index and term (`committed_log`)
         term = storage.initial_state()[0].term + 1
         snapshot = Snapshot(storage.last_index + 1, term, ConfState((own_id,)))
         files.snapshots.write(snapshot, applier.header(), state_machine.dump())

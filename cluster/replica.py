@@ -15,6 +15,7 @@ from typing import Any, NamedTuple, Protocol
 from cluster.applier import Applier
 from cluster.checkpoints import Checkpoints
 from cluster.clock import ClusterClock
+from cluster.committed_log import CommittedLog
 from cluster.data_loss import DataLossCheck
 from cluster.election_retry import ElectionRetry
 from cluster.errors import ClusterError
@@ -135,6 +136,7 @@ class Replica:
             self._raw.commit,  # clients must not see an older state than before the start
         )
         self._applier.restore(newest)
+        self.committed_log = CommittedLog(self.storage, files.snapshots, self._applier, self.membership)
         self._committed_at_start = self._raw.commit
         self._clock = ClusterClock(runtime.monotonic_ns, runtime.wall_ns, self._clock_file.load())
         self._clock.not_before(self._applier.stamp_ns)

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from aiohttp import web
 
+from cluster.committed_log import CommittedLog
 from cluster.transport.dial import Ask
 from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
@@ -23,6 +24,7 @@ from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response, message_response
 from etcdpy.login.policy import Policy, Users
 from etcdpy.member.held_metrics import HeldMetrics
+from etcdpy.member.log_feed import LogFeed
 from etcdpy.member.snapshot_download import SnapshotDownload
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.monitoring import probing
@@ -77,6 +79,7 @@ def open_ports(
     machine: StateMachine,
     peers: Peers,
     sources: Sources,
+    log: CommittedLog | None = None,
 ) -> Ports:
     """Must be called in the running event loop."""
     store, health = machine.v2.store, Health(cluster, machine.v3.alarm_names)
@@ -111,15 +114,17 @@ def open_ports(
     metrics = exposition(
         v2.metrics, v3.metrics, health, MemberMetrics(cluster, sources), connections, HeldMetrics(machine)
     )
+    feed = LogFeed(log, cluster.node, machine, policy, v2.gate, download.sender) if log else None
     routes = {
         **(v2.routes if config.enable_v2 else {}),
         **v3.routes,
         **page.routes,
         **health.routes,
+        **(feed.routes if feed else {}),
         **_pages(cluster, download, v2.gate, metrics),
     }
     return Ports(
-        _client_port(config, policy, v2, v3, routes, page.reports, audit),
+        _client_port(config, policy, v2, v3, feed, routes, page.reports, audit),
         _peer_port(cluster, page.peer_routes, peers.raft),
         _metrics_port(config, {**health.routes, "/metrics": Route((), metrics)}),
     )
@@ -130,6 +135,7 @@ def _client_port(
     policy: Policy,
     v2: V2Api,
     v3: V3Api,
+    feed: LogFeed | None,
     routes: dict[str, Route],
     reports: dict[str, Route],
     audit: AuditLog | None,
@@ -154,6 +160,8 @@ def _client_port(
     async def drain() -> None:
         v3.dispatch.stop()
         await grpc.stop()
+        if feed:
+            await feed.drain()
 
     async def close() -> None:
         catching_up.cancel()

@@ -201,7 +201,9 @@ class Server:
     async def _listen(self, cluster: ClusterService) -> None:
         config = self._config
         others = Peers(self._transport.stats, partial(peer_handler, self._transport), self._dialler.get)
-        self._ports = clients, peers, metrics = open_ports(config, cluster, self._state_machine, others, self._sources)
+        self._ports = clients, peers, metrics = open_ports(
+            config, cluster, self._state_machine, others, self._sources, self.replica.committed_log
+        )
         for url in config.listen_peer_urls:
             await self._acceptor.listen(url, peers.protocol, self._tls.peers, limit_for_peers())
         if self._initial_check.holds_clients:

@@ -43,7 +43,7 @@ class SnapshotDownload:
         self._gate = gate
         self._cluster = cluster
         self._machine = machine
-        self._sender = SnapshotSender(machine)
+        self.sender = SnapshotSender(machine)
 
     async def handle(self, request: Request) -> Response | SnapshotStream:
         """The snapshot has all changes that were acknowledged before the request. Without a majority, it has this
@@ -64,7 +64,7 @@ class SnapshotDownload:
             return False
 
         refusal = await self._gate.refusal_of_all_data(request.credentials)
-        return refusal or SnapshotStream(self._sender, encode, is_allowed, request.address, is_current=is_current)
+        return refusal or SnapshotStream(self.sender, encode, is_allowed, request.address, is_current=is_current)
 
     async def for_v3(
         self, deliver: Deliver, is_root_of_v3: Callable[[], Awaitable[bool]], credentials: Credentials
@@ -82,7 +82,7 @@ class SnapshotDownload:
                 raise RequestError(NEEDS_BOTH_ROOTS)
             return True
 
-        return await self._sender.send(self._encode_for_etcd, deliver, is_allowed, credentials.address)
+        return await self.sender.send(self._encode_for_etcd, deliver, is_allowed, credentials.address)
 
     def _encode_for_etcd(self, state: FrozenState) -> Iterator[bytes]:
         """The same state in etcd's format."""

@@ -9,9 +9,8 @@ from __future__ import annotations
 import os
 import shutil
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from cluster.codec import Kind, Payload, pack_payload, prefix_of, unpack_payload, with_prefix
 from cluster.replay import entries_after
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
@@ -20,9 +19,8 @@ from cluster.storage.failures import DataCorrupt
 from cluster.storage.syncer import InlineSyncer
 from cluster.storage.wal.record import Mark
 from cluster.storage.wal.wal import WAL
+from etcdpy.member.log_secrets import entry_without_secret
 from etcdpy.member.state_machine import has_secret, without_secret
-from etcdpy.v3.commands import Op
-from raft.messages import Entry, EntryType
 
 ATTEMPTS: Final = 5
 
@@ -76,7 +74,7 @@ def _remove_secret(files: OpenedStorage, copy: DataDir) -> None:
     hard_state, first = storage.initial_state()[0], saved.snapshot.index + 1
     entries = list(entries_after(saved, storage, storage.last_index))
     storage.close()
-    cleaned = [_entry_without_secret(entry) for entry in entries]
+    cleaned = [entry_without_secret(entry) for entry in entries]
     if has_secret(saved.pieces()):
         files.snapshots.write(saved.snapshot, saved.header, without_secret(saved.pieces()))
     elif cleaned == entries:
@@ -92,22 +90,3 @@ def _remove_secret(files: OpenedStorage, copy: DataDir) -> None:
         wal.write(wal.prepare(hard_state, ()))
     finally:
         wal.close()
-
-
-def _entry_without_secret(entry: Entry) -> Entry:
-    if entry.type != EntryType.NORMAL or not entry.data:
-        return entry
-    kind, proposal_id, body = unpack_payload(entry.data)
-    if kind != Kind.COMMANDS or (commands := [_command_without_secret(command) for command in body]) == body:
-        return entry
-    return entry._replace(data=with_prefix(prefix_of(entry.data), pack_payload(Payload(kind, proposal_id, commands))))
-
-
-def _command_without_secret(command: list[Any]) -> list[Any]:
-    """A secret, and a command in another one, are the last field."""
-    op = command[-1]
-    if op in (Op.AUTH_ENABLE, Op.NEW_SECRET):
-        return [*command[:-2], b"", op]
-    if op in (Op.ADMITTED, Op.ON_BEHALF):
-        return [*command[:-2], _command_without_secret(command[-2]), op]
-    return command
