@@ -12,7 +12,7 @@ import struct
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from cluster.members.cluster_version import Version
 from cluster.state_machine import Position, UnknownCommand
@@ -22,7 +22,6 @@ from etcdpy.snapshot_rows import SnapshotFormatError
 from etcdpy.v2 import quota as v2_quota
 from etcdpy.v2.state_machine import EtcdStateMachine
 from etcdpy.v2.store import snapshot
-from etcdpy.v2.store.snapshot import Summary
 from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
 from etcdpy.v3.commands import FIRST_OP, Op
 from etcdpy.v3.errors import ONLY_V2_ROOT, RequestError
@@ -182,14 +181,23 @@ class FrozenState:
         self._tree.close()
 
 
+class Summary(NamedTuple):
+    """`keys` counts those of both APIs. `v3_revision` is 0 if v3 was never used."""
+
+    last_index: int
+    keys: int
+    v3_revision: int
+
+
 def summarize(pieces: Iterable[bytes]) -> Summary:
     """Reads the whole state, without keeping the v2 store in memory. Raises SnapshotFormatError."""
     reader = _Reader(pieces)
     if not reader.has_several_parts:
-        return snapshot.summarize(reader.rest())
+        found = snapshot.summarize(reader.rest())
+        return Summary(found.last_index, found.keys, 0)
     versioned = VersionedStateMachine()
-    found: Summary = reader.parts(snapshot.summarize, versioned.load_store, versioned.load)[0]
-    return found._replace(keys=found.keys + len(versioned.store.keys.living))
+    found = reader.parts(snapshot.summarize, versioned.load_store, versioned.load)[0]
+    return Summary(found.last_index, found.keys + len(versioned.store.keys.living), versioned.store.revision)
 
 
 def has_secret(pieces: Iterable[bytes]) -> bool:

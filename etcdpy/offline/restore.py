@@ -1,4 +1,4 @@
-"""Creates the data directory of a member of a new cluster from a snapshot file, or from a stopped member's files.
+"""Creates the data directory of a member of a new cluster from a snapshot, an archive or a stopped member's files.
 
 All members of the new cluster restore the same source, on different machines and at different times. Nothing but the
 source and the flags that they share affects the state, so it is the same on all of them.
@@ -23,6 +23,8 @@ from cluster.storage.disk import RealDisk
 from etcdpy.config.flag_values import DEFAULT_QUOTA_BYTES
 from etcdpy.etcd_directory.files import Layout
 from etcdpy.etcd_snapshot.file import Progress
+from etcdpy.offline.archive.folder import is_archive
+from etcdpy.offline.archive.recovery import THE_END, Until, load_archive
 from etcdpy.offline.data_directory import load_directory
 from etcdpy.offline.ownership import hand_over
 from etcdpy.offline.snapshot_file import dump_for_new_cluster, dump_state, is_from_etcd, no_progress
@@ -45,6 +47,7 @@ def restore(
     wal_dir: Path | None = None,
     *,
     source_wal_dir: Path | None = None,
+    until: Until = THE_END,
     verifies: bool = True,
     bump_revision: int = 0,
     progress: Progress = no_progress,
@@ -66,7 +69,9 @@ def restore(
     if not 0 <= bump_revision <= HIGHEST_REVISION:
         raise CannotRestore(f"--bump-revision is {bump_revision}, but must be between 0 and {HIGHEST_REVISION}")
     _validate_source(source, source_wal_dir, places)
-    with _dump(source, source_wal_dir, verifies, bump_revision, progress, tell) as (revision, pieces):
+    if until != THE_END and not is_archive(source):
+        raise CannotRestore(f"--until and --until-revision need a folder of `snapshot follow`, which {source} is not")
+    with _dump(source, source_wal_dir, until, verifies, bump_revision, progress, tell) as (revision, pieces):
         if revision > HIGHEST_REVISION:
             raise CannotRestore(f"the revision would be {revision}, but at most {HIGHEST_REVISION} is allowed")
         with _unfinished(places) as unfinished:
@@ -91,7 +96,13 @@ def _validate_source(source: Path, wal_dir: Path | None, places: list[Path]) -> 
 
 @contextmanager
 def _dump(
-    source: Path, wal_dir: Path | None, verifies: bool, bump: int, progress: Progress, tell: Callable[[str], object]
+    source: Path,
+    wal_dir: Path | None,
+    until: Until,
+    verifies: bool,
+    bump: int,
+    progress: Progress,
+    tell: Callable[[str], object],
 ) -> Iterator[tuple[int, Iterator[bytes]]]:
     from_etcd = not source.is_dir() and is_from_etcd(source)
 
@@ -106,7 +117,10 @@ def _dump(
     if source.is_dir():
         layout = Layout.of(str(source), str(wal_dir) if wal_dir else None)
         with collector_off():
-            state = load_directory(layout, verifies=verifies, bump_revision=bump, progress=progress, tell=tell)
+            if is_archive(source):
+                state = load_archive(source, until, bump_revision=bump, progress=progress, tell=tell)
+            else:
+                state = load_directory(layout, verifies=verifies, bump_revision=bump, progress=progress, tell=tell)
             yield dump_state(state, progress)
         tell_quota(state.used_bytes())
     else:

@@ -29,7 +29,7 @@ COUNTING_SECONDS: Final = 600.0
 """The same for etcd's format: the member goes through all keys before it sends the first byte."""
 
 PIECE_BYTES: Final = 256 << 10
-_REFUSED: Final = (401, 403)
+REFUSED: Final = (401, 403)
 _FOR_ETCD: Final = "use `etcdctl snapshot save`: `etcdpyctl snapshot restore` reads its file"
 
 
@@ -99,19 +99,17 @@ def _pieces(
     on_stale: Callable[[str], object] | None,
 ) -> Iterator[bytes]:
     """Raises _NoSnapshot, and without `on_stale` also _Stale."""
-    credentials = "" if user is None else base64.b64encode(":".join(user).encode("utf-8", "surrogateescape")).decode()
-    headers = {"Authorization": f"Basic {credentials}"} if credentials else {}
     is_sent = has_answered = False
     try:
         with connect(endpoint, tls, ANSWER_SECONDS) as socket, closing(HTTPConnection(endpoint.name)) as connection:
             connection.sock, is_sent = socket, True
-            connection.request("POST", f"{PATH}?format=etcd" if for_etcd else PATH, headers=headers)
+            connection.request("POST", f"{PATH}?format=etcd" if for_etcd else PATH, headers=login_headers(user))
             with connection.getresponse() as response:
                 has_answered = True
                 if response.status == 404:
-                    raise _NoSnapshot(f"{_reason(response)}. If this server runs etcd, not etcdpy, {_FOR_ETCD}")
+                    raise _NoSnapshot(f"{refusal_text(response)}. If this server runs etcd, not etcdpy, {_FOR_ETCD}")
                 if response.status != 200:
-                    raise _NoSnapshot(_reason(response), is_final=response.status in _REFUSED)
+                    raise _NoSnapshot(refusal_text(response), is_final=response.status in REFUSED)
                 if response.getheader("X-Etcdpy-Stale"):
                     if on_stale is None:
                         raise _Stale
@@ -122,10 +120,15 @@ def _pieces(
     except (OSError, HTTPException) as error:
         if has_answered and isinstance(error, HTTPException):
             raise _NoSnapshot("the connection ended before the snapshot was complete") from None
-        raise _NoSnapshot(_failure(endpoint, error, is_sent=is_sent, has_answered=has_answered)) from None
+        raise _NoSnapshot(failure_text(endpoint, error, is_sent=is_sent, has_answered=has_answered)) from None
 
 
-def _failure(endpoint: Endpoint, error: Exception, *, is_sent: bool, has_answered: bool) -> str:
+def login_headers(user: tuple[str, str] | None) -> dict[str, str]:
+    credentials = "" if user is None else base64.b64encode(":".join(user).encode("utf-8", "surrogateescape")).decode()
+    return {"Authorization": f"Basic {credentials}"} if credentials else {}
+
+
+def failure_text(endpoint: Endpoint, error: Exception, *, is_sent: bool, has_answered: bool) -> str:
     """Also finds out whether the URL has the wrong scheme."""
     failure = failure_of(ConnectionResetError() if isinstance(error, HTTPException) else error, sent=is_sent)
     if has_answered or not isinstance(failure, ConnectionFailed):
@@ -134,7 +137,7 @@ def _failure(endpoint: Endpoint, error: Exception, *, is_sent: bool, has_answere
         return str(connections.run(explain(endpoint, failure)))
 
 
-def _reason(response: HTTPResponse) -> str:
+def refusal_text(response: HTTPResponse) -> str:
     text = response.read(PIECE_BYTES).decode(errors="replace")
     with suppress(ValueError, TypeError, LookupError):
         text = json.loads(text)["message"]

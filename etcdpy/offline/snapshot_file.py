@@ -37,6 +37,8 @@ class Status(NamedTuple):
     revision: int
     keys: int
     bytes: int
+    v3_revision: int = 0
+    """Only in our format, and if v3 was used."""
 
 
 def no_progress(step: str, done: int, total: int) -> None:
@@ -73,8 +75,8 @@ def read_status(path: Path, progress: Progress = no_progress) -> Status:
                     opened.verify_hash()
                 return Status(*summary.summarize(opened))
         reader = SnapshotReader(ReadOnlyDisk(), str(path))
-        index, keys = summarize(_reported(reader.pieces(), "Reading", path.stat().st_size, progress))
-        return Status(reader.checksum, index, keys, path.stat().st_size)
+        index, keys, v3_revision = summarize(reported(reader.pieces(), "Reading", path.stat().st_size, progress))
+        return Status(reader.checksum, index, keys, path.stat().st_size, v3_revision)
 
 
 @contextmanager
@@ -105,7 +107,7 @@ def dump_for_new_cluster(
 
 def dump_state(state: StateMachine, progress: Progress) -> tuple[int, Iterator[bytes]]:
     """The v3 revision and the dump."""
-    return state.v3.store.revision, _reported(state.dump(), "Writing", 0, progress)
+    return state.v3.store.revision, reported(state.dump(), "Writing", 0, progress)
 
 
 def _converted(file: SnapshotFile, machine: StateMachine) -> tuple[int, Iterator[bytes]]:
@@ -132,7 +134,7 @@ def load_for_new_cluster(
         else:
             reader = SnapshotReader(ReadOnlyDisk(), str(path), verifies=verifies)
             _, saved_ns, *_ = unpack_value(reader.header)
-            machine.load(_reported(reader.pieces(), "Reading", path.stat().st_size, progress))
+            machine.load(reported(reader.pieces(), "Reading", path.stat().st_size, progress))
             machine.begin_again(saved_ns, max(bump_revision, RESTORED_INDEX_STEP))
     return machine
 
@@ -149,7 +151,7 @@ def _read(pieces: Iterable[bytes], path: Path) -> Iterator[bytes]:
         yield from pieces
 
 
-def _reported(pieces: Iterable[bytes], step: str, total: int, progress: Progress) -> Iterator[bytes]:
+def reported(pieces: Iterable[bytes], step: str, total: int, progress: Progress) -> Iterator[bytes]:
     done = 0
     for piece in pieces:
         progress(step, done, total)

@@ -53,10 +53,15 @@ def copy_metrics(prefix: str, loader: Loader) -> list[Metric]:
     return [Metric(f"{prefix}_copy_age_seconds", "Time since the copy was last known to be current.", age)]
 
 
-def monitoring(metrics: Callable[[], Iterable[Metric]], why_not_ready: Callable[[], str | None]) -> web.Application:
+def registry_of(metrics: Callable[[], Iterable[Metric]]) -> CollectorRegistry:
     registry = CollectorRegistry()
     registry.register(_Collector(metrics))
     ProcessCollector(registry=registry)
+    return registry
+
+
+def monitoring(metrics: Callable[[], Iterable[Metric]], why_not_ready: Callable[[], str | None]) -> web.Application:
+    registry = registry_of(metrics)
 
     async def show_metrics(_: web.Request) -> web.Response:
         return web.Response(body=generate_latest(registry), headers={"Content-Type": CONTENT_TYPE_PLAIN_0_0_4})

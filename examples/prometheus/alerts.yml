@@ -224,3 +224,13 @@ groups:
         annotations:
           summary: A member's disk is almost full. With a full disk, it refuses writes.
           description: 'Cluster "{{ $labels.job }}": {{ $labels.instance }} has {{ $value | humanize1024 }}B left.'
+
+      # Scrape `etcdpyctl snapshot follow --metrics-listen` as the job `backup`: with `etcd` in it, it counts as a cluster.
+      - alert: etcdpyBackupBehind
+        expr: etcdpy_backup_lag_seconds > 60 or up{job="backup"} == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The continuous backup is behind, or does not run.
+          description: 'Job "{{ $labels.job }}": {{ $labels.instance }} lacks the newest changes.'

@@ -35,7 +35,7 @@ EXPOSURE = 20
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no `systemd-analyze` on PATH")
-@pytest.mark.parametrize("service", SERVICES)
+@pytest.mark.parametrize("service", [*SERVICES, "etcdpy-archive"])
 def test_the_units_are_valid_and_have_few_rights(tmp_path: Path, service: str) -> None:
     shutil.copytree(ROOT / "examples" / "systemd", tmp_path / "etc" / "systemd" / "system")
     shutil.copytree("/lib/systemd/system", tmp_path / "lib" / "systemd" / "system", symlinks=True)

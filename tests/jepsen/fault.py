@@ -34,6 +34,9 @@ class Fault(ABC):
     needs_disks: ClassVar[bool] = False
     """Whether each member needs a disk of its own."""
 
+    allows_backup: ClassVar[bool] = True
+    """Whether `snapshot follow` can run beside it, without a login."""
+
     effect: ClassVar[str]
     """What must happen at least once in a run."""
 

@@ -26,6 +26,7 @@ from tests.jepsen.nemesis import Nemesis
 from tests.jepsen.proof import judge_proof
 from tests.jepsen.remote import Remote
 from tests.jepsen.report import write_report
+from tests.jepsen.restores import Restores
 from tests.jepsen.verdict import PASSED, Conclusion, Verdict, worst
 from tests.jepsen.workload import User, Workload
 from tests.support.cluster import HOST, Member
@@ -79,14 +80,19 @@ def execute(plan: Plan, directory: Path, show: Show) -> dict[str, Verdict]:
         resources.callback(recorder.close)
         names = [member.name for member in cluster.members]
         recorder.nemesis("run", seed=plan.seed, command=plan.command, members=names, began=time.time_ns())
+        restores = None
+        if all(fault.allows_backup for fault in plan.faults):
+            restores = Restores(cluster, plan.seed, plan.seconds)
+            resources.callback(restores.close)
         exits: list[Exit] = []
         problem = problem or asyncio.run(_Run(plan, cluster, recorder, show, exits).live())
         save_states(cluster.members, directory / "members")
+        backup = {"backup: restores": restores.verdict()} if restores and not problem else {}
         show("waiting until all members are at rest")
         rest = Verdict("void", "the members are not healthy") if problem else at_rest.verdict()
     show("checking the history")
     history = read_history(directory / "history.jsonl")
-    verdicts = _judge(plan, history, directory / "members")
+    verdicts = _judge(plan, history, directory / "members") | backup
     problem = problem or unexplained_exit(exits, history.faults)
     verdicts["members: healthy"] = Verdict("violated", problem) if problem else PASSED
     verdicts["members: at rest"] = rest

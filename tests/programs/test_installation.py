@@ -74,6 +74,8 @@ def test_the_sdist_has_what_the_docs_refer_to(dist):
 ARGUMENTS = {
     "snapshot save": "file",
     "snapshot status": "README",
+    "snapshot follow": "README",
+    "snapshot log": ".",
     "snapshot restore": "README",
     "backup": "--data-dir . --backup-dir backup",
     "member rebuild": f"--data-dir . --endpoints {NOWHERE}",

@@ -252,7 +252,7 @@ def _summaries() -> dict[str, str]:
         "user": "user add, grant and revoke subcommands",
         "role": "role add, grant and revoke subcommands",
         "auth": "overall auth controls",
-        "snapshot": "snapshot save, status and restore subcommands",
+        "snapshot": "snapshot save, follow, log, status and restore subcommands",
     }
     return {**{name: _module(module).COMMANDS[name].summary for name, module in MODULES.items()}, **groups}
 

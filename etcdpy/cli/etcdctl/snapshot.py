@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import json
-import signal
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from etcdpy.cli.etcdctl.command import Command, Failure, Flag, Options
 from etcdpy.cli.etcdctl.connection import Connection
 from etcdpy.cli.etcdctl.output import size, table
+from etcdpy.cli.etcdctl.snapshot_archive import Value, follow, log, print_status, read_until
+from etcdpy.cli.etcdctl.snapshot_terminal import one_line_errors, only_path, progress_line
 from etcdpy.client.tls import make_context
 
 if TYPE_CHECKING:
@@ -23,11 +23,11 @@ DEFAULT_PEER_URL: Final = "http://localhost:2380"
 
 
 def save(etcd: Connection, options: Options) -> None:
-    file = _file(options)
+    file = only_path(options)
     if options["format"] not in ("", "etcdpy", "etcd"):
         raise Failure(1, f"Error: unsupported --format {options['format']}: choose etcdpy or etcd")
     for_etcd = options["format"] == "etcd"
-    with _one_line_errors():
+    with one_line_errors():
         from etcdpy.offline.save import save as save_snapshot
 
         target = etcd.target
@@ -51,35 +51,21 @@ def _show_progress(endpoint: str, received: int) -> None:
         print(f"Saving a snapshot of {endpoint}", file=sys.stderr)
 
 
-@contextmanager
-def _progress_line(file: Path) -> Iterator[Callable[[str, int, int], None]]:
-    """On a terminal, shows how far the work on a file is, and clears the line at the end."""
-    is_terminal, shown = sys.stderr.isatty(), ""
-
-    def show(step: str, done: int, total: int) -> None:
-        nonlocal shown
-        line = f"{step} {file.name}: {100 * done // total}% of {size(total)}" if total else f"{step}: {size(done)}"
-        if is_terminal and line != shown:
-            print(f"\r\033[K{line} ", end="", file=sys.stderr, flush=True)
-            shown = line
-
-    try:
-        yield show
-    finally:
-        if shown:
-            print("\r\033[K", end="", file=sys.stderr, flush=True)
-
-
 def status(etcd: Connection, options: Options) -> None:
-    file = _file(options)
+    file = only_path(options)
     form = FORMS.get(etcd.output)
     if form is None:
         raise Failure(1, f"Error: unsupported output format {etcd.output}: choose {', '.join(FORMS)}")
-    with _one_line_errors(), _progress_line(file) as progress:
+    if file.is_dir():
+        print_status(file, etcd.output)
+        return
+    with one_line_errors(), progress_line(file) as progress:
         from etcdpy.offline.snapshot_file import read_status
 
         found = read_status(file, progress)
     print(form(found))
+    if found.v3_revision and etcd.output in ("simple", "table"):
+        print(f"The v3 revision is {found.v3_revision}, and v2's index is {found.revision}.", file=sys.stderr)
 
 
 def _simple(found: Status) -> str:
@@ -88,7 +74,8 @@ def _simple(found: Status) -> str:
 
 def _json(found: Status) -> str:
     names = ("hash", "revision", "totalKey", "totalSize")
-    return json.dumps(dict(zip(names, found, strict=True)), separators=(",", ":"))
+    v3 = {"v3Revision": found.v3_revision} if found.v3_revision else {}
+    return json.dumps(dict(zip(names, found[:4], strict=True)) | v3, separators=(",", ":"))
 
 
 def _table(found: Status) -> str:
@@ -107,7 +94,7 @@ def _columns(found: Status) -> dict[str, str]:
 
 def _fields(found: Status) -> str:
     return "\n".join(
-        f'"{name}" : {value}' for name, value in zip(("Hash", "Revision", "Keys", "Size"), found, strict=True)
+        f'"{name}" : {value}' for name, value in zip(("Hash", "Revision", "Keys", "Size"), found[:4], strict=True)
     )
 
 
@@ -120,7 +107,7 @@ FORMS: Final[dict[str, Callable[[Status], str]]] = {
 
 
 def restore(_: Connection, options: Options) -> None:
-    file = _file(options)
+    file = only_path(options)
     initial = _initial_cluster(options)
     data_dir = Path(options["data-dir"] or f"{initial.name}.etcd")
     wal_dir = Path(options["wal-dir"]) if options["wal-dir"] else None
@@ -129,7 +116,7 @@ def restore(_: Connection, options: Options) -> None:
     bump, verifies = options["bump-revision"], not options["skip-hash-check"]
     if bool(bump) != options["mark-compacted"]:
         raise Failure(1, "Error: --mark-compacted is required if --bump-revision is above 0, and not allowed otherwise")
-    with _one_line_errors(), _progress_line(file) as progress:
+    with one_line_errors(), progress_line(file) as progress:
         from etcdpy.offline.restore import restore as restore_member
         from etcdpy.offline.snapshot_file import has_old_v2, is_from_etcd
 
@@ -141,6 +128,7 @@ def restore(_: Connection, options: Options) -> None:
             data_dir,
             wal_dir,
             source_wal_dir=source_wal_dir,
+            until=read_until(options),
             verifies=verifies,
             bump_revision=bump,
             progress=progress,
@@ -183,29 +171,6 @@ def _initial_cluster(options: Options) -> InitialCluster:
     return InitialCluster(name, members, options["initial-cluster-token"] or "etcd-cluster")
 
 
-def _file(options: Options) -> Path:
-    if len(options.arguments) != 1:
-        raise Failure(1, "Error: this command needs exactly one file name")
-    return Path(options.arguments[0])
-
-
-@contextmanager
-def _one_line_errors() -> Iterator[None]:
-    """SIGTERM and SIGHUP have the same effect as Ctrl-C, so that unfinished files are removed."""
-    from cluster.storage.failures import DiskFull, StorageFailed
-    from etcdpy.offline.restore import CannotRestore
-    from etcdpy.offline.save import CannotSave
-    from etcdpy.offline.snapshot_file import InvalidSnapshot
-
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        if signal.getsignal(number) == signal.SIG_DFL:
-            signal.signal(number, signal.default_int_handler)
-    try:
-        yield
-    except (CannotRestore, CannotSave, InvalidSnapshot, DiskFull, StorageFailed, OSError, ValueError) as error:
-        raise Failure(1, f"Error: {error}") from None
-
-
 SNAPSHOT: Final = {
     "save": Command(
         save,
@@ -214,14 +179,39 @@ SNAPSHOT: Final = {
         (Flag(("format",), str, "etcdpy, or etcd for a file that etcd's tools restore too (default: etcdpy)"),),
         global_flags_anywhere=True,
     ),
+    "follow": Command(
+        follow,
+        "store every change of the cluster in a folder, until it is stopped",
+        "FOLDER",
+        (
+            Flag(("keep",), Value, "how far back a restore can go (default: 168h)"),
+            Flag(("metrics-listen",), str, "serve /metrics at this HOST:PORT"),
+        ),
+        global_flags_anywhere=True,
+    ),
+    "log": Command(
+        log,
+        "list the changes of keys in a folder of `snapshot follow`",
+        "FOLDER",
+        (
+            Flag(("prefix",), str, "only keys that begin with this"),
+            Flag(("since",), Value, "only from this time on, such as '1h ago'"),
+        ),
+        global_flags_anywhere=True,
+    ),
     "status": Command(
-        status, "show the content of a snapshot file of etcdpy or etcd", "FILE", global_flags_anywhere=True
+        status,
+        "check a snapshot file of etcdpy or etcd, or show the times that a folder can restore",
+        "FILE|FOLDER",
+        global_flags_anywhere=True,
     ),
     "restore": Command(
         restore,
         "create the data directory of a member of a new cluster",
-        "FILE|DATA_DIR",
+        "FILE|FOLDER|DATA_DIR",
         (
+            Flag(("until",), Value, "restore a FOLDER up to this time, such as 2026-12-27T14:03:07Z (default: all)"),
+            Flag(("until-revision",), Value, "restore a FOLDER up to this v3 revision"),
             Flag(("name",), str, "name of this member (default: default)"),
             Flag(("data-dir",), str, "path to the new data directory (default: NAME.etcd)"),
             Flag(("wal-dir",), str, "path to the new WAL directory (default: in the data directory)"),

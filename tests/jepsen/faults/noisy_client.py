@@ -29,6 +29,7 @@ class NoisyClient(Fault):
     """It needs runs of its own: another fault would cause elections, and it turns v3's authentication on and off."""
 
     name: ClassVar[str] = "noisy-client"
+    allows_backup = False
     effect: ClassVar[str] = "a response to the noisy client"
     _draw: Draw
 

@@ -1,0 +1,178 @@
+"""`snapshot follow` and `snapshot log`, and `snapshot status` for their folder."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import sys
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from etcdpy.cli.etcdctl.command import Failure, Options
+from etcdpy.cli.etcdctl.connection import Connection
+from etcdpy.cli.etcdctl.output import table
+from etcdpy.cli.etcdctl.snapshot_terminal import one_line_errors, only_path, progress_line
+from etcdpy.client.tls import make_context
+from etcdpy.offline.archive.moments import SECOND, now, parse, parse_length, show
+
+if TYPE_CHECKING:
+    from etcdpy.offline.archive.changes import Change
+    from etcdpy.offline.archive.folder import Survey
+    from etcdpy.offline.archive.follow import Follower
+    from etcdpy.offline.archive.recovery import Until
+
+
+class Value(list[str]):
+    """The value of a flag, if there is one. An empty variable in a script must not mean the default."""
+
+    def __init__(self, *text: str) -> None:
+        super().__init__(text)
+
+
+def follow(etcd: Connection, options: Options) -> None:
+    folder, keep = only_path(options), _keep(*options["keep"])
+    with one_line_errors(), progress_line(folder) as progress:
+        from etcdpy.offline.archive.feed import Feed
+        from etcdpy.offline.archive.follow import Follower
+
+        target = etcd.target
+        tls = make_context(target.ca, target.cert, target.key)
+        user = None if target.user is None else (target.user, target.password or "")
+        follower = Follower(folder, [Feed(url, tls, user) for url in target.endpoints], keep, _log_line, progress)
+        if options["metrics-listen"]:
+            _serve_metrics(options["metrics-listen"], follower)
+        follower.run()
+
+
+def _keep(text: str = "168h") -> int:
+    with suppress(ValueError, OverflowError):
+        if (keep := parse_length(text)) >= SECOND:
+            return keep
+    raise Failure(1, f"Error: --keep {text!r}: expected a duration of at least 1s, such as 168h or 7d")
+
+
+def _log_line(text: str) -> None:
+    erase = "\r\033[K" if sys.stderr.isatty() else ""
+    with suppress(OSError):  # it may go to the disk that is full
+        os.write(sys.stderr.fileno(), os.fsencode(f"{erase}{show(now())} {text}\n"))
+
+
+def _serve_metrics(address: str, follower: Follower) -> None:
+    from prometheus_client import start_http_server
+
+    from etcdpy.registry.monitoring import Listen, Metric, registry_of
+
+    def metrics() -> list[Metric]:
+        lag = (now() - follower.current_at) / SECOND if follower.current_at else float("inf")
+        return [
+            Metric("etcdpy_backup_lag_seconds", "Age of the last moment that can be restored.", lag),
+            Metric("etcdpy_backup_gaps_total", "Times that the backup could not continue its log.", follower.gaps),
+        ]
+
+    try:
+        host, port = Listen.parse(address)
+        start_http_server(port, host or "0.0.0.0", registry_of(metrics))
+    except (OSError, ValueError) as error:
+        raise Failure(1, f"Error: --metrics-listen {address}: {error}") from None
+
+
+def read_until(options: Options) -> Until:
+    from etcdpy.offline.archive.recovery import Until
+
+    if not options["until-revision"]:
+        return Until(time=_moment(options, "until"))
+    [text] = options["until-revision"]
+    if options["until"]:
+        raise Failure(1, "Error: give either --until or --until-revision")
+    if not text.isdecimal() or not int(text):
+        raise Failure(1, f"Error: --until-revision {text!r}: expected a v3 revision, which is at least 1")
+    return Until(revision=int(text))
+
+
+def _moment(options: Options, flag: str) -> int | None:
+    if not options[flag]:
+        return None
+    [text] = options[flag]
+    try:
+        moment = parse(text, now())
+    except ValueError as error:
+        raise Failure(1, f"Error: --{flag} {text!r}: {error}") from None
+    print(f"Understood --{flag} as {show(moment).replace('.000000', '')}", file=sys.stderr)
+    return moment
+
+
+def log(etcd: Connection, options: Options) -> None:
+    folder, since = only_path(options), _moment(options, "since") or 0
+    form = {"simple": _change_as_text, "json": _change_as_json}.get(etcd.output)
+    if form is None:
+        raise Failure(1, f"Error: unsupported output format {etcd.output}: choose simple, json")
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # for `| head`
+    survey, prefix = _survey(folder), os.fsencode(options["prefix"])
+    erase = "\r\033[K" if sys.stdout.isatty() else ""
+    with one_line_errors():
+        from etcdpy.offline.archive.changes import list_changes
+
+        for before, span in zip([None, *survey.spans], survey.spans, strict=False):
+            if span.last.time < since:
+                continue
+            if before is not None and span.first.time > since:
+                print(f"Warning: gap from {show(before.last.time)} to {show(span.first.time)}", file=sys.stderr)
+            with progress_line(folder) as progress:
+                list_changes(span, prefix, since, lambda change: print(erase + form(change)), progress)
+            sys.stdout.flush()
+    _fail_if_damaged(survey)
+
+
+def _change_as_text(change: Change) -> str:
+    key = change.key.decode(errors="backslashreplace")
+    number = f"{'revision' if change.api == 'v3' else 'v2-index'} {change.revision}"
+    return f"{show(change.time)}  {number}  {change.action:6}  {key if key.isprintable() else repr(key)}"
+
+
+def _change_as_json(change: Change) -> str:
+    texts = {"time": show(change.time), "key": change.key.decode(errors="backslashreplace")}
+    return json.dumps(change._asdict() | texts, separators=(",", ":"))
+
+
+def print_status(folder: Path, output: str) -> None:
+    survey = _survey(folder)
+    ranges: list[dict[str, Any]] = [
+        {
+            "from": show(span.first.time),
+            "until": show(span.last.time),
+            "first_revision": span.first.revision,
+            "last_revision": span.last_revision,
+            "timeline": span.timeline.name,
+        }
+        for span in survey.spans
+    ]
+    if output == "json":
+        last = survey.spans[-1]
+        totals = {"revision": last.last_revision, "totalSize": survey.bytes}
+        print(json.dumps({"ranges": ranges, "lag_seconds": (now() - last.last.time) / SECOND, **totals}))
+    elif output == "table":
+        names = [name.upper().replace("_", " ") for name in ranges[0]]
+        print(table(names, [[*map(str, one.values())] for one in ranges]))
+    elif output == "fields":
+        print("\n\n".join("\n".join(f'"{name}" : {json.dumps(one[name])}' for name in one) for one in ranges))
+    else:
+        line = "{from} to {until}, revisions {first_revision} to {last_revision}"
+        print("\n(gap)\n".join(map(line.format_map, ranges)))
+    _fail_if_damaged(survey)
+
+
+def _survey(folder: Path) -> Survey:
+    with one_line_errors(), progress_line(folder) as progress:
+        from etcdpy.offline.archive.folder import Survey
+        from etcdpy.offline.archive.recovery import require_spans
+
+        survey = Survey(folder, verifies=True, progress=progress)
+        require_spans(survey)
+    return survey
+
+
+def _fail_if_damaged(survey: Survey) -> None:
+    if survey.damage:
+        raise Failure(1, "\n".join(f"Error: damaged: {damage}" for damage in survey.damage))

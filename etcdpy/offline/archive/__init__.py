@@ -1,0 +1,1 @@
+"""Continuous backups, for a restore to a point in time."""
