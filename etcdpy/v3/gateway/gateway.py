@@ -60,7 +60,7 @@ class Gateway:
         return self._direct.get(path) if method == "POST" else None
 
     def _header(self, revision: int) -> str:
-        return f'{{{self._ids},"revision":"{revision}","raft_term":"{self._dispatch.term}"}}'
+        return f'{{{self._ids},"revision":"{revision}","raft_term":"{self._dispatch.node.term}"}}'
 
     # Without a task
 

@@ -28,13 +28,9 @@ class KvReader(Reader):
 
     def __init__(self, data: bytes, max_values: int) -> None:
         super().__init__(data)
-        self._ranges = 0
-        self._serializable_ranges = 0
+        self.all_serializable = False
+        self._has_linearizable = False
         self._values_left = max_values
-
-    @property
-    def all_serializable(self) -> bool:
-        return 0 < self._ranges == self._serializable_ranges
 
     def command(self, op: int) -> Any:
         """Reads the whole request. Raises `Unusual` or RequestError."""
@@ -54,13 +50,14 @@ class KvReader(Reader):
 
     def _range(self) -> Any:
         key, end = self.read_bytes(1 << 3 | LENGTH), self.read_bytes(2 << 3 | LENGTH)
-        self._ranges += 1
         if self._at == self._end:
+            self.all_serializable, self._has_linearizable = False, True
             return from_row(Range, (key, end, 0, 0, 0, 0, False, False, 0, 0, 0, 0, _RANGE))
         limit, revision = self.read_int64(3 << 3 | VARINT), self.read_int64(4 << 3 | VARINT)
         order, target = self.read_enum(5 << 3 | VARINT), self.read_enum(6 << 3 | VARINT)
-        if self.read_bool(7 << 3 | VARINT):
-            self._serializable_ranges += 1
+        if not self.read_bool(7 << 3 | VARINT):
+            self._has_linearizable = True
+        self.all_serializable = not self._has_linearizable
         keys_only, count_only = self.read_bool(8 << 3 | VARINT), self.read_bool(9 << 3 | VARINT)
         min_mod, max_mod = self.read_int64(10 << 3 | VARINT), self.read_int64(11 << 3 | VARINT)
         min_create, max_create = self.read_int64(12 << 3 | VARINT), self.read_int64(13 << 3 | VARINT)

@@ -223,7 +223,7 @@ class _Reply:
             if isinstance(response, dict):
                 endpoint.send(call, response)
             else:
-                send_result(call, response, endpoint.headers.field(response.revision, endpoint.dispatch.term))
+                send_result(call, response, endpoint.headers.field(response.revision, endpoint.dispatch.node.term))
         except Exception as error:  # the caller may be applying the log
             call.finish(status_of(error))
         else:
@@ -272,7 +272,7 @@ class _Stream:
         if chunk is None:
             endpoint.send(self._call, response)
         else:
-            header = endpoint.headers.field(chunk.revision, endpoint.dispatch.term) if chunk.revision else b""
+            header = endpoint.headers.field(chunk.revision, endpoint.dispatch.node.term) if chunk.revision else b""
             send_chunk(self._call, chunk, header)
 
     @property

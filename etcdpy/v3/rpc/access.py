@@ -95,7 +95,7 @@ class Access:
     def caller(self, call: Call) -> Caller | None:
         """None while authentication is off, and for a client that has not logged in. Raises RequestError."""
         if not self._auth.enabled:
-            if self.shuts_out(call):
+            if self.policy.guards(V3_API) and self.shuts_out(call):
                 raise RequestError(ONLY_V2_ROOT)
             return None
         if call.token is None and call.common_name and not call.is_gateway:
@@ -129,23 +129,20 @@ class Access:
             login.secret = auth.secret
 
     def propose(self, command: Command, call: Call, done: Callable[[Any], None]) -> None:
-        """Replicates a client's command. `done` gets its result or a RequestError. May raise that, too.
+        """Replicates a client's command. `done` gets its result or an exception. May raise RequestError.
 
         This member may not know yet that v2 has authentication. So `Admitted` lets the replicated state decide. Members
         of version 0.2 don't know it: while the cluster has some, this member first catches up, and decides itself.
         """
         caller = self.caller(call)
         full: Command = command if caller is None else from_row(OnBehalf, (caller, command, _ON_BEHALF))
-
-        def finish(result: Any) -> None:
-            done(result_of(result))
-
-        if self._knows_admitted():
-            self._propose(from_row(Admitted, (call.v2_login, full, _ADMITTED)), call.work, finish)
-        elif call.v2_login is not None:
-            self._propose(full, call.work, finish)
-        else:
-            self._propose_after_read_index(full, call.work, finish)
+        work = call.work
+        if self._has_admitted or self._knows_admitted():
+            full = from_row(Admitted, (call.v2_login, full, _ADMITTED))
+        elif call.v2_login is None:
+            self._propose_after_read_index(full, work, done)
+            return
+        work.cancel_at_end(self._node.propose(full, done, work.share))
 
     def _propose(self, command: Command, work: Work, done: Callable[[Any], None]) -> None:
         work.cancel_at_end(self._node.propose(command, done, work.share))
@@ -169,7 +166,7 @@ class Access:
         return self._has_admitted
 
     async def write(self, command: Command, call: Call) -> Any:
-        return await awaited(lambda done: self.propose(command, call, done))
+        return await awaited(lambda done: self.propose(command, call, lambda result: done(result_of(result))))
 
     def name_of(self, call: Call) -> str:
         """The user's name, or "" for a client without a valid login."""

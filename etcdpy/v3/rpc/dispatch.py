@@ -21,7 +21,7 @@ from etcdpy.v3.rpc.admission import STOPPED, Admission
 from etcdpy.v3.rpc.audit import Audit
 from etcdpy.v3.rpc.call import Call, Session, Sink
 from etcdpy.v3.rpc.counters import CANCELED, OK, SLOW_SECONDS, Counters, MethodCounters
-from etcdpy.v3.rpc.kv import Done, Keys, is_read
+from etcdpy.v3.rpc.kv import Done, KeyRequest, Keys, is_read
 from etcdpy.v3.rpc.kv_requests import KEY_METHODS, command_of
 from etcdpy.v3.rpc.streams import INTERNAL_ERROR, Opener, Streams
 from etcdpy.v3.service import Service
@@ -45,7 +45,7 @@ class Dispatch:
     ) -> None:
         """`handlers` are for unary methods, and `openers` for streams."""
         self._service = service
-        self._node = service.cluster.node
+        self.node = service.cluster.node
         self._access = access
         self._admission = Admission(service, access)
         self._keys = keys
@@ -59,22 +59,17 @@ class Dispatch:
     def header(self, revision: int = 0) -> Fields:
         return self._service.header(revision)
 
-    @property
-    def term(self) -> int:
-        return self._node.term
-
     def kv(self, method: Method, command: Operation, serializable: bool, call: Call, done: Done) -> None:
         """Executes a request for keys. Calls `done` once, now or later, with the store's result or a RequestError."""
-        reads = is_read(command)
-        finish = _KeyCall(self.counters, method, command, reads, done).finish
-        if not self._service.is_capable or (self._audit is not None and not reads):
-            self._start(self._kv_in_task(method, command, serializable, call, finish), call, False)
+        request = _KeyCall(self._keys, command, serializable, call, done, self.counters, method)
+        if not self._service.is_capable or (self._audit is not None and not request.reads):
+            self._start(self._kv_in_task(method, command, serializable, call, request.end), call, False)
             return
         refusal = self._admission.refusal(call, serializable and method is methods.RANGE)
         if refusal is None:
-            self._keys.execute(command, serializable, call, finish)
+            self._keys.attempt(request)
         else:
-            finish(refusal)
+            request.end(refusal)
 
     def unary(self, method: Method, request: Fields, call: Call, done: Done) -> None:
         """Calls `done` once, with the response or a RequestError. For the `KEY_METHODS`, the response is the store's
@@ -210,29 +205,34 @@ class _Ending:
             task.cancel()
 
 
-class _KeyCall:
-    """Counts one request for keys."""
+class _KeyCall(KeyRequest):
+    """A client's request for keys, which is counted."""
 
-    __slots__ = ("_all", "_begun", "_command", "_done", "_method", "_own", "_reads")
-
-    def __init__(self, counters: Counters, method: Method, command: Operation, reads: bool, done: Done) -> None:
+    def __init__(
+        self,
+        keys: Keys,
+        command: Operation,
+        serializable: bool,
+        call: Call,
+        done: Done,
+        counters: Counters,
+        method: Method,
+    ) -> None:
+        super().__init__(keys, command, serializable, call, done)
         own: MethodCounters = counters.methods[method]
         own.started += 1
         self._all = counters
         self._own = own
         self._method = method
-        self._command: Any = command
-        self._reads = reads
-        self._done = done
         self._begun: float = perf_counter()
 
-    def finish(self, result: Any) -> None:
+    def end(self, result: Any) -> None:
         seconds: float = perf_counter() - self._begun
         if isinstance(result, RequestError):
             self._own.finished(result.kind.code, seconds)
         else:
             self._own.finished(OK, seconds)
-            (self._all.reads if self._reads else self._all.writes).observe(seconds)
+            (self._all.reads if self.reads else self._all.writes).observe(seconds)
         if seconds > SLOW_SECONDS:
-            self._all.add_slow(seconds, self._method, self._command, result)
+            self._all.add_slow(seconds, self._method, self.command, result)
         self._done(result)

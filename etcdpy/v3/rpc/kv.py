@@ -28,7 +28,7 @@ from etcdpy.v3.service import Service, as_request_error
 from etcdpy.v3.state_machine import check as check_permission
 from etcdpy.v3.store import ranges
 from etcdpy.v3.store.ranges import RangeResult
-from etcdpy.v3.store.transaction import TxnResult
+from etcdpy.v3.store.transaction import PutResult, TxnResult
 
 Done: TypeAlias = Callable[[Any], None]
 """Gets the result of the store, or a RequestError."""
@@ -59,7 +59,7 @@ class Keys:
     def execute(self, command: Operation, serializable: bool, call: Call, done: Done) -> None:
         """Calls `done` once, now or later. Without `serializable`, a read sees everything that was acknowledged before
         the request. With it, a read sees all that was acknowledged before this member's start."""
-        self._attempt(_Request(self, command, serializable, call, done))
+        self.attempt(KeyRequest(self, command, serializable, call, done))
 
     async def result(self, command: Operation, call: Call) -> Any:
         """The same for coroutines, which may also clean up after their call has ended. Raises RequestError."""
@@ -92,7 +92,7 @@ class Keys:
         count += keys.deleted.count(command.key, command.end) if command.revision > 0 else 0
         return min(count, command.limit) if ranges.stops_early(command) else count
 
-    def _attempt(self, request: _Request) -> None:
+    def attempt(self, request: KeyRequest) -> None:
         command, service = request.command, self._service
         try:
             if request.reads:
@@ -100,7 +100,7 @@ class Keys:
                 if request.serializable and self._access.policy.has_caught_up:
                     request.confirmed(None)
                 else:
-                    request.call.work.cancel_at_end(service.read_index(request.confirmed))
+                    request.call.work.cancel_at_end(service.cluster.node.read_index(request.confirmed))
             elif (new_bytes := _new_bytes(command)) and not service.quota.has_space(new_bytes):
                 self._refuse_without_space(request)
             else:
@@ -109,13 +109,13 @@ class Keys:
         except RequestError as refusal:
             request.finish(refusal)
 
-    def _refuse_without_space(self, request: _Request) -> None:
+    def _refuse_without_space(self, request: KeyRequest) -> None:
         """An alarm stops all writes, so only a client that is admitted may cause it."""
         if self._access.caller(request.call) is None and self._machine.auth.enabled:
             raise RequestError(EMPTY_USER)
-        self._service.refuse_without_space(request.done)
+        self._service.refuse_without_space(request.end)
 
-    def propose(self, request: _Request) -> None:
+    def propose(self, request: KeyRequest) -> None:
         command = request.command
         assert not isinstance(command, Range)
         finish = self._pin_until_result(request) if isinstance(command, Txn) else request.finish
@@ -124,7 +124,7 @@ class Keys:
         except RequestError as refusal:
             finish(refusal)
 
-    def _pin_until_result(self, request: _Request) -> Done:
+    def _pin_until_result(self, request: KeyRequest) -> Done:
         """A transaction's ranges are read after its whole log entry is applied, and that may have a compaction."""
         store = self._machine.store
         oldest = request.oldest = store.keys.compacted
@@ -136,7 +136,7 @@ class Keys:
 
         return finish
 
-    def complete(self, request: _Request, result: RangeResult | TxnResult, steps: Iterator[None]) -> None:
+    def complete(self, request: KeyRequest, result: RangeResult | TxnResult, steps: Iterator[None]) -> None:
         """No revision that it reads is older than the last compaction before it began."""
 
         def done(failure: Exception | None) -> None:
@@ -163,13 +163,13 @@ class Keys:
         except RequestError as refusal:
             return refusal
 
-    def attempt_later(self, request: _Request) -> None:
+    def attempt_later(self, request: KeyRequest) -> None:
         task = asyncio.get_running_loop().create_task(self._verify(request))
         self._tasks.add(task)
         task.add_done_callback(partial(self._attempt_again, request))
         request.call.work.cancel_at_end(task)
 
-    async def _verify(self, request: _Request) -> None:
+    async def _verify(self, request: KeyRequest) -> None:
         """This member may have been behind, and not have known the login yet. Or it is v2's root, whose password must
         be verified first. A read has just waited for all earlier changes, and now waits for nothing else."""
         if not request.reads:
@@ -177,18 +177,18 @@ class Keys:
         request.call = await self._access.verified(request.call)
         self._access.caller(request.call)
 
-    def _attempt_again(self, request: _Request, verified: asyncio.Task[None]) -> None:
+    def _attempt_again(self, request: KeyRequest, verified: asyncio.Task[None]) -> None:
         self._tasks.discard(verified)
         failure = RequestError(CANCELED) if verified.cancelled() else verified.exception()
         if isinstance(failure, Exception):
-            request.done(as_request_error(failure))
+            request.end(as_request_error(failure))
         elif request.reads:
             request.confirmed(None)
         else:
-            self._attempt(request)
+            self.attempt(request)
 
 
-class _Request(Job):
+class KeyRequest(Job):
     """Its first step reserves memory, if it needs any. Its last one begins the read, or proposes the write."""
 
     def __init__(self, keys: Keys, command: Operation, serializable: bool, call: Call, done: Done) -> None:
@@ -199,12 +199,12 @@ class _Request(Job):
         self.command = command
         self.serializable = serializable
         self.call = call
-        self.done = done
+        self._done = done
         self.attempts = 0
         self.read_at = 0.0
         self.oldest = 0  # the revision that a proposed transaction has pinned
 
-    def confirmed(self, failure: RequestError | None) -> None:
+    def confirmed(self, failure: Exception | None) -> None:
         if failure is None:
             self.run()
         else:
@@ -213,7 +213,7 @@ class _Request(Job):
     def step(self) -> bool:
         work = self.call.work
         if work.has_ended:
-            self.done(RequestError(CANCELED))
+            self.end(RequestError(CANCELED))
         elif not self.has_memory and (size := self._size_result()) > UNCOUNTED_BYTES:
             work.reserve_response(size, self.run)
         elif self.reads:
@@ -225,7 +225,7 @@ class _Request(Job):
 
     def fail(self) -> None:
         if not self.call.work.has_ended:
-            self.done(RequestError(INTERNAL_ERROR))
+            self.end(RequestError(INTERNAL_ERROR))
 
     def _size_result(self) -> int:
         count = self.keys.count_records(self.command)
@@ -233,9 +233,10 @@ class _Request(Job):
         return result_bytes(count)
 
     def finish(self, result: Any) -> None:
-        if isinstance(result, RequestError) and self.attempts < LOGIN_ATTEMPTS and self._may_pass_later(result):
-            self.attempts += 1
-            self.keys.attempt_later(self)
+        if isinstance(result, PutResult):
+            self.end(result)
+        elif isinstance(result, Exception):
+            self._refused(as_request_error(result))
         elif isinstance(result, (RangeResult, TxnResult)) and result.rest is not None:
             self.keys.complete(self, result, result.rest)
         else:
@@ -245,7 +246,17 @@ class _Request(Job):
         if self.read_at and isinstance(self.command, Range):
             latencies = self.keys.ranges if isinstance(result, RangeResult) else self.keys.failed_ranges
             latencies.observe(perf_counter() - self.read_at)
-        self.done(result)
+        self.end(result)
+
+    def end(self, result: Any) -> None:
+        self._done(result)
+
+    def _refused(self, refusal: RequestError) -> None:
+        if self.attempts < LOGIN_ATTEMPTS and self._may_pass_later(refusal):
+            self.attempts += 1
+            self.keys.attempt_later(self)
+        else:
+            self.respond(refusal)
 
     def _may_pass_later(self, refusal: RequestError) -> bool:
         """None of these refusals has changed anything."""

@@ -5,6 +5,7 @@ import base64
 import hashlib
 import itertools
 import json
+from types import SimpleNamespace
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -232,6 +233,26 @@ def test_hasleader_refuses_calls_and_ends_streams_while_there_is_no_leader():
             assert await other.changes() == [("PUT", "r", None)]
 
     run(scenario, (ALL[0], *DUPLEX), election_timeout_ms=20)
+
+
+def test_a_stream_needs_a_task_for_its_admission_only_if_the_member_is_behind_or_the_token_unknown():
+    async def scenario(api):
+        dispatch = api_of(api.node).dispatch
+        dispatch._access.policy.has_caught_up = False
+
+        async def is_served_at_once(call):
+            sent = []
+            sink = SimpleNamespace(send=sent.append, pause_requests=lambda: None, resume_requests=lambda: None)
+            session = dispatch.open(methods.WATCH, call, sink)
+            session.receive({"create_request": {"key": b"r"}})
+            at_once = bool(sent)
+            await until(lambda: sent)
+            session.close()
+            return at_once
+
+        assert [await is_served_at_once(call) for call in (Call(), Call(), Call("unknown"))] == [False, True, False]
+
+    run(scenario, ALL[:1])
 
 
 def test_a_member_that_stops_ends_the_calls_that_wait():
