@@ -22,7 +22,7 @@ MEMBERS := infra1 infra2 infra3
 HAS_GO := $(shell command -v go)
 ETCD_PROGRAMS := $(addprefix build/etcd-,3.5.36/etcdctl 3.5.36/etcdutl 3.6.5/etcd 3.6.5/etcdutl \
 	3.7.5/etcd 3.7.5/etcdctl 3.7.5/etcdutl)
-ETCD_SUITES := $(addprefix build/etcd-tests-,3.5.36/e2e.test 3.6.5/e2e.test 3.6.5/common.test 3.6.5/robustness.test)
+ETCD_SUITES := $(patsubst %,build/etcd-tests-%/ready,3.5.36 3.7.5 kubernetes)
 COMPILE := $(BIN)/python -m etcdpy.compile
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
@@ -61,7 +61,7 @@ help:
 	@echo 'make sim                 simulate clusters with random faults; SEEDS=500 STEPS=5000, or a single SEED=7'
 	@echo 'make sim-mutants         check that the simulation finds known bugs, and write tests/sim/MUTANTS.md; RESUME=1'
 	@echo 'make conformance         send random requests to etcd and etcdpy, and compare; SEEDS=20 REQUESTS=2000'
-	@echo 'make conformance-v3      the same for the v3 API'
+	@echo 'make conformance-v3      the same for the v3 API, with etcd 3.7.5'
 	@echo 'make etcd-v3             build etcd 3.5.36 with Go; tests and benchmarks compare the v3 API with it'
 	@echo 'make conformance-record  record the expected answers of the conformance tests from a real etcd'
 	@echo 'make jepsen              break real clusters on purpose, and check what clients saw: 30 runs of 60 s; SEED=1'
@@ -107,7 +107,7 @@ test-unit: .venv/ready-dev
 test-programs: .venv/ready-dev programs
 	$(PYTEST) -n 3 --dist loadfile tests/programs
 
-test-etcd: .venv/ready-dev $(ETCD_PROGRAMS) build/etcd-3.6.5/etcdctl $(ETCD_SUITES)
+test-etcd: .venv/ready-dev $(ETCD_PROGRAMS) $(ETCD_SUITES)
 	$(PYTEST) -n $(JOBS) tests/etcd $(if $(ONLY),-k '$(ONLY)')
 
 # Only tests that run the code in pytest's own process. The others start members as processes, and these always use
@@ -169,7 +169,7 @@ fix: .venv/ready-dev
 conformance: .venv/ready-dev
 	$(BIN)/python -m tests.conformance.differential --seeds $(SEEDS) --requests $(REQUESTS)
 
-conformance-v3: .venv/ready-dev etcd-v3
+conformance-v3: .venv/ready-dev build/etcd-3.7.5/etcd
 	$(BIN)/python -m tests.conformance.v3.differential --seeds $(SEEDS) --requests $(REQUESTS)
 
 etcd-v3: $(if $(HAS_GO),build/etcd-3.5.36/etcd)
@@ -196,21 +196,9 @@ build/etcd-%/etcdutl:
 build/etcd-%/grpc-resolver: tests/programs/grpc_resolver/main.go | build/etcd-%/etcd
 	cd $(@D) && go build -o $(@F) $(CURDIR)/$<
 
-# One Go module for each version of etcd's tests. They expect a copy of their certificates in ../fixtures.
-TESTS_MODULE := go.etcd.io/etcd/tests/v3
-.PRECIOUS: build/etcd-tests-%/fixtures
-build/etcd-tests-%/fixtures:
-	mkdir -p $(@D) && cd $(@D) && echo 'module suites' >go.mod && go get -t $(TESTS_MODULE)/e2e@v$* && \
-		cp -r --no-preserve=mode "$$(go list -m -f '{{.Dir}}' $(TESTS_MODULE))/fixtures" .
-
-build/etcd-tests-%/e2e.test: | build/etcd-tests-%/fixtures
-	cd $(@D) && go test -c -vet=off -o $(@F) $(TESTS_MODULE)/e2e
-
-build/etcd-tests-%/common.test: | build/etcd-tests-%/fixtures
-	cd $(@D) && go test -mod=mod -c -vet=off -tags e2e -o $(@F) $(TESTS_MODULE)/common
-
-build/etcd-tests-%/robustness.test: $(wildcard tests/etcd/robustness/*.go) | build/etcd-tests-%/fixtures
-	rm -f $(@D)/*.go && cp $^ $(@D) && cd $(@D) && go test -mod=mod -c -o $(@F) .
+build/etcd-tests-%/ready: tests/etcd/build-suites $(wildcard tests/etcd/*/*.go)
+	$< $* $(@D)
+	@touch $@
 
 build/conda/bin/coredns:
 	micromamba create --quiet --yes --prefix $(CURDIR)/build/conda --override-channels --channel conda-forge \

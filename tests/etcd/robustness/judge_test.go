@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
 
 	"go.etcd.io/etcd/tests/v3/framework/e2e"
@@ -32,14 +31,14 @@ func withEachTraffic(t *testing.T, inject fault) {
 	for name, load := range map[string]traffic.Traffic{"Kubernetes": traffic.Kubernetes, "Leases": traffic.EtcdPutDeleteLease} {
 		t.Run(name, func(t *testing.T) {
 			reports := record(t, load, inject)
-			judge(t, zaptest.NewLogger(t), load, reports, persisted(t, reports))
+			require.NoError(t, judge(t, load, reports, persisted(t, reports)))
 		})
 	}
 }
 
-func judge(t *testing.T, log *zap.Logger, load traffic.Traffic, reports []report.ClientReport, writes []model.EtcdRequest) {
+func judge(t *testing.T, load traffic.Traffic, reports []report.ClientReport, writes []model.EtcdRequest) error {
 	config := validate.Config{ExpectRevisionUnique: load.ExpectUniqueRevision()}
-	validate.ValidateAndReturnVisualize(t, log, config, reports, writes, 4*time.Minute)
+	return validate.ValidateAndReturnVisualize(zaptest.NewLogger(t), config, reports, writes, 4*time.Minute).Error()
 }
 
 func record(t *testing.T, load traffic.Traffic, inject fault) []report.ClientReport {
@@ -51,7 +50,10 @@ func record(t *testing.T, load traffic.Traffic, inject fault) []report.ClientRep
 
 	begun, ids := time.Now(), identity.NewIDProvider()
 	ended, lastRevision := make(chan report.FailpointInjection, 1), make(chan int64, 1)
-	watched := make(chan []report.ClientReport, 1)
+	clients, watchers := client.NewSet(ids, begun), client.NewSet(ids, begun)
+	defer clients.Close()
+	defer watchers.Close()
+	log, watched := zaptest.NewLogger(t), make(chan error, 1)
 	go func() {
 		defer close(ended)
 		time.Sleep(calm)
@@ -63,49 +65,43 @@ func record(t *testing.T, load traffic.Traffic, inject fault) []report.ClientRep
 		ended <- report.FailpointInjection{Start: start, End: end}
 	}()
 	go func() {
-		defer close(watched)
-		config := client.WatchConfig{RequestProgress: true}
-		watched <- client.CollectClusterWatchEvents(t.Context(), t, cluster, lastRevision, config, begun, ids)
+		watched <- client.CollectClusterWatchEvents(t.Context(), client.CollectClusterWatchEventsParam{
+			Lg: log, Endpoints: cluster.EndpointsGRPC(), MaxRevisionChan: lastRevision, ClientSet: watchers,
+		})
 	}()
-	profile := traffic.LowTraffic
-	profile.MinimalQPS = 20 // other tests share the CPU
-	reports := traffic.SimulateTraffic(t.Context(), t, zaptest.NewLogger(t), cluster, profile, compacting{load}, ended, begun, ids)
-	lastRevision <- newestRevision(reports)
-	return append(reports, <-watched...)
+	rates := traffic.KeyValueMedium
+	rates.MinimalQPS = 20 // other tests share the CPU
+	profile := traffic.Profile{KeyValue: &rates, Watch: &traffic.WatchDefault, Compaction: &traffic.CompactionDefault}
+	reports := traffic.SimulateTraffic(t.Context(), t, log, cluster, profile, compacting{load}, ended, clients)
+	lastRevision <- report.OperationsMaxRevision(reports)
+	require.NoError(t, <-watched)
+	require.NoError(t, client.CheckEndOfTestHashKV(t.Context(), cluster))
+	return append(reports, watchers.Reports()...)
 }
 
 // compacting restarts etcd's loop of compactions, which panics if a member is behind the one that it asked before.
 type compacting struct{ traffic.Traffic }
 
-func (c compacting) RunCompactLoop(ctx context.Context, to *client.RecordingClient, period time.Duration, finish <-chan struct{}) {
+func (c compacting) RunCompactLoop(ctx context.Context, to *client.RecordingClient, settings traffic.RunCompactLoopParam) {
 	defer func() {
 		if recover() != nil {
-			c.RunCompactLoop(ctx, to, period, finish)
+			c.RunCompactLoop(ctx, to, settings)
 		}
 	}()
-	c.Traffic.RunCompactLoop(ctx, to, period, finish)
+	c.Traffic.RunCompactLoop(ctx, to, settings)
 }
 
 func TestTheJudgeFindsFalsifiedHistories(t *testing.T) {
 	load := traffic.EtcdPutDeleteLease
 	reports := record(t, load, func(*testing.T, *e2e.EtcdProcessCluster) {})
 	writes := persisted(t, reports)
-	isAccepted := func() bool {
-		verdict, done := new(testing.T), make(chan struct{})
-		go func() { // a failure may end the goroutine
-			defer close(done)
-			judge(verdict, zap.NewNop(), load, reports, writes)
-		}()
-		<-done
-		return !verdict.Failed()
-	}
-	require.True(t, isAccepted())
+	require.NoError(t, judge(t, load, reports, writes))
 
 	watch := &reports[len(reports)-1].Watch[0]
 	whole := watch.Responses
 	first := slices.IndexFunc(whole, func(one model.WatchResponse) bool { return len(one.Events) > 0 })
 	watch.Responses = slices.Delete(slices.Clone(whole), first, first+1)
-	require.False(t, isAccepted(), "a watch without one of its responses")
+	require.Error(t, judge(t, load, reports, writes), "a watch without one of its responses")
 	watch.Responses = whole
 
 	for _, one := range reports {
@@ -114,7 +110,7 @@ func TestTheJudgeFindsFalsifiedHistories(t *testing.T) {
 			if request.Type == model.Range && request.Range.Revision == 0 && response.Revision > 10 {
 				response.Revision = 2
 				one.KeyValue[place].Output = response
-				require.False(t, isAccepted(), "a stale read")
+				require.Error(t, judge(t, load, reports, writes), "a stale read")
 				return
 			}
 		}

@@ -27,12 +27,16 @@ type effect map[model.Event]bool
 // persisted returns the grants of leases, and then the write of each revision. Requests without an effect are left out.
 func persisted(t *testing.T, reports []report.ClientReport) []model.EtcdRequest {
 	grants, writes := sent(reports)
-	state, err := model.NewReplay(nil).StateForRevision(1)
+	var requests []model.EtcdRequest // the empty state must know all keys
+	for _, one := range writes {
+		requests = append(requests, one.request)
+	}
+	state, err := model.NewReplay(requests).StateForRevision(1)
 	require.NoError(t, err)
 	for _, grant := range grants {
 		state, _ = state.Step(grant)
 	}
-	search := inference{writes: writes, effects: watchedEffects(reports), last: newestRevision(reports)}
+	search := inference{writes: writes, effects: watchedEffects(reports), last: report.OperationsMaxRevision(reports)}
 	found, ok := search.from(state)
 	require.Truef(t, ok, "no request explains revision %d, with the events %v", search.furthest, search.effects[search.furthest])
 	dropWithoutEffect(reports, writes)
@@ -134,13 +138,10 @@ func explains(one *write, before model.EtcdState, watched effect) bool {
 
 func difference(before, after model.EtcdState) effect {
 	events := effect{}
-	for key, stored := range after.KeyValues {
-		if stored.ModRevision == after.Revision {
+	for place, key := range after.Keys {
+		if stored := after.KeyValues[place]; stored != nil && stored.ModRevision == after.Revision {
 			events[model.Event{Type: model.PutOperation, Key: key, Value: stored.Value}] = true
-		}
-	}
-	for key := range before.KeyValues {
-		if _, stays := after.KeyValues[key]; !stays {
+		} else if stored == nil && before.KeyValues[place] != nil {
 			events[model.Event{Type: model.DeleteOperation, Key: key}] = true
 		}
 	}
@@ -166,13 +167,4 @@ func watchedEffects(reports []report.ClientReport) map[int64]effect {
 		}
 	}
 	return effects
-}
-
-func newestRevision(reports []report.ClientReport) (newest int64) {
-	for _, one := range reports {
-		for _, operation := range one.KeyValue {
-			newest = max(newest, operation.Output.(model.MaybeEtcdResponse).Revision)
-		}
-	}
-	return newest
 }
