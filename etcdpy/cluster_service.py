@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Hashable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final, Protocol
 
 from cluster.calls import Calls
@@ -177,7 +178,8 @@ class ClusterService:
         """The version of etcd that all members serve. Until a new cluster has agreed, the connected members count."""
         oldest = Version.parse(self.node.cluster_version)
         if oldest == FIRST:
-            oldest = min([Version.parse(one) for one in self.node.member_versions().values() if one], default=FIRST)
+            with suppress(ValueError):  # a peer may name any version
+                oldest = min([Version.parse(one) for one in self.node.member_versions().values() if one], default=FIRST)
         return CLUSTER_VERSION if oldest >= Version(0, 5) else MIXED_CLUSTER_VERSION
 
     @property

@@ -16,6 +16,6 @@ def test_every_flag_of_the_help_is_listed_with_a_valid_value(version):
     names = set(re.findall(r"^  --([a-z0-9-]+)", usage.stdout + usage.stderr, re.MULTILINE))
     assert len(names) > 50
     assert names <= set(EXAMPLES)
-    names -= {"discovery", "discovery-fallback", "discovery-proxy"} if version == "3.7.5" else set()  # only in its help
+    names -= {"discovery", "discovery-proxy"} if version == "3.7.5" else set()  # only in its help
     arguments = [word for name in names for word in (f"--{name}", EXAMPLES[name]) if word]
     assert subprocess.run([etcd, *arguments, "--version"], capture_output=True).returncode == 0

@@ -20,6 +20,7 @@ _LABELS: Final = ["grpc_type", "grpc_service", "grpc_method"]
 _ALERTED: Final = frozenset(
     (
         "OK",
+        "Canceled",
         "Unknown",
         "FailedPrecondition",
         "ResourceExhausted",
@@ -29,7 +30,7 @@ _ALERTED: Final = frozenset(
         "DeadlineExceeded",
     )
 )
-"""etcd's alerts use these codes. They are exported before they occur, so that `rate` sees the first failure."""
+"""etcd's alerts and tests use these codes. They are exported before they occur, so `rate` sees the first failure."""
 
 
 class V3Metrics(Collector):

@@ -70,7 +70,7 @@ def test_both_stores_share_one_quota() -> None:
         api.node.propose(Put(b"a", bytes(1000)), lambda result: None)
         assert b"database space exceeded" in (await api.ask("PUT", "/v2/keys/a", "value=1")).body
         lines = (await api.ask("GET", "/metrics")).body.decode().splitlines()
-        assert f"etcd_mvcc_db_total_size_in_bytes {api.node.state.v3.store.bytes}.0" in lines
+        assert f"etcd_mvcc_db_total_size_in_bytes {api.node.state.v3.store.bytes}" in lines
 
     run(scenario, quota_backend_bytes=1000)
 

@@ -15,7 +15,7 @@ def test_a_watch_is_counted_apart_from_other_requests() -> None:
         assert "etcd_debugging_store_watch_requests_total 1" in lines
         received = [line for line in lines if line.startswith("etcd_http_received_total{")]
         assert received
-        assert all(line.endswith(" 0.0") for line in received)
+        assert all(line.endswith(" 0") for line in received)
 
     run(scenario)
 
@@ -55,6 +55,6 @@ def test_writes_and_quorum_reads_are_counted() -> None:
             await api.ask(method, f"/v2/keys/{target}")
         lines = set((await api.ask("GET", "/metrics")).body.decode().splitlines())
         counts = {"PUT": 2, "QGET": 1, "DELETE": 1}
-        assert lines >= {f'etcd_http_received_total{{method="{name}"}} {count}.0' for name, count in counts.items()}
+        assert lines >= {f'etcd_http_received_total{{method="{name}"}} {count}' for name, count in counts.items()}
 
     run(scenario)
