@@ -8,7 +8,10 @@ import resource
 import shlex
 import shutil
 import signal
+import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from statistics import median
 from urllib.request import urlopen
 
 import msgpack
@@ -17,6 +20,7 @@ import pytest
 from etcdpy.offline.archive.folder import Survey
 from etcdpy.offline.archive.moments import SECOND, now, parse, show
 from etcdpy.offline.archive.recovery import Until, play
+from etcdpy.offline.archive.segments import records
 from etcdpy.offline.snapshot_file import no_progress
 from tests.e2e.test_snapshot import ctl, restore
 from tests.jepsen.restores import digests, judge_restores
@@ -159,6 +163,34 @@ def test_it_survives_kills_and_finished_files_never_change(cluster, follow):
         seen = {revision: digests(etcd.get_prefix("", revision=revision)) for revision in range(1, 202, 10)}
     assert judge_restores(follow.folder, seen)[:2] == ("passed", "21 revisions, 0 gaps")
     assert judge_restores(follow.folder, {12: seen[11]}).conclusion == "violated"
+
+
+def write_1000_a_second(member, seconds, measure):
+    """Returns five results of `measure` for each second."""
+
+    def write(number):
+        with closing(member.connection()) as connection:
+            for turn in range(50 * seconds):
+                time.sleep(max(0, begun + turn / 50 + number / 1000 - time.monotonic()))
+                connection.request("POST", "/v3/kv/put", json.dumps({"key": f"{number:04}", "value": "v" * 340}))
+                assert b"revision" in connection.getresponse().read()
+                if number == turn % 10 == 0:
+                    results.append(measure())
+
+    begun, results = time.monotonic(), []
+    with ThreadPoolExecutor(20) as pool:
+        list(pool.map(write, range(20)))
+    return results
+
+
+def test_at_1000_writes_a_second_it_keeps_up_with_few_requests(cluster, follow):
+    follow.catch_up()
+    assert median(write_1000_a_second(cluster.members[0], 3, lambda: now() - follow.spans[0].last.time)) < SECOND
+    follow.catch_up()
+    [span] = follow.spans
+    requests = sum(1 for segment in span.segments for _ in records(segment.path))
+    assert requests < 15 * (now() - span.first.time) / SECOND
+    assert state(follow.folder).v3.store.revision == 3001
 
 
 def test_it_waits_for_disk_space_and_its_metric_shows_the_lag(cluster, tmp_path):
