@@ -8,12 +8,13 @@ import sys
 
 import click
 
-from bench.calls.counting import KINDS, Count, counts
+from bench.calls.counting import KINDS, WITHOUT_BATCHES, Count, counts
 from bench.errors import BenchError
 from bench.files import RESULTS
 
 RECORDED = RESULTS / "calls.json"
 TOLERANCE = 0.03
+TOLERANCE_WITHOUT_BATCHES = 0.15
 
 _ATTEMPTS = 3
 _RAREST_SHOWN = 0.05
@@ -37,7 +38,11 @@ def main(kinds: tuple[str, ...], *, functions: bool, record: bool) -> None:
 
 
 def losses(found: dict[str, int], recorded: dict[str, int]) -> tuple[str, ...]:
-    return tuple(kind for kind, calls in found.items() if calls > recorded.get(kind, 0) * (1 + TOLERANCE))
+    return tuple(
+        kind
+        for kind, calls in found.items()
+        if calls > recorded.get(kind, 0) * (1 + (TOLERANCE_WITHOUT_BATCHES if kind in WITHOUT_BATCHES else TOLERANCE))
+    )
 
 
 def _count_and_print(kinds: tuple[str, ...], recorded: dict[str, int], with_functions: bool) -> dict[str, int]:

@@ -23,9 +23,12 @@ V2_KINDS = {f"v2.{name}.{method}": (name, method) for name in h2load.TRANSPORTS 
 WITH_PASSWORD = "v2.password.put"
 V3_KINDS = {f"v3.{name}": kind for name, kind in go_client.KINDS.items()}
 KINDS = (*V2_KINDS, WITH_PASSWORD, *V3_KINDS)
+WITHOUT_BATCHES = frozenset({"v3.lock", "v3.alone", "v3.connect", "v3.watch"})
+"""Each of these requests has turns of the event loop for itself, and their number depends on timing."""
 
 _BATCHED = {"callers": 128, "calls": REQUESTS}
 _V3_SHAPES = {
+    "v3.keep_alive": {"calls": 2 * REQUESTS},  # the last stream of each caller may end after the count
     "v3.keys": {"callers": 1, "calls": 2},
     "v3.lock": {"callers": 10, "calls": 100},
     "v3.alone": {"calls": 100},
