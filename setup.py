@@ -35,7 +35,7 @@ HOT = {
     "etcdpy/login": "credentials policy rate_limit verifier",
     "etcdpy/member": "commands data_hash events state_machine",
     "etcdpy/monitoring": "sources",
-    "etcdpy/process": "memory scheduler work",
+    "etcdpy/process": "memory record scheduler work",
     "etcdpy/protocol": "framing",
     "etcdpy/v2": "errors service state_machine",
     "etcdpy/v2/api": "counters keys parse reads render watch",

@@ -120,7 +120,7 @@ Route: TypeAlias = Callable[[Head], OneRequest | ManyRequests]
 class Method:
     """The result of a `Route`, with what else the head says about the requests."""
 
-    def __init__(self, serve: OneRequest | ManyRequests, is_gzip: bool) -> None:
-        self.is_gzip = is_gzip
+    def __init__(self, serve: OneRequest | ManyRequests, head: Head) -> None:
+        self.name, self.is_gzip = head.path.rpartition("/")[2], head.is_gzip
         self.serve: OneRequest | None = None if isinstance(serve, ManyRequests) else serve
         self.open = serve.open if isinstance(serve, ManyRequests) else None

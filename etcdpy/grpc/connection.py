@@ -18,6 +18,7 @@ from etcdpy.grpc.plain_stream import PlainStream, Port
 from etcdpy.http.direct import DirectPath
 from etcdpy.http.two_threads import Output
 from etcdpy.process import memory
+from etcdpy.process.record import MAX_AGENT_LENGTH, REFUSALS
 from etcdpy.process.scheduler import Share, Turn
 from etcdpy.protocol.framing import TRAFFIC
 from etcdpy.protocol.status import DEADLINE_EXCEEDED, UNAVAILABLE, Headers, StatusError
@@ -113,7 +114,7 @@ class Connection(Listener):
         self._last_headers: Headers = ()  # comparing headers is faster than hashing them
         self._last_method: Method | None = None
         self._unread = b""
-        self._timed_up_to = 0  # the last stream that `tick` has seen
+        self._young: list[int] = []  # the streams that need the next `tick`
         self._read_ahead = 0
         self._call_bytes = 0
         self._has_narrow_windows = False
@@ -136,6 +137,7 @@ class Connection(Listener):
         if self._has_ended:
             return
         self._keepalive.heard_at = time.monotonic()
+        self._share.bytes_in += len(data)
         if not self._outbox.is_writable:
             self._read_ahead += len(data)
         self._unread = self._unread + data if self._unread else data
@@ -228,6 +230,7 @@ class Connection(Listener):
     # HTTP/2's events.
 
     def request_received(self, stream: int, headers: Headers) -> None:
+        self._share.count_request()
         if not self._port.has_grpc or not (_USUAL_TYPE in headers or is_grpc(headers)):
             self._begin_plain(stream, headers)
             return
@@ -251,8 +254,11 @@ class Connection(Listener):
         deadline = 0.0 if timeout < 0 else self._keepalive.heard_at + timeout
         call = self._calls[stream] = Call(self._outbox, stream, method, deadline, CALL_BYTES + head_bytes)
         self._call_bytes += call.held_bytes
+        call.work.name(method.name)
         if 0 <= timeout < TICK_SECONDS:
             _start_timer(call)
+        elif deadline:
+            self._young.append(stream)
         if method.serve is None:
             self._inbox.open(call)
 
@@ -261,6 +267,7 @@ class Connection(Listener):
         headers = self._repair.restore(given)
         plain = PlainStream(self._port, self._outbox, self._inbox, stream, headers, PLAIN_BYTES + _size_of(headers))
         self._plain[stream] = plain
+        self._young.append(stream)
         self._call_bytes += plain.held_bytes
         self._limits_pings = False
         plain.route(self._path if headers == given else None)
@@ -272,7 +279,8 @@ class Connection(Listener):
         if self._repair.invalid_authority:
             value = self._repair.invalid_authority.decode("ascii", "replace")
             self._shared.warn("invalid :authority of a gRPC client ignored", self._share.address, value, logging.INFO)
-        method = Method(self._shared.route(head), head.is_gzip)
+        method = Method(self._shared.route(head), head)
+        self._share.agent = head.metadata.get(b"user-agent", b"")[:MAX_AGENT_LENGTH].decode("utf-8", "surrogateescape")
         if not self._methods:
             self._outbox.shorten_kernel_queue()
         if head_bytes <= MAX_REMEMBERED_BYTES:
@@ -331,6 +339,7 @@ class Connection(Listener):
     def connection_ended(self, error_code: int, reason: str) -> None:
         """The socket stays open for a moment: closing it with unread input would discard the last output, too."""
         if error_code != NO_ERROR:
+            REFUSALS["protocol"] += 1
             self._shared.warn("gRPC connection closed", self._share.address, reason or f"HTTP/2 error {error_code}")
         self._end()
         self._outbox.flush_soon()
@@ -348,18 +357,12 @@ class Connection(Listener):
         """Comes soon after any input. Starts the timers of the calls that are still open, and sends what may wait."""
         self._is_ticking = False
         self._outbox.flush_soon()
-        timed_up_to = self._timed_up_to
-        for call in reversed(self._calls.values()):
-            if call.id <= timed_up_to:
-                break
-            self._timed_up_to = max(self._timed_up_to, call.id)
-            if call.deadline and call.timer is None:
-                _start_timer(call)
-        for plain in reversed(self._plain.values()):
-            if plain.id <= timed_up_to:
-                break
-            self._timed_up_to = max(self._timed_up_to, plain.id)
-            plain.tick()
+        young, self._young = self._young, []
+        for stream in young:
+            if stream in self._plain:
+                self._plain[stream].tick()
+            elif stream in self._calls:
+                _start_timer(self._calls[stream])
 
     def _require_preface(self) -> None:
         if not self._has_preface:

@@ -99,6 +99,7 @@ class Inbox(Job):
         requests = self._requests.get(call.id)
         if requests is None:
             return
+        call.work.name(call.method.name)
         try:
             wants_more = self._deliver_messages(requests)
             if wants_more and call.has_all_requests and call.is_open:

@@ -165,6 +165,7 @@ class Outbox(Job):
             self.written_bytes += len(data)
         if self._ready and self.http2.window() > 0:
             self.schedule()
+        self.share.bytes_out += len(data)
         return data
 
     def _resets(self) -> bytes:
@@ -289,6 +290,7 @@ class Stream:
 
     def advance(self) -> bool:
         """Does the next step that needed room. Returns whether there may be another."""
+        self.work.name(self.work.method)
         if self._rest:
             self._queue_what_fits(self._rest)
             return True

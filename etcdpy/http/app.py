@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import time
+from http import HTTPMethod
 from typing import NamedTuple
 
 from aiohttp import web
@@ -30,6 +31,7 @@ from etcdpy.http.stream import LargeResponse, Stream
 from etcdpy.http.websocket import WebSocketHandler, wants_websocket
 from etcdpy.http.wire import HttpDate, cors_headers, encode, encode_stream_head, ends_with_connection
 from etcdpy.login.passwords import Busy
+from etcdpy.process.record import MAX_AGENT_LENGTH
 
 log = logging.getLogger(__name__)
 
@@ -48,21 +50,6 @@ class Route(NamedTuple):
     websocket: WebSocketHandler | None = None
 
 
-class Mux:
-    """Finds the route of a decoded, clean path, like Go's ServeMux."""
-
-    def __init__(self, routes: dict[str, Route]) -> None:
-        self._routes = routes
-        self._prefixes = sorted((path for path in routes if path.endswith("/")), key=len, reverse=True)
-
-    def find(self, path: str) -> Route | None:
-        route = self._routes.get(path)
-        if route is None:
-            prefix = next((prefix for prefix in self._prefixes if path.startswith(prefix)), None)
-            route = self._routes[prefix] if prefix else None
-        return route
-
-
 class App:
     """Answers the requests on one port with a handler for each path."""
 
@@ -70,7 +57,8 @@ class App:
         self, routes: dict[str, Route], guard: Guard | None = None, names_from_certificates: bool = False
     ) -> None:
         """Without a `guard`, there are no CORS headers and no checks for web pages. This is for the peer port."""
-        self._mux = Mux(routes)
+        self._routes = routes
+        self._prefixes = sorted((path for path in routes if path.endswith("/")), key=len, reverse=True)
         self.guard = guard
         self._origins = guard.origins if guard is not None else frozenset[str]()
         self._names_from_certificates = names_from_certificates
@@ -96,7 +84,7 @@ class App:
         exchange.validate_head()
         if wants_websocket(request):
             target = _target_of(exchange)
-            route = self._mux.find(target.path)
+            route = self._route(exchange, target.path)
             if route is not None and route.websocket is not None:
                 refusal = self._refusal(exchange, "POST", route)  # browsers apply no CORS to websockets
                 if refusal is not None:
@@ -119,9 +107,18 @@ class App:
             return Response(417, "", close=True), ""
         if target.path == "*" and incoming.method == "OPTIONS":
             return Response(200, ""), ""
-        route = self._mux.find(target.path)
+        route = self._route(incoming, target.path)
         answer = self._refusal(incoming, incoming.method, route) or await self._handle(incoming, target, route)
         return answer, self._cors(incoming, route)
+
+    def _route(self, incoming: Incoming, path: str) -> Route | None:
+        """Also notes the request in its connection's record. A client can't make up names of methods there."""
+        if path not in self._routes:
+            path = next((prefix for prefix in self._prefixes if path.startswith(prefix)), "")
+        work, verb = incoming.work, incoming.method if incoming.method in HTTPMethod.__members__ else "*"
+        work.name(f"{verb} {path.rstrip('/') or '/'}")
+        work.share.agent = incoming.headers.get("User-Agent", "")[:MAX_AGENT_LENGTH]
+        return self._routes.get(path)
 
     def _cors(self, incoming: Incoming, route: Route | None) -> str:
         if route is not None and route.is_secret:
@@ -150,7 +147,7 @@ class App:
         if path == "*":
             return Response(400, "", close=True)
         if method != "CONNECT" and (clean := clean_path(path)) != path:
-            meant = self._mux.find(clean)
+            meant = self._route(incoming, clean)
             return redirect_response(method, clean, query, meant.redirect_status if meant else 301)
         if route is None:
             return NOT_FOUND

@@ -20,6 +20,7 @@ from etcdpy.http.request import BadRequest
 from etcdpy.http.request_line import MAX_PARSED_LINE_BYTES, RequestLine, rewrite
 from etcdpy.http.stalls import StallTimer
 from etcdpy.http.wire import Framing, bare_error
+from etcdpy.process.record import REFUSALS
 from etcdpy.process.scheduler import TASK_SECONDS, Share, Turn
 from etcdpy.process.work import Work
 
@@ -108,6 +109,7 @@ class Exchange(Incoming):
     def write(self, data: bytes) -> None:
         transport = self.transport  # an attribute, to be fast: one event may go to thousands of clients
         if transport is not None and not transport.is_closing():
+            self.work.share.bytes_out += len(data)
             transport.write(data)
 
     @property
@@ -149,6 +151,7 @@ class Connection(web.RequestHandler):
         "_head",
         "_head_deadline",
         "_is_answering",
+        "_is_client",
         "_is_paused",
         "_is_stream",
         "_is_websocket",
@@ -163,7 +166,7 @@ class Connection(web.RequestHandler):
         super().__init__(server, **kwargs)
         self.share = Share() if lane is None else lane.share
         self._turn = Turn(self.share, self._feed)
-        self._lane = lane
+        self._lane, self._is_client = lane, server.is_for_clients
         self._has_answered = False
         self._received = bytearray()
         self._is_paused = False
@@ -177,11 +180,12 @@ class Connection(web.RequestHandler):
         self._is_websocket = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.share.connect(cast(asyncio.Transport, transport), self.force_close)
+        self.share.connect(cast(asyncio.Transport, transport), self.force_close, self._is_client)
         super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
         if data:
+            self.share.bytes_in += len(data)
             self._received += data
             self._feed()
         else:  # aiohttp asks to continue with its buffered data
@@ -197,6 +201,7 @@ class Connection(web.RequestHandler):
             if self._received and self._body.is_complete and not self._is_answering:
                 self._begin_request()
         except BadRequest as refusal:
+            REFUSALS["protocol"] += 1
             if self.transport is not None:
                 self.transport.write(refusal.answer)
             self.force_close()
@@ -225,6 +230,7 @@ class Connection(web.RequestHandler):
         if self._turn.is_queued or not self.share.has_turn():
             self._turn.schedule()
         elif self._feed_head():
+            self.share.count_request()
             self.share.charge(TASK_SECONDS)
             self._feed_body()
 
@@ -235,7 +241,7 @@ class Connection(web.RequestHandler):
         end = self._head.end(self._received) if self._received else 0
         if not end:
             if self._head_deadline is None:
-                self._head_deadline = asyncio.get_running_loop().call_later(HEAD_SECONDS, self.force_close)
+                self._head_deadline = asyncio.get_running_loop().call_later(HEAD_SECONDS, self._head_is_late)
             return False
         self._cancel_head_deadline()
         if self._has_answered and self._hands_back(end):
@@ -256,7 +262,7 @@ class Connection(web.RequestHandler):
         if self._close or lane.find(bytes(self._received[:head_bytes]), head_bytes - 4) is None:
             return False
         data, self.transport = bytes(self._received), None
-        self.connection_lost(None)
+        self._leave(None)
         transport.resume_reading()
         lane.take_back(data)
         return True
@@ -296,9 +302,12 @@ class Connection(web.RequestHandler):
         super().force_close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        self._leave(exc)
+        self.share.disconnect()
+
+    def _leave(self, exc: BaseException | None) -> None:
         self._cancel_head_deadline()
         self._turn.close()
-        self.share.disconnect()
         super().connection_lost(exc)
 
     def stream_begins(self) -> None:
@@ -328,6 +337,10 @@ class Connection(web.RequestHandler):
         self._is_answering, self._has_answered = False, True
         self._feed()
 
+    def _head_is_late(self) -> None:
+        REFUSALS["stalled"] += 1
+        self.force_close()
+
     def _cancel_head_deadline(self) -> None:
         if self._head_deadline is not None:
             self._head_deadline.cancel()
@@ -356,8 +369,11 @@ class Connection(web.RequestHandler):
 class Server(web.Server):
     """Creates a `Connection` for each client."""
 
-    def __init__(self, handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]) -> None:
-        """The handler is cancelled when its client disconnects."""
+    def __init__(
+        self, handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]], clients: bool = True
+    ) -> None:
+        """The handler is cancelled when its client disconnects. With `clients`, the connections count as clients."""
+        self.is_for_clients = clients
         super().__init__(handler, handler_cancellation=True)
 
     def __call__(self, lane: FastLane | None = None) -> web.RequestHandler:

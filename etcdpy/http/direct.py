@@ -14,6 +14,7 @@ from typing import Final, TypeAlias
 from etcdpy.golang.path import BadEscape, clean_path, unescape
 from etcdpy.http.guard import Guard
 from etcdpy.login.credentials import NO_CREDENTIALS, Credentials
+from etcdpy.process.record import MAX_AGENT_LENGTH
 from etcdpy.process.scheduler import Share
 from etcdpy.process.work import Work
 
@@ -34,11 +35,11 @@ MAX_REMEMBERED: Final = 4096
 MAX_REMEMBERED_OWN: Final = 8
 MAX_REMEMBERED_BYTES: Final = 1024
 
-_USED: Final = b"host|connection|content-type|content-length|authorization"
+_USED: Final = b"host|connection|content-type|content-length|authorization|user-agent"
 _FOR_APP: Final = b"transfer-encoding|expect|upgrade|origin|sec-fetch-site|grpc-timeout|grpc-metadata-hasleader"
 MEANINGFUL: Final = (*_USED.split(b"|"), *_FOR_APP.split(b"|"), b"grpc-metadata-token")
 
-_KEPT: Final = b"|user-agent|accept|accept-encoding"
+_KEPT: Final = b"|accept|accept-encoding"
 """Constant headers stay, so that those of a client without a proxy are remembered as they come."""
 _NAME: Final = rb"[-!#$%&'*+.^`|~\w]++"
 _VALUE: Final = rb":([\t -~\x80-\xff]*+)(?=\r\n[!-~]|\Z)"
@@ -57,6 +58,7 @@ class _Headers:
         self.host, self.authorization = values.get(b"host", b""), values.get(b"authorization", b"")
         self.content_length = int(length) if length.isdigit() and len(length) < 10 else -1
         self.content_type = None if content_type is None else content_type.decode("utf-8", "surrogateescape")
+        self.agent = values.get(b"user-agent", b"")[:MAX_AGENT_LENGTH].decode("utf-8", "surrogateescape")
         is_valid = len(values) == lines.count(b"\n") and _HOST.fullmatch(self.host) is not None
         stays_open = values.get(b"connection", b"keep-alive").lower() == b"keep-alive"
         self.is_simple = is_valid and stays_open and 0 <= self.content_length <= max_body_bytes
@@ -104,7 +106,7 @@ class DirectPath:
             return None
         if headers.host != self._safe_host and not routes.guard.allows_host(headers.host.decode(), share):
             return None
-        self._safe_host, self.content_length = headers.host, headers.content_length
+        self._safe_host, self.content_length, share.agent = headers.host, headers.content_length, headers.agent
         if self.credentials is NO_CREDENTIALS or headers.authorization != self.credentials.authorization:
             common_name = share.common_name if routes.names_from_certificates else None
             self.credentials = Credentials(headers.authorization, common_name, share.address)

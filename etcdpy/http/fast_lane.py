@@ -145,6 +145,7 @@ class FastLane:
         self.share.connect(self._transport, self.force_close)
 
     def data_received(self, data: bytes) -> None:
+        self.share.bytes_in += len(data)
         self._buffer = self._buffer + data if self._buffer else data
         if self._busy or not self._is_writable:
             if len(self._buffer) > MAX_BUFFERED_BYTES and not self._is_paused:
@@ -192,12 +193,15 @@ class FastLane:
 
     def _run(self) -> None:
         """Answers the requests in the buffer, until one is incomplete or must wait for the cluster."""
-        self._running = True
-        while self._buffer and not self._busy and self._is_writable:
-            if not self.share.has_turn():
-                self._wait_for_turn()
-            elif not self._begin_next():
-                break
+        self._running, before = True, self.share.records.switch(self.share)
+        try:
+            while self._buffer and not self._busy and self._is_writable:
+                if not self.share.has_turn():
+                    self._wait_for_turn()
+                elif not self._begin_next():
+                    break
+        finally:
+            self.share.records.switch(before)
         self._running = False
         if self._deadline is None and self._buffer and not self._busy and self._is_writable:
             self._deadline = asyncio.get_running_loop().call_later(BODY_SECONDS, self._hand_over)
@@ -219,6 +223,7 @@ class FastLane:
         self._clear_deadline()
         self._busy = True
         self._buffer = buffer[end:]
+        self.share.count_request()
         self._work = Work(self.share)
         answer(buffer[blank_line + 4 : end], self._path.credentials, self._work, self._reply)
         return True
@@ -232,7 +237,7 @@ class FastLane:
 
     def _reply(self, answer: object) -> None:
         if type(answer) is Response and not self._transport.is_closing():
-            self._lane.write(self._output, encode(answer, self._lane.date(), self._lane.framing))
+            self._write(encode(answer, self._lane.date(), self._lane.framing))
             self._work.end()
             self._busy = False
             if not self._running:
@@ -240,19 +245,21 @@ class FastLane:
         elif isinstance(answer, LongPoll):
             self._begin_poll(answer)
         elif isinstance(answer, LargeResponse) and not self._transport.is_closing():
-            lane = self._lane
-            lane.write(self._output, encode_stream_head(200, answer.headers, lane.date(), lane.framing))
-            self._chunks, self._turn.kind = answer.chunks(lane.framing), LARGE
+            self._write(encode_stream_head(200, answer.headers, self._lane.date(), self._lane.framing))
+            self._chunks, self._turn.kind = answer.chunks(self._lane.framing), LARGE
             self._turn.schedule()
+
+    def _write(self, data: bytes) -> None:
+        self.share.bytes_out += len(data)
+        self._lane.write(self._output, data)
 
     def _begin_poll(self, poll: LongPoll) -> None:
         if self._transport.is_closing():
             poll.close()
             return
-        lane = self._lane
-        lane.write(self._output, encode_stream_head(200, poll.headers, lane.date(), lane.framing))
+        self._write(encode_stream_head(200, poll.headers, self._lane.date(), self._lane.framing))
         self._poll = poll
-        poll.wait(lane.framing, self._finish_poll)
+        poll.wait(self._lane.framing, self._finish_poll)
         self._limit_poll()
 
     def _limit_poll(self) -> None:
@@ -267,7 +274,7 @@ class FastLane:
     def _finish_poll(self, rest: bytes, is_complete: bool) -> None:
         if self._transport.is_closing():
             return
-        self._lane.write(self._output, rest)
+        self._write(rest)
         self._close_poll()
         if not is_complete:
             self.close()
@@ -305,6 +312,7 @@ class FastLane:
             self._transport.abort()
             return False
         if data is not None:
+            self.share.bytes_out += len(data)
             self._transport.write(data)
             return False
         self._chunks, self._turn.kind = None, SMALL
@@ -350,6 +358,7 @@ class FastLane:
         transport.set_protocol(slow_lane)
         slow_lane.connection_made(transport)
         self._resume_reading()
+        self.share.bytes_in -= len(data)  # they are received again
         slow_lane.data_received(data)
         if self._has_ended and not slow_lane.eof_received():
             transport.close()

@@ -11,6 +11,7 @@ from multidict import MultiMapping
 
 from etcdpy.http.request import BadRequest, BodyTooLarge
 from etcdpy.process.memory import PROGRESS_BYTES
+from etcdpy.process.record import REFUSALS
 from etcdpy.process.work import Work
 
 BODY_GRACE_SECONDS = 10.0
@@ -55,6 +56,7 @@ class Incoming:
                 async with asyncio.timeout_at(begun + BODY_GRACE_SECONDS + len(body) / BODY_BYTES_PER_SECOND):
                     piece = await self.next_piece()
             except TimeoutError:
+                REFUSALS["stalled"] += 1
                 raise BadRequest("408 Request Timeout") from None
             body += piece
             if not piece or len(body) == self.content_length:

@@ -10,6 +10,7 @@ import termios
 from collections.abc import Callable
 
 from etcdpy.process import memory
+from etcdpy.process.record import REFUSALS
 
 BYTES_PER_PERIOD = 256 << 10
 MAX_PERIODS = 30
@@ -34,6 +35,7 @@ class StallTimer:
         state = self._progress(), self._transport.get_write_buffer_size(), unsent, taken
         periods = periods + 1 if state == before else 0
         if periods > min(taken // BYTES_PER_PERIOD, MAX_PERIODS):
+            REFUSALS["stalled"] += 1
             self._on_stalled()
         else:
             self._timer = asyncio.get_running_loop().call_later(memory.STALL_SECONDS, self._tick, state, periods)

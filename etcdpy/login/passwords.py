@@ -16,6 +16,7 @@ from typing import TypeVar
 import bcrypt
 
 from etcdpy.login.fair_queue import FairQueue
+from etcdpy.process.record import REFUSALS
 
 MAX_PASSWORD_BYTES = 72
 MAX_WAITING = 1024
@@ -69,6 +70,7 @@ class Passwords:
     ) -> Result:
         turns = self._queue
         if turns.waiting >= MAX_WAITING or turns.waiting_in(address) >= MAX_WAITING_PER_ADDRESS:
+            REFUSALS["logins"] += 1
             raise Busy
         loop = asyncio.get_running_loop()
         turn: asyncio.Future[None] = loop.create_future()

@@ -23,6 +23,7 @@ from etcdpy.http.guard import Guard, own_host_names
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response, message_response
 from etcdpy.login.policy import Policy, Users
+from etcdpy.member.client_metrics import ClientMetrics
 from etcdpy.member.held_metrics import HeldMetrics
 from etcdpy.member.log_feed import LogFeed
 from etcdpy.member.snapshot_download import SnapshotDownload
@@ -112,7 +113,13 @@ def open_ports(
     )
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
     metrics = exposition(
-        v2.metrics, v3.metrics, health, MemberMetrics(cluster, sources), connections, HeldMetrics(machine)
+        v2.metrics,
+        v3.metrics,
+        health,
+        MemberMetrics(cluster, sources),
+        connections,
+        HeldMetrics(machine),
+        ClientMetrics(),
     )
     feed = LogFeed(log, cluster.node, machine, policy, v2.gate, download.sender) if log else None
     routes = {
@@ -207,7 +214,7 @@ def _peer_port(
         "/version": Route(("GET",), info.version),
         probing.PATH: Route(("GET",), probing.answer_probe),
     }
-    server = Server(raft(App(pages).serve))
+    server = Server(raft(App(pages).serve), clients=False)
     return Listener(server, partial(server.shutdown, CLOSE_SECONDS))
 
 

@@ -21,13 +21,14 @@ from etcdpy.process.descriptors import limit
 from etcdpy.process.listening import BACKLOG as BACKLOG
 from etcdpy.process.listening import KEEP_ALIVE_SECONDS as KEEP_ALIVE_SECONDS
 from etcdpy.process.listening import Address, Listening, address_of, bind, other_wildcard
+from etcdpy.process.record import REFUSALS
 from etcdpy.process.scheduler import Share
 from etcdpy.process.silent import FirstByte, SilentConnections
 from etcdpy.process.work import Work
 
 ACCEPTED_PER_TURN = 64
 RETRY_SECONDS = 0.1
-HANDSHAKE_CPU_SECONDS = 0.001
+HANDSHAKE_CPU_SECONDS = 0.004
 TLS_HANDSHAKE = b"\x16"
 """The first byte of a TLS connection: the type of its first record."""
 
@@ -138,6 +139,7 @@ class _Port:
                 loop.call_later(RETRY_SECONDS, self._accept_later)
                 return
             if client.fileno() >= self._descriptors:
+                REFUSALS["descriptors"] += 1
                 client.close()
                 continue
             client.setblocking(False)

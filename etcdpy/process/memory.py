@@ -16,6 +16,8 @@ from operator import attrgetter
 from time import monotonic
 from typing import Final
 
+from etcdpy.process.record import REFUSALS, Record
+
 UNCOUNTED_BYTES: Final = 1 << 10
 """So much needs no reservation."""
 SMALL_BYTES: Final = 16 << 10
@@ -46,7 +48,7 @@ SLOW_LINK_BYTES_PER_SECOND: Final = 100_000
 class Reservation:
     """`on_granted` is None as soon as it holds its bytes."""
 
-    def __init__(self, pool: Pool, owner: object, size: int) -> None:
+    def __init__(self, pool: Pool, owner: Record, size: int) -> None:
         self.owner = owner
         self.size = size
         self.on_granted: Callable[[], object] | None = None
@@ -82,14 +84,14 @@ class Pool:
 
     def __init__(self) -> None:
         self.total = 0
-        self._held: dict[object, int] = {}
+        self._held: dict[Record, int] = {}
         self._granted: set[Reservation] = set()
-        self._waiting: dict[object, OrderedDict[Reservation, None]] = {}
+        self._waiting: dict[Record, OrderedDict[Reservation, None]] = {}
         self._is_full = False  # somebody waits because of the member's limit
         self._is_due = False
         self._is_watching = False
 
-    def reserve(self, owner: object, size: int, on_granted: Callable[[], object]) -> Reservation:
+    def reserve(self, owner: Record, size: int, on_granted: Callable[[], object]) -> Reservation:
         """Calls `on_granted` later, unless the result `is_granted` at once."""
         reservation = Reservation(self, owner, min(size, MEMBER_BYTES))
         is_free = self._held.get(owner, 0) + size <= FREE_BYTES
@@ -97,14 +99,16 @@ class Pool:
             self._grant(reservation)
         else:
             reservation.on_granted = on_granted
+            owner.throttle("memory")
             self._waiting.setdefault(owner, OrderedDict())[reservation] = None
             self._grant_soon()
         return reservation
 
-    def reserve_now(self, owner: object, size: int) -> Reservation | None:
+    def reserve_now(self, owner: Record, size: int) -> Reservation | None:
         """None if there is no room."""
         reservation = Reservation(self, owner, size)
         if not self._fits(reservation):
+            REFUSALS["memory"] += 1
             return None
         self._grant(reservation)
         return reservation
@@ -156,7 +160,7 @@ class Pool:
             self._is_watching = True
             asyncio.get_running_loop().call_later(STALL_SECONDS / 10, self._end_stalled)
 
-    def _grant_next(self, owner: object) -> bool:
+    def _grant_next(self, owner: Record) -> bool:
         """The owner goes to the end of the line. Once the pool is full, only first reservations overtake."""
         queue = self._waiting.get(owner)
         if queue is None:
@@ -175,7 +179,7 @@ class Pool:
 
     def _end_stalled(self) -> None:
         self._is_watching = False
-        in_the_way: dict[object, list[Reservation]] = {}
+        in_the_way: dict[Record, list[Reservation]] = {}
         for reservation in self._granted:
             if reservation.on_stalled is not None and (self._is_full or reservation.owner in self._waiting):
                 in_the_way.setdefault(reservation.owner, []).append(reservation)
@@ -183,6 +187,7 @@ class Pool:
             stalled_at = monotonic() - _patience(reservations)
             for reservation in reservations:
                 if reservation.on_stalled is not None and reservation.progress_at < stalled_at:
+                    REFUSALS["stalled"] += 1
                     reservation.on_stalled()
         self._grant_soon()
 
@@ -194,23 +199,15 @@ def _patience(of_one_connection: list[Reservation]) -> float:
     return max(STALL_SECONDS, needed_bytes / SLOW_LINK_BYTES_PER_SECOND)
 
 
-class Holder:
-    """A connection, with its bytes that have no reservation. `close` frees them."""
-
-    def __init__(self) -> None:
-        self.held_bytes = 0
-        self.close: Callable[[], object] = bool
-
-
 class Buffers:
     """Above the limit, the connection is closed that holds most, or `by_age` the one that has waited longest."""
 
     def __init__(self, by_age: bool) -> None:
         self.total = 0
         self._by_age = by_age
-        self._holders: dict[Holder, None] = {}
+        self._holders: dict[Record, None] = {}
 
-    def update(self, holder: Holder, size: int) -> None:
+    def update(self, holder: Record, size: int) -> None:
         self.total += size - holder.held_bytes
         holder.held_bytes, holders = size, self._holders
         if not size:
@@ -219,6 +216,7 @@ class Buffers:
         holders[holder] = None
         while self.total > (UNPARSED_BYTES if self._by_age else QUEUED_BYTES):
             chosen = next(iter(holders)) if self._by_age else max(holders, key=attrgetter("held_bytes"))
+            REFUSALS["memory"] += 1
             chosen.close()
             self.update(chosen, 0)
 

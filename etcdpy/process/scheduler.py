@@ -29,7 +29,8 @@ from typing import Final
 from weakref import WeakKeyDictionary
 
 from cluster.tls.certificate import common_name
-from etcdpy.process.memory import Holder, Memory
+from etcdpy.process.memory import Memory
+from etcdpy.process.record import Record, Records
 
 log = logging.getLogger(__name__)
 
@@ -64,6 +65,7 @@ class Job:
         self.kind = kind
         self.is_of_socket = is_of_socket
         self.is_queued = False
+        self.method = "" if is_of_socket else share.method
 
     def step(self) -> bool:
         """Does some work, and more while `share.has_turn()`. Returns whether any is left."""
@@ -76,12 +78,16 @@ class Job:
 
     def run(self, has_turn: bool = False) -> None:
         """Begins at once if there is time."""
+        share = self.share
+        before = share.records.switch(share)
+        share.method = self.method or share.method
         try:
-            if not self.is_queued and (not (has_turn or self.share.has_turn()) or self.step()):
+            if not self.is_queued and (not (has_turn or share.has_turn()) or self.step()):
                 self.schedule()
         except Exception:  # a bug in one job must not stop all others
             log.exception("unhandled exception in a job")
             asyncio.get_running_loop().call_soon(self.fail)
+        share.records.switch(before)
 
     def schedule(self) -> None:
         """Begins later. This is safe in the middle of a change."""
@@ -105,23 +111,24 @@ class Turn(Job):
         self._work = None
 
 
-class Share(Holder):
-    """The record of one connection: who its client is, and what it costs. Create it in the running event loop."""
+class Share(Record):
+    """A connection's record, with its part of the event loop and of memory. Create it in the running event loop."""
 
     def __init__(self) -> None:
         super().__init__()
         self.transport: asyncio.Transport | None = None
-        self.address = ""  # the client's host, unless it uses a Unix socket
         self.common_name: str | None = None  # in its verified certificate
         self.has_tls = self.is_loopback = False
         self._scheduler = _scheduler_of(asyncio.get_running_loop())
         self._jobs: list[_Jobs | None] = [None, None, None]
-        self.memory = self._scheduler.memory
-        self.requests = 0  # the recent ones
+        self.memory, self.records = self._scheduler.memory, self._scheduler.records
+        self.recent_requests = 0
         self.request_seconds = UNKNOWN_SECONDS  # their time in the lane for small jobs
         self._hung_up_at = 0.0
 
-    def connect(self, transport: asyncio.Transport, close: Callable[[], object]) -> None:
+    def connect(self, transport: asyncio.Transport, close: Callable[[], object], is_client: bool = True) -> None:
+        if is_client:
+            self.records.open.add(self)
         peer, own, certificate = [transport.get_extra_info(name) for name in ("peername", "sockname", "peercert")]
         self.transport, self.close = transport, close
         self.address = str(peer[0]) if isinstance(peer, tuple) else ""
@@ -132,6 +139,10 @@ class Share(Holder):
     def disconnect(self) -> None:
         """Without reference cycles, the connection's memory is free at once."""
         self.transport, self.close = None, bool
+        if self in self.records.open:
+            self.records.open.remove(self)
+            for on_closed in self.records.on_closed:
+                on_closed(self)
 
     def hang_up(self) -> None:
         """The client has closed its sending side. Only a write would show whether it still waits for a response."""
@@ -143,16 +154,25 @@ class Share(Holder):
 
     def count_request(self) -> None:
         self.requests += 1
-        if self.requests == 2 * REMEMBERED_STEPS:
-            self.requests, self.request_seconds = REMEMBERED_STEPS, self.request_seconds / 2
+        self.recent_requests += 1
+        if self.recent_requests == 2 * REMEMBERED_STEPS:
+            self.recent_requests, self.request_seconds = REMEMBERED_STEPS, self.request_seconds / 2
 
     def has_turn(self) -> bool:
         """Whether to work now. Otherwise the work must become a job, or return from its step."""
-        return self._scheduler.has_time()
+        scheduler = self._scheduler
+        now: float = monotonic()
+        if not scheduler.has_budget:
+            scheduler.wake()
+            scheduler.turn_ends = now + BUDGET_SECONDS
+        if now >= scheduler.turn_ends:
+            self.throttle("cpu")
+        return now < scheduler.turn_ends
 
     def charge(self, seconds: float) -> None:
         """Counts work that this step causes elsewhere, such as in a task that it wakes."""
         self._scheduler.charge(seconds)
+        self.methods[self.method] = self.methods.get(self.method, 0.0) + seconds
 
     def add(self, job: Job) -> None:
         jobs = self._jobs[job.kind]
@@ -205,7 +225,7 @@ class _Jobs:
     def _expected_seconds(self, job: Job) -> float:
         """Large jobs simply take turns."""
         if self._lane.kind == SMALL:
-            return max(self.seconds, job.share.request_seconds / max(job.share.requests, 1))
+            return max(self.seconds, job.share.request_seconds / max(job.share.recent_requests, 1))
         return self.seconds if self._lane.kind == LIVE else 0.0
 
 
@@ -280,35 +300,27 @@ class _Lane:
 class _Scheduler:
     def __init__(self) -> None:
         self.lanes = [_Lane(LIVE), _Lane(SMALL), _Lane(LARGE)]
-        self.memory = Memory()
-        self._has_budget = False  # then `_next_iteration` is due
+        self.memory, self.records = Memory(), Records()
+        self.has_budget = False  # then `_next_iteration` is due
         self._is_in_step = False
         self._budget_ends = 0.0
-        self._turn_ends = 0.0  # work that is no job may begin until then
+        self.turn_ends = 0.0  # work that is no job may begin until then
         self._charged = 0.0
         self._pause_begins = 0.0
         self._pause_ends = 0.0
 
-    def has_time(self) -> bool:
-        now: float = monotonic()
-        if not self._has_budget:
-            self._has_budget = True
-            self._turn_ends = now + BUDGET_SECONDS
-            asyncio.get_running_loop().call_soon(self._next_iteration)
-        return now < self._turn_ends
-
     def charge(self, seconds: float) -> None:
-        self._turn_ends -= seconds
+        self.turn_ends -= seconds
         self._budget_ends -= seconds
         self._charged += seconds
 
     def wake(self) -> None:
         """Nobody overtakes the jobs."""
-        if not self._has_budget:
-            self._has_budget = True
+        if not self.has_budget:
+            self.has_budget = True
             asyncio.get_running_loop().call_soon(self._next_iteration)
         if not self._is_in_step:
-            self._turn_ends = 0.0
+            self.turn_ends = 0.0
 
     @property
     def _has_jobs(self) -> bool:
@@ -317,7 +329,7 @@ class _Scheduler:
     def _next_iteration(self) -> None:
         """Each lane may use half of the budget that is left. What is left in the end goes round again."""
         if not self._has_jobs:
-            self._has_budget = False
+            self.has_budget = False
             return
         self._budget_ends = monotonic() + BUDGET_SECONDS
         self._is_in_step = True
@@ -329,7 +341,7 @@ class _Scheduler:
                 self._serve(kind, 0.0)
         self._is_in_step = False
         loop = asyncio.get_running_loop()
-        self._turn_ends = 0.0 if self._has_jobs else self._budget_ends
+        self.turn_ends = 0.0 if self._has_jobs else self._budget_ends
         if not self._has_jobs:
             loop.call_soon(self._next_iteration)
         elif steps:
@@ -349,7 +361,7 @@ class _Scheduler:
             jobs = lane.take_last(self._pause_begins) if is_paused else lane.take()
             if jobs is None:
                 return steps
-            self._turn_ends, self._charged = now + STEP_SECONDS, 0.0
+            self.turn_ends, self._charged = now + STEP_SECONDS, 0.0
             job = jobs.take()
             job.is_queued = False
             job.run(True)

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import cast
 
 from cluster.tls.contexts import ProtocolFactory
+from etcdpy.process.record import REFUSALS
 
 SILENT_SECONDS = 60.0
 
@@ -38,6 +39,7 @@ class SilentConnections:
     def close_oldest(self) -> None:
         if self._waiting:
             _, close = self._waiting.pop(next(iter(self._waiting)))
+            REFUSALS["silent"] += 1
             close()
 
     def close_all(self) -> None:
@@ -80,6 +82,7 @@ class FirstByte(asyncio.Protocol):
         if transport.get_extra_info("socket").fileno() < self._descriptors:
             self._silent.add(self, self._transport.abort)
         else:
+            REFUSALS["descriptors"] += 1
             self._transport.abort()
 
     def data_received(self, data: bytes) -> None:

@@ -23,12 +23,18 @@ class Work:
     """The transport creates it for a call, and calls `end` when the response is sent or the client has left."""
 
     def __init__(self, share: Share) -> None:
-        share.count_request()
-        self.share = share
+        self.share, self.method = share, share.method
         self.has_ended = False
         self._pending: Cancellable | None = None  # most calls have one, and so need no list
         self._more_pending: list[Cancellable] | None = None
         self._reservations: list[Reservation] | None = None
+
+    def name(self, method: str) -> None:
+        """The CPU time from now on, and that of the call's jobs, is this method's."""
+        self.method, share = method, self.share
+        if method != share.method:
+            share.records.switch(share.records.running)
+            share.method = method
 
     def end(self) -> None:
         """May be called twice."""
@@ -86,11 +92,12 @@ class Work:
 
     async def in_turn(self, step: Callable[[], T], kind: int = SMALL) -> T:
         """For work that can't be divided."""
-        return step() if self.share.has_turn() else await self.finish(one_step(step), kind)
+        return await self.finish(one_step(step), kind)
 
     async def turn(self) -> None:
         """For a loop whose rounds are cheap."""
-        await self.in_turn(bool)
+        if not self.share.has_turn():
+            await self.in_turn(bool)
 
     # Memory
 
@@ -149,7 +156,7 @@ class Work:
 class _Steps(Job):
     def __init__(self, work: Work, steps: Iterator[object], done: Callable[[Any], object], kind: int) -> None:
         super().__init__(work.share, kind)
-        self.is_wanted = True
+        self.is_wanted, self.method = True, work.method
         self._work = work
         self._steps = steps
         self._done = done

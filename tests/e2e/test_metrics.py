@@ -66,7 +66,7 @@ def test_a_member_that_stood_still(cluster: Cluster) -> None:
     writing.join()
     assert total(leader, "etcd_server_slow_apply_total") >= 1
     # The warning is not repeated at once, and a slow disk may have caused it for an earlier write.
-    warning = r"request took too long method=PUT key=/a request_size=\d remote=\S+ took=\d+\.\d+s expected=0\.1s\n"
+    warning = r"request took too long method=PUT key=/a request_size=\d remote=\S.* took=\d+\.\d+s expected=0\.1s\n"
     eventually(lambda: re.search(warning, leader.log_text), "warning")
     rises(paused, "etcdpy_event_loop_lag_seconds", 0.25)
     warning = r"the event loop was blocked took=\d\.\d+s expected=0\.25s\n"

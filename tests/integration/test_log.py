@@ -104,7 +104,8 @@ def test_slow_requests_have_one_line_with_method_and_size(name, request_, expect
     in_process.run(tmp_path, scenario, size=1, bcrypt_cost=4)
     (fields,) = logged("v3 request took too long")
     assert fields.pop("method").endswith(f"/{name}")
-    assert {name: value for name, value in fields.items() if name not in ("took", "expected")} == expected
+    assert fields.pop("remote") == "127.0.0.1"
+    assert {name: value for name, value in fields.items() if name not in ("took", "expected", "agent")} == expected
 
 
 @pytest.mark.parametrize(

@@ -40,6 +40,7 @@ Reply = Callable[[Response | LargeResponse | Watch], None]
 """Receives a response, or a watch that is allowed."""
 
 _READS: Final = frozenset(("GET", "HEAD"))
+_NAMES: Final = {method: f"{method} {KEYS_PREFIX}" for method in (*_READS, "PUT", "POST", "DELETE")}
 _QUORUM_GET: Final = "QGET"
 """The name of the method in etcd's metrics."""
 _WITH_PASSWORD_SINCE: Final = Version(0, 3)
@@ -125,6 +126,7 @@ class Keys:
 
     def perform(self, method: str, request: KeysRequest, reply: Reply, credentials: Credentials, work: Work) -> None:
         """Answers a parsed request, if it is allowed."""
+        work.name(_NAMES[method])
         if not self._auth.enabled:
             self._perform(method, request, reply, None, credentials, work)
             return
@@ -149,6 +151,7 @@ class Keys:
         if isinstance(user, Unknown):
             reply(too_many_logins())
             return
+        work.share.user = user or work.share.user
         access = Access(user or "", request.key, request.recursive, method not in _READS)
         if user is None or not self._access_control.allows(access):
             if self._audit and access.write:
@@ -249,7 +252,7 @@ class Keys:
         counters, seconds = self._counters, time.monotonic() - begun
         if seconds > SLOW_SECONDS:
             size = len(request.key) + len(getattr(request.operation, "value", None) or "")
-            counters.slow.add(seconds, method=method, key=request.key, request_size=size, remote=work.share.address)
+            counters.slow.add(seconds, work.share.log_fields, method=method, key=request.key, request_size=size)
         if type(result) is Event:
             counters.durations[method].observe(seconds)
             node = self._service.node

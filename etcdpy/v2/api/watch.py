@@ -42,6 +42,7 @@ class WatchPoll(LongPoll):
         self._store = service.store
         self._watcher: Watcher = service.watch(watch, self._on_event, self._on_closed)
         self._forget = access_control.watch_over(watch.access, self._on_closed)
+        work.share.watches += 1
         super().__init__(_headers(service, self._watcher))
 
     def wait(self, framing: Framing, finish: Finish) -> None:
@@ -51,6 +52,7 @@ class WatchPoll(LongPoll):
 
     def close(self) -> None:
         self._finish = None
+        self._work.share.watches -= 1
         self._forget()
         self._store.unwatch(self._watcher)
 
@@ -100,6 +102,7 @@ class WatchStream(Job):
         self._client = client
         self._framing = framing
         forget = self._access_control.watch_over(self._access, self._revoke)
+        self.share.watches += 1
         try:
             self._watcher.resume()
             while not self._ended:
@@ -110,6 +113,7 @@ class WatchStream(Job):
                     self.schedule()
         finally:
             self._ended = True
+            self.share.watches -= 1
             forget()
             self._store.unwatch(self._watcher)
         return False

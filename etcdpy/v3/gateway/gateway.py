@@ -65,9 +65,10 @@ class Gateway:
     # Without a task
 
     def _answer_directly(self, method: Method) -> Answer:
-        codec = codec_of(method.request)
+        codec, name = codec_of(method.request), method.path.rpartition("/")[2]
 
         def answer(body: bytes, credentials: Credentials, work: Work, reply: Reply) -> None:
+            work.name(name)
             token = credentials.authorization.decode("utf-8", "surrogateescape")
             call = Call(token, credentials.common_name, credentials.address, False, True, work=work)
             try:

@@ -80,6 +80,7 @@ class Access:
             return call
         user = await self.v2_administrator(credentials_of(call))
         call = call.copy()
+        call.work.share.user = user or call.work.share.user
         call.v2_login = self._v2_logins.login_of(user) if user else None
         return call
 
@@ -99,10 +100,14 @@ class Access:
                 raise RequestError(ONLY_V2_ROOT)
             return None
         if call.token is None and call.common_name and not call.is_gateway:
-            return Caller(call.common_name, self._auth.revision)
-        if call.login is not None:
-            return self._lasting_caller(call.token, call.login)
-        return self.tokens.caller_of(call.token)
+            caller: Caller | None = Caller(call.common_name, self._auth.revision)
+        elif call.login is not None:
+            caller = self._lasting_caller(call.token, call.login)
+        else:
+            caller = self.tokens.caller_of(call.token)
+        if caller is not None:
+            call.work.share.user = caller.user
+        return caller
 
     def _lasting_caller(self, token: str | None, login: LastingLogin) -> Caller | None:
         """Uses the token as long as it is accepted, because each use extends its TTL."""

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from etcdpy.histogram import REQUEST_BUCKETS, RPC_BUCKETS, Histogram
 from etcdpy.process.limited_warnings import SlowWarning
+from etcdpy.process.record import Record
 from etcdpy.protocol.methods import METHODS, Method
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.store.ranges import RangeResult
@@ -85,12 +86,12 @@ class Counters:
         )
         return self.clients.setdefault(labels, ClientCounter())
 
-    def add_slow(self, seconds: float, method: Method, request: Any, response: Any) -> None:
+    def add_slow(self, seconds: float, method: Method, request: Any, response: Any, client: Record) -> None:
         """`request` and `response` are fields, or a command for keys and the store's result."""
-        self.slow.add(seconds, partial(_describe, request, response), method=method.path)
+        self.slow.add(seconds, partial(_describe, request, response, client), method=method.path)
 
 
-def _describe(request: Any, response: Any) -> dict[str, Any]:
+def _describe(request: Any, response: Any, client: Record) -> dict[str, Any]:
     """Sizes are the bytes of keys and values. Only the key is shown, because the rest may be secret."""
     fields: dict[str, Any] = {"request_size": _size(request)}
     if key := getattr(request, "key", b""):
@@ -99,7 +100,7 @@ def _describe(request: Any, response: Any) -> dict[str, Any]:
         fields["response_count"] = len(response.records)
     elif isinstance(response, RequestError):
         fields["error"] = response.kind.message
-    return fields
+    return fields | client.log_fields()
 
 
 def _size(value: Any) -> int:

@@ -95,7 +95,7 @@ class Dispatch:
             seconds = perf_counter() - begun
             counters.finished(result.kind.code if isinstance(result, RequestError) else OK, seconds)
             if seconds > SLOW_SECONDS and not method.waits:
-                self.counters.add_slow(seconds, method, request, result)
+                self.counters.add_slow(seconds, method, request, result, call.work.share)
             done(result)
 
         ending = _Ending()
@@ -234,5 +234,5 @@ class _KeyCall(KeyRequest):
             self._own.finished(OK, seconds)
             (self._all.reads if self.reads else self._all.writes).observe(seconds)
         if seconds > SLOW_SECONDS:
-            self._all.add_slow(seconds, self._method, self.command, result)
+            self._all.add_slow(seconds, self._method, self.command, result, self.share)
         self._done(result)

@@ -17,6 +17,7 @@ from collections.abc import Generator, Iterator
 from typing import Any, Final
 
 from etcdpy.process.memory import UNCOUNTED_BYTES, Reservation
+from etcdpy.process.record import REFUSALS
 from etcdpy.process.scheduler import LARGE, LIVE, Job, Share
 from etcdpy.process.work import Work
 from etcdpy.protocol.kinds import Fields
@@ -50,21 +51,18 @@ class WatchService:
         self.fragment_bytes = fragment_bytes
         self.progress_seconds = progress_seconds
         self.sessions: set[WatchSession] = set()
-        self._counts: dict[object, int] = {}  # for each connection
 
     def open(self, call: Call, sink: Sink) -> Session:
         session = WatchSession(self, call, sink)
         self.sessions.add(session)
         return session
 
-    def has_room(self, connection: object) -> bool:
+    def has_room(self, share: Share) -> bool:
         count = self.service.machine.store.watches.count
-        return count < MAX_WATCHES or (count < 2 * MAX_WATCHES and self._counts.get(connection, 0) < FEW_WATCHES)
-
-    def count(self, connection: object, more: int) -> None:
-        self._counts[connection] = self._counts.get(connection, 0) + more
-        if not self._counts[connection]:
-            del self._counts[connection]
+        has_room = count < MAX_WATCHES or (count < 2 * MAX_WATCHES and share.watches < FEW_WATCHES)
+        if not has_room:
+            REFUSALS["watches"] += 1
+        return has_room
 
 
 class _Watch:
@@ -233,7 +231,7 @@ class WatchSession:
             watch.id = self._next_id
             self._next_id += 1
         self._by_id[watch.id] = watch
-        self._watches.count(self._work.share, 1)
+        self._work.share.watches += 1
         if notifies_progress:
             watch.notify_progress(self._watches.progress_seconds)
         if watch.watcher.unread:
@@ -252,7 +250,7 @@ class WatchSession:
 
     def _end(self, watch: _Watch) -> None:
         self._store.unwatch(watch.watcher)
-        self._watches.count(self._work.share, -1)
+        self._work.share.watches -= 1
         watch.release()
 
     # Events

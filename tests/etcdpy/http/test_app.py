@@ -12,7 +12,7 @@ import pytest
 
 from cluster.errors import RequestTimeout, RequestTimeoutLeaderFailure
 from etcdpy.http import connection
-from etcdpy.http.app import Mux, Route
+from etcdpy.http.app import App, Route
 from etcdpy.http.responses import message_response
 from etcdpy.v2.store.event import Event
 from tests.support.headers import CLUSTER, CORS, JSON, NOSNIFF, TEXT, own_headers
@@ -560,7 +560,7 @@ def test_slow_heads_and_bodies_close_the_connection(monkeypatch: pytest.MonkeyPa
 
 def test_the_route_with_the_longest_prefix_is_used() -> None:
     routes = {path: Route((), Mock()) for path in ("/a/", "/a/b/c/", "/a/b/")}
-    assert Mux(routes).find("/a/b/c/d") is routes["/a/b/c/"]
+    assert App(routes)._route(Mock(headers={}), "/a/b/c/d") is routes["/a/b/c/"]
 
 
 def test_an_error_repeats_little_of_the_request() -> None:

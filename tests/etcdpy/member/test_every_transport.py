@@ -79,6 +79,7 @@ def leftovers(api):
     watches = api.store.hub.count + api.node.state.v3.store.watches.count
     return (
         watches,
+        len(new_work().share.records.open),
         len(asyncio.all_tasks()) - 1,
         pools.lasting.total,
         pools.unparsed.total,
@@ -121,6 +122,7 @@ async def test_each_request_of_a_connection_has_its_own_login(api):
     for password, status in ((b"right", 200), (None, 401), (b"wrong", 401), (b"right", 200)):
         login = password and {"authorization": f"Basic {base64.b64encode(b'root:' + password).decode()}"}
         assert await link.status(link.request("GET", "/v2/keys", None, login)) == status
+    assert [(one.user, one.method) for one in new_work().share.records.open] == [("root", "GET /v2/keys")]
 
 
 @on(*LINKS)
@@ -128,6 +130,39 @@ async def test_a_request_can_require_a_leader(api):
     link, api.node.status = await api.link(), api.node.status._replace(lead=0)
     headers = {"hasleader": "true", "grpc-metadata-hasleader": "true"}
     assert await link.status(link.v3("kv/put", {"key": "a"}, headers)) in (503, 14)
+
+
+# The record
+
+
+@on(*LINKS)
+async def test_a_connection_has_one_record_of_its_client_and_costs(api):
+    records, closed, agent = new_work().share.records, [], {"user-agent": "a" * 300}
+    records.on_closed.append(closed.append)
+    link = await api.link()
+    for path in ("kv/put", "maintenance/status", "kv/put"):
+        message = {"key": "a", "value": "v" * 9000, "prev_kv": True} if path == "kv/put" else {}
+        assert await link.status(link.v3(path, message, agent)) == 200
+    (record,) = records.open
+    assert (record.address, record.agent, record.requests, closed) == ("127.0.0.1", "a" * 200, 3, [])
+    assert 18_000 < record.bytes_in < 26_000
+    assert 9000 < record.bytes_out < 15_000
+    assert 0 < sum(time for name, time in record.methods.items() if "put" in name.lower()) < record.cpu_seconds
+    link.v3("watch", WATCH)
+    await until(lambda: record.watches == 1)
+    link.transport.abort()
+    await until(lambda: closed == [record] and not record.watches)
+
+
+@on("http2")
+async def test_the_metrics_keep_the_costs_of_closed_connections(api):
+    gone, link = await api.link(), await api.link()
+    assert await gone.status(gone.request("GET", "/v2/keys")) == 200
+    gone.transport.abort()
+    await until(lambda: not any(record.requests for record in new_work().share.records.open))
+    assert await link.status(page := link.request("GET", "/metrics")) == 200
+    assert b"etcdpy_client_requests_total 2" in page.body
+    assert b"etcdpy_client_connections 1" in page.body
 
 
 # Limits

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from etcdpy.process.memory import UNPARSED_BYTES, Buffers, Holder
+from etcdpy.process.memory import UNPARSED_BYTES, Buffers
+from etcdpy.process.record import Record
 
 QUARTER = UNPARSED_BYTES // 4
 
 
 def holder(closed):
-    connection = Holder()
+    connection = Record()
     connection.close = lambda: closed.add(connection)
     return connection
 

@@ -7,6 +7,7 @@ import pytest
 
 from etcdpy.process import memory
 from etcdpy.process.memory import CONNECTION_BYTES, FREE_BYTES, MEMBER_BYTES, STALL_SECONDS, Pool
+from etcdpy.process.record import Record
 from tests.support.simulated_time import in_simulated_time
 from tests.support.steps import new_work
 
@@ -15,7 +16,7 @@ from tests.support.steps import new_work
 def test_the_limits_hold_and_every_reservation_is_granted_in_the_end(seed):
     async def scenario():
         dice, pool, open_ones = Random(seed), Pool(), []
-        owners = range(dice.choice((1, 5, 300)))
+        owners = [Record() for _ in range(dice.choice((1, 5, 300)))]
         for _ in range(600):
             if dice.random() < 0.7:
                 open_ones.append(pool.reserve(dice.choice(owners), int(10 ** dice.uniform(3, 8.3)), int))
@@ -24,7 +25,7 @@ def test_the_limits_hold_and_every_reservation_is_granted_in_the_end(seed):
             await asyncio.sleep(0)
             granted = [one for one in open_ones if one.is_granted]
             assert pool.total == sum(one.size for one in granted) <= 2 * MEMBER_BYTES + len(owners) * FREE_BYTES
-            own = [one.size for one in granted if one.owner == 0]
+            own = [one.size for one in granted if one.owner is owners[0]]
             assert len(own) == 1 or sum(own) <= CONNECTION_BYTES
         while open_ones:
             granted = [one for one in open_ones if one.is_granted]
@@ -40,10 +41,10 @@ def test_the_limits_hold_and_every_reservation_is_granted_in_the_end(seed):
 def test_a_small_reservation_never_waits_for_other_connections():
     async def scenario():
         pool = Pool()
-        for owner in range(1000):
-            pool.reserve(owner, 1 << 20, int)
+        for _ in range(1000):
+            pool.reserve(Record(), 1 << 20, int)
         await asyncio.sleep(0)
-        assert pool.reserve("quiet", FREE_BYTES, int).is_granted
+        assert pool.reserve(Record(), FREE_BYTES, int).is_granted
 
     in_simulated_time(scenario())
 
@@ -53,12 +54,12 @@ def test_a_stalled_client_loses_its_call_only_if_it_is_in_the_way(monkeypatch):
     async def scenario():
         monkeypatch.setattr(memory, "monotonic", asyncio.get_running_loop().time)
         pool = Pool()
-        stalled, busy = pool.reserve("a", MEMBER_BYTES, int), pool.reserve("b", MEMBER_BYTES, int)
+        stalled, busy = pool.reserve(Record(), MEMBER_BYTES, int), pool.reserve(Record(), MEMBER_BYTES, int)
         stalled.wait_for_client(stalled.release)
         await asyncio.sleep(10 * STALL_SECONDS)
         assert pool.total == 2 * MEMBER_BYTES
         busy.wait_for_client(busy.release)
-        waiting = pool.reserve("c", 1 << 20, int)
+        waiting = pool.reserve(Record(), 1 << 20, int)
         await asyncio.sleep(STALL_SECONDS / 2)
         assert (waiting.is_granted, stalled.size, busy.size) == (True, 0, MEMBER_BYTES)
 

@@ -134,10 +134,10 @@ def test_a_client_with_cheap_requests_overtakes_new_connections_whose_requests_h
     async def scenario():
         quiet = Share()
         for _ in range(100):
-            Work(quiet).end()
+            quiet.count_request()
         busy = [asyncio.create_task(keep_busy()) for _ in range(2000)]
         await iterations(200)
-        assert max([await wait_of(clock, Work(quiet).share, SMALL) for _ in range(20)]) <= 2 * BUDGET_SECONDS
+        assert max([await wait_of(clock, quiet, SMALL) for _ in range(20)]) <= 2 * BUDGET_SECONDS
         for task in busy:
             task.cancel()
 
