@@ -81,6 +81,7 @@ def _http2(call: Call, address: Address, authorization: str) -> Encoded:
         call = HttpCall("POST", f"/v3/{call.rpc.route}", b"".join(_json(call)))
     else:
         headers["content-type"] = "application/x-www-form-urlencoded"
+    headers["content-length"] = str(len(call.body))
     return Encoded(_head(call.method, call.target, address, headers), call.body, len(call.body))
 
 
