@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from bench.noise.calls import KINDS
+from bench.noise.others import SHARED_LOSS
 from bench.noise.trial import Latency, Seen
 from tests.jepsen.verdict import PASSED, Verdict, violated
 
@@ -15,13 +16,16 @@ COPIES: Final = 2
 FROZEN_MS: Final = 500
 """After a stall of the machine of half an election timeout, an election or a lost lease proves nothing."""
 LEAST_REQUESTS: Final = 10
+BULK: Final = ("txn-", "lease-renew", "unknown-fields")
+"""A burst of these has 100,000 operations or fields and more. A renewal on the same connection waits behind them."""
 
 
 def promise_kept(seen: Seen) -> Verdict:
     """The reason does not name the draw."""
+    losses = [loss for loss in seen.losses if loss != SHARED_LOSS or not seen.draw.rpc.startswith(BULK)]
     timely = [
         *([f"{seen.elections} elections"] if seen.elections else []),
-        *([f"lost {', '.join(seen.losses)}"] if seen.losses else []),
+        *([f"lost {', '.join(losses)}"] if losses else []),
         *([f"{len(seen.failures)} failures, first {seen.failures[0]}"] if seen.failures else []),
         *(["the keep-alive stream on the shared connection has ended"] if seen.noise.keep_alives > 1 else []),
     ]

@@ -3,6 +3,7 @@
 import pytest
 
 from bench.noise.draws import Draw
+from bench.noise.others import SHARED_LOSS
 from bench.noise.trial import Latency, Seen
 from bench.noise.wires import Tally
 from tests.jepsen.checks.noise import promise_kept
@@ -23,6 +24,9 @@ def waiting(ms, machine_ms=0):
         ({}, "passed", ""),
         ({"elections": 1}, "violated", "1 elections"),
         ({"losses": ["the lease on m1"]}, "violated", "lost the lease on m1"),
+        ({"losses": [SHARED_LOSS]}, "violated", SHARED_LOSS),
+        ({"losses": [SHARED_LOSS], "draw": READS._replace(rpc="txn-nested")}, "passed", ""),
+        ({"losses": ["the lock on m1"], "draw": READS._replace(rpc="txn-nested")}, "violated", "the lock on m1"),
         ({"failures": ["the watch has ended"]}, "violated", "the watch has ended"),
         ({"noise": Tally(sent_bytes=1, keep_alives=1)}, "passed", ""),
         ({"noise": Tally(sent_bytes=1, keep_alives=2)}, "violated", "shared connection has ended"),
