@@ -58,12 +58,18 @@ class LoopDisk:
             os.close(root)
 
     def unmount(self) -> None:
-        """Waits for processes with open files. They end soon, because they get EIO."""
+        """Waits for processes with open files. They end soon, because they get EIO.
+
+        A mount namespace that began meanwhile has a copy of the mount. It would keep the failed file system alive, and
+        the next `mount` would get that one. Removing the folder ends such copies."""
         deadline = time.monotonic() + _BUSY_SECONDS
         while self.mount_point.is_mount():
             assert time.monotonic() < deadline, f"{self.mount_point} stays busy"
             if subprocess.run(["umount", str(self.mount_point)], capture_output=True, check=False).returncode:
                 time.sleep(0.01)
+        with suppress(OSError):
+            self.mount_point.rmdir()
+            self.mount_point.mkdir()
 
     def remove(self) -> None:
         self.unmount()
