@@ -345,7 +345,7 @@ class _Http2:
         if kind == _WINDOW_UPDATE:
             stream.credit += int.from_bytes(payload)
         elif kind == _HEADERS:
-            stream.is_ok |= payload[:1] == _STATUS_200
+            stream.is_ok |= bytes(payload[:1]) == _STATUS_200
         elif kind == _DATA and not stream.has_data:
             stream.has_data = True
             self._job.count(stream.is_ok)
