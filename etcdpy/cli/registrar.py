@@ -21,6 +21,7 @@ from etcdpy.cli.service.flags import domain, formats
 from etcdpy.cli.serving import metrics_listen, monitored, until_stopped
 from etcdpy.client import NoV2Api
 from etcdpy.golang.flags import FlagError, HelpRequested, flags_first, parse_flags
+from etcdpy.registry.containers.daemon import StaleSocket
 from etcdpy.registry.containers.entries import Layout
 from etcdpy.registry.containers.registrar import UNREACHABLE, Registrar
 from etcdpy.registry.containers.services import Rules
@@ -202,10 +203,14 @@ def registrar(
         async with async_client_of(target) as etcd:
             registrar = Registrar(etcd, rules, layout, leaves_failed=deregister == "on-success")
             async with monitored(metrics_listen, registrar.metrics, registrar.why_not_ready):
+                end = registrar.leave if keep_on_exit else registrar.close
                 try:
                     await until_stopped(follow(registrar))
+                except StaleSocket as error:
+                    end = registrar.leave  # the containers may still run
+                    raise click.ClickException(str(error)) from None
                 finally:
-                    await (registrar.leave() if keep_on_exit else registrar.close())
+                    await end()
 
     try:
         asyncio.run(run())

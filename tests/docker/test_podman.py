@@ -18,10 +18,10 @@ pytestmark = [
 ]
 
 PODMAN = ("podman", "--root=/run/root", "--storage-driver=vfs", "--cgroup-manager=cgroupfs", "--events-backend=file")
-LIMITS = ("--ulimit=nofile=1024:1024", "--ulimit=nproc=1024:1024")
+LIMITS = '[containers]\ndefault_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]'
 
 
-def test_ended_containers_and_leftovers_are_removed(etcd, tmp_path):
+def test_ended_containers_and_leftovers_are_removed(etcd, tmp_path, monkeypatch):
     def podman(*words, stdin=None):
         subprocess.run(host.command(*PODMAN, "--runtime=runc", *words), input=stdin, check=True)
 
@@ -33,6 +33,8 @@ def test_ended_containers_and_leftovers_are_removed(etcd, tmp_path):
     def has(*names):
         becomes(etcd, {f"busybox/{HOST}:{name}:80": f"10.0.0.1:{ports[name]}" for name in names})
 
+    (tmp_path / "containers.conf").write_text(LIMITS)
+    monkeypatch.setenv("CONTAINERS_CONF", str(tmp_path / "containers.conf"))
     socket, ports = tmp_path / "sock", {"killed": 81, "draining": 82, "leftover": 83, "living": 84}
     with Network() as network, Host("pod") as host:
         network.connect(host)
@@ -44,7 +46,7 @@ def test_ended_containers_and_leftovers_are_removed(etcd, tmp_path):
         process = registrar()
         try:
             for name, port in ports.items():
-                podman("run", "--detach", *LIMITS, f"--name={name}", f"--publish={port}:80", "busybox", "sleep", "600")
+                podman("run", "--detach", f"--name={name}", f"--publish={port}:80", "busybox", "sleep", "600")
             has(*ports)
             podman("kill", "killed")
             has("draining", "leftover", "living")
@@ -55,7 +57,13 @@ def test_ended_containers_and_leftovers_are_removed(etcd, tmp_path):
             podman("kill", "leftover")
             process = registrar()
             has("living")
+            if shutil.which("catatonit"):  # Podman makes its pause image of it
+                ports["member"] = 85
+                podman("pod", "create", "--name=pod", "--publish=85:80")
+                podman("run", "--detach", "--pod=pod", "--name=member", "busybox", "sleep", "600")
+                has("living", "member")
         finally:
             process.kill()
             process.wait()
             podman("kill", "living", "draining")
+            podman("pod", "rm", "--all", "--force", "--time=0")

@@ -187,6 +187,17 @@ def test_what_compose_and_other_tools_put_into_a_container(
     becomes(etcd, {})
 
 
+@pytest.mark.skipif(shutil.which("docker-compose") is None, reason="no `docker-compose` on PATH")
+def test_compose_run_makes_no_instance(etcd: Client, docker: Daemon, start: Start, tmp_path: Path) -> None:
+    service = {"image": "busybox", "command": SLEEP, "stop_signal": "KILL", "expose": ["80"], "network_mode": "bridge"}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": {"shop": service | {"container_name": "shop"}}}))
+    compose = ["docker-compose", f"--host={docker.url}", f"--file={tmp_path}/compose.yml", "--project-name=a"]
+    start("-internal")
+    subprocess.run([*compose, "run", "--detach", "--name=once", "shop"], check=True)
+    subprocess.run([*compose, "up", "--detach"], check=True)
+    eventually(lambda: [*entries(etcd)] == [f"busybox/{HOST}:shop:80"], "only the service's entry")
+
+
 def test_a_renamed_container(etcd: Client, docker: Daemon, start: Start) -> None:
     old = run(docker, "old")
     start()

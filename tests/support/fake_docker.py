@@ -29,6 +29,9 @@ class FakeDocker:
         """What happens before the next answer to this path."""
         self.after: dict[str, Callable[[], Awaitable[object]]] = {}
         """What happens between the making of that answer and its arrival."""
+        self.hanging: dict[str, asyncio.Event] = {}
+        """All requests for these paths wait for the event."""
+        self._silent: list[asyncio.Queue[bytes | None]] = []
         self._events: list[tuple[float, bytes]] = []
         self._streams: list[asyncio.Queue[bytes | None]] = []
 
@@ -48,6 +51,11 @@ class FakeDocker:
         for stream in self._streams:
             stream.put_nowait(line)
 
+    def fall_silent(self) -> None:
+        """The present streams of events stay open, but get nothing more."""
+        self._silent += self._streams
+        self._streams.clear()
+
     def start(self, id: str, **document: object) -> None:
         self.documents[id] = document
         self.states[id] = "running"
@@ -59,7 +67,7 @@ class FakeDocker:
 
     def end(self) -> None:
         """Closes the streams of events."""
-        for stream in self._streams:
+        for stream in (*self._streams, *self._silent):
             stream.put_nowait(None)
         self._streams.clear()
 
@@ -75,6 +83,8 @@ class FakeDocker:
         path = request.path.partition("/v1.41")[2]
         if path == "/events":
             return await self._stream(request)
+        if path in self.hanging:
+            await self.hanging[path].wait()
         await self.before.pop(path, _nothing)()
         answer = self._describe(path)
         await self.after.pop(path, _nothing)()
@@ -87,7 +97,9 @@ class FakeDocker:
             case ["info"]:
                 return web.Response(status=403, text="<html>Forbidden</html>", content_type="text/html")
             case ["containers", "json"]:
-                return web.json_response([{"Id": id} for id, status in self.states.items() if status != "stopping"])
+                return web.json_response(
+                    [self._summary(id) for id, status in self.states.items() if status != "stopping"]
+                )
             case ["networks"]:
                 return web.json_response(self.networks)
             case ["containers", id, "json"] if id in self.states:
@@ -104,6 +116,9 @@ class FakeDocker:
             case ["containers", *_]:
                 return web.json_response({"message": "no such container"}, status=404)
         return web.json_response({"ApiVersion": "1.41", "Components": [{"Name": self.engine}]})
+
+    def _summary(self, id: str) -> dict:
+        return {"Id": id, "NetworkSettings": self.documents.get(id, {}).get("NetworkSettings")}
 
     async def _stream(self, request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse()

@@ -18,6 +18,8 @@ DEFAULT_STOP_SECONDS: Final = 10.0
 MOST_EXPOSED: Final = 2048
 """Further ports count only if they are published, so that one container can't slow down the registrar."""
 
+PAUSE_IMAGE: Final = re.compile(r"((localhost/)?podman-|(k8s\.gcr\.io|registry\.k8s\.io)/)pause([:@]|$)")
+
 
 @dataclass(frozen=True, slots=True)
 class Port:
@@ -62,6 +64,16 @@ class Container:
         is_beginning = len(digits) >= 4 and self.image_id.removeprefix("sha256:").startswith(digits)
         return is_beginning or re.fullmatch(r"sha256:[0-9a-f]+|[0-9a-f]{12}|[0-9a-f]{64}", self.image) is not None
 
+    @property
+    def is_one_off(self) -> bool:
+        """Whether `compose run` has made it. It has the settings of a service, but runs another command."""
+        return self.labels.get("com.docker.compose.oneoff", "").lower() == "true"
+
+    @property
+    def is_infra(self) -> bool:
+        """Whether it only holds the namespaces of a pod. Podman's API for Docker's clients has no field for this."""
+        return bool(PAUSE_IMAGE.match(self.image) or re.fullmatch(r"[0-9a-f]{12}-infra", self.name))
+
     def port(self, number: int, protocol: str) -> Port | None:
         """`ports` is sorted."""
         index = bisect_left(self.ports, (number, protocol), key=lambda one: (one.number, one.protocol))
@@ -83,6 +95,32 @@ class Container:
         """Whether it ended by itself with an error. After `docker stop` and `docker kill`, the exit code of most
         containers is 128 and the number of the signal."""
         return not self.runs and self.exit_code != 0 and not self.exit_code & 128
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """A container in Docker's list, which also works while `inspect` hangs. The list has no variables, so it doesn't
+    tell the container's services."""
+
+    state: tuple[str, ...]
+    """Changes with the name, the status and the health."""
+    addresses: frozenset[str]
+    published: frozenset[int]
+
+    def may_serve(self, address: str, port: int) -> bool:
+        """A container without an address of its own shares a network, and may have any port there."""
+        return not self.addresses or address in self.addresses or port in self.published
+
+
+def read_summary(listed: Mapping[str, Any]) -> Summary:
+    """Reads one item of `GET /containers/json`. Its status looks like `Up 2 hours (healthy)`."""
+    networks = _object(_object(listed.get("NetworkSettings")).get("Networks"))
+    ports = listed["Ports"] if isinstance(listed.get("Ports"), list) else ()
+    return Summary(
+        (str(listed.get("Names")), _text(listed.get("State")), _text(listed.get("Status")).partition("(")[2]),
+        frozenset(_address(_object(one)) for one in networks.values()) - {""},
+        frozenset(_whole(_object(one).get("PublicPort"), 0) for one in ports),
+    )
 
 
 def read_container(inspected: Mapping[str, Any]) -> Container:

@@ -7,9 +7,10 @@ import contextlib
 import json
 import logging
 import math
+import os
 import re
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final, TypeAlias
@@ -18,7 +19,7 @@ from urllib.parse import quote
 from aiodocker import Docker, DockerError
 from aiohttp import ClientError, ClientSession, ClientTimeout
 
-from etcdpy.registry.containers.container import Container, read_container
+from etcdpy.registry.containers.container import Container, Summary, read_container, read_summary
 
 log = logging.getLogger(__name__)
 
@@ -44,8 +45,14 @@ PAUSE_SECONDS: Final = 0.1
 """The pause between two calls of `show`. A thousand starting containers cause far fewer calls."""
 LATE_EVENT_SECONDS: Final = 0.5
 """The time to wait for `die` after Docker has removed a container. Only this event still has the exit code."""
-POLL_SECONDS: Final = 0.5
-"""The time between two lists of Podman's containers."""
+POLL_SECONDS: Final = 5.0
+"""The time between two lists of the containers."""
+PODMAN_POLL_SECONDS: Final = 0.5
+"""Podman has no event for the beginning of `podman stop`. But the container leaves its list."""
+MISSED_EVENT_SECONDS: Final = 1.0
+"""If a change has no event after this time, the subscription counts as dead."""
+STRAGGLER_SECONDS: Final = 0.5
+"""A comparison goes on without the remaining containers if Docker describes none of them in this time."""
 FORBIDDEN: Final = (401, 403, 404, 405)
 """The statuses with which socket proxies refuse a path."""
 NOT_FOUND: Final = 404
@@ -56,9 +63,13 @@ STOPPING: Final = "stopping"
 Show: TypeAlias = Callable[[Mapping[str, Container]], None]
 
 
+class StaleSocket(Exception):
+    """No retry can reach the daemon. Only a restart of the registrar's container mounts the new socket."""
+
+
 @contextlib.asynccontextmanager
 async def connect(url: str) -> AsyncIterator[Daemon]:
-    """Raises ConnectionError, or ValueError for a URL that isn't Docker's."""
+    """Raises ConnectionError, StaleSocket, or ValueError for a URL that isn't Docker's."""
     try:
         docker = Docker(url=url, timeout=ClientTimeout(total=ANSWER_SECONDS))
     except ValueError:
@@ -69,9 +80,22 @@ async def connect(url: str) -> AsyncIterator[Daemon]:
         try:
             version, info = await docker.version(), await _info(docker)
         except FAILURES as error:
+            if _is_deleted(url):
+                raise StaleSocket(
+                    f"Docker has deleted the socket that is mounted at {url}. "
+                    "Restart this container to mount the new one; --restart=always does that"
+                ) from None
             reason = getattr(error.__context__, "strerror", None) or _reason(error)
             raise ConnectionError(f"Docker doesn't answer at {url}: {reason}") from None
         yield Daemon(docker, info or {"Name": quote(url, safe=":")}, is_podman="Podman" in str(version))
+
+
+def _is_deleted(url: str) -> bool:
+    """A bind mount keeps a file after its last name is gone."""
+    try:
+        return url.startswith("unix://") and os.stat(url.removeprefix("unix://")).st_nlink == 0
+    except OSError:
+        return False
 
 
 async def _info(docker: Docker) -> dict[str, Any] | None:
@@ -96,6 +120,8 @@ class Daemon:
         self.id = ":".join(filter(None, (info.get("Name"), info.get("ID"), *root)))
         """Docker's own id isn't unique: copied virtual machines share it, and so do several daemons on one host."""
         self.has_own_id = bool(info.get("ID"))
+        self.undescribed: dict[str, Summary] = {}
+        """The containers of the first list that Docker has not described yet. They run, but `show` doesn't get them."""
         self._docker = docker
         self._is_podman = is_podman
         self._began = int(
@@ -113,11 +139,13 @@ class Daemon:
         """For containers that aren't known yet, the signals since their start, and their times."""
         self._failures: dict[str, str] = {}
         """For the containers that can't be inspected, the reason that the log has."""
+        self._unannounced: dict[str, asyncio.Task[None]] = {}
+        """The looks of comparisons, for the containers that have had no event since."""
         self._changed = asyncio.Event()
 
     async def follow(self, show: Show, every: float) -> None:
         """Calls `show` with all containers: now, after each change, and at least once in `every` seconds. Ends with an
-        exception when the connection does.
+        exception when the connection does, or when a change had no event.
 
         It subscribes to the events before it reads the containers, so that it misses nothing. Earlier events
         tell which containers are being stopped."""
@@ -127,38 +155,66 @@ class Daemon:
             self._tasks = tasks
             tasks.create_task(self._receive(since=self._began - STOP_SECONDS, filters=filters))
             tasks.create_task(self._listen(events.queue))
-            await self._read()
+            listed = await self._listed()
+            self.undescribed = {id: one for id, one in listed.items() if id not in self._containers}
+            for id in self.undescribed:
+                self._look(id)
+            await self._settle()
             tasks.create_task(self._show(show))
-            if self._is_podman:
-                tasks.create_task(self._poll())
+            tasks.create_task(self._poll(listed))
             while True:
                 await asyncio.sleep(every)
-                await self._read()
+                listed = await self._listed()
+                self._compare({*listed, *self._containers}, listed)
+                await self._settle()
 
     async def _receive(self, **parameters: Any) -> None:
         """Fills the queue of events, also with a last one, None, when the connection ends."""
         with _as_connection_error("send its events"), contextlib.suppress(ClientError):
             await self._docker.events.run(**parameters)
 
-    async def _listed(self) -> set[str]:
+    async def _listed(self) -> dict[str, Summary]:
         with _as_connection_error("list its containers"):
-            return {container.id for container in await self._docker.containers.list()}
+            return {one.id: read_summary(one._container) for one in await self._docker.containers.list()}
 
-    async def _poll(self) -> None:
-        """Podman has no event for the beginning of `podman stop`. But the container leaves its list."""
+    async def _poll(self, listed: Mapping[str, Summary]) -> None:
+        """Finds most changes without their events, with one request."""
         while True:
-            await asyncio.sleep(POLL_SECONDS)
+            await asyncio.sleep(PODMAN_POLL_SECONDS if self._is_podman else POLL_SECONDS)
             running = {id for id, one in self._containers.items() if one.status == "running"}
-            for id in running - await self._listed():
-                self._look(id)
+            before, listed = listed, await self._listed()
+            changed = {id for id in {*listed, *self._containers} if listed.get(id) != before.get(id)}
+            self._compare(changed | (running - listed.keys()), listed)
 
-    async def _read(self) -> None:
-        listed = await self._listed()
-        stopping = {id for id, one in self._containers.items() if one.status == STOPPING}
-        for id in {*listed, *self._containers} - (stopping & listed):
+    def _compare(self, ids: Iterable[str], listed: Mapping[str, Summary]) -> None:
+        for id in ids:
+            known = self._containers.get(id)
+            if known and known.status == STOPPING and id in listed:
+                continue
+            is_settled = id not in self._looks and id not in self._timers
             self._look(id)
-        if self._looks:
-            await asyncio.wait(self._looks.values())
+            if is_settled and id not in self._unannounced:
+                self._unannounced[id] = self._looks[id]
+                self._tasks.create_task(self._expect_event(id, known, self._looks[id]))
+
+    async def _expect_event(self, id: str, known: Container | None, look: asyncio.Task[None]) -> None:
+        """Raises ConnectionError if the look finds a change, and the stream of events is silent about it."""
+        await asyncio.wait([look])
+        has_changed = self._containers.get(id) != known and not (known and known.has_failed)
+        if has_changed:
+            await asyncio.sleep(MISSED_EVENT_SECONDS)
+        if self._unannounced.get(id) is look:
+            del self._unannounced[id]
+            if has_changed:
+                raise ConnectionError(f"Docker has sent no event for a change of the container {id[:12]}")
+
+    async def _settle(self) -> None:
+        """Waits for the present looks, as long as some of them end."""
+        pending = {*self._looks.values()}
+        while pending:
+            done, pending = await asyncio.wait(pending, timeout=STRAGGLER_SECONDS)
+            if not done:
+                break
         self._changed.set()
 
     async def _show(self, show: Show) -> None:
@@ -183,6 +239,7 @@ class Daemon:
 
     def _apply(self, action: str, id: str, attributes: Mapping[str, str], sent_at: float) -> None:
         known = self._containers.get(id)
+        self._unannounced.pop(id, None)
         if action in ("start", *ENDS):
             self._signals.pop(id, None)
             self._forget_timer(id)
@@ -194,7 +251,7 @@ class Daemon:
         elif action == "start" or id in self._looks or (known and (known.runs or action in ENDS)):
             self._look(id)
             if self._is_podman and action.startswith("health_status"):  # it stores the result after the event
-                self._look_later(id, POLL_SECONDS)
+                self._look_later(id, PODMAN_POLL_SECONDS)
 
     def _signal(self, id: str, number: int, sent_at: float) -> None:
         known = self._containers.get(id)
@@ -246,6 +303,8 @@ class Daemon:
                 self._put(id, found)
             else:  # newer versions of Docker tell of the lost network before they tell of the end
                 self._end(id, found.exit_code)
+                if found.status == STOPPING:  # Podman's, which has no event
+                    self._unannounced.pop(id, None)
         del self._looks[id]
         for number, sent_at in self._signals.pop(id, {}).items():
             self._signal(id, number, sent_at)
@@ -287,7 +346,7 @@ class Daemon:
         self._put(id, ended if ended and ended.has_failed else None)
 
     def _put(self, id: str, container: Container | None) -> None:
-        if container != self._containers.get(id):
+        if self.undescribed.pop(id, None) or container != self._containers.get(id):
             self._changed.set()
         if container:
             self._containers[id] = container

@@ -61,6 +61,9 @@ class Entries:
         self._claimed: leftovers.Claims = {}
         self._inherited: leftovers.Claims = {}
         """The claims of earlier registrars of the same daemon."""
+        self._spares: leftovers.Spares = lambda _: False
+        self._spared: leftovers.Claims = {}
+        """The inherited claims that stay until the next `begin`."""
         self._taken: set[str] = set()
         """The keys that belong to other daemons. Our instances with these keys get a longer id."""
         self._mark = ""
@@ -75,7 +78,14 @@ class Entries:
         """A deleted entry is noticed at its next refresh. For the entries from now on, this is within the time."""
         self._refresh = refresh_within(seconds, self._layout.ttl, self._layout.refresh)
 
-    async def begin(self, daemon: str, wanted: Collection[Instance], *, witnesses: Collection[str] = ()) -> None:
+    async def begin(
+        self,
+        daemon: str,
+        wanted: Collection[Instance],
+        *,
+        witnesses: Collection[str] = (),
+        spares: leftovers.Spares = lambda _: False,
+    ) -> None:
         """Removes what an earlier registrar of the same daemon has left behind. `daemon` is `ID` or `ID@ADDRESS`.
         Claims under the id alone are its own, too, and so are those with another address that have a witness."""
         prefix = self._layout.prefix
@@ -89,8 +99,12 @@ class Entries:
         self._inherited = {entry: place for claims in own.values() for entry, place in claims.items()}
         self._mark = hashlib.sha256(daemon.encode()).hexdigest()[:6]
         self._taken |= {self._key(one) for one in wanted if self._key(self._moved(one)) in self._inherited}
+        self._spares = spares
+        self._spared = {entry: place for entry, place in self._inherited.items() if spares(str(place))}
         for name in own:
-            await leftovers.remove_claimed(self._etcd, name, {*self._values(self.placed(wanted)), *self._kept})
+            await leftovers.remove_claimed(
+                self._etcd, name, {*self._values(self.placed(wanted)), *self._kept, *self._spared}
+            )
         if self._claims is None or self._claims.key != key:
             if self._claims:
                 self._claims.leave()
@@ -102,7 +116,7 @@ class Entries:
 
     async def remove_registrators(self, host: str) -> None:
         """Removes what registrator has left behind on this host."""
-        await leftovers.remove_registrators(self._etcd, self._layout.prefix, host, self._kept)
+        await leftovers.remove_registrators(self._etcd, self._layout.prefix, host, self._kept, self._spares)
 
     async def update(self, wanted: Collection[Instance], *, witnesses: Collection[str] = (), host: str = "") -> None:
         """Writes, changes and removes entries until there are exactly these. `host` is the address of the host, if the
@@ -152,7 +166,7 @@ class Entries:
         because the catalog would otherwise find two hosts for a container that has moved."""
         assert self._claims is not None
         kept = {key for key, one in self._kept.items() if not one.has_ended} - self._taken
-        new = {key: place for key, place in self._claimed.items() if key in kept} | claims
+        new = self._spared | {key: place for key, place in self._claimed.items() if key in kept} | claims
         if host:
             new[leftovers.HOST] = host
         if new != self._claimed and (host or not claims.items() <= self._claimed.items()):

@@ -14,7 +14,7 @@ import contextlib
 import json
 import logging
 import re
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Final, TypeAlias
 
 from etcdpy.client import AsyncClient, CompareFailed, KeyNotFound, Node, NotADirectory, PermissionDenied
@@ -33,6 +33,9 @@ HOST: Final = "host"
 Claims: TypeAlias = dict[str, str]
 """For each key of an entry the address and the port in it. Other names than these and `HOST` are witnesses: they
 stand for running containers, by which a daemon recognises its claims under an earlier name."""
+
+Spares: TypeAlias = Callable[[str], bool]
+"""Whether an entry with this address and port must stay, because its container may still run."""
 
 
 def claims_key(prefix: str, daemon: str) -> str:
@@ -75,7 +78,9 @@ def place_in(node: Node) -> str | None:
     return write(found, Format.REGISTRATOR) if found else None
 
 
-async def remove_registrators(etcd: AsyncClient, prefix: str, host: str, wanted: Collection[str]) -> None:
+async def remove_registrators(
+    etcd: AsyncClient, prefix: str, host: str, wanted: Collection[str], spares: Spares = lambda _: False
+) -> None:
     """Removes what registrator has written on this host and never removed. These entries have no TTL."""
     try:
         services = await etcd.run(read_files(etcd.session, prefix))
@@ -89,7 +94,7 @@ async def remove_registrators(etcd: AsyncClient, prefix: str, host: str, wanted:
         for key in found.difference(*(await read_claims(etcd, prefix)).values()):  # hosts may have the same name
             with contextlib.suppress(KeyNotFound):
                 node = await etcd.get(key, quorum=True)  # the list has no TTLs and no indexes
-                if node.ttl is None and node.modified_index <= services.index:
+                if node.ttl is None and node.modified_index <= services.index and not spares(place_in(node) or ""):
                     await _remove(etcd, node)
 
 

@@ -9,6 +9,7 @@ import asyncio
 import logging
 from collections.abc import Collection, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import Final, NoReturn
 
 from aiodocker import DockerError
@@ -17,13 +18,13 @@ from aiohttp import ClientError
 from etcdpy.client import AsyncClient, EtcdError, InvalidRequest, NotADirectory, NotAFile
 from etcdpy.registry.addresses import own_address
 from etcdpy.registry.containers.checked import Checks
-from etcdpy.registry.containers.container import Container
+from etcdpy.registry.containers.container import Container, Summary
 from etcdpy.registry.containers.daemon import Daemon, connect
 from etcdpy.registry.containers.entries import Entries, Layout
 from etcdpy.registry.containers.services import Rules, find, services
 from etcdpy.registry.containers.v3_entries import V3Entries
 from etcdpy.registry.formats import Format
-from etcdpy.registry.instance import CRITICAL, Instance
+from etcdpy.registry.instance import CRITICAL, Instance, split_port
 from etcdpy.registry.monitoring import Metric
 
 log = logging.getLogger(__name__)
@@ -47,6 +48,8 @@ class Registrar:
         self._checks = Checks(self._changed.set)
         self._leaves_failed = leaves_failed
         self._containers: Mapping[str, Container] = {}
+        self._undescribed: Mapping[str, Summary] = {}
+        """Running containers whose services are unknown. The entries that may be theirs are no leftovers."""
         self._is_shown = asyncio.Event()
         """Set when the present connection to the daemon has shown its containers."""
         self._instances: Collection[Instance] = ()
@@ -58,7 +61,7 @@ class Registrar:
 
     async def run(self, docker: str, *, resync: float = 0, attempts: int = 0, pause: float = 2.0) -> NoReturn:
         """Runs for ever. If it can't begin, it makes some more `attempts`, or any number with -1. Then it raises the
-        last error."""
+        last error. It raises StaleSocket at any time."""
         if resync:
             self._entries.check_within(resync)
         reason = ""
@@ -114,33 +117,47 @@ class Registrar:
             tasks.create_task(self._register(daemon, resync))
             tasks.create_task(self._follow_address())
             try:
-                await daemon.follow(self._show, resync or COMPARE_SECONDS)
+                await daemon.follow(partial(self._show, daemon), resync or COMPARE_SECONDS)
             finally:  # without the daemon, it is unknown whether the containers still run
                 self._entries.may_refresh.clear()
 
-    def _show(self, containers: Mapping[str, Container]) -> None:
+    def _show(self, daemon: Daemon, containers: Mapping[str, Container]) -> None:
         if self._leaves_failed:
             failed = {id: replace(one, status="running") for id, one in containers.items() if one.has_failed}
             places = {(one.address, one.port, one.protocol) for one in services(failed, self._rules).values()}
             before = services({**containers, **failed}, self._rules).values() if failed else ()  # ids depend on all
             self._entries.leave([one for one in before if (one.address, one.port, one.protocol) in places])
-        self._containers = {id: one for id, one in containers.items() if one.runs}
+        remembered = {id: one for id, one in self._containers.items() if id in daemon.undescribed}
+        self._containers = remembered | {id: one for id, one in containers.items() if one.runs}
+        self._undescribed = {id: one for id, one in daemon.undescribed.items() if id not in remembered}
         self._is_shown.set()
         self._changed.set()
 
     async def _register(self, daemon: Daemon, resync: float) -> None:
+        """Begins again after each container that Docker describes late, because more leftovers are certain then."""
         await self._is_shown.wait()
+        while True:
+            undescribed = self._undescribed
+            await self._begin(daemon, undescribed.values())
+            async with asyncio.TaskGroup() as tasks:
+                removing = tasks.create_task(self._remove_registrators(resync))
+                while self._undescribed == undescribed:
+                    await (self._update() if self._changed.is_set() else self._changed.wait())
+                removing.cancel()
+
+    async def _begin(self, daemon: Daemon, undescribed: Collection[Summary]) -> None:
+        def spares(place: str) -> bool:
+            parts = split_port(place)
+            return parts is not None and any(one.may_serve(*parts) for one in undescribed)
+
         self._services()
         await self._checks.first_results()
-        await self._entries.begin(self._claims_name(daemon), self._services(), witnesses=self._witnesses())
+        await self._entries.begin(
+            self._claims_name(daemon), self._services(), witnesses=self._witnesses(), spares=spares
+        )
         self._has_begun = True
         await self._update()
         self._failure = ""
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._remove_registrators(resync))
-            while True:
-                await self._changed.wait()
-                await self._update()
 
     async def _update(self) -> None:
         self._changed.clear()

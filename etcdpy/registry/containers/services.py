@@ -101,7 +101,20 @@ def find(containers: Mapping[str, Container], rules: Rules) -> Found:
             found.plans[replace(instance, id=id)] = service.plan
         else:
             warner(service.container)(f"not registered as {instance.name}: another container has this key")
+    if not rules.is_forced and (not rules.internal or any(one.address == rules.address for one in found.plans)):
+        for own in (one for one in containers.values() if _encloses_registrar(one, rules)):
+            warner(own)(
+                f"services get the address {rules.address}, which is that of the registrar's container and not of the "
+                "host. Start the registrar with -ip HOST_ADDRESS, or with --network=host"
+            )
     return found
+
+
+def _encloses_registrar(container: Container, rules: Rules) -> bool:
+    """Whether the registrar is in this container's own network. Rootless Podman shows no addresses, but the default
+    host name is the short id."""
+    has_host_name = rules.host == container.id[:12] and container.network_mode != "host"
+    return has_host_name or rules.address in container.addresses.values()
 
 
 def _ids(service: _Service) -> Iterator[str]:
@@ -138,7 +151,7 @@ def _services(
     places = _places(container, containers, settings, rules)
     has_siblings, offered = len(places) > 1, {port.number for port in places}
     tcp_places = {place for port, place in places.items() if port.protocol == "tcp"}
-    ports = [port for port, place in places.items() if place.address and _is_wanted(settings, port, rules)]
+    ports = [port for port, place in places.items() if place.address and _is_wanted(container, settings, port, rules)]
     if len(ports) > MOST_CHECKS:
         ports.sort(key=lambda port: (not settings.names_port(port.number), port.protocol != "tcp"))
     if len(ports) > MOST_PORTS:
@@ -186,9 +199,12 @@ def _with_plan(
     return replace(instance, health=CRITICAL), None
 
 
-def _is_wanted(settings: ContainerSettings, port: Port, rules: Rules) -> bool:
+def _is_wanted(container: Container, settings: ContainerSettings, port: Port, rules: Rules) -> bool:
+    """`compose run` publishes ports only on request."""
     own = settings.of(port.number)
-    return not own.get("ignore") and bool(own.get("name") or not rules.explicit)
+    if own.get("ignore") or (container.is_one_off and (rules.internal or not port.published)):
+        return False
+    return bool(own.get("name")) or not (rules.explicit or container.is_infra)
 
 
 def _places(

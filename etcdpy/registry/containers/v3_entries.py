@@ -1,6 +1,4 @@
-"""The entries of a registrar with a format of v3.
-
-These need no claims: what an earlier registrar has left behind ends with its lease."""
+"""The entries of a registrar with a format of v3."""
 
 from __future__ import annotations
 
@@ -9,8 +7,11 @@ from collections.abc import Collection, Iterable
 
 from etcdpy.client import AsyncClient, EtcdError
 from etcdpy.registry.containers.entries import CLOSING_SECONDS, Entries, refresh_within
+from etcdpy.registry.containers.leftovers import Spares
+from etcdpy.registry.containers.v3_leftovers import V3Leftovers
 from etcdpy.registry.instance import Instance
 from etcdpy.registry.v3.layouts import V3Settings
+from etcdpy.registry.v3.owner import Owner
 from etcdpy.registry.v3.publication import Publication
 
 
@@ -22,6 +23,7 @@ class V3Entries:
         self._etcd = etcd
         self._settings = settings
         self._v2 = v2
+        self._leftovers = V3Leftovers(etcd, settings.layout)
         self._publication: Publication | None = None
 
     @property
@@ -34,25 +36,34 @@ class V3Entries:
         if self._v2:
             self._v2.check_within(seconds)
 
-    async def begin(self, daemon: str, wanted: Collection[Instance], *, witnesses: Collection[str] = ()) -> None:
-        """Raises an EtcdError if the cluster can't be used."""
+    async def begin(
+        self, daemon: str, wanted: Collection[Instance], *, witnesses: Collection[str], spares: Spares
+    ) -> None:
+        """Raises an EtcdError if the cluster can't be used. Outdated keys go first, so that their names are free. Those
+        of running containers are taken over without a gap, unless they are disabled."""
         if self._v2:
-            await self._v2.begin(daemon, wanted, witnesses=witnesses)
+            await self._v2.begin(daemon, wanted, witnesses=witnesses, spares=spares)
+        placed = self._placed(wanted)
         if self._publication is None:
+            owner = Owner.named(daemon, self._settings.layout)
+            await asyncio.to_thread(self._leftovers.find, owner, placed)
             self._publication = Publication(
-                self._etcd, self._settings, replaces=False, may_renew=self.may_refresh.is_set
+                self._etcd, self._settings, replaces=False, may_renew=self.may_refresh.is_set, owner=owner
             )
-        self._publish(wanted)
+        await asyncio.to_thread(self._leftovers.remove, placed, spares)
+        self._publication.set(placed)
         await asyncio.to_thread(self._publication.wait, 2 * self._etcd.session.timeout)
         if not self._publication.is_current and self._publication.errors:
             raise self._publication.errors[0]
+        await asyncio.to_thread(self._leftovers.remove, (), spares)
 
     async def remove_registrators(self, host: str) -> None:
         if self._v2:
             await self._v2.remove_registrators(host)
 
     async def update(self, wanted: Collection[Instance], *, witnesses: Collection[str] = (), host: str = "") -> None:
-        self._publish(wanted)
+        assert self._publication is not None
+        self._publication.set(self._placed(wanted))
         if self._v2:
             await self._v2.update(wanted, witnesses=witnesses, host=host)
 
@@ -75,7 +86,6 @@ class V3Entries:
             await asyncio.to_thread(self._publication.remove, CLOSING_SECONDS)
             self._publication.leave()
 
-    def _publish(self, wanted: Collection[Instance]) -> None:
+    def _placed(self, wanted: Collection[Instance]) -> Collection[Instance]:
         """With the ids of the v2 entries, because these are in the marks."""
-        assert self._publication is not None
-        self._publication.set(self._v2.placed(wanted) if self._v2 else wanted)
+        return self._v2.placed(wanted) if self._v2 else wanted

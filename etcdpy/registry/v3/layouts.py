@@ -53,6 +53,10 @@ class V3Layout:
                 raise ValueError(f"domain {domain!r}: expected a domain such as {DOMAIN}")
         return cls(formats, services, records or skydns_directory(DOMAIN))
 
+    def prefix(self, format: Format) -> str:
+        """The beginning of all keys of the format."""
+        return f"{self.services}/".lstrip("/") if format is Format.GRPC else f"{self.records}/"
+
     def key(self, format: Format, name: str, id: str) -> str:
         """With an empty id, the beginning of all keys of the service."""
         if format is Format.GRPC:  # for the target `etcd:///services/web`, the resolver reads `services/web/`
@@ -96,6 +100,15 @@ def v3_settings(
     if isinstance(ttl, int) and ttl > LONGEST_TTL:
         raise ValueError(f"ttl {ttl}: a lease lasts at most {LONGEST_TTL:,} seconds")
     return V3Settings(V3Layout.of(formats.v3, prefix, domain), prefix if formats.v2 else None, ttl, refresh)
+
+
+def place_in(value: bytes) -> str:
+    """The address and the port in a value of either format. Empty for any other value."""
+    try:
+        fields = json.loads(value)
+        return str(fields["Addr"]) if "Addr" in fields else with_port(fields["host"], fields["port"])
+    except (ValueError, LookupError, TypeError):
+        return ""
 
 
 def dns_name(name: str) -> str:

@@ -14,7 +14,9 @@ from typing import Final, NamedTuple
 
 from etcdpy.client.flow import now
 from etcdpy.client.v3 import Client, Delete, EtcdError, Get, InvalidRequest, Item, Key, LeaseLost, PermissionDenied, Put
+from etcdpy.client.v3.leases import grant
 from etcdpy.registry.v3.layouts import beside
+from etcdpy.registry.v3.owner import Owner
 
 log = logging.getLogger(__name__)
 
@@ -35,7 +37,7 @@ class Wanted(NamedTuple):
 class LeasedKeys:
     """Call `update` after each change, and at `renews_at`. The lease exists only while a key is wanted."""
 
-    def __init__(self, etcd: Client, ttl: int, every: float) -> None:
+    def __init__(self, etcd: Client, ttl: int, every: float, owner: Owner | None = None) -> None:
         """`every` is the time in seconds between two renewals."""
         self.renews_at = float("inf")
         self.refused: dict[str, EtcdError] = {}
@@ -43,6 +45,7 @@ class LeasedKeys:
         self._etcd = etcd
         self._ttl = ttl
         self._every = every
+        self._owner = owner
         self._lease = self._lost_lease = 0
         self._settled: dict[str, str] = {}
         """The keys that need no write, with their values. This includes those of a successor."""
@@ -80,7 +83,8 @@ class LeasedKeys:
 
     def _grant(self) -> None:
         asked = now()
-        self._lease = self._etcd.leases.grant(self._ttl)
+        id = self._owner.new_lease_id() if self._owner else 0
+        self._lease = self._etcd.run(grant(self._etcd.session, self._ttl, id))
         self.renews_at = asked + self._every
 
     def _renew(self) -> None:

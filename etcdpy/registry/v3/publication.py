@@ -25,6 +25,7 @@ from etcdpy.registry.instance import Instance
 from etcdpy.registry.v3.layouts import V3Layout, V3Settings
 from etcdpy.registry.v3.lease import LeasedKeys, Wanted
 from etcdpy.registry.v3.marks import FollowedMarks, V2Marks, V3Marks
+from etcdpy.registry.v3.owner import Owner
 
 log = logging.getLogger(__name__)
 
@@ -42,9 +43,11 @@ class Publication:
         *,
         replaces: bool = True,
         may_renew: Callable[[], bool] = lambda: True,
+        owner: Owner | None = None,
     ) -> None:
         """`Wanted` explains `replaces`. While `may_renew` is false, the lease runs out."""
         self.replaces = replaces
+        self.owner = owner
         self.settings = settings
         self.may_renew = may_renew
         self.errors: list[EtcdError] = []
@@ -89,12 +92,12 @@ class Publication:
 
 
 class _Writer:
-    def __init__(self, etcd: AnyClient, ttl: int, every: float) -> None:
+    def __init__(self, etcd: AnyClient, ttl: int, every: float, owner: Owner | None) -> None:
         self.publications: tuple[Publication, ...] = ()
         """Replaced, not changed, because the thread reads it without a lock. Empty means the end."""
         self._model = etcd
         self._etcd = v3_client_like(etcd)
-        self._keys = LeasedKeys(self._etcd, ttl, every)
+        self._keys = LeasedKeys(self._etcd, ttl, every, owner)
         self._every = every
         self._marks: dict[str | V3Layout, FollowedMarks] = {}
         self._news: SimpleQueue[SimpleQueue[None] | None] = SimpleQueue()
@@ -191,12 +194,12 @@ class _Writers:
     def join(self, etcd: AnyClient, publication: Publication) -> _Writer:
         ttl = publication.settings.ttl
         every = publication.settings.refresh or ttl / REFRESHES_PER_TTL
-        shared = settings_of(etcd), ttl, every
+        shared = settings_of(etcd), ttl, every, publication.owner
         with self._lock:
             if writer := self._running.get(shared):
                 writer.publications += (publication,)
             else:
-                writer = self._running[shared] = _Writer(etcd, ttl, every)
+                writer = self._running[shared] = _Writer(etcd, ttl, every, publication.owner)
                 writer.publications = (publication,)
                 start_thread("etcdpy keeps the v3 entries", writer.run)
         return writer

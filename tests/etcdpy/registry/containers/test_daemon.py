@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
 import socket
 from collections.abc import AsyncIterator, Mapping
 from functools import partial
@@ -17,7 +18,7 @@ from aiodocker import DockerError
 from aiohttp import ClientError
 
 from etcdpy.registry.containers.container import Container
-from etcdpy.registry.containers.daemon import STOP_SECONDS, Daemon, connect
+from etcdpy.registry.containers.daemon import STOP_SECONDS, Daemon, StaleSocket, connect
 from tests.support.fake_docker import FakeDocker
 from tests.support.simulated_time import in_simulated_time
 
@@ -204,6 +205,20 @@ def test_a_daemon_that_is_missing_or_silent_is_named(tmp_path: Path, monkeypatch
         fails("no answer in time")
 
 
+def test_only_a_socket_that_was_deleted_is_stale(tmp_path: Path) -> None:
+    """An open descriptor keeps the file, as a bind mount does."""
+    path = tmp_path / "docker.sock"
+    socket.create_server(str(path), family=socket.AF_UNIX).close()
+    mounted = os.open(path, os.O_PATH)
+    try:
+        for error in (ConnectionError, StaleSocket):
+            with pytest.raises(error):
+                asyncio.run(connect(f"unix:///proc/self/fd/{mounted}").__aenter__())
+            path.unlink(missing_ok=True)
+    finally:
+        os.close(mounted)
+
+
 class Simulated:
     """A followed daemon without I/O, for simulated time. Its container `a` stops with signal 3, within 20 s."""
 
@@ -214,6 +229,7 @@ class Simulated:
         self.delays: list[float] = []
         """The latency of the next requests about the container."""
         self.listed = ["a"]
+        self.summary = {"State": "running", "Status": "Up 1 second"}
         self.shown: list[str] = []
         """The status at each call of `show`, or `gone`."""
         self.asked: dict[str, Any] = {}
@@ -224,7 +240,8 @@ class Simulated:
         docker.events.run = self._subscribe
         docker.containers.list = self._list
         docker.containers.container = lambda id: Mock(show=partial(self._inspect, id))
-        self.following = asyncio.create_task(Daemon(docker, INFO).follow(self._show, 100))
+        self._daemon = Daemon(docker, INFO)
+        self.following = asyncio.create_task(self._daemon.follow(self._show, 100))
 
     async def send(self, action: str, kind: str = "container", id: str = "a", **attributes: str) -> None:
         """Like Docker, it sends only the events that the filters allow. Then a second passes."""
@@ -235,13 +252,14 @@ class Simulated:
         await asyncio.sleep(1)
 
     def _show(self, containers: Mapping[str, Container]) -> None:
-        self.shown.append(containers["a"].status if containers else "gone")
+        if not self._daemon.undescribed:
+            self.shown.append(containers["a"].status if containers else "gone")
 
     async def _subscribe(self, **parameters: Any) -> None:
         self.asked = parameters
 
     async def _list(self) -> list[Mock]:
-        return [Mock(id=id) for id in self.listed]
+        return [Mock(id=id, _container=self.summary) for id in self.listed]
 
     async def _inspect(self, id: str) -> dict[str, Any]:
         """The answer is 1.5 s old when it arrives."""
@@ -276,8 +294,9 @@ def test_a_container_is_stopping_from_its_stop_signal_until_it_has_survived_it(
         await asyncio.sleep(2)
         assert docker.shown[-1] == "running"
         docker.status = "paused"
-        await asyncio.sleep(100)
+        await asyncio.sleep(103)
         assert docker.shown[-1] == "paused", "a change without an event is found, too"
+        assert "no event" in repr(docker.following.exception())
 
     in_simulated_time(scenario())
 
@@ -359,6 +378,7 @@ def test_a_container_that_ends_without_any_event_is_found_missing() -> None:
         docker.listed, docker.status = [], "exited"
         await asyncio.sleep(102)
         assert {*docker.shown} == {"gone"}
+        assert "no event" in repr(docker.following.exception())
 
     in_simulated_time(scenario())
 
@@ -450,5 +470,26 @@ def test_a_burst_of_changes_is_shown_in_few_calls() -> None:
                 await asyncio.sleep(0.02)
             assert docker.shown == ["stopping"]
         assert docker.shown == ["stopping", "gone"]
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("has_event", [False, True])
+@pytest.mark.parametrize(
+    ("summary", "seconds"), [({"State": "paused"}, 6), ({"Status": "Up 1 second (Paused)"}, 6), ({}, 101)]
+)
+def test_a_change_without_an_event_ends_the_subscription(summary: dict, seconds: int, has_event: bool) -> None:
+    """The event comes late, while the comparison is looking at the container."""
+
+    async def scenario() -> None:
+        docker = await simulated()
+        docker.status = "paused"
+        docker.summary |= summary
+        await asyncio.sleep(seconds - 2)
+        await docker.send("pause", id="a" if has_event else "other")
+        await asyncio.sleep(5)
+        assert docker.shown[-1] == "paused"
+        assert docker.following.done() != has_event
+        assert has_event or "no event for a change of the container a" in repr(docker.following.exception())
 
     in_simulated_time(scenario())

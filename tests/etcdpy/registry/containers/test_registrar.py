@@ -131,6 +131,7 @@ class Host:
     has_own_id = True
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, is_forced: bool = True, **options: bool) -> None:
+        self.undescribed = {}
         self.is_up = True
         self.attempts = 0
         self.compares_every = 0.0
