@@ -87,6 +87,24 @@ def test_each_worker_of_uwsgi_has_its_own_connections(cluster, tmp_path, port, t
         assert all(connections(pid, cluster) - connections(master.pid, cluster) for pid in workers)
 
 
+@pytest.mark.skipif(shutil.which(UWSGI) is None, reason=f"no `{UWSGI}`: apt-get install uwsgi-plugin-python3")
+def test_each_process_of_uwsgi_keeps_its_v3_entry_on_its_own_lease(cluster, tmp_path, port):
+    def are_registered():
+        leases = {int(one.key.rpartition("/")[2]): one.lease for one in store.get_prefix("services/app/")}
+        processes = {master.pid, *(one.pid for one in psutil.Process(master.pid).children())}
+        return leases.keys() == processes and len({*leases.values()}) == 3
+
+    command = [UWSGI, "--master", "--processes=2", "--enable-threads", f"--http-socket={HOST}:{port}", "--die-on-term"]
+    command += ["--need-app", "--no-orphans", f"--virtualenv={sys.prefix}", f"--wsgi-file={APPS}/registering_app.py"]
+    with cluster.client_v3() as store, serving(cluster, tmp_path, port, *command) as master:
+        eventually(are_registered, "three entries")
+        worker = psutil.Process(master.pid).children()[0]
+        worker.send_signal(signal.SIGHUP)
+        eventually(lambda: not worker.is_running() and are_registered(), "entry of the next worker")
+        store.delete_prefix("services/app/")
+        eventually(are_registered, "entries after a renewal")
+
+
 def test_the_async_views_of_flask_share_a_client(cluster, tmp_path, port):
     command = [sys.executable, "-Wd", "-m", "flask", f"--app={APPS}/flask_app.py", "run", f"--port={port}"]
     with serving(cluster, tmp_path, port, *command) as flask:
