@@ -60,6 +60,9 @@ ENV ETCD_DATA_DIR=/etcdpy/data \
     ETCD_ADVERTISE_CLIENT_URLS=https://localhost:2379 \
     ETCD_AUTO_TLS=true
 CMD ["etcdpy"]
-# Healthy: this member responds, and knows a majority of the members. It may also want a password, or have no v2 API.
+# Healthy: this member responds, and reaches a majority of the members. A container without a member (status 3) asks the
+# cluster of `etcdpyctl`, which may also want a password, or have no v2 API.
+ENV ETCDPY_HEALTH_SOCKET=etcdpy-health
 HEALTHCHECK --interval=10s --start-period=30s \
-    CMD said=$(etcdpyctl --no-sync ls --quorum / 2>&1) || case "$said" in *credentials*|*"no v2 API"*) ;; *) false ;; esac
+    CMD python3 -m etcdpy.process.health_socket; status=$?; [ $status = 3 ] || exit $status; \
+    said=$(etcdpyctl --no-sync ls --quorum / 2>&1) || case "$said" in *credentials*|*"no v2 API"*) ;; *) echo "$said"; false ;; esac

@@ -49,6 +49,7 @@ from etcdpy.pki.member_tls import MemberTls, make_tls, warnings
 from etcdpy.process.acceptor import Acceptor
 from etcdpy.process.descriptors import limit_for_clients, limit_for_peers
 from etcdpy.process.garbage import GarbageCollection
+from etcdpy.process.health_socket import serve_health
 from etcdpy.process.scheduler import Share
 from etcdpy.process.systemd import notify, notify_when_ready
 from etcdpy.process.work import Work
@@ -184,6 +185,7 @@ class Server:
         more |= {"version": __version__, "data_dir": str(self._data_dir)}
         log.info("member started", extra={"fields": {**fields, **more}})
         self._watching.append(asyncio.create_task(notify_when_ready(partial(self._become_ready, cluster))))
+        self._watching.append(asyncio.create_task(serve_health(cluster.check_linearizable)))
 
     async def _become_ready(self, cluster: ClusterService) -> None:
         """Raises ClusterError without a quorum. A script that goes on at once expects this member's client URLs in the

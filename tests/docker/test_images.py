@@ -77,6 +77,19 @@ def test_a_member_with_the_command_line_of_etcd(host: Daemon) -> None:
     assert stop(host, "plain") == 0
 
 
+def test_a_member_that_wants_client_certificates_is_healthy(host: Daemon, tmp_path: Path) -> None:
+    for command in (["init"], ["issue", "server", "a", "--host=a.test"]):
+        subprocess.run(
+            [Path(sys.executable).with_name("etcdpyctl"), "pki", *command, f"--dir={tmp_path}/pki"], check=True
+        )
+    subprocess.run(["chown", "-R", "2379", tmp_path / "pki"], check=True)
+    flags = ["--cert-file=/tls/server-a.pem", "--key-file=/tls/server-a-key.pem", "--trusted-ca-file=/tls/ca.pem"]
+    flags += ["--client-cert-auth", "--listen-client-urls=https://0.0.0.0:4001"]
+    start(host, "strict", "--read-only", f"--volume={tmp_path}/pki:/tls:ro", "etcdpy", "etcd", *flags)
+    eventually(lambda: is_healthy(host, "strict"), "healthy member", seconds=40)
+    assert stop(host, "strict") == 0
+
+
 def test_registrator_is_replaced_by_another_image(host: Daemon) -> None:
     """The options are from registrator's documentation."""
     urls = ["--listen-client-urls=http://0.0.0.0:2379", f"--advertise-client-urls=http://{host.address}:2381"]
@@ -95,4 +108,7 @@ def test_registrator_is_replaced_by_another_image(host: Daemon) -> None:
         eventually(lambda: registered() == {"/services/web/docker-host:web:80": "10.0.0.1:8080"}, "entry of `web`")
         assert stop(host, "registrator") == 0
         assert registered() == {}
+    start(host, "bridged", socket, "registrator", f"etcd://{host.address}:2381/services")
+    eventually(lambda: "with -ip HOST_ADDRESS" in host.log_of("bridged"), "warning of a registrar on a bridge")
+    assert stop(host, "bridged") == 0
     assert stop(host, "etcd") == 0

@@ -4,22 +4,35 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.support.cluster import Cluster, clean_environment
+from tests.support.cluster import Cluster, clean_environment, eventually
 
 CHECK = (Path(__file__).parents[2] / "Dockerfile").read_text().partition("HEALTHCHECK")[2].partition("CMD ")[2]
 
 
+def check(**variables):
+    variables["PATH"] = f"{Path(sys.executable).parent}:/usr/bin:/bin"
+    environment = clean_environment() | variables
+    done = subprocess.run(["sh", "-c", CHECK], env=environment, cwd="/", capture_output=True, text=True)
+    return done.returncode, done.stdout.strip()
+
+
 def is_healthy(member):
-    variables = {"ETCDCTL_ENDPOINTS": member.endpoint, "PATH": f"{Path(sys.executable).parent}:/usr/bin:/bin"}
-    return subprocess.run(["sh", "-c", CHECK], env=clean_environment() | variables, cwd="/").returncode == 0
+    """In a container without a member."""
+    return check(ETCDCTL_ENDPOINTS=member.endpoint)[0] == 0
 
 
 def test_a_member_is_healthy_only_with_a_majority():
-    with Cluster(2) as cluster:
+    with Cluster(2, start=False) as cluster:
         first, second = cluster.members
-        assert is_healthy(first)
+        inside = {"ETCDPY_HEALTH_SOCKET": f"test-{first.port}", "ETCDCTL_ENDPOINTS": second.endpoint}
+        first.environment |= inside
+        cluster.start()
+        eventually(lambda: check(**inside) == (0, "healthy"), "healthy member")
         second.kill()
-        assert not is_healthy(first)
+        assert check(**inside) == (1, "the member reaches no majority of its cluster")
+        first.kill()
+        status, reason = check(**inside)
+        assert (status, "connection refused" in reason) == (1, True)
 
 
 def test_a_member_that_wants_a_password_is_healthy():
