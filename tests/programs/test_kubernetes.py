@@ -9,6 +9,7 @@ from urllib.parse import quote
 import pytest
 
 from tests.support.cluster import eventually
+from tests.support.documentation import ROOT
 from tests.support.kubernetes import kubeadm_client_flags, kubeadm_cluster, kubernetes
 
 pytestmark = pytest.mark.timeout(240)
@@ -53,6 +54,16 @@ def test_a_deployment_gets_its_pods(api, namespace):
     eventually(lambda: len(api.ask(f"/api/v1/namespaces/{namespace}/pods")["items"]) == 3, "three Pods", 90)
     api.kubectl("-n", namespace, "scale", "deployment", "web", "--replicas=1")
     eventually(lambda: len(api.ask(f"/api/v1/namespaces/{namespace}/pods")["items"]) == 1, "one Pod", 90)
+
+
+def test_our_stateful_set_gets_its_pods_and_volumes_in_a_restricted_namespace(api, namespace):
+    def listed(resource):
+        return [one["metadata"]["name"] for one in api.ask(f"/api/v1/namespaces/{namespace}/{resource}")["items"]]
+
+    api.kubectl("label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
+    api.kubectl("-n", namespace, "apply", "--validate=strict", f"--filename={ROOT}/examples/statefulset.yml")
+    eventually(lambda: listed("pods") == ["etcd-0", "etcd-1", "etcd-2"], "three Pods", 90)
+    assert listed("persistentvolumeclaims") == ["data-etcd-0", "data-etcd-1", "data-etcd-2"]
 
 
 @pytest.mark.parametrize("resource", ["secrets", "configmaps"])
