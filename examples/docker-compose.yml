@@ -11,6 +11,22 @@ x-cluster: &cluster
   ETCDCTL_ENDPOINTS: https://${INFRA1}:2379,https://${INFRA2}:2379,https://${INFRA3}:2379
   ETCDCTL_CA_FILE: /etcdpy/pki/ca.pem
 
+# Asks /readyz at the address in METRICS. The first host has ten minutes to wait for a second one.
+x-ready: &ready
+  test:
+    - CMD
+    - python3
+    - -c
+    - |
+      import http.client, os, sys
+      server = http.client.HTTPConnection(os.environ["METRICS"])
+      server.request("GET", "/readyz")
+      response = server.getresponse()
+      print(response.read().decode())
+      sys.exit(response.status != 200)
+  interval: 10s
+  start_period: 10m
+
 services:
   member:
     image: etcdpy
@@ -34,23 +50,30 @@ services:
       ETCD_PEER_KEY_FILE: pki/peer-${NAME}-key.pem
       ETCD_PEER_TRUSTED_CA_FILE: pki/ca.pem
       ETCD_PEER_CLIENT_CERT_AUTH: "true"
+    healthcheck:
+      start_period: 10m
 
-  # Registers the containers of this host.
+  # Registers the containers of this host. When Docker makes a new socket, it exits, and the restart mounts that one.
   registrar:
     image: registrator
     restart: always
     network_mode: host
-    command: -ip ${ADDRESS} -retry-attempts -1 --format json --label-tags traefik --keep-on-exit etcd:///services
+    command: >-
+      -ip ${ADDRESS} -retry-attempts -1 --format json --label-tags traefik --keep-on-exit
+      --metrics-listen ${ADDRESS}:9101 etcd:///services
     volumes:
       - /var/run/docker.sock:/tmp/docker.sock
       - ./pki/ca.pem:/etcdpy/pki/ca.pem:ro
-    environment: *cluster
+    environment:
+      <<: *cluster
+      METRICS: ${ADDRESS}:9101
+    healthcheck: *ready
 
   # Answers for services.internal, and asks another DNS server for all other names.
   dns:
     image: etcdpy
     restart: always
-    command: etcdpyctl dns --listen 0.0.0.0:53 --forward ${FORWARD:-1.1.1.1}
+    command: etcdpyctl dns --listen 0.0.0.0:53 --forward ${FORWARD:-1.1.1.1} --metrics-listen 127.0.0.1:9102
     ports:
       - ${ADDRESS}:53:53/udp
       - ${ADDRESS}:53:53/tcp
@@ -58,23 +81,25 @@ services:
       SERVICE_IGNORE: "yes"
     volumes:
       - ./pki/ca.pem:/etcdpy/pki/ca.pem:ro
-    environment: *cluster
-    healthcheck:
-      disable: true
+    environment:
+      <<: *cluster
+      METRICS: 127.0.0.1:9102
+    healthcheck: *ready
 
   # Consul's catalog, for Traefik and Prometheus on this host. It has no users, so other hosts can't reach it.
   catalog:
     image: etcdpy
     restart: always
     network_mode: host
-    command: etcdpyctl catalog --listen 127.0.0.1:8500
+    command: etcdpyctl catalog --listen 127.0.0.1:8500 --metrics-listen 127.0.0.1:9103
     labels:
       SERVICE_IGNORE: "yes"
     volumes:
       - ./pki/ca.pem:/etcdpy/pki/ca.pem:ro
-    environment: *cluster
-    healthcheck:
-      disable: true
+    environment:
+      <<: *cluster
+      METRICS: 127.0.0.1:9103
+    healthcheck: *ready
 
 volumes:
   data:

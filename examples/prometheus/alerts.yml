@@ -234,3 +234,23 @@ groups:
         annotations:
           summary: The continuous backup is behind, or does not run.
           description: 'Job "{{ $labels.job }}": {{ $labels.instance }} lacks the newest changes.'
+
+  - name: registrar
+    rules:
+      - alert: etcdpyRegistrarNotReady
+        expr: etcdpy_registrar_ready == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: A registrar has lost Docker or the store, so the names of its host expire.
+          description: 'http://{{ $labels.instance }}/readyz has the reason.'
+
+      - alert: etcdpyRegistrarDown
+        expr: up == 0 and on (job, instance) count_over_time(etcdpy_registrar_ready[1w])
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: A registrar is down, so the names of its host expire. In a container, it ends with Docker.
+          description: '{{ $labels.instance }} does not respond.'

@@ -19,3 +19,7 @@ scrape_configs:
       ca_file: ../../pki/ca.pem
     static_configs:
       - targets: ["127.0.0.1:2379", "127.0.0.1:22379", "127.0.0.1:32379"]
+
+  - job_name: registrar  # of `make registry`; with the compose file or the systemd units, ADDRESS:9101 of each host
+    static_configs:
+      - targets: ["127.0.0.1:9101"]

@@ -98,7 +98,7 @@ def wait(look: Callable[[], Found | None], processes: Processes, subject: str) -
 
 def show_containers(containers: Containers, processes: Processes, etcd: Client) -> None:
     wait(lambda: is_healthy(etcd), processes, "the cluster")
-    command = f"{CTL} registrar -internal --format json etcd:///services"
+    command = f"{CTL} registrar -internal --format json --metrics-listen 127.0.0.1:9101 etcd:///services"
     processes.start("registrar", command, DOCKER_HOST=containers.host)
     server = f"{CTL} dns --listen {DNS} --listen {containers.bridge}:{DNS_PORT}"
     if containers.may_serve_dns:

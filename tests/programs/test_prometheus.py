@@ -46,6 +46,7 @@ class Prometheus(Process):
         config = config.replace("../../pki/ca.pem", str(cluster.ca))
         for usual, member in zip((2379, 22379, 32379), cluster.members, strict=True):
             config = config.replace(f'"{HOST}:{usual}"', f'"{HOST}:{member.port}"')
+        config = config.replace(f'"{HOST}:9101"', "")
         (directory / "prometheus.yml").write_text(config)
         (directory / "alerts.yml").write_text(re.sub(r"\bfor: \d+m", "for: 0s", ALERTS.read_text()))
         (example,) = examples(PAGE, "sh", chapter="Monitoring")
@@ -180,6 +181,16 @@ CASES = [
     Case("etcdpyBackupBehind", {'etcdpy_backup_lag_seconds{job="backup",instance="a"}': "61x60"}),
     Case("etcdpyBackupBehind", {'up{job="backup",instance="a"}': "0x60"}),
     Case("etcdpyDiskAlmostFull", gauge("etcdpy_disk_free_bytes", "1000000x60"), "critical"),
+    Case("etcdpyRegistrarNotReady", {'etcdpy_registrar_ready{job="registrar",instance="a"}': "1 0x60"}, "critical"),
+    Case(
+        "etcdpyRegistrarDown",
+        {
+            'etcdpy_registrar_ready{job="registrar",instance="a"}': "1",
+            'up{job="registrar",instance="a"}': "1 0x60",
+            'up{job="other",instance="a"}': "0x60",
+        },
+        "critical",
+    ),
 ]
 
 
