@@ -15,6 +15,7 @@ MODULES: Final = {
     "dev": "dev",
     "tree": "tree",
     "top": "top",
+    "clients": "client_load",
     "export": "transfer",
     "import": "transfer",
     "mirror": "mirror",

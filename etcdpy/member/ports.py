@@ -29,6 +29,7 @@ from etcdpy.member.log_feed import LogFeed
 from etcdpy.member.snapshot_download import SnapshotDownload
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.monitoring import probing
+from etcdpy.monitoring.clients import RecentClients
 from etcdpy.monitoring.health import Health
 from etcdpy.monitoring.info import Info, set_log_level
 from etcdpy.monitoring.metrics import MemberMetrics, exposition
@@ -108,8 +109,18 @@ def open_ports(
     v3_figures = V3Figures(v3.counters.reads, v3.counters.writes, lambda: machine.v3.store.watches.count)
     figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota, v3_figures)
     overview = Overview(cluster, figures, peers.ask)
+    clients = RecentClients()
     page = WebUi(
-        cluster, policy, overview, store, users, machine.v3, v3.logins.is_right, quota, serves_v2=config.enable_v2
+        cluster,
+        policy,
+        overview,
+        store,
+        users,
+        machine.v3,
+        v3.logins.is_right,
+        quota,
+        clients,
+        serves_v2=config.enable_v2,
     )
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
     metrics = exposition(
@@ -131,7 +142,7 @@ def open_ports(
         **_pages(cluster, download, v2.gate, metrics),
     }
     return Ports(
-        _client_port(config, policy, v2, v3, feed, routes, page.reports, audit),
+        _client_port(config, policy, v2, v3, feed, routes, page.reports, clients, audit),
         _peer_port(cluster, page.peer_routes, peers.raft),
         _metrics_port(config, {**health.routes, "/metrics": Route((), metrics)}),
     )
@@ -145,6 +156,7 @@ def _client_port(
     feed: LogFeed | None,
     routes: dict[str, Route],
     reports: dict[str, Route],
+    clients: RecentClients,
     audit: AuditLog | None,
 ) -> Listener:
     guard = Guard(config.host_whitelist, config.cors, own_host_names(map(str, config.advertise_client_urls)))
@@ -172,6 +184,7 @@ def _client_port(
 
     async def close() -> None:
         catching_up.cancel()
+        clients.close()
         lane.close()
         await server.shutdown(CLOSE_SECONDS)
         await probes.shutdown(CLOSE_SECONDS)

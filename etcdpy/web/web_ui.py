@@ -8,12 +8,14 @@ from collections.abc import Mapping
 from etcdpy.cluster_service import ClusterService
 from etcdpy.http.app import Route
 from etcdpy.login.policy import V2_ADMINISTRATION, V3_API, Policy
+from etcdpy.monitoring.clients import RecentClients
 from etcdpy.quota import Quota
 from etcdpy.v2.auth.access_control import AccessControl
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.state_machine import VersionedStateMachine
 from etcdpy.web import figures
 from etcdpy.web.access import Access, IsRight, View, Viewer, in_one_step
+from etcdpy.web.clients import ClusterClients
 from etcdpy.web.files import serve_file
 from etcdpy.web.overview import Overview, without_figures
 from etcdpy.web.size_views import SizeViews
@@ -35,6 +37,7 @@ class WebUi:
         v3: VersionedStateMachine,
         is_right_in_v3: IsRight,
         quota: Quota,
+        own_clients: RecentClients,
         *,
         serves_v2: bool,
     ) -> None:
@@ -52,7 +55,11 @@ class WebUi:
             "v3/users": in_one_step(self._v3.users),
         }
         self._sizes = sizes = SizeViews(v2_store, v3.store, quota)
-        self.reports = {"/ui/v3/sizes": Route(("GET",), access.for_root(sizes.of_v3, V3_API))}
+        clients = ClusterClients(cluster, own_clients)
+        self.reports = {
+            "/ui/clients": Route(("GET",), access.for_root(clients.view, V3_API, V2_ADMINISTRATION)),
+            "/ui/v3/sizes": Route(("GET",), access.for_root(sizes.of_v3, V3_API)),
+        }
         if serves_v2:
             self.reports["/ui/sizes"] = Route(("GET",), access.for_root(sizes.of_v2, V2_ADMINISTRATION))
             views |= {"search": self._v2.search, "services": self._v2.services, "value": self._v2.value}

@@ -194,6 +194,8 @@ def test_the_cure_for_a_full_store() -> None:
     with Cluster(flags=["--quota-backend-bytes=1000000"]) as cluster, GrpcClient(cluster.endpoints[0]) as client:
         with pytest.raises(GrpcError, match="database space exceeded"):
             [client.call("Put", put) for _ in range(20)]
+        script = examples("docs/operations.md", "sh", chapter="Find the cause")
+        assert re.search(r"(?s) Put .* 100% .* a\n", run_script(script, ETCDCTL_ENDPOINTS=cluster.endpoints[0]))
         client.call("DeleteRange", {"key": b"a"})
         script = examples("docs/operations.md", "sh", chapter="A full store")
         run_script(script, ETCDCTL_ENDPOINTS=cluster.endpoints[0])

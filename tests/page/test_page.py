@@ -92,7 +92,7 @@ def test_search_finds_one_of_many_keys_in_all_directories(visit: Visit, client: 
 def test_a_phone_scrolls_only_down(visit: Visit, client: Client) -> None:
     client.set("/services/a-service-with-a-very-long-name/and-an-id-that-is-long-too", "10.0.0.1:80")
     page = visit(viewport=PHONE)
-    for view in ("Members", "Store", "Keys", "Services", "Users"):
+    for view in ("Members", "Clients", "Store", "Keys", "Services", "Users"):
         link = page.get_by_role("navigation", name="Views").get_by_role("link", name=view)
         link.click()
         expect(link).to_have_attribute("aria-current", "page")

@@ -3,6 +3,7 @@
 import base64
 import json
 import re
+from urllib.request import Request, urlopen
 
 import pytest
 from playwright.sync_api import expect
@@ -119,6 +120,13 @@ def test_the_advice_for_a_full_store_names_the_cause_and_a_cure_that_works(visit
         page.get_by_role("link", name="Store").click()
         expect(advice).to_contain_text(re.compile("largest v2 prefix is /logs/.*v2 keys take 700 kB"))
         expect(page.get_by_role("row", name="/logs/").get_by_role("cell")).to_have_text(["78 %", "700 kB", "1"])
+
+
+def test_short_connections_are_one_client_whose_agent_stays_text(visit, member):
+    for _ in range(3):
+        urlopen(Request(f"{member.endpoint}/v2/keys/", headers={"User-Agent": SCRIPT})).close()
+    client = visit("#/clients", member=member).get_by_role("row", name=f"127.0.0.1 {SCRIPT}")
+    expect(client.get_by_role("cell")).to_contain_text([" s", "GET", "m1", "3", " B", "B", "3", "0"])
 
 
 def test_a_v3_user_sees_only_what_it_may_read(visit, member):

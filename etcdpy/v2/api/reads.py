@@ -54,6 +54,8 @@ class Rendered:
         self._on_end = on_end
 
     def add_reader(self, work: Work, done: Callable[[Any], None]) -> None:
+        if not self._readers:  # the CPU time counts for the first one
+            self.work.share.methods, self.work.method = work.share.methods, work.method
         self._waiting.append(done)
         self._readers += 1
         work.cancel_at_end(self)

@@ -1,6 +1,7 @@
 // The page: its header, and the view that the address names.
 
 import { html, render, useEffect, useState } from "../libraries/htm/standalone.module.js";
+import { Clients } from "./clients.js";
 import { useCluster } from "./cluster.js";
 import { fromPath } from "./hexkeys.js";
 import { Keys } from "./keys.js";
@@ -13,7 +14,7 @@ import { Users } from "./users.js";
 import { V3Keys } from "./v3keys.js";
 import { summary, verdict } from "./verdict.js";
 
-const VIEWS = { members: "Members", store: "Store", keys: "Keys", leases: "Leases", services: "Services", users: "Users" };
+const VIEWS = { members: "Members", clients: "Clients", store: "Store", keys: "Keys", leases: "Leases", services: "Services", users: "Users" };
 
 function Page() {
   const [place, path] = usePlace();
@@ -25,6 +26,7 @@ function Page() {
     if (!members) return html`<p class="note">${cluster.isLost ? "This member doesn't answer." : "Loading…"}</p>`;
     const user = JSON.stringify([login.user, v3_login]); // another user begins with empty views
     if (view === "keys") return keys(user);
+    if (view === "clients") return html`<${Clients} key=${user} />`;
     if (view === "store") return store(user);
     if (view === "leases") return html`<${Leases} key=${user + path} login=${v3_login} id=${path} />`;
     if (view === "services") return serves_v2 ? html`<${Services} key=${user} />` : html`<p class="note">The service registry needs the v2 API, which this member doesn't serve.</p>`;

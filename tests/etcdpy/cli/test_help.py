@@ -53,7 +53,7 @@ ARGUMENTS = {
     "registrar": "etcd:///a",
     "service register": "a a:1",
     "service deregister": "a b",
-    **dict.fromkeys(("top", "import", "dns", "catalog", "service list", "v3 status"), ""),
+    **dict.fromkeys(("top", "clients", "import", "dns", "catalog", "service list", "v3 status"), ""),
     **dict.fromkeys(("v3 alarm list", "v3 alarm disarm"), ""),
 }
 

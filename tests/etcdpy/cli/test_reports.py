@@ -34,6 +34,6 @@ def test_root_gets_reports_at_both_kinds_of_urls_without_v2():
         v3.call("Auth.UserGrantRole", user="root", role="root")
         v3.call("Auth.AuthEnable")
         for url in (http, cluster.endpoints[0]):
-            for command in ("v3 du",):
+            for command in ("v3 du", "clients"):
                 assert "--user root" in etcdpyctl(f"{command} --endpoints {url}").errors
                 assert etcdpyctl(f"{command} --endpoints {url} --user root:secret").code == 0

@@ -169,7 +169,7 @@ def test_the_figures_count_both_apis():
     run(scenario)
 
 
-REPORTS = ("v3/sizes", "sizes")
+REPORTS = ("v3/sizes", "clients", "sizes")
 
 
 async def reports_for(api, *login):
