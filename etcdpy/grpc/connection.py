@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
+from etcdpy.grpc import http2
 from etcdpy.grpc.call import Call, Method, Route
 from etcdpy.grpc.head import TIMEOUT, is_grpc, parse_head, parse_timeout
 from etcdpy.grpc.header_repair import HeaderRepair
-from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NARROW_WINDOW, NO_ERROR, PROTOCOL_ERROR, STREAM_WINDOW, Http2, Listener
+from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NARROW_WINDOW, NO_ERROR, PROTOCOL_ERROR, STREAM_WINDOW, Http2
 from etcdpy.grpc.inbox import Inbox
 from etcdpy.grpc.outbox import PIECE_BYTES, Flusher, Outbox, Stream
 from etcdpy.grpc.pings import BANDWIDTH_PROBE, Keepalive, PingPolicy
@@ -36,8 +37,6 @@ MAX_READ_AHEAD_BYTES: Final = 64 << 10
 """So much is read before its turn, or from a client that doesn't read itself. That may be a request to cancel."""
 CALL_BYTES: Final = 512
 """What an open call counts in the limit for memory."""
-PLAIN_BYTES: Final = 4 << 10
-"""The same for a plain request, which may have a task."""
 MAX_REMEMBERED: Final = 16
 MAX_REMEMBERED_BYTES: Final = 4096
 MAX_WARNINGS: Final = 256
@@ -67,16 +66,16 @@ class Shared:
         self.flusher = Flusher()
         self.connections: set[Connection] = set()
         self.is_stopping = False
-        self._ticking: list[Connection] = []
+        self._ticking: dict[Connection, None] = {}
         self._warned: set[tuple[str, str]] = set()
 
     def tick_later(self, connection: Connection) -> None:
         if not self._ticking:
             asyncio.get_running_loop().call_later(TICK_SECONDS, self._tick)
-        self._ticking.append(connection)
+        self._ticking[connection] = None
 
     def _tick(self) -> None:
-        ticking, self._ticking = self._ticking, []
+        ticking, self._ticking = self._ticking, {}
         for connection in ticking:
             connection.tick()
 
@@ -87,7 +86,7 @@ class Shared:
             log.log(level, message, extra={"fields": {"remote": address, "reason": reason[:200]}})
 
 
-class Connection(Listener):
+class Connection:
     """Has the methods of `asyncio.Protocol`, but does not inherit from it: that would make the compiled class
     slower."""
 
@@ -118,7 +117,6 @@ class Connection(Listener):
         self._read_ahead = 0
         self._call_bytes = 0
         self._has_narrow_windows = False
-        self._is_ticking = False
         self._is_paused = False
         self._needs_flush = True
         self._has_preface = False
@@ -170,18 +168,13 @@ class Connection(Listener):
     def _read_input(self) -> bool:
         """Returns whether some is left. It never stops between the events of one slice of input, so only one connection
         has them in memory."""
-        http2, data, at = self._http2, self._unread, 0
-        while not self._has_ended:
-            if http2.has_events:
-                http2.deliver(self)
-            elif at >= len(data) or (at and not self._share.has_turn()):
-                break
-            else:
-                some = data[at : at + READ_BYTES]
-                at += READ_BYTES
-                http2.receive(self._repair.repair(some))
-                self._needs_flush = self._needs_flush or at < len(data)
-                self._tick_later()
+        data, at = self._unread, 0
+        while at < len(data) and not self._has_ended and (not at or self._share.has_turn()):
+            self._http2.receive(self._repair.repair(data[at : at + READ_BYTES]))
+            at += READ_BYTES
+            self._needs_flush = self._needs_flush or at < len(data)
+            self._deliver_events()
+        self._shared.tick_later(self)
         self._unread = b"" if self._has_ended else data[at:]
         if self._needs_flush:
             self._needs_flush = False
@@ -191,10 +184,8 @@ class Connection(Listener):
         return bool(self._unread)
 
     def _flushed(self) -> None:
-        if self._http2.has_events and not self._input.is_queued:
-            self._read_input()
-        else:
-            self._limit_memory()
+        self._deliver_events()
+        self._limit_memory()
 
     def _limit_reading(self) -> None:
         is_paused = len(self._unread) > MAX_READ_AHEAD_BYTES or self._read_ahead > MAX_READ_AHEAD_BYTES
@@ -229,6 +220,39 @@ class Connection(Listener):
 
     # HTTP/2's events.
 
+    def _deliver_events(self) -> None:
+        while self._http2.events and not self._has_ended:
+            event: Any = self._http2.events.pop()
+            kind: Any = type(event)
+            if kind is http2.DataReceived:
+                self.body_received(event.stream_id, event.data, event.end_stream)
+            elif kind is http2.RequestReceived:
+                self._http2.last_stream = stream = event.stream_id
+                self.request_received(stream, event.headers)
+                if event.end_stream:
+                    self.body_received(stream, b"", True)
+            elif kind is http2.StreamClosed:
+                self.stream_closed(event.stream_id, event.error_code)
+            else:
+                self._deliver_other(event, kind)
+
+    def _deliver_other(self, event: Any, kind: object) -> None:
+        if kind is http2.PingReceived:
+            self.ping_received(event.opaque_data)
+        elif kind is http2.WindowUpdated:
+            self._outbox.window_opened(event.stream_id)
+            self._needs_flush = self._needs_flush or self._outbox.is_waiting
+        elif kind is http2.PingAcknowledged and event.opaque_data == _STOP_PING and self._shared.is_stopping:
+            self.refuse_new_calls()
+        elif kind is http2.TrailersReceived:
+            self.body_received(event.stream_id, b"", True)
+        elif kind is http2.SettingsReceived:  # they may change the windows of all streams
+            self._has_preface = self._needs_flush = True
+            self._outbox.unblock_all()
+        elif kind is http2.ConnectionClosed:
+            error_code = NO_ERROR if event.debug_data == http2.GO_CLIENT_CLOSES else event.error_code
+            self.connection_ended(error_code, event.debug_data.decode("ascii", "replace"))
+
     def request_received(self, stream: int, headers: Headers) -> None:
         self._share.count_request()
         if not self._port.has_grpc or not (_USUAL_TYPE in headers or is_grpc(headers)):
@@ -243,7 +267,7 @@ class Connection(Listener):
                     break
             method = self._last_method if headers == self._last_headers else self._methods.get(headers)
             if method is None:  # it may keep a header, such as a token
-                head_bytes = _size_of(headers)
+                head_bytes = sum([len(name) + len(value) + 32 for name, value in headers])
                 method = self._route(headers, head_bytes)
             else:
                 self._last_headers, self._last_method = headers, method
@@ -265,12 +289,12 @@ class Connection(Listener):
     def _begin_plain(self, stream: int, given: Headers) -> None:
         """Browsers and proxies don't know gRPC's rule for PINGs."""
         headers = self._repair.restore(given)
-        plain = PlainStream(self._port, self._outbox, self._inbox, stream, headers, PLAIN_BYTES + _size_of(headers))
+        plain = PlainStream(self._port, self._outbox, self._inbox, stream, headers)
         self._plain[stream] = plain
         self._young.append(stream)
-        self._call_bytes += plain.held_bytes
         self._limits_pings = False
         plain.route(self._path if headers == given else None)
+        self._call_bytes += plain.held_bytes
 
     def _route(self, headers: Headers, head_bytes: int) -> Method:
         """Clients repeat their headers, except the timeout. Raises StatusError."""
@@ -316,21 +340,9 @@ class Connection(Listener):
             reason = "a header is missing or invalid in HTTP/2, for example a name with a capital letter"
             self._shared.warn("HTTP/2 request refused", self._share.address, reason)
 
-    def settings_received(self) -> None:
-        self._has_preface = self._needs_flush = True
-        self._outbox.unblock_all()
-
-    def window_opened(self, stream: int) -> None:
-        self._outbox.window_opened(stream)
-        self._needs_flush = self._needs_flush or self._outbox.is_waiting
-
-    def ping_received(self, payload: bytes, is_response: bool) -> None:
+    def ping_received(self, payload: bytes) -> None:
         """The response to a bandwidth probe waits for the next output, or for `tick`. That saves a write for each call,
         and the client sends no other probe meanwhile."""
-        if is_response:
-            if payload == _STOP_PING and self._shared.is_stopping:
-                self.refuse_new_calls()
-            return
         has_responded, self._outbox.has_responded = self._outbox.has_responded, False
         self._needs_flush = self._needs_flush or not has_responded or payload != BANDWIDTH_PROBE
         if self._limits_pings and not self._pings.allows(payload, self._keepalive.heard_at, has_responded):
@@ -348,14 +360,10 @@ class Connection(Listener):
 
     # Timers.
 
-    def _tick_later(self) -> None:
-        if not self._is_ticking:
-            self._is_ticking = True
-            self._shared.tick_later(self)
-
     def tick(self) -> None:
         """Comes soon after any input. Starts the timers of the calls that are still open, and sends what may wait."""
-        self._is_ticking = False
+        if self._has_ended:
+            return
         self._outbox.flush_soon()
         young, self._young = self._young, []
         for stream in young:
@@ -430,10 +438,6 @@ class Connection(Listener):
             call.close()
         while self._plain:
             self._plain.popitem()[1].close()
-
-
-def _size_of(headers: Headers) -> int:
-    return sum([len(name) + len(value) + 32 for name, value in headers])
 
 
 def _start_timer(call: Call) -> None:

@@ -10,6 +10,7 @@ the methods ignore a stream that is gone, and a connection that has failed.
 from __future__ import annotations
 
 import struct
+from contextlib import suppress
 from typing import Any, Final
 
 import ngh2
@@ -41,49 +42,25 @@ _CONFIGURATION: Final = ngh2.Configuration(
     max_inbound_header_count=MAX_HEADERS,
 )
 _GOAWAY: Final = 7
-_GO_CLIENT_CLOSES: Final = b"GOAWAY: invalid last_stream_id"
+GO_CLIENT_CLOSES: Final = b"GOAWAY: invalid last_stream_id"
 """Before grpc-go closes a connection, it sends GOAWAY with its own last stream. The library calls that an error."""
 
-# Compiled code finds these faster than the attributes of a module.
-_RequestReceived: Final[Any] = ngh2.RequestReceived
-_DataReceived: Final[Any] = ngh2.DataReceived
-_StreamClosed: Final[Any] = ngh2.StreamClosed
-
-
-class Listener:
-    """Gets the events of a connection."""
-
-    def request_received(self, stream: int, headers: Headers) -> None:
-        raise NotImplementedError
-
-    def body_received(self, stream: int, data: bytes, is_last: bool) -> None:
-        """The client can send more only after `Http2.acknowledge`."""
-        raise NotImplementedError
-
-    def stream_closed(self, stream: int, error_code: int) -> None:
-        raise NotImplementedError
-
-    def settings_received(self) -> None:
-        """They complete the client's preface, and may change the windows of all streams."""
-        raise NotImplementedError
-
-    def window_opened(self, stream: int) -> None:
-        """The client accepts more data on this stream. With 0, on the connection."""
-        raise NotImplementedError
-
-    def ping_received(self, payload: bytes, is_response: bool) -> None:
-        """The library responds to a PING itself."""
-        raise NotImplementedError
-
-    def connection_ended(self, error_code: int, reason: str) -> None:
-        """The last event. The output may still have a GOAWAY frame."""
-        raise NotImplementedError
+# The events. Compiled code finds these faster than the attributes of a module.
+RequestReceived: Final[Any] = ngh2.RequestReceived
+DataReceived: Final[Any] = ngh2.DataReceived
+TrailersReceived: Final[Any] = ngh2.TrailersReceived
+StreamClosed: Final[Any] = ngh2.StreamClosed
+WindowUpdated: Final[Any] = ngh2.WindowUpdated
+SettingsReceived: Final[Any] = ngh2.SettingsReceived
+PingReceived: Final[Any] = ngh2.PingReceived
+PingAcknowledged: Final[Any] = ngh2.PingAcknowledged
+ConnectionClosed: Final[Any] = ngh2.ConnectionClosed
 
 
 class Http2:
     def __init__(self, max_streams: int) -> None:
         self._engine = engine = ngh2.Connection(ngh2.Role.SERVER, _CONFIGURATION)
-        self._events: list[Any] = []  # the next one is the last
+        self.events: list[Any] = []  # the next one is the last
         # Each call needs these. Compiled code would look them up each time.
         self._receive_data: Any = engine.receive_data
         self._take_events: Any = engine.events
@@ -92,7 +69,7 @@ class Http2:
         self._send_data: Any = engine.send_data
         self._send_trailers: Any = engine.send_trailers
         self._data_to_send: Any = engine.data_to_send
-        self._last_stream = 0
+        self.last_stream = 0  # whose request was taken from the events
         self._last_words: bytes | None = None  # the remaining output, after the library has given up
         # The client must not learn this setting. `HeaderRepair` acknowledges it in its place.
         engine.initiate_connection({ngh2.Setting.HEADER_TABLE_SIZE: TABLE_BYTES})
@@ -117,42 +94,7 @@ class Http2:
     def _collect_events(self) -> None:
         events: list[Any] = self._take_events()
         events.reverse()
-        self._events = events + self._events if self._events else events
-
-    @property
-    def has_events(self) -> bool:
-        return len(self._events) > 0
-
-    def deliver(self, listener: Listener) -> None:
-        """Delivers the next event."""
-        event = self._events.pop()
-        kind = type(event)
-        if kind is _DataReceived:
-            listener.body_received(event.stream_id, event.data, event.end_stream)
-        elif kind is _RequestReceived:
-            self._last_stream = stream = event.stream_id
-            listener.request_received(stream, event.headers)
-            if event.end_stream:
-                listener.body_received(stream, b"", True)
-        elif kind is _StreamClosed:
-            listener.stream_closed(event.stream_id, event.error_code)
-        else:
-            self._deliver_other(event, listener)
-
-    def _deliver_other(self, event: Any, listener: Listener) -> None:
-        if isinstance(event, ngh2.PingReceived):
-            listener.ping_received(event.opaque_data, False)
-        elif isinstance(event, ngh2.WindowUpdated):
-            listener.window_opened(event.stream_id)
-        elif isinstance(event, ngh2.PingAcknowledged):
-            listener.ping_received(event.opaque_data, True)
-        elif isinstance(event, ngh2.TrailersReceived):
-            listener.body_received(event.stream_id, b"", True)
-        elif isinstance(event, ngh2.SettingsReceived):
-            listener.settings_received()
-        elif isinstance(event, ngh2.ConnectionClosed):
-            error_code = NO_ERROR if event.debug_data == _GO_CLIENT_CLOSES else event.error_code
-            listener.connection_ended(error_code, event.debug_data.decode("ascii", "replace"))
+        self.events = events + self.events if self.events else events
 
     def acknowledge(self, stream: int, size: int) -> None:
         """Lets the client send `size` more bytes. All received data must be acknowledged, also of closed streams."""
@@ -163,17 +105,13 @@ class Http2:
 
     def widen_window(self, stream: int, size: int) -> None:
         """Lets the client send `size` bytes without waiting, even if the windows become narrow meanwhile."""
-        try:
+        with suppress(ngh2.NGH2Error):
             self._engine.set_local_window_size(min(size + STREAM_WINDOW, CONNECTION_WINDOW // 2), stream_id=stream)
-        except ngh2.NGH2Error:
-            return
 
     def set_windows(self, size: int) -> None:
         """Changes how much the client may send on each stream before the server acknowledges it."""
-        try:
+        with suppress(ngh2.NGH2Error):
             self._engine.update_settings({ngh2.Setting.INITIAL_WINDOW_SIZE: size})
-        except ngh2.NGH2Error:
-            return
 
     # Output
 
@@ -212,10 +150,8 @@ class Http2:
             return
 
     def send_continue(self, stream: int) -> None:
-        try:
+        with suppress(ngh2.NGH2Error):
             self._engine.send_informational_response(stream, ((b":status", b"100"),))
-        except ngh2.NGH2Error:
-            return
 
     def send_trailers(self, stream: int, trailers: Headers) -> None:
         try:
@@ -225,16 +161,12 @@ class Http2:
 
     def reset(self, stream: int, error_code: int) -> None:
         """Data that is still queued is lost."""
-        try:
+        with suppress(ngh2.NGH2Error):
             self._engine.reset_stream(stream, error_code)
-        except ngh2.NGH2Error:
-            return
 
     def ping(self, payload: bytes) -> None:
-        try:
+        with suppress(ngh2.NGH2Error):
             self._engine.ping(payload)
-        except ngh2.NGH2Error:
-            return
 
     def queued_bytes(self, stream: int = 0) -> int:
         """The data that waits for `take_output`, or for a window. With 0, of all streams."""
@@ -252,20 +184,18 @@ class Http2:
     def go_away(self, is_final: bool) -> None:
         """Asks the client to open no more streams. After the final GOAWAY, new streams are ignored, and the connection
         ends with its last stream."""
-        try:
+        with suppress(ngh2.NGH2Error):
             if is_final:
                 self._engine.send_goaway()
             else:
                 self._engine.send_shutdown_notice()
-        except ngh2.NGH2Error:
-            return
 
     def fail(self, error_code: int, reason: str) -> None:
         """Ends the connection at once. The GOAWAY frame is built here, because the library can't after an error."""
         if self._last_words is None:
-            payload = struct.pack(">II", self._last_stream, error_code) + reason.encode()
+            payload = struct.pack(">II", self.last_stream, error_code) + reason.encode()
             self._last_words = frame(_GOAWAY, 0, 0, payload)
-            self._events = [ngh2.ConnectionClosed(error_code, reason.encode())]
+            self.events = [ngh2.ConnectionClosed(error_code, reason.encode())]
 
 
 def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:

@@ -22,14 +22,7 @@ from etcdpy.process.memory import PROGRESS_BYTES
 from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
 from etcdpy.process.work import Work
 from etcdpy.protocol.framing import PREFIX_BYTES, TRAFFIC, prefix
-from etcdpy.protocol.status import (
-    OK_TRAILERS,
-    RESPONSE_HEADERS,
-    Headers,
-    StatusError,
-    only_trailers_of,
-    trailers_of,
-)
+from etcdpy.protocol.status import OK_TRAILERS, RESPONSE_HEADERS, StatusError, only_trailers_of, trailers_of
 
 log = logging.getLogger(__name__)
 
@@ -218,7 +211,7 @@ class Stream:
         self._has_headers = False
         self._backlog: deque[tuple[Iterator[bytes], int]] | None = None
         self._rest = b""  # of the last piece
-        self._trailers: Headers | None = None  # they wait for the backlog
+        self._error: StatusError | None = None  # the status waits for the backlog
         self._sent_bytes = 0  # since the last progress
 
     @property
@@ -281,7 +274,7 @@ class Stream:
         if self._backlog is None:
             self._end(error)
         else:
-            self._trailers = OK_TRAILERS if error is None else trailers_of(error)
+            self._error = error
 
     def close(self) -> None:
         """Frees all that is not sent, because the stream is gone."""
@@ -317,8 +310,8 @@ class Stream:
             self._outbox.backlog_bytes -= backlog.popleft()[1]
             if not backlog:
                 self._backlog = None
-                if self._trailers is not None:
-                    self._send_trailers(self._trailers)
+                if not self.is_open:
+                    self._end(self._error)
         elif piece:
             self._queue_what_fits(piece)
         else:
@@ -371,17 +364,10 @@ class Stream:
 
     def _end(self, error: StatusError | None) -> None:
         if error is None or self._has_headers:
-            self._send_trailers(OK_TRAILERS if error is None else trailers_of(error))
+            self._send_headers()
+            self._outbox.http2.send_trailers(self.id, OK_TRAILERS if error is None else trailers_of(error))
         else:
             self._outbox.http2.send_headers(self.id, only_trailers_of(error), True)
-            self._ended()
-
-    def _send_trailers(self, trailers: Headers) -> None:
-        self._send_headers()
-        self._outbox.http2.send_trailers(self.id, trailers)
-        self._ended()
-
-    def _ended(self) -> None:
         self.work.end()
         self._outbox.has_responded = True
         self._outbox.flush_soon()

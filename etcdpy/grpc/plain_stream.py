@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterator
 from functools import lru_cache
+from time import monotonic
 from typing import Final
 
 from etcdpy.grpc.inbox import Inbox
@@ -19,11 +20,13 @@ from etcdpy.http.wire import Framing, content_headers
 from etcdpy.login.credentials import NO_CREDENTIALS
 from etcdpy.process.scheduler import SMALL
 from etcdpy.process.work import one_step
-from etcdpy.protocol.status import Headers
+from etcdpy.protocol.status import Headers, StatusError
 
 log = logging.getLogger(__name__)
 
 LINGER_SECONDS = 0.5
+_OPEN_BYTES: Final = 4 << 10
+"""What a request counts in the limit for memory, without its headers. It may have a task."""
 _CANCEL: Final = 8
 _PIECE_BYTES: Final = 16 << 10
 _LINE_STARTS: Final = {b":authority": b"\r\nhost:"} | {name: b"\r\n%b:" % name for name in MEANINGFUL}
@@ -42,13 +45,13 @@ class PlainStream(Stream):
     """The response is `reply`, or `begin`, any number of `write`, and `finish`. `on_change` is called when more of the
     body has come, or when the stream can send again. `on_cancel` is called if it ends without `finish`."""
 
-    def __init__(self, port: Port, outbox: Outbox, inbox: Inbox, id: int, headers: Headers, held_bytes: int) -> None:
+    def __init__(self, port: Port, outbox: Outbox, inbox: Inbox, id: int, headers: Headers) -> None:
         super().__init__(outbox, id)
         self.port, self.framing = port, port.framing
         self.headers = headers
-        self.held_bytes = held_bytes
-        self.on_change: Callable[[], object] | None = None
-        self.on_cancel: Callable[[], object] | None = None
+        self.held_bytes = _OPEN_BYTES
+        self.on_change: Callable[[], object] = bool
+        self.on_cancel: Callable[[], object] = bool
         self.is_endless = False
         self.received_bytes = 0
         self._inbox = inbox
@@ -66,10 +69,18 @@ class PlainStream(Stream):
 
     def route(self, path: DirectPath | None) -> None:
         """A simple request waits for its body. All others get a task."""
+        method = target = b""
+        lines: list[bytes] = []
+        for name, value in self.headers:
+            self.held_bytes += len(name) + len(value) + 32
+            if name in _LINE_STARTS:
+                lines.append(_LINE_STARTS[name] + value)
+            elif name == b":path":
+                target = value
+            elif name == b":method":
+                method = value
         if path is not None:
-            named = dict(self.headers)
-            lines = b"".join([_LINE_STARTS[name] + value for name, value in self.headers if name in _LINE_STARTS])
-            self._answer = path.find(b"%b %b HTTP/1.1" % (named[b":method"], named.get(b":path", b"")), lines)
+            self._answer = path.find(b"%b %b HTTP/1.1" % (method, target), b"".join(lines))
             self._credentials, self._content_length = path.credentials, path.content_length
         if self._answer is None:
             self._serve_in_turn()
@@ -107,7 +118,7 @@ class PlainStream(Stream):
         self._inbox.held_bytes += len(data)
         size, work = self.received_bytes, self.work
         if self._answer is None:
-            self._changed()
+            self.on_change()
         elif size > self._content_length:
             self.tick()
         elif is_last and (not size or work.reserve(work.share.memory.for_request(size), size, self._serve_in_turn)):
@@ -163,7 +174,7 @@ class PlainStream(Stream):
         if self.is_open:
             self._has_headers, self._has_ended = True, self.framing.head_only or not has_body
             head = f":status: {status}\r\n{self.framing.cors}{lines}Date: {self.port.app.date()}"
-            self._outbox.http2.send_headers(self.id, tuple(map(_field, head.split("\r\n"))), self._has_ended)
+            self._outbox.http2.send_headers(self.id, _fields(head), self._has_ended)
             self._outbox.flush_soon()
 
     def write(self, data: bytes) -> None:
@@ -197,10 +208,12 @@ class PlainStream(Stream):
         super()._wait()
         self._stall = self._stall or StallTimer(self._outbox.output.transport, self.abort, self._progress)
 
-    def _progress(self) -> int:
-        """While its window has room, a stream only waits for the others."""
-        own = self._queued_bytes - self._outbox.http2.queued_bytes(self.id)
-        return own + (self._outbox.written_bytes if self._outbox.http2.window(self.id) > 0 else 0)
+    def _progress(self) -> float:
+        """While its window has room, a stream only waits for the others, or for the member."""
+        outbox, has_room = self._outbox, self._outbox.http2.window(self.id) > 0
+        if has_room and outbox.is_writable and outbox.http2.window() > 0:
+            return monotonic()
+        return float(self._queued_bytes - outbox.http2.queued_bytes(self.id) + has_room * outbox.written_bytes)
 
     def _stop_waiting(self) -> None:
         if self._stall is not None:
@@ -213,7 +226,7 @@ class PlainStream(Stream):
             if senders:
                 next(iter(senders))._outbox.backlog_bytes += len(data)
                 self.port.senders[id(data)] = senders
-        self._changed()
+        self.on_change()
 
     def abort(self) -> None:
         """Tells the client that the response is incomplete."""
@@ -225,8 +238,7 @@ class PlainStream(Stream):
         self._stop_waiting()
 
     def cancelled(self) -> None:
-        if self.on_cancel is not None:
-            self.on_cancel()
+        self.on_cancel()
 
     def close(self) -> None:
         """The callbacks are dropped, because they refer back to the stream."""
@@ -237,18 +249,14 @@ class PlainStream(Stream):
             self._poll.close()
         self.take_body()
         self._stop_waiting()
-        self.on_change = self.on_cancel = self._poll = None
-
-    def _changed(self) -> None:
-        if self.on_change is not None:
-            self.on_change()
+        self.on_change, self.on_cancel, self._poll = bool, bool, None
 
     def _queue(self, data: bytes) -> None:
         self._queued_bytes += len(data)
         self._outbox.queue(self.id, data)
 
-    def _send_trailers(self, trailers: Headers) -> None:
-        """A plain response ends without them. curl loses it if a reset follows at once, while it still sends."""
+    def _end(self, error: StatusError | None) -> None:
+        """A plain response has no trailers. curl loses it if a reset follows at once, while it still sends."""
         if not self._has_ended:
             self._has_ended = True
             self._outbox.http2.send_last_data(self.id, b"")
@@ -266,6 +274,11 @@ class PlainStream(Stream):
 def _pieces(data: bytes) -> Iterator[bytes]:
     for at in range(0, len(data), _PIECE_BYTES):
         yield data[at : at + _PIECE_BYTES]
+
+
+@lru_cache(maxsize=16)
+def _fields(head: str) -> Headers:
+    return tuple(map(_field, head.split("\r\n")))
 
 
 @lru_cache(maxsize=64)

@@ -144,24 +144,6 @@ class Connection(web.RequestHandler):
     look like a request line.
     """
 
-    __slots__ = (
-        "_body",
-        "_has_answered",
-        "_has_ended",
-        "_head",
-        "_head_deadline",
-        "_is_answering",
-        "_is_client",
-        "_is_paused",
-        "_is_stream",
-        "_is_websocket",
-        "_lane",
-        "_received",
-        "_turn",
-        "line",
-        "share",
-    )
-
     def __init__(self, server: Server, lane: FastLane | None, **kwargs: Any) -> None:
         super().__init__(server, **kwargs)
         self.share = Share() if lane is None else lane.share

@@ -99,25 +99,6 @@ class FastLane:
     """A connection with simple requests. It has the methods of `asyncio.Protocol`, but does not inherit from it: that
     would make the compiled class slower."""
 
-    __slots__ = (
-        "_buffer",
-        "_busy",
-        "_chunks",
-        "_deadline",
-        "_has_ended",
-        "_is_paused",
-        "_is_writable",
-        "_lane",
-        "_output",
-        "_path",
-        "_poll",
-        "_running",
-        "_transport",
-        "_turn",
-        "_work",
-        "share",
-    )
-
     def __init__(self, lane: Lane) -> None:
         self._lane = lane
         self._transport: asyncio.Transport

@@ -24,7 +24,7 @@ class StallTimer:
     """Calls `on_stalled` when, for `STALL_SECONDS`, the transport sends nothing and `progress` stays the same."""
 
     def __init__(
-        self, transport: asyncio.Transport, on_stalled: Callable[[], object], progress: Callable[[], int] = int
+        self, transport: asyncio.Transport, on_stalled: Callable[[], object], progress: Callable[[], float] = float
     ) -> None:
         self._transport, self._on_stalled, self._progress = transport, on_stalled, progress
         self._timer: asyncio.TimerHandle

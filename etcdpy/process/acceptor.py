@@ -18,9 +18,7 @@ from cluster.tls.refusals import RefusalLog, on_failure
 from etcdpy.golang.openssl import describe
 from etcdpy.golang.url import Url
 from etcdpy.process.descriptors import limit
-from etcdpy.process.listening import BACKLOG as BACKLOG
-from etcdpy.process.listening import KEEP_ALIVE_SECONDS as KEEP_ALIVE_SECONDS
-from etcdpy.process.listening import Address, Listening, address_of, bind, other_wildcard
+from etcdpy.process.listening import BACKLOG, Address, Listening, address_of, bind, other_wildcard
 from etcdpy.process.record import REFUSALS
 from etcdpy.process.scheduler import Share
 from etcdpy.process.silent import FirstByte, SilentConnections

@@ -29,7 +29,7 @@ from etcdpy.v2.api.refused import body_too_large
 from etcdpy.v2.api.render import as_etcd_error, error_response, event_response, watch_headers
 from etcdpy.v2.api.watch import WatchPoll, WatchStream
 from etcdpy.v2.auth.access_control import AccessControl
-from etcdpy.v2.commands import Access, Get, OnBehalf, Watch, WithPassword, password_tag
+from etcdpy.v2.commands import Access, Get, OnBehalf, Op, Watch, WithPassword, password_tag
 from etcdpy.v2.errors import COMPARE_FAILED, INVALID_FORM, UNAUTHORIZED, EtcdError
 from etcdpy.v2.service import Service
 from etcdpy.v2.store.event import Event
@@ -44,6 +44,9 @@ _NAMES: Final = {method: f"{method} {KEYS_PREFIX}" for method in (*_READS, "PUT"
 _QUORUM_GET: Final = "QGET"
 """The name of the method in etcd's metrics."""
 _WITH_PASSWORD_SINCE: Final = Version(0, 3)
+_WITH_PASSWORD: Final = int(Op.WITH_PASSWORD)
+_from_row: Final[Any] = tuple.__new__
+"""The constructor of a named tuple is interpreted, also in a compiled module."""
 DENIED: Final = EtcdError(UNAUTHORIZED, "Insufficient credentials")
 
 
@@ -133,26 +136,26 @@ class Keys:
         user = self._access_control.known(credentials)
         if user is UNKNOWN:
             self._access_control.identify(
-                credentials, lambda user: self._perform_as(user, method, request, reply, credentials, work)
+                credentials, partial(self._perform_as, method, request, reply, credentials, work)
             )
         else:
-            self._perform_as(user, method, request, reply, credentials, work)
+            self._perform_as(method, request, reply, credentials, work, user)
 
     def _perform_as(
         self,
-        user: str | Unknown | None,
         method: str,
         request: KeysRequest,
         reply: Reply,
         credentials: Credentials,
         work: Work,
+        user: str | Unknown | None,
     ) -> None:
         """`user` is None for wrong credentials, and `UNKNOWN` if they were not checked."""
         if isinstance(user, Unknown):
             reply(too_many_logins())
             return
         work.share.user = user or work.share.user
-        access = Access(user or "", request.key, request.recursive, method not in _READS)
+        access: Access = _from_row(Access, (user or "", request.key, request.recursive, method not in _READS))
         if user is None or not self._access_control.allows(access):
             if self._audit and access.write:
                 self._audit.add(access.user, credentials.address, REFUSED, access.key, 0)
@@ -188,12 +191,13 @@ class Keys:
             self._counters.received[method] += 1
             reply(self._response(method, request, self._service.read_now(operation), begun, work))
 
-    def _on_behalf(self, access: Access, command: Any, credentials: Credentials) -> OnBehalf | WithPassword:
+    def _on_behalf(self, access: Access, command: Any, credentials: Credentials) -> Any:
         """The permission is checked again when the command is applied. So is the password, if all members can."""
         if not self._checks_passwords:
             self._checks_passwords = Version.parse(self._service.node.cluster_version) >= _WITH_PASSWORD_SINCE
         if credentials.authorization and self._checks_passwords:
-            return WithPassword(access, password_tag(self._auth.password_hash(access.user) or ""), command)
+            tag = password_tag(self._auth.password_hash(access.user) or "")
+            return _from_row(WithPassword, (access, tag, command, _WITH_PASSWORD))
         return OnBehalf(access, command)
 
     def _when_done(
@@ -242,7 +246,7 @@ class Keys:
         user, key, recursive, write = access
         if not write:
             return result if self._access_control.allows(access) else DENIED
-        if self._quirks or self._access_control.allows(Access(user, key, recursive, False)):
+        if self._quirks or self._access_control.allows(_from_row(Access, (user, key, recursive, False))):
             return result
         return _without_old_values(result)
 

@@ -15,6 +15,8 @@ from etcdpy.grpc.connection import Limits
 from etcdpy.grpc.head import Head
 from etcdpy.grpc.outbox import PIECE_BYTES
 from etcdpy.grpc.server import Server
+from etcdpy.process.scheduler import Share
+from etcdpy.process.work import Work
 from etcdpy.protocol.framing import prefix
 from etcdpy.protocol.kinds import Fields, Message
 from etcdpy.protocol.methods import DELETE_RANGE, METHODS, PUT, RANGE, TXN, Method
@@ -75,6 +77,7 @@ class GrpcService:
     def __init__(self, dispatch: Dispatch, max_request_bytes: int, max_txn_operations: int) -> None:
         header = dispatch.header(0)
         self.dispatch = dispatch
+        self._no_work = Work(Share())  # each call replaces it with its own
         self.max_request_bytes = max_request_bytes
         self.max_values = 3 * max_txn_operations + MAX_NESTED_OPERATIONS  # those of the largest transaction
         self.headers = Headers(header["cluster_id"], header["member_id"])
@@ -95,6 +98,7 @@ class GrpcService:
             head.common_name,
             head.address,
             given.get(b"hasleader") == b"true",
+            work=self._no_work,
         )
         endpoint = _Endpoint(self, method, caller, api_version)
         if method.streams_requests:

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import ssl
+import time
 
 import pytest
 
@@ -283,3 +284,20 @@ async def test_the_stop_waits_for_requests_but_not_for_endless_ones(toy, monkeyp
     pages.released.set()
     assert (await closed(client, held)).body == b"0"
     await stopping
+
+
+@with_toy()
+async def test_a_response_that_waits_for_the_member_has_not_stalled(toy, monkeypatch):
+    def pieces():
+        done_at = time.monotonic() + 5 * memory.STALL_SECONDS
+        while time.monotonic() < done_at:
+            yield b""
+        yield b"late"
+
+    async def slow(pages, request):
+        return LargeResponse("", pieces(), request.work)
+
+    monkeypatch.setattr(memory, "STALL_SECONDS", 0.01)
+    monkeypatch.setattr(Pages, "handle", slow)
+    _, client = await Pages.of(toy)
+    assert (await ask(client, "GET", "/large")).body == b"late"

@@ -22,7 +22,7 @@ from etcdpy.process.scheduler import SMALL
 from etcdpy.v3.rpc.kv import Keys
 from etcdpy.v3.rpc.watch import WatchSession
 from tests.support.certificates import Authority
-from tests.support.http_fakes import running_api
+from tests.support.http_fakes import FORM, running_api
 from tests.support.links import Grpc, Http1, Http2
 from tests.support.steps import new_work, use_up_the_budget
 from tests.support.waiting import until
@@ -166,6 +166,19 @@ async def test_the_metrics_keep_the_costs_of_closed_connections(api):
 
 
 # Limits
+
+
+@on("http2")
+async def test_uploads_without_a_length_get_their_memory_in_order(api):
+    api.patch(memory, "CONNECTION_BYTES", 1 << 20)
+    link = await api.link()
+    fields = {b":method": b"PUT", b":scheme": b"http", b":path": b"/v2/keys/a", b":authority": b"localhost"}
+    first, *_ = [link.engine.send_request([*fields.items(), (b"content-type", FORM.encode())]) for _ in range(3)]
+    link.flush()
+    api.patch(memory, "STALL_SECONDS", 1000.0)
+    await until(lambda: len(asyncio.all_tasks()) > 3)
+    link.send(first, b"value=" + b"v" * 200_000, is_last=True)
+    assert await link.status(link.responses[first]) == 201
 
 
 @on(*LINKS, max_request_bytes=5000)

@@ -23,9 +23,9 @@ from etcdpy.golang.url import Url
 from etcdpy.pki.certificates import Period, self_signed
 from etcdpy.pki.files import PairFiles, write_pair
 from etcdpy.process import silent
-from etcdpy.process.acceptor import KEEP_ALIVE_SECONDS, TLS_HANDSHAKE, Acceptor
+from etcdpy.process.acceptor import TLS_HANDSHAKE, Acceptor
 from etcdpy.process.descriptors import RESERVED, limit_for_clients, limit_for_peers
-from etcdpy.process.listening import address_of
+from etcdpy.process.listening import KEEP_ALIVE_SECONDS, address_of
 from tests.etcdpy.process.limit import set_limit
 from tests.support.ports import free_port
 from tests.support.waiting import until
