@@ -60,8 +60,10 @@ class _Headers:
         self.content_type = None if content_type is None else content_type.decode("utf-8", "surrogateescape")
         self.agent = values.get(b"user-agent", b"")[:MAX_AGENT_LENGTH].decode("utf-8", "surrogateescape")
         is_valid = len(values) == lines.count(b"\n") and _HOST.fullmatch(self.host) is not None
-        stays_open = values.get(b"connection", b"keep-alive").lower() == b"keep-alive"
-        self.is_simple = is_valid and stays_open and 0 <= self.content_length <= max_body_bytes
+        connection = values.get(b"connection", b"keep-alive").lower()
+        self.closes = connection == b"close"
+        is_valid = is_valid and (self.closes or connection == b"keep-alive")
+        self.is_simple = is_valid and 0 <= self.content_length <= max_body_bytes
 
 
 class DirectRoutes:
@@ -88,10 +90,10 @@ class DirectRoutes:
 
 
 class DirectPath:
-    """One connection. `content_length` and `credentials` are those of its last simple request."""
+    """One connection. `content_length`, `closes` and `credentials` are those of its last simple request."""
 
     def __init__(self, routes: DirectRoutes, share: Share) -> None:
-        self.content_length = 0
+        self.content_length, self.closes = 0, False
         self.credentials = NO_CREDENTIALS
         self._routes = routes
         self._share = share
@@ -106,7 +108,8 @@ class DirectPath:
             return None
         if headers.host != self._safe_host and not routes.guard.allows_host(headers.host.decode(), share):
             return None
-        self._safe_host, self.content_length, share.agent = headers.host, headers.content_length, headers.agent
+        self._safe_host, share.agent = headers.host, headers.agent
+        self.content_length, self.closes = headers.content_length, headers.closes
         if self.credentials is NO_CREDENTIALS or headers.authorization != self.credentials.authorization:
             common_name = share.common_name if routes.names_from_certificates else None
             self.credentials = Credentials(headers.authorization, common_name, share.address)

@@ -100,7 +100,7 @@ class FastLane:
     would make the compiled class slower."""
 
     def __init__(self, lane: Lane) -> None:
-        self._lane = lane
+        self._lane, self._framing = lane, lane.framing
         self._transport: asyncio.Transport
         self._output: Output
         self._buffer = b""
@@ -127,6 +127,8 @@ class FastLane:
 
     def data_received(self, data: bytes) -> None:
         self.share.bytes_in += len(data)
+        if not self._framing.keep_alive:
+            return
         self._buffer = self._buffer + data if self._buffer else data
         if self._busy or not self._is_writable:
             if len(self._buffer) > MAX_BUFFERED_BYTES and not self._is_paused:
@@ -204,6 +206,8 @@ class FastLane:
         self._clear_deadline()
         self._busy = True
         self._buffer = buffer[end:]
+        if self._path.closes:
+            self._buffer, self._framing = b"", Framing(keep_alive=False, cors=self._framing.cors)
         self.share.count_request()
         self._work = Work(self.share)
         answer(buffer[blank_line + 4 : end], self._path.credentials, self._work, self._reply)
@@ -218,16 +222,16 @@ class FastLane:
 
     def _reply(self, answer: object) -> None:
         if type(answer) is Response and not self._transport.is_closing():
-            self._write(encode(answer, self._lane.date(), self._lane.framing))
+            self._write(encode(answer, self._lane.date(), self._framing))
             self._work.end()
             self._busy = False
-            if not self._running:
+            if not self._running or not self._framing.keep_alive:
                 self._continue()
         elif isinstance(answer, LongPoll):
             self._begin_poll(answer)
         elif isinstance(answer, LargeResponse) and not self._transport.is_closing():
-            self._write(encode_stream_head(200, answer.headers, self._lane.date(), self._lane.framing))
-            self._chunks, self._turn.kind = answer.chunks(self._lane.framing), LARGE
+            self._write(encode_stream_head(200, answer.headers, self._lane.date(), self._framing))
+            self._chunks, self._turn.kind = answer.chunks(self._framing), LARGE
             self._turn.schedule()
 
     def _write(self, data: bytes) -> None:
@@ -238,9 +242,9 @@ class FastLane:
         if self._transport.is_closing():
             poll.close()
             return
-        self._write(encode_stream_head(200, poll.headers, self._lane.date(), self._lane.framing))
+        self._write(encode_stream_head(200, poll.headers, self._lane.date(), self._framing))
         self._poll = poll
-        poll.wait(self._lane.framing, self._finish_poll)
+        poll.wait(self._framing, self._finish_poll)
         self._limit_poll()
 
     def _limit_poll(self) -> None:
@@ -259,8 +263,8 @@ class FastLane:
         self._close_poll()
         if not is_complete:
             self.close()
-        elif self._buffer or self._has_ended:  # the next request must not run in the middle of a change
-            self._wait_for_turn()
+        elif self._buffer or self._has_ended or not self._framing.keep_alive:
+            self._wait_for_turn()  # the next request must not run in the middle of a change
         else:
             self._busy = False
 
@@ -308,7 +312,7 @@ class FastLane:
             return
         if self._buffer:
             self._run()
-        if self._has_ended and self._is_writable and not self._busy:
+        if (self._has_ended or not self._framing.keep_alive) and self._is_writable and not self._busy:
             self.close()
 
     # Ending the connection here.

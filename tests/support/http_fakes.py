@@ -153,7 +153,6 @@ class Api:
                 await writer.wait_closed()
 
     async def ask(self, method: str, target: str, body: str | None = None, **options: Any) -> Answer:
-        """Without `Connection: close`, because the fast lane passes such requests on."""
         async with self.connected() as (reader, writer), asyncio.timeout(5):
             writer.write(request_bytes(method, target, body, closes=False, **options))
             head = await reader.readuntil(b"\r\n\r\n")

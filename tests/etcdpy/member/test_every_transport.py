@@ -132,6 +132,18 @@ async def test_a_request_can_require_a_leader(api):
     assert await link.status(link.v3("kv/put", {"key": "a"}, headers)) in (503, 14)
 
 
+@on("fast-lane", "aiohttp")
+async def test_nothing_follows_the_whole_response_to_a_request_that_closes(api):
+    api.store.set("/large", "x" * 500_000, False, None, False, 0)
+    for target in ("/v2/keys/missing", "/v2/keys/large", "/v2/keys/large?wait=true&waitIndex=1"):
+        link = await api.link()
+        last = link.request("GET", target, None, {"connection": "Close"})
+        ignored = link.request("DELETE", "/v2/keys/large")
+        await until(lambda link=link: link.is_closed)
+        assert (last.is_closed, ignored.headers) == (True, {})
+        assert (len(last.body) > 500_000) == ("large" in target)
+
+
 # The record
 
 
