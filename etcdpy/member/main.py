@@ -96,8 +96,8 @@ def _run(config: Config, connect: Connect | None) -> int:
 
         try:
             config = discover(config)
-        except DiscoveryFailed as reason:
-            log.critical("discovery failed", extra={"fields": {"reason": str(reason)}})
+        except DiscoveryFailed as failure:
+            log.critical("discovery failed", extra={"fields": {"reason": str(failure)}})
             return FAILED
     # Imported late: `--help` and errors in flags appear without waiting for the server's modules.
     import asyncio
