@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import click
 
+from etcdpy import __version__
 from etcdpy.cli.etcdctl.connection import Connection, Target
 from etcdpy.cli.tree import printable
 from etcdpy.client.errors import from_body
@@ -16,6 +17,7 @@ from etcdpy.client.flow import Exchange, Flow
 from etcdpy.client.http import Answer, ConnectionFailed, Request
 from etcdpy.client.session import Session
 
+AGENT: Final = f"User-Agent: etcdpyctl/{__version__}\r\n"
 REPORT_SECONDS: Final = 60.0
 """The time for a member that is known to respond. Reports are needed most when it is overloaded."""
 
@@ -30,7 +32,7 @@ write_out = click.option(
 
 def fetch(target: Target, route: str) -> dict[str, Any]:
     with closing(Connection(target._replace(learns=False), "simple")) as cluster:
-        answer = cluster.run(_from_any_member(cluster.session, Request("GET", route)))
+        answer = cluster.run(_from_any_member(cluster.session, Request("GET", route, "", AGENT)))
     body = answer.json()
     if answer.status == 401:
         raise click.ClickException("permission denied: log in as a user with the role root, for example --user root")
@@ -45,7 +47,7 @@ def _from_any_member(session: Session, request: Request) -> Flow[Answer]:
     """The session would hedge a slow read, and so multiply the work. It only finds a member that responds."""
     failures: dict[str, str] = {}
     while len(failures) < len(session.endpoints.known):
-        yield from session.ask(Request("GET", "/version", anonymous=True))
+        yield from session.ask(Request("GET", "/version", "", AGENT, anonymous=True))
         endpoint, seconds = session.endpoints.current, max(session.timeout, REPORT_SECONDS)
         if endpoint.url in failures:
             break

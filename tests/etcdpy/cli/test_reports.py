@@ -37,3 +37,4 @@ def test_root_gets_reports_at_both_kinds_of_urls_without_v2():
             for command in ("v3 du", "clients"):
                 assert "--user root" in etcdpyctl(f"{command} --endpoints {url}").errors
                 assert etcdpyctl(f"{command} --endpoints {url} --user root:secret").code == 0
+        assert " etcdpyctl/" in etcdpyctl(f"clients --endpoints {http} --user root:secret").output
