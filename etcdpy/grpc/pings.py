@@ -7,6 +7,8 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from etcdpy.process.record import REFUSALS
+
 BANDWIDTH_PROBE: Final = bytes.fromhex("02041010090e0707")
 """Go's clients send this payload after nearly every response, to choose the size of their windows."""
 
@@ -60,6 +62,7 @@ class Keepalive:
         elif now < self._pinged_at + self._timeout:
             wait = min(self._interval, self._pinged_at + self._timeout - now)
         else:
+            REFUSALS["silent"] += 1
             close()
             return
         self._timer = asyncio.get_running_loop().call_later(wait, self._tick, ping, close)

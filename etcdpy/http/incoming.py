@@ -42,10 +42,8 @@ class Incoming:
 
     async def read(self, limit: int) -> bytes:
         """Returns the body. Raises `BodyTooLarge`, `BadRequest` or ConnectionError."""
-        if (self.content_length or 0) > limit:
-            raise BodyTooLarge
         body, room, progress_bytes, begun = bytearray(), -1, 0, 0.0
-        while len(body) <= limit:
+        while max(len(body), self.content_length or 0) <= limit:
             if len(body) > room:
                 room, progress_bytes = await self.make_room(len(body), limit), len(body)
                 begun = asyncio.get_running_loop().time()
@@ -62,6 +60,7 @@ class Incoming:
             if not piece or len(body) == self.content_length:
                 self.work.wait_for_client(None)
                 return await self.work.in_turn(partial(bytes, body))
+        REFUSALS["size"] += 1
         raise BodyTooLarge
 
     @abstractmethod

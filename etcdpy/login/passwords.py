@@ -16,7 +16,6 @@ from typing import TypeVar
 import bcrypt
 
 from etcdpy.login.fair_queue import FairQueue
-from etcdpy.process.record import REFUSALS
 
 MAX_PASSWORD_BYTES = 72
 MAX_WAITING = 1024
@@ -24,6 +23,9 @@ MAX_WAITING_PER_ADDRESS = 256
 _NICENESS = 5
 
 Result = TypeVar("Result")
+
+LIMITED = {"delayed": 0, "refused": 0}
+"""Counts the logins of this process that met a limit."""
 
 
 class BadPassword(ValueError):
@@ -70,12 +72,14 @@ class Passwords:
     ) -> Result:
         turns = self._queue
         if turns.waiting >= MAX_WAITING or turns.waiting_in(address) >= MAX_WAITING_PER_ADDRESS:
-            REFUSALS["logins"] += 1
+            LIMITED["refused"] += 1
             raise Busy
         loop = asyncio.get_running_loop()
         turn: asyncio.Future[None] = loop.create_future()
         turns.add((address, user), turn)
         self._call_next()
+        if not turn.done():
+            LIMITED["delayed"] += 1
         try:
             await turn
             return await loop.run_in_executor(self._pool, function, first, second)

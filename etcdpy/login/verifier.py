@@ -20,7 +20,7 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from etcdpy.login.credentials import Credentials, Login, parse_basic
-from etcdpy.login.passwords import Busy, Passwords
+from etcdpy.login.passwords import LIMITED, Busy, Passwords
 from etcdpy.login.rate_limit import RateLimit
 from etcdpy.login.waiting_line import WaitingLine
 
@@ -120,6 +120,7 @@ class Verifier:
             if await self._waiting_line.admit(login.user, address):
                 user = await self._compare(digest, login, address)
             else:
+                LIMITED["refused"] += 1
                 self._warn("login refused: too many wrong passwords", address)
         except Busy:
             self._warn("login refused: too many logins are waiting", address)

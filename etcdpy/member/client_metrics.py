@@ -9,6 +9,7 @@ from typing import Final
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from etcdpy.login.passwords import LIMITED
 from etcdpy.process.record import DELAYS, REFUSALS, Record
 from etcdpy.process.scheduler import Share
 
@@ -19,8 +20,8 @@ _TOTALS: Final = {
     "cpu_seconds": ("etcdpy_client_cpu_seconds_total", "CPU time for clients, without Raft and TLS."),
 }
 _BY_REASON: Final = (
-    ("etcdpy_client_delays_total", "Times that a client had to wait.", DELAYS),
-    ("etcdpy_client_refusals_total", "Calls and connections that a limit has refused or ended.", REFUSALS),
+    ("etcdpy_client_delays_total", "Times that a client had to wait.", DELAYS, "delayed"),
+    ("etcdpy_client_refusals_total", "Calls and connections that a limit has refused or ended.", REFUSALS, "refused"),
 )
 
 
@@ -42,8 +43,8 @@ class ClientMetrics(Collector):
         yield GaugeMetricFamily("etcdpy_client_connections", "Open connections of clients.", len(records))
         for field, (name, text) in _TOTALS.items():
             yield CounterMetricFamily(name, text, round(sum(map(attrgetter(field), records), closed[field]), 6))
-        for name, text, counts in _BY_REASON:
+        for name, text, counts, outcome in _BY_REASON:
             family = CounterMetricFamily(name, text, labels=["reason"])
-            for reason, count in counts.items():
+            for reason, count in (*counts.items(), ("logins", LIMITED[outcome])):
                 family.add_metric([reason], count)
             yield family

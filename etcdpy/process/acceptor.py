@@ -137,7 +137,7 @@ class _Port:
                 loop.call_later(RETRY_SECONDS, self._accept_later)
                 return
             if client.fileno() >= self._descriptors:
-                REFUSALS["descriptors"] += 1
+                REFUSALS["files"] += 1
                 client.close()
                 continue
             client.setblocking(False)

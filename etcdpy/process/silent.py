@@ -82,7 +82,7 @@ class FirstByte(asyncio.Protocol):
         if transport.get_extra_info("socket").fileno() < self._descriptors:
             self._silent.add(self, self._transport.abort)
         else:
-            REFUSALS["descriptors"] += 1
+            REFUSALS["files"] += 1
             self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
