@@ -119,9 +119,8 @@ class Connection:
         self._has_narrow_windows = False
         self._is_paused = False
         self._needs_flush = True
-        self._has_preface = False
         self._has_ended = False
-        self._timer = asyncio.get_running_loop().call_later(PREFACE_SECONDS, self._require_preface)
+        self._timer = asyncio.get_running_loop().call_later(PREFACE_SECONDS, self.abort)
         shared.connections.add(self)
 
     # What the event loop calls.
@@ -211,12 +210,15 @@ class Connection:
         if self._has_narrow_windows:
             is_narrow = self._inbox.held_bytes > 16 * NARROW_WINDOW
         else:
-            is_scarce = self._share.memory.queued.total > memory.QUEUED_BYTES // 2
-            is_narrow = is_scarce and self._inbox.held_bytes > memory.FREE_QUEUED_BYTES
+            is_narrow = self._uploads_fill(0.75 if self._plain else 0.5)
         if is_narrow != self._has_narrow_windows:
             self._has_narrow_windows = is_narrow
             self._http2.set_windows(NARROW_WINDOW if is_narrow else STREAM_WINDOW)
             self._outbox.flush_soon()
+
+    def _uploads_fill(self, part: float) -> bool:
+        has_uploads = self._inbox.held_bytes > memory.FREE_QUEUED_BYTES
+        return has_uploads and self._share.memory.queued.total > part * memory.QUEUED_BYTES
 
     # HTTP/2's events.
 
@@ -247,7 +249,8 @@ class Connection:
         elif kind is http2.TrailersReceived:
             self.body_received(event.stream_id, b"", True)
         elif kind is http2.SettingsReceived:  # they may change the windows of all streams
-            self._has_preface = self._needs_flush = True
+            self._timer.cancel()
+            self._needs_flush = True
             self._outbox.unblock_all()
         elif kind is http2.ConnectionClosed:
             error_code = NO_ERROR if event.debug_data == http2.GO_CLIENT_CLOSES else event.error_code
@@ -288,6 +291,10 @@ class Connection:
 
     def _begin_plain(self, stream: int, given: Headers) -> None:
         """Browsers and proxies don't know gRPC's rule for PINGs."""
+        if self._uploads_fill(0.5) and float(dict(given).get(b"content-length", b"0")) > NARROW_WINDOW:
+            REFUSALS["memory"] += 1
+            self._http2.reset(stream, http2.REFUSED_STREAM)  # clients retry it
+            return
         headers = self._repair.restore(given)
         plain = PlainStream(self._port, self._outbox, self._inbox, stream, headers)
         self._plain[stream] = plain
@@ -371,10 +378,6 @@ class Connection:
                 self._plain[stream].tick()
             elif stream in self._calls:
                 _start_timer(self._calls[stream])
-
-    def _require_preface(self) -> None:
-        if not self._has_preface:
-            self.abort()
 
     def _ping(self) -> None:
         self._http2.ping(bytes(8))

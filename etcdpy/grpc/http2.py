@@ -19,6 +19,7 @@ from etcdpy.protocol.status import Headers
 
 NO_ERROR: Final = 0
 PROTOCOL_ERROR: Final = 1
+REFUSED_STREAM: Final = 7
 ENHANCE_YOUR_CALM: Final = 11
 
 MAX_HEADER_BYTES: Final = 64 << 10

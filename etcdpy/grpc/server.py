@@ -81,7 +81,7 @@ class _ByPreface(asyncio.Protocol):
             if self._timer is None:
                 self._timer = asyncio.get_running_loop().call_later(connection.PREFACE_SECONDS, self._transport.abort)
             return
-        self._cancel_timer()
+        self.connection_lost(None)  # for this protocol
         is_http2 = received.startswith(PREFACE)
         chosen = Connection(self._shared, self._port, self._transport) if is_http2 else self._http1()
         protocol = cast(asyncio.Protocol, chosen)
@@ -90,8 +90,5 @@ class _ByPreface(asyncio.Protocol):
         protocol.data_received(received)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._cancel_timer()
-
-    def _cancel_timer(self) -> None:
         if self._timer is not None:
             self._timer.cancel()

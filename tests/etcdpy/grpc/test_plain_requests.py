@@ -5,9 +5,11 @@ import json
 import ssl
 import time
 
+import ngh2
 import pytest
 
 from etcdpy.grpc import server
+from etcdpy.grpc.http2 import REFUSED_STREAM, STREAM_WINDOW
 from etcdpy.http.app import App, Route
 from etcdpy.http.request import BodyTooLarge
 from etcdpy.http.responses import Response
@@ -301,3 +303,14 @@ async def test_a_response_that_waits_for_the_member_has_not_stalled(toy, monkeyp
     monkeypatch.setattr(Pages, "handle", slow)
     _, client = await Pages.of(toy)
     assert (await ask(client, "GET", "/large")).body == b"late"
+
+
+@with_toy()
+async def test_uploads_beyond_the_memory_can_be_retried_and_no_window_shrinks(toy, monkeypatch):
+    monkeypatch.setattr(memory, "QUEUED_BYTES", 1 << 20)
+    _, client = await Pages.of(toy)
+    for _ in range(30):
+        last = begin(client, "PUT", "/hold", bytes(70_000), [("content-length", "70000")])
+        assert (await client.call("/echo", b"ok")).messages == [b"ok"]
+    assert (await closed(client, last)).reset == REFUSED_STREAM
+    assert client.engine.remote_settings[ngh2.Setting.INITIAL_WINDOW_SIZE] == STREAM_WINDOW
