@@ -17,8 +17,8 @@ from urllib.request import urlopen
 import msgpack
 import pytest
 
+from etcdpy.moments import SECOND, now, parse, show
 from etcdpy.offline.archive.folder import Survey
-from etcdpy.offline.archive.moments import SECOND, now, parse, show
 from etcdpy.offline.archive.recovery import Until, play
 from etcdpy.offline.archive.segments import records
 from etcdpy.offline.snapshot_file import no_progress

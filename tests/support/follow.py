@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
+from etcdpy.moments import now
 from etcdpy.offline.archive.folder import Span, Survey
-from etcdpy.offline.archive.moments import now
 from etcdpy.testing.process import Process
 from tests.support.cluster import eventually
 from tests.support.forking import ETCDPYCTL

@@ -15,7 +15,7 @@ from etcdpy.cli.etcdctl.connection import Connection
 from etcdpy.cli.etcdctl.output import table
 from etcdpy.cli.etcdctl.snapshot_terminal import one_line_errors, only_path, progress_line
 from etcdpy.client.tls import make_context
-from etcdpy.offline.archive.moments import SECOND, now, parse, parse_length, show
+from etcdpy.moments import SECOND, now, parse, parse_length, show
 
 if TYPE_CHECKING:
     from etcdpy.offline.archive.changes import Change

@@ -17,8 +17,8 @@ from etcdpy.client.sockets import connect
 from etcdpy.client.v3.snapshot import Download
 from etcdpy.etcd_snapshot.file import Progress
 from etcdpy.member.log_feed import BASE_PATH, LOG_PATH, Head
+from etcdpy.moments import now
 from etcdpy.offline.archive.folder import read_base
-from etcdpy.offline.archive.moments import now
 from etcdpy.offline.save import PIECE_BYTES, SILENCE_SECONDS, failure_text, login_headers, refusal_text
 from raft.messages import Entry
 

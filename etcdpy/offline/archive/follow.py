@@ -17,9 +17,9 @@ from cluster.storage.disk import RealDisk
 from cluster.storage.failures import DataCorrupt
 from etcdpy.etcd_snapshot.file import Progress
 from etcdpy.member.log_feed import COMPACTED, OTHER_HISTORY
+from etcdpy.moments import SECOND, now, show
 from etcdpy.offline.archive.feed import Batch, Feed, FeedError
 from etcdpy.offline.archive.folder import BASE, LOCK, Survey, log_files, read_base, timelines
-from etcdpy.offline.archive.moments import SECOND, now, show
 from etcdpy.offline.archive.retention import needs_base, prune
 from etcdpy.offline.archive.wall_clock import WallClock, measure
 from etcdpy.offline.archive.writer import Writer, create_segment

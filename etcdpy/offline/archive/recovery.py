@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 from cluster.storage.failures import DataCorrupt
 from etcdpy.etcd_snapshot.file import Progress
 from etcdpy.member.state_machine import StateMachine
+from etcdpy.moments import show
 from etcdpy.offline.archive.folder import Base, Span, Survey
-from etcdpy.offline.archive.moments import show
 from etcdpy.offline.archive.playback import Playback, Stop
 from etcdpy.offline.snapshot_file import InvalidSnapshot
 from etcdpy.v2.store.store import RESTORED_INDEX_STEP

@@ -8,8 +8,8 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
+from etcdpy.moments import SECOND, parse
 from etcdpy.offline.archive.folder import BASE, Span, Survey, log_files, numbered, read_base, timelines
-from etcdpy.offline.archive.moments import SECOND, parse
 
 BASE_INTERVAL: Final = 24 * 3600 * SECOND
 REPLAYED_BYTES: Final = 64 << 20

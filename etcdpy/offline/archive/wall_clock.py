@@ -10,8 +10,8 @@ from collections import deque
 from typing import Final
 
 from cluster.committed_log import stamp_of
+from etcdpy.moments import SECOND
 from etcdpy.offline.archive.feed import Batch
-from etcdpy.offline.archive.moments import SECOND
 from etcdpy.offline.archive.segments import Point, Row
 
 SAMPLES: Final = 16

@@ -16,10 +16,10 @@ from cluster.state_machine import Position
 from cluster.storage.snapshot_format import encoded
 from etcdpy.member.log_feed import Head
 from etcdpy.member.state_machine import StateMachine
+from etcdpy.moments import SECOND, parse
 from etcdpy.offline.archive.changes import list_changes
 from etcdpy.offline.archive.feed import Batch
 from etcdpy.offline.archive.folder import Survey, log_files
-from etcdpy.offline.archive.moments import SECOND, parse
 from etcdpy.offline.archive.recovery import Until, load_archive
 from etcdpy.offline.archive.retention import prune
 from etcdpy.offline.archive.segments import Point
