@@ -35,8 +35,17 @@ TIME_LEFT: Final = re.compile(r'"TTL":"\d+"(?=,"grantedTTL")')
 KEYS: Final = re.compile(r'(?<="keys":\[)[^]]+')
 """Of a lease. In etcd, their order is random."""
 
-NO_PASSWORD: Final = "password was given for no password user"
-"""etcd tells everybody which users have no password. etcdpy doesn't."""
+OTHER_REFUSALS: Final = (
+    # etcd tells everybody which users have no password.
+    ("password was given for no password user", "authentication failed"),
+    # Invalid fields get the texts of etcd 3.5.
+    ('"message":"proto:', '"code":3,'),
+    # Of two errors in one request, etcdpy names the same as etcd 3.5, so that old logs give their old results.
+    ("mvcc: required revision", "requested lease not found"),
+    ("mvcc: required revision", "key not found"),
+    ("requested lease not found", "key not found"),
+)
+"""Both servers refuse the request: a part of etcd's response, and a part of ours."""
 
 TOKEN: Final = re.compile(r'"token":"[^"]+"')
 PROTECTED: Final[tuple[tuple[str, Any], ...]] = (
@@ -163,8 +172,7 @@ def differences(servers: tuple[Server, Server], seed: int, requests: int, *, pro
         found = re.search(r'"revision":"(\d+)"', answers[0].body)
         generator.revision = int(found[1]) if found else generator.revision
         one, other = (answer.comparable(ask) for answer in answers)
-        is_unparsable = '"message":"proto:' in one.body and other.body.startswith('{"code":3,')  # with 3.5's text
-        if one != other and NO_PASSWORD not in one.body and not is_unparsable:
+        if one != other and not any(left in one.body and right in other.body for left, right in OTHER_REFUSALS):
             yield Difference(ask, user, one, other)
 
 
