@@ -64,5 +64,5 @@ CMD ["etcdpy"]
 # cluster of `etcdpyctl`, which may also want a password, or have no v2 API.
 ENV ETCDPY_HEALTH_SOCKET=etcdpy-health
 HEALTHCHECK --interval=10s --start-period=30s \
-    CMD python3 -m etcdpy.process.health_socket; status=$?; [ $status = 3 ] || exit $status; \
+    CMD python3 -m etcdpy.monitoring.health_socket; status=$?; [ $status = 3 ] || exit $status; \
     said=$(etcdpyctl --no-sync ls --quorum / 2>&1) || case "$said" in *credentials*|*"no v2 API"*) ;; *) echo "$said"; false ;; esac

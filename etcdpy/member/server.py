@@ -43,13 +43,13 @@ from etcdpy.member.initial_check import DataDiffers
 from etcdpy.member.ports import Peers, Ports, open_ports
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.member.ticks import add_corruption_checks, add_regular_work
+from etcdpy.monitoring.health_socket import serve_health
 from etcdpy.monitoring.sources import Sources
 from etcdpy.pki.expiry import CertificateExpiry
 from etcdpy.pki.member_tls import MemberTls, make_tls, warnings
 from etcdpy.process.acceptor import Acceptor
 from etcdpy.process.descriptors import limit_for_clients, limit_for_peers
 from etcdpy.process.garbage import GarbageCollection
-from etcdpy.process.health_socket import serve_health
 from etcdpy.process.scheduler import Share
 from etcdpy.process.systemd import notify, notify_when_ready
 from etcdpy.process.work import Work
