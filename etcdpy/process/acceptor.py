@@ -181,6 +181,7 @@ class _Port:
         try:
             refuse = partial(tls.refusals.add, client.getpeername(), client.getsockname())
             share = Share()
+            share.request_seconds = HANDSHAKE_CPU_SECONDS  # so established clients overtake it
             await Work(share).in_turn(partial(share.charge, HANDSHAKE_CPU_SECONDS))
         except (OSError, asyncio.CancelledError):
             client.close()

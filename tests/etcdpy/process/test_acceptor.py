@@ -23,9 +23,11 @@ from etcdpy.golang.url import Url
 from etcdpy.pki.certificates import Period, self_signed
 from etcdpy.pki.files import PairFiles, write_pair
 from etcdpy.process import silent
-from etcdpy.process.acceptor import TLS_HANDSHAKE, Acceptor
+from etcdpy.process.acceptor import TLS_HANDSHAKE, Acceptor, _Port
 from etcdpy.process.descriptors import RESERVED, limit_for_clients, limit_for_peers
 from etcdpy.process.listening import KEEP_ALIVE_SECONDS, address_of
+from etcdpy.process.scheduler import Share
+from etcdpy.process.work import Work
 from tests.etcdpy.process.limit import set_limit
 from tests.support.ports import free_port
 from tests.support.waiting import until
@@ -343,3 +345,18 @@ def test_a_name_means_its_address_of_ipv4_if_it_has_one(
     found = [(family, socket.SOCK_STREAM, 0, "", (hosts[family], 1)) for family in families]
     monkeypatch.setattr(socket, "getaddrinfo", Mock(return_value=found))
     assert asyncio.run(address_of(Url("http", "etcd.example", 1))) == (chosen, hosts[chosen], 1)
+
+
+def test_waiting_handshakes_do_not_starve_an_established_client(certificate: Tls, monkeypatch) -> None:
+    async def scenario() -> None:
+        connect = AsyncMock()
+        monkeypatch.setattr(asyncio.get_running_loop(), "connect_accepted_socket", connect)
+        port, client, established = _Port(Mock(), Echo, 1000, Mock()), Mock(), Share()
+        established.request_seconds = 0.001
+        before = [port._shake_hands(client, certificate) for _ in range(50)]
+        request = Work(established).in_turn(lambda: connect.call_count)
+        after = [port._shake_hands(client, certificate) for _ in range(50)]
+        assert (await asyncio.gather(*before, request, *after))[50] < 10
+        assert connect.call_count == 100
+
+    asyncio.run(scenario())
