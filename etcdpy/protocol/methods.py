@@ -50,6 +50,7 @@ class Method:
         self.freshness = freshness
         """How current the member must be. A request may ask for more, or for less."""
         self.on_learners = on_learners
+        """Unlike in etcd, also the streams that Go's client would not retry on another endpoint."""
         self.needs_version = needs_version
         """It is refused while the cluster has members without this API."""
         self.waits = waits
@@ -71,6 +72,7 @@ RANGE_STREAM: Final = Method(
     m.RANGE_STREAM_RESPONSE,
     Who.PERMITTED,
     freshness=SERIALIZABLE,
+    on_learners=True,
     streams_responses=True,
 )
 PUT: Final = Method("/etcdserverpb.KV/Put", "kv/put", m.PUT_REQUEST, m.PUT_RESPONSE, Who.PERMITTED, changes=True)
@@ -125,6 +127,7 @@ LEASE_KEEP_ALIVE: Final = Method(
     m.LEASE_KEEP_ALIVE_RESPONSE,
     Who.PERMITTED,
     freshness=LOCAL,
+    on_learners=True,
     streams_requests=True,
     streams_responses=True,
 )

@@ -73,3 +73,8 @@ def test_no_call_fails_with_a_learner_among_the_endpoints():
         )
         for version in ("3.5.36", "3.7.5") * 12:
             assert etcdctl([learner, voter], "put", "a", "b", version=version) == "OK\n"
+        for value, options in (("one", []), ("many", ["--prefix"])):  # no client retries the calls below
+            etcdctl([voter], "put", "a", value)
+            assert etcdctl([learner], "get", "a", "--stream", *options) == f"a\n{value}\n"
+        lease = etcdctl([voter], "lease", "grant", "500").split()[1]
+        assert "TTL(500)" in etcdctl([learner], "lease", "keep-alive", "--once", lease)

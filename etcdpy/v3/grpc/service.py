@@ -198,7 +198,7 @@ class _Endpoint:
 
     def status_of(self, error: RequestError) -> StatusError:
         """Go's client leaves a learner only if the code is that of its own version of etcd. But all versions open a
-        watch or a keep-alive again only after Unavailable."""
+        watch again only after Unavailable."""
         if error.kind == LEARNER_REFUSES and not self.method.streams_requests and _FROM_3_6.match(self._api_version):
             return StatusError(FAILED_PRECONDITION, error.kind.message)
         return _to_status(error.kind)
