@@ -20,7 +20,7 @@ _PROXY = "proxy mode is not supported"
 _ROTATION = "use logrotate with copytruncate"
 _BBOLT = "it tunes etcd's database file, and here the keys are in memory"
 _TRACING = "distributed tracing is not supported"
-_LEASES = "leases always keep their remaining time"
+_LEASES = "a restart or a new leader gives a lease its whole TTL, but only once between two renewals"
 _NO_PREFIX = "its name has no prefix"
 _WITHOUT_PREFIX = (
     "feature-gates log-output log-outputs logger discovery-cacert discovery-cert discovery-dial-timeout discovery-key"

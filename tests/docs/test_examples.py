@@ -24,6 +24,7 @@ from etcdpy.testing.ports import reserved_ports
 from tests.support import documentation, etcd_data
 from tests.support.cluster import catch_up
 from tests.support.docker import Daemon, Network, why_impossible
+from tests.support.etcdctl import etcdpyctl
 from tests.support.grpc_client import GrpcClient, GrpcError
 from tests.support.programs import program
 
@@ -180,6 +181,16 @@ def test_security(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
             v2.set("/a", "1")
         with pytest.raises(GrpcError, match="user name is empty"):
             v3.call("Put", {"key": b"a"})
+
+
+def test_renewing_certificates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for command in ("init", "issue server infra1 --host 10.0.0.1", "issue peer infra1 --host 10.0.0.1"):
+        assert etcdpyctl(f"pki {command}").code == 0
+    before = {file: file.read_bytes() for file in Path("pki").iterdir()}
+    run_script(examples("docs/operations.md", "sh", chapter="Renewing certificates"))
+    changed = {file.name for file in before if file.read_bytes() != before[file]}
+    assert changed == {"server-infra1.pem", "peer-infra1.pem"}
 
 
 def test_with_etcdctl(cluster: Cluster) -> None:
