@@ -48,6 +48,8 @@ class Route(NamedTuple):
     any_host: bool = False
     """The route shows no data, so it answers under every host name."""
     websocket: WebSocketHandler | None = None
+    listed_origins_only: bool = False
+    """`--cors=*` lets no other website read the response."""
 
 
 class App:
@@ -124,7 +126,8 @@ class App:
         if route is not None and route.is_secret:
             return ""
         origin = incoming.headers.get("Origin", "")
-        return self.cors_without_origin or (cors_headers(origin) if origin in self._origins else "")
+        for_all = "" if route is not None and route.listed_origins_only else self.cors_without_origin
+        return for_all or (cors_headers(origin) if origin in self._origins else "")
 
     def _refusal(self, incoming: Incoming, method: str, route: Route | None) -> Response | None:
         """The response to a forbidden request from a web page, or None if the request is allowed."""

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 from etcdpy.cluster_service import ClusterService
 from etcdpy.http.app import Route
+from etcdpy.http.request import Handler
 from etcdpy.login.policy import V2_ADMINISTRATION, V3_API, Policy
 from etcdpy.monitoring.clients import RecentClients
 from etcdpy.quota import Quota
@@ -57,17 +58,17 @@ class WebUi:
         self._sizes = sizes = SizeViews(v2_store, v3.store, quota)
         clients = ClusterClients(cluster, own_clients)
         self.reports = {
-            "/ui/clients": Route(("GET",), access.for_root(clients.view, V3_API, V2_ADMINISTRATION)),
-            "/ui/v3/sizes": Route(("GET",), access.for_root(sizes.of_v3, V3_API)),
+            "/ui/clients": _data_route(access.for_root(clients.view, V3_API, V2_ADMINISTRATION)),
+            "/ui/v3/sizes": _data_route(access.for_root(sizes.of_v3, V3_API)),
         }
         if serves_v2:
-            self.reports["/ui/sizes"] = Route(("GET",), access.for_root(sizes.of_v2, V2_ADMINISTRATION))
+            self.reports["/ui/sizes"] = _data_route(access.for_root(sizes.of_v2, V2_ADMINISTRATION))
             views |= {"search": self._v2.search, "services": self._v2.services, "value": self._v2.value}
         self.routes = {
             "/ui": Route(("GET", "HEAD"), serve_file),
             "/ui/": Route(("GET", "HEAD"), serve_file),
-            "/ui/members": Route(("GET",), access.for_members(self._members)),
-            **{f"/ui/{name}": Route(("GET",), access.for_data(view)) for name, view in views.items()},
+            "/ui/members": _data_route(access.for_members(self._members)),
+            **{f"/ui/{name}": _data_route(access.for_data(view)) for name, view in views.items()},
             **self.reports,
         }
         self.peer_routes = {figures.PATH: Route(("GET",), overview.own.serve)}
@@ -85,3 +86,7 @@ class WebUi:
             "first_api": "v2" if begins_with_v2 else "v3",
             "fullest_api": self._sizes.fullest_api if self._access.is_root(viewer) else "v3",
         }
+
+
+def _data_route(handler: Handler) -> Route:
+    return Route(("GET",), handler, listed_origins_only=True)

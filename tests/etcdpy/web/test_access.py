@@ -200,3 +200,15 @@ def test_the_users_of_v2_alone_protect_all_reports():
         assert await reports_for(api, "root", "v2") == REPORTS
 
     run(scenario)
+
+
+def test_another_website_reads_data_only_if_it_is_listed():
+    listed = "https://listed.example"
+
+    async def scenario(api):
+        for route in (*REPORTS, "members", "search?text=", *(f"v3/{one}" for one in V3_ROUTES)):
+            for origin, allowed in (("https://other.example", None), (listed, listed)):
+                answer = await api.ask("GET", f"/ui/{route}", headers=f"Origin: {origin}\r\n")
+                assert answer.header("Access-Control-Allow-Origin") == allowed, route
+
+    run(scenario, cors=frozenset(["*", listed]))
