@@ -108,9 +108,13 @@ class Survey:
         self._verifies = verifies
         self._progress = progress
         self._whole: set[Path] = set()
-        for timeline in timelines(folder):
+        found = timelines(folder)
+        for timeline in found:
             if files := log_files(timeline):
                 self._add(timeline, files)
+            elif timeline == found[-1]:  # an older one has no log while it is deleted
+                self.damage.append(f"{timeline}: the log is missing")
+                self.reaches_end = False
 
     def _add(self, timeline: Path, files: list[Path]) -> None:
         heads = {}

@@ -171,6 +171,16 @@ def test_a_new_history_neither_hides_nor_displaces_the_old_one(tmp_path):
     assert (old.path.exists(), second_of(tmp_path)) == (False, 52)
 
 
+def test_a_copy_without_the_newest_log_does_not_pass_an_old_history_off_as_the_end(tmp_path):
+    old, new = Timeline(tmp_path).fill(2), Timeline(tmp_path, 50).fill(2)
+    for file in log_files(new.path):
+        file.unlink()
+    with pytest.raises(InvalidSnapshot, match=f"the end of the backup is lost.*{new.path}"):
+        restored(tmp_path)
+    prune(Survey(tmp_path, verifies=False), 99 * SECOND)
+    assert second_of(tmp_path, time=old.point.time) == 3
+
+
 def test_a_recorded_archive_of_format_1_stays_readable(tmp_path):
     shutil.unpack_archive(Path(__file__).parents[2] / "fixtures" / "archive-1.zip", tmp_path)
     state = restored(tmp_path / "backup", revision=3)
