@@ -111,23 +111,27 @@ class LeaseExpiry:
             self._resumed_ns = outages.served_ns
             self._report(None)
         elif not self._is_corrupt():
-            self._let_time_pass()
+            self._is_busy = True
+            self._node.as_leader(self._let_time_pass)  # until then, the deadlines may be those of the last term
 
-    def _let_time_pass(self) -> None:
+    def _let_time_pass(self, failure: Exception | None) -> None:
+        self._is_busy = False
         leases, outages = self._store.keys.leases, self._outages
-        if leases.has_due(self._cleared_ns):
+        if failure is not None or outages.unreported_ns:
+            return
+        if leases.await_time:
+            self._work()
+        elif leases.has_due(self._cleared_ns):
             if ids := self._due(self._cleared_ns):
                 self._propose(LeaseExpire(ids))
             else:
                 self._continue_soon()
-        elif self._round is None and leases.has_due(outages.served_ns):
-            if self._due(outages.served_ns):
-                self._round = _Round(outages.served_ns)
-                self._report(self._round)
-            else:
-                self._continue_soon()
+        elif self._round is not None:
+            return
+        elif leases.has_due(outages.served_ns):
+            self._begin_round()
         elif self._report_at_ns is not None and self._report_at_ns <= outages.served_ns and self._can_report:
-            self._node.as_leader(self._report_regularly)
+            self._report_regularly()
 
     def _due(self, now_ns: int) -> list[int]:
         leases, resumed_ns = self._store.keys.leases, 0 if self._can_report else self._resumed_ns
@@ -155,10 +159,8 @@ class LeaseExpiry:
 
     # Reports
 
-    def _report_regularly(self, failure: Exception | None) -> None:
+    def _report_regularly(self) -> None:
         leases, now_ns = self._store.keys.leases, self._outages.served_ns
-        if failure is not None or self._is_busy or leases.await_time:
-            return
         self._report_at_ns = None
         if leases.has_prolonged():
             self._report_at_ns = now_ns + int((now_ns - self._leader_since_ns) * UNREPORTED_SHARE)
@@ -188,6 +190,18 @@ class LeaseExpiry:
         self._node.read_index(propose)
 
     # Rounds
+
+    def _begin_round(self) -> None:
+        """A lease that is due in reported time needs no further report. So short terms build on each other."""
+        counted_ns, served_ns = self._store.keys.leases.counted_ns, self._outages.served_ns
+        if self._due(counted_ns):
+            self._round = _Round(counted_ns)
+            self._ask_all(self._round, None)
+        elif self._due(served_ns):
+            self._round = _Round(served_ns)
+            self._report(self._round)
+        else:
+            self._continue_soon()
 
     def _ask_all(self, round_: _Round, failure: Exception | None) -> None:
         if self._round is not round_:

@@ -334,3 +334,19 @@ def test_an_idle_leader_stops_its_reports_when_all_leases_are_renewed():
         assert members.leader.raft_index == before
 
     run(scenario)
+
+
+@pytest.mark.parametrize(("fsync_seconds", "term_seconds"), [(0.1, 1), (0.25, 2)])
+def test_terms_of_a_few_fsyncs_do_not_keep_the_lease_of_a_dead_client(fsync_seconds, term_seconds):
+    async def scenario(members, cluster):
+        for disk in cluster.disks.values():
+            slow_down(disk, fsync_seconds)
+        begun = now()
+        while members.leases.get(LEASE):
+            assert now() < begun + 40
+            await members.change_leader()
+            for _ in range(10 * term_seconds):
+                members.leader.propose(Put(b"a"), lambda result: None)
+                await asyncio.sleep(0.1)
+
+    run(scenario)
