@@ -18,7 +18,7 @@ DEFAULT_STOP_SECONDS: Final = 10.0
 MOST_EXPOSED: Final = 2048
 """Further ports count only if they are published, so that one container can't slow down the registrar."""
 
-PAUSE_IMAGE: Final = re.compile(r"((localhost/)?podman-|(k8s\.gcr\.io|registry\.k8s\.io)/)pause([:@]|$)")
+PAUSE_IMAGE: Final = re.compile(r"((localhost/)?podman-|([\w.]+\.)?k8s\.[\w.]+/)pause([:@]|$)")
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,7 +27,7 @@ def test_a_one_off_container_counts_only_with_its_published_ports():
 
 @pytest.mark.parametrize(
     ("name", "image"),
-    [("a", "localhost/podman-pause:4.3.1-0"), ("a", "k8s.gcr.io/pause:3.5"), ("0123456789ab-infra", "")],
+    [("a", "localhost/podman-pause:4.3.1-0"), ("a", "images.k8s.example/pause:3.5"), ("0123456789ab-infra", "")],
 )
 def test_the_infra_container_of_a_pod_only_lends_its_network(name, image):
     member = Container("b", "my-infra", "team/pause", network_mode=f"container:{WEB.id}", ports=(Port(80),))
