@@ -47,7 +47,7 @@ def is_readable(entry: Entry, accepts: Callable[[int, Any], bool] | None = None)
     `accepts` judges the content: it gets the kind and the body of a NORMAL entry."""
     try:
         if entry.type == EntryType.CONF_CHANGE:
-            change, _, member = decode_conf_change(entry.data)
+            change, _, member, _ = decode_conf_change(entry.data)
             return change.node_id == member.id
         kind, _, body = _decode_proposal(entry.data)
     except (ValueError, TypeError, AttributeError, ConfChangeRefused):
@@ -69,13 +69,15 @@ def _decode_proposal(data: bytes) -> tuple[int, int, Any]:
     return kind, proposal_id, body
 
 
-def decode_conf_change(data: bytes) -> tuple[ConfChange, int, Member]:
-    """The change, the proposal's id, and the member."""
+def decode_conf_change(data: bytes) -> tuple[ConfChange, int, Member, int | None]:
+    """The change, the proposal's id, the member, and the proposer's limit of learners."""
     change = confchange.decode(data)
-    proposal_id, fields = unpack_value(change.context)
+    proposal_id, fields, *limit = unpack_value(change.context)
+    if [type(one) for one in limit] not in ([], [int]):
+        raise TypeError("the limit of learners must be a number")
     if not isinstance(proposal_id, int):
         raise TypeError("the id of a proposal must be a number")
-    return change, proposal_id, _checked(unpack_member(fields))
+    return change, proposal_id, _checked(unpack_member(fields)), limit[0] if limit else None
 
 
 def _checked(member: Member) -> Member:
@@ -225,14 +227,17 @@ class Applier:
         return place + 1
 
     def _apply_conf_change(self, entry: Entry) -> None:
-        change, proposal_id, member = decode_conf_change(entry.data)
-        result = self._change_membership(change, member, entry)
+        change, proposal_id, member, max_learners = decode_conf_change(entry.data)
+        result = self._change_membership(change, member, max_learners, entry)
         self._configure(change if result is None else None)
         self._proposals.answer(proposal_id, [result])
 
-    def _change_membership(self, change: ConfChange, member: Member, entry: Entry) -> MembershipError | None:
+    def _change_membership(
+        self, change: ConfChange, member: Member, max_learners: int | None, entry: Entry
+    ) -> MembershipError | None:
         try:
             self._membership.check(change, member)
+            self._membership.check_room(max_learners)
         except MembershipError as refusal:  # a conflict between two simultaneous changes; all members refuse the second
             return refusal
         is_promotion = change.type == ConfChangeType.ADD_VOTER and self._membership.get(change.node_id) is not None

@@ -281,11 +281,14 @@ class ClusterNode:
         proposal_id = self._proposals.next_id()
         self._propose_alone(proposal_id, pack_payload(Payload(Kind.VERSION, proposal_id, str(version))), done)
 
-    def change_membership(self, change_type: ConfChangeType, member: Member, done: Done) -> None:
+    def change_membership(
+        self, change_type: ConfChangeType, member: Member, done: Done, max_learners: int | None = None
+    ) -> None:
         """Proposes one change. `done` gets None when the change is applied, or a `MembershipError` or
-        `ClusterError`."""
+        `ClusterError`. `max_learners` becomes part of the entry, which releases before 0.5 can't read."""
         proposal_id = self._proposals.next_id()
-        change = ConfChange(change_type, member.id, pack_value([proposal_id, pack_member(member)]))
+        limit = [] if max_learners is None else [max_learners]
+        change = ConfChange(change_type, member.id, pack_value([proposal_id, pack_member(member), *limit]))
         try:
             if len(change.context) > MAX_COMMAND_BYTES:
                 raise RequestTooLarge
@@ -673,7 +676,7 @@ class ClusterNode:
 
     def _refuses_promotion(self, proposer: int, conf_change: bytes) -> bool:
         """If so, tells the proposer, with a PROP message that has `reject` and the proposal's id."""
-        change, proposal_id, _ = decode_conf_change(conf_change)
+        change, proposal_id, _, _ = decode_conf_change(conf_change)
         if not self._is_early_promotion(change):
             return False
         refusal = Message(MessageType.PROP, proposer, self._config.member_id, self._raw.term, reject=True)

@@ -126,7 +126,9 @@ class Node(Protocol):
     def transfer_leadership(self, to: int) -> bool:
         """If this member leads, asks the voter `to` to take over."""
 
-    def change_membership(self, change_type: ConfChangeType, member: Member, done: Callable[[Any], None]) -> None:
+    def change_membership(
+        self, change_type: ConfChangeType, member: Member, done: Callable[[Any], None], max_learners: int | None = None
+    ) -> None:
         """`done` gets None as soon as the change is applied, or a `MembershipError` or `ClusterError`."""
 
 
@@ -186,12 +188,17 @@ class ClusterService:
     def is_leader(self) -> bool:
         return self.node.is_leader
 
-    async def add_member(self, peer_urls: Sequence[str], *, stays_learner: bool = False) -> Member:
+    async def add_member(
+        self, peer_urls: Sequence[str], *, stays_learner: bool = False, max_learners: int | None = None
+    ) -> Member:
         """The new member votes once it has caught up; with `stays_learner` only after `promote_member`. Raises
         `MembershipError` or `ClusterError`, like the other changes."""
         urls = tuple(peer_urls)
         member = Member(compute_member_id(urls, "", int(self._wall_seconds())), "", urls, stays_learner=stays_learner)
-        await self._change(ConfChangeType.ADD_LEARNER, member)
+        limit = max_learners if stays_learner else None
+        self.node.membership.check_room(limit)
+        all_check = Version.parse(self.node.cluster_version) >= Version(0, 5)  # again, in the order of the log
+        await self._change(ConfChangeType.ADD_LEARNER, member, limit if all_check else None)
         return member
 
     def has_caught_up(self, member: Member) -> bool:
@@ -211,8 +218,8 @@ class ClusterService:
             raise NotEnoughStartedMembers  # the last member can't be removed
         await self._change(ConfChangeType.REMOVE, Member(member_id, "", ()))
 
-    async def _change(self, change_type: ConfChangeType, member: Member) -> None:
-        await awaited(lambda done: self.node.change_membership(change_type, member, done))
+    async def _change(self, change_type: ConfChangeType, member: Member, max_learners: int | None = None) -> None:
+        await awaited(lambda done: self.node.change_membership(change_type, member, done, max_learners))
 
     async def transfer_leadership(self, to: int) -> None:
         """Returns when the voter `to` leads. Raises `ClusterError` if this takes too long."""

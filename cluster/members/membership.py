@@ -50,6 +50,10 @@ class MemberExists(MembershipError):
     pass
 
 
+class TooManyLearners(MembershipError):
+    pass
+
+
 def _first_eight_bytes(text: bytes) -> int:
     return int.from_bytes(hashlib.sha1(text, usedforsecurity=False).digest()[:8], "big")
 
@@ -107,6 +111,11 @@ class Membership:
         taken = {url for other in self._members.values() if other.id != member.id for url in other.peer_urls}
         if taken.intersection(member.peer_urls):
             raise PeerUrlExists(" ".join(sorted(taken.intersection(member.peer_urls))))
+
+    def check_room(self, max_learners: int | None) -> None:
+        """Raises TooManyLearners unless one more member may stay a learner."""
+        if max_learners is not None and sum(one.stays_learner for one in self._members.values()) >= max_learners:
+            raise TooManyLearners
 
     def apply(self, change: ConfChange, member: Member) -> None:
         """Applies a change that `check` has accepted."""

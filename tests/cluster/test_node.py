@@ -20,7 +20,7 @@ from cluster.errors import (
     Stopped,
 )
 from cluster.members.cluster_version import Version
-from cluster.members.membership import Member
+from cluster.members.membership import Member, TooManyLearners
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES
 from cluster.node import MAX_WAITING_MESSAGES, ClusterNode
 from cluster.proposals import MAX_COMMAND_BYTES
@@ -689,6 +689,23 @@ def test_late_heartbeats_add_up() -> None:
                 disk.seconds = LATE_SECONDS
             propose(leader, "x")
             await until(lambda: leader.heartbeats_late >= 4)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(("limit", "added"), [(None, 3), (2, 2), (0, 0)])
+def test_the_limit_of_learners_holds_for_simultaneous_changes(limit: int | None, added: int) -> None:
+    async def scenario() -> None:
+        async with Cluster(3, request_timeout=5) as cluster:
+            leader = await cluster.elect()
+            answers: Answers = []
+            for id_ in (4, 5, 6):
+                learner = Member(id_, "", (f"http://m{id_}:1",), stays_learner=True)
+                leader.change_membership(ConfChangeType.ADD_LEARNER, learner, answers.append, limit)
+            await until(lambda: len(answers) == 3)
+            assert [one and type(one) for one in answers] == [None] * added + [TooManyLearners] * (3 - added)
+            await until(lambda: len({node.status.applied_index for node in cluster.nodes.values()}) == 1)
+            assert {len(node.membership.members) for node in cluster.nodes.values()} == {3 + added}
 
     in_simulated_time(scenario())
 

@@ -100,12 +100,15 @@ class FakeNode:
         self.status = self.status._replace(lead=to)
         return True
 
-    def change_membership(self, change_type: ConfChangeType, member: Member, done: Callable[[Any], None]) -> None:
+    def change_membership(
+        self, change_type: ConfChangeType, member: Member, done: Callable[[Any], None], max_learners: int | None = None
+    ) -> None:
         change = ConfChange(change_type, member.id)
         try:
             if self.failure is not None:
                 raise self.failure
             self.membership.check(change, member)
+            self.membership.check_room(max_learners)
             self.membership.apply(change, member)
         except MembershipError as refusal:
             done(refusal)

@@ -14,6 +14,7 @@ from cluster.members.membership import (
     MemberRemoved,
     MembershipError,
     PeerUrlExists,
+    TooManyLearners,
 )
 from etcdpy.golang.url import UrlError, parse_urls
 from etcdpy.protocol.kinds import Fields
@@ -35,6 +36,7 @@ from etcdpy.v3.service import Service, as_request_error
 
 _REFUSALS: Final[dict[type[MembershipError], ErrorKind]] = {
     PeerUrlExists: PEER_URL_EXISTS,
+    TooManyLearners: TOO_MANY_LEARNERS,
     MemberExists: MEMBER_EXISTS,
     MemberRemoved: MEMBER_NOT_FOUND,
     MemberNotFound: MEMBER_NOT_FOUND,
@@ -54,10 +56,9 @@ class Members:
         self._access.authorize(Who.ROOT, call)  # after the URLs, as in etcd
         if any(url in member.peer_urls for member in cluster.members for url in urls):
             raise RequestError(PEER_URL_EXISTS)
-        async with self._adding:  # so that concurrent requests count each other's learners
-            if stays_learner and sum(member.stays_learner for member in cluster.members) >= self._max_learners:
-                raise RequestError(TOO_MANY_LEARNERS)
-            added = await self._changed(cluster.add_member(urls, stays_learner=stays_learner))
+        async with self._adding:  # raft drops a change while another one is under way
+            adding = cluster.add_member(urls, stays_learner=stays_learner, max_learners=self._max_learners)
+            added = await self._changed(adding)
         return {**self._answer(), "member": _fields(added)}
 
     async def remove(self, request: Fields, call: Call) -> Fields:

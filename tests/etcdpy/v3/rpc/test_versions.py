@@ -1,6 +1,7 @@
 """What clients of different versions of etcd see."""
 
 import json
+from unittest.mock import Mock
 
 from cluster.members.membership import Membership
 from etcdpy.v3.commands import Put
@@ -57,8 +58,10 @@ def test_a_learner_refuses_with_the_code_that_makes_the_client_retry():
 def test_max_learners():
     async def scenario(api):
         *allowed, third = ({"peerURLs": [f"http://127.0.0.1:{port}"], "isLearner": True} for port in (1, 2, 3))
-        for learner in allowed:
+        api.node.change_membership = proposed = Mock(wraps=api.node.change_membership)
+        for api.node.cluster_version, learner in zip(("0.4.0", "0.5.0"), allowed, strict=True):
             await result(api, "cluster/member/add", learner)
+        assert [call.args[3] for call in proposed.call_args_list] == [None, 2], "0.4 can't read a limit in the log"
         assert await refusal(api, "cluster/member/add", third) == (400, "too many learner members in cluster")
 
     run(scenario, ALL[:1], max_learners=2)
