@@ -1,7 +1,7 @@
 """Keeps the leadership away from a member that can't take writes, such as one with a full disk.
 
 All writes and lease renewals pass the leader. So an unfit leader hands over, and an unfit follower starts no election.
-It tells the leader, so that it is not chosen as a successor. But if no other member wins, it campaigns after all: its
+It tells the others, so that it is not chosen as a successor. But if no other member wins, it campaigns after all: its
 log may be the newest, or all disks may be full, and reads and deletions need a leader, too.
 """
 
@@ -24,7 +24,7 @@ ELECTIONS: Final = 5
 
 class UnfitLeader:
     """Call `tick` at each tick. While `lacks_fit_majority`, more data would use up the space that a quorum
-    needs to commit deletions."""
+    needs to commit deletions. Each member must know this, because the leader takes all forwarded proposals."""
 
     def __init__(self, node: ClusterNode, election_ticks: int) -> None:
         self._node = node
@@ -44,7 +44,7 @@ class UnfitLeader:
         self._ticks += 1
         node.unfit = {member for member, at in self._told_at.items() if self._ticks - at <= self._election_ticks}
         voters = node.membership.voters
-        self.lacks_fit_majority = node.is_leader and 2 * len(node.unfit.intersection(voters)) >= len(voters)
+        self.lacks_fit_majority = 2 * len(node.unfit.intersection(voters)) >= len(voters) > 0
         self._leaderless_ticks = 0 if node.lead else self._leaderless_ticks + 1
         abstains = is_unfit and len(voters) > 1 and self._leaderless_ticks < patience
         if abstains != self._abstains:
@@ -54,5 +54,8 @@ class UnfitLeader:
         if self._unfit_leading_ticks >= PATIENCE_TICKS and node.transfer_leadership():
             self._unfit_leading_ticks = -patience
             log.warning("this member can't write to its disk, and hands the leadership over")
-        elif is_unfit and node.can_call and node.newest_lead not in (0, node.status.member_id):
-            node.calls.call(node.newest_lead, TOPIC, node.status.member_id, lambda response: None)
+        elif is_unfit and node.can_call:
+            own = node.status.member_id
+            for member in node.membership.members:
+                if member.id != own:
+                    node.calls.call(member.id, TOPIC, own, lambda response: None)

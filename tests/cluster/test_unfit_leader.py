@@ -1,0 +1,45 @@
+"""Which members learn that a majority has full disks."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.calls import Calls
+from cluster.unfit_leader import UnfitLeader
+
+LEADER, LEARNER = 1, 6
+VOTERS = (1, 2, 3, 4, 5)
+ELECTION_TICKS = 10
+
+
+def connected_members():
+    members = {number: SimpleNamespace(id=number) for number in (*VOTERS, LEARNER)}
+    network = SimpleNamespace(send=lambda messages: [nodes[one.to].calls.receive(one) for one in messages])
+    nodes = {
+        number: SimpleNamespace(
+            calls=Calls(number, network, float, 0),
+            membership=SimpleNamespace(voters=VOTERS, members=[*members.values()], get=members.get),
+            status=SimpleNamespace(member_id=number),
+            is_leader=number == LEADER,
+            lead=LEADER,
+            can_call=True,
+            abstain=lambda abstains: None,
+        )
+        for number in members
+    }
+    return {number: UnfitLeader(node, ELECTION_TICKS) for number, node in nodes.items()}
+
+
+def refusing_with_room(members, full):
+    for _ in range(ELECTION_TICKS + 2):
+        for number, member in members.items():
+            member.tick(number in full)
+    return {number for number, member in members.items() if member.lacks_fit_majority} - full
+
+
+@pytest.mark.parametrize(("full", "refusing"), [({3, 4, 5}, {LEADER, 2, LEARNER}), ({4, 5, LEARNER}, set())])
+def test_no_member_takes_more_data_while_a_majority_is_full(full, refusing):
+    """The leader doesn't look into the proposals that others forward."""
+    members = connected_members()
+    assert refusing_with_room(members, full) == refusing
+    assert refusing_with_room(members, set()) == set()
