@@ -31,7 +31,7 @@ def get(
     quorum: bool = False,
     timeout: float | None = None,
 ) -> Flow[Node]:
-    query = urlencode(flags(recursive=recursive, sorted=sort, quorum=quorum))
+    query = urlencode(flags(recursive=recursive, sorted=sort, quorum=quorum)) if recursive or sort or quorum else ""
     answer = yield from session.ask(Request("GET", f"{path_of(key)}?{query}" if query else path_of(key)), timeout)
     return read_node(_body(answer)["node"], answer.store_index)
 

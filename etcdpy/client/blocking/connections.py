@@ -314,12 +314,14 @@ class Connections:
         if self._is_closed:
             raise ClientClosed("this client is closed")
         idle = self._idle[endpoint.url, request.is_fast]
-        with contextlib.suppress(IndexError):  # another thread may take the last one
-            while True:
+        while idle:
+            try:
                 connection = idle.pop()
-                if not endpoint.has_failed_since(connection.opened_at) and connection.is_usable():
-                    return connection
-                connection.close()
+            except IndexError:  # another thread has taken the last one
+                break
+            if not endpoint.has_failed_since(connection.opened_at) and connection.is_usable():
+                return connection
+            connection.close()
         connection = Connection(endpoint, self._tls, seconds)
         self._adopt(connection)
         return connection
