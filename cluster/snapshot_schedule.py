@@ -1,7 +1,8 @@
 """Decides when to create a snapshot, and has it written.
 
 A snapshot writes the whole state. So that a command costs the same in a large state as in a small one, the log must
-first have grown in proportion to the last snapshot (Raft thesis, section 5.1.2).
+first have grown in proportion to the last snapshot (Raft thesis, section 5.1.2). If the next one would be larger,
+it waits up to a quarter longer. So it tends to come just after a compaction, when the state is smallest.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from cluster.forked import ChildFailed
 from cluster.runtime import Runtime, Task
 from cluster.snapshot_writing import write_in_steps
 from cluster.state_machine import FrozenState, StateMachine
-from cluster.storage.durable import DurableStorage
+from cluster.storage.durable import DurableStorage, cheaper_log_bytes
 from cluster.storage.retention import Keep
 from cluster.storage.snapshot_files import Snapshotter
 from raft.messages import ConfState, Snapshot
@@ -71,6 +72,7 @@ class SnapshotSchedule:
         of a large state is later. `between_saves` runs a save of its own while the node makes none."""
         self._applier = applier
         self._state_machine = state_machine
+        self._dump_bytes: Callable[[], int] = getattr(state_machine, "dump_bytes", lambda: 0)
         self._storage = storage
         self._between_saves = between_saves
         self._files = files
@@ -112,10 +114,14 @@ class SnapshotSchedule:
         return self._log_bytes() >= self._hurries_at_log_bytes
 
     def _is_due(self) -> bool:
-        grown = self._log_bytes() - self._last_log_bytes
+        grown, least = self._log_bytes() - self._last_log_bytes, self._storage.cheaper_log_bytes
         if self._applier.applied_commands < self._due_at_commands:
-            return grown >= MAX_LOG_BYTES and grown >= self._storage.cheaper_log_bytes
-        return self._snapshot_count < USUAL_COUNT or grown >= self._storage.cheaper_log_bytes
+            if grown < MAX_LOG_BYTES:
+                return False
+            least = max(least, MAX_LOG_BYTES)
+        elif self._snapshot_count < USUAL_COUNT:
+            return True
+        return grown >= least and grown >= min(least + least // 4, cheaper_log_bytes(self._dump_bytes()))
 
     def _begin(self, make: Callable[[Snapshot, Work], Awaitable[None]], done: Done) -> None:
         applier, log_bytes = self._applier, self._log_bytes()

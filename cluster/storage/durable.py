@@ -63,6 +63,11 @@ LAST_FIRST_INDEX: Final = 1
 """A snapshot up to this index is the initial state of a member. It needs no mark in the log."""
 
 
+def cheaper_log_bytes(snapshot_bytes: int) -> int:
+    """A log up to this size costs less than the snapshot: to write, to send, and to read at a start."""
+    return max(snapshot_bytes - SMALL_SNAPSHOT_BYTES, 0) * 2 // 3
+
+
 class StorageConfig(NamedTuple):
     """`catch_up_…` limits the entries from before the newest snapshot that slow followers still get. Followers that
     need older entries get the snapshot, unless that costs more. `memory_bytes` limits the entries in memory."""
@@ -258,8 +263,7 @@ class DurableStorage:
     def _take_newest(self, snapshot: Snapshot) -> None:
         self._newest = snapshot
         self.snapshot_bytes = size = self._snapshotter.size(SnapshotName.of(snapshot))
-        self.cheaper_log_bytes = max(size - SMALL_SNAPSHOT_BYTES, 0) * 2 // 3
-        """A log up to this size costs less than the snapshot: to write, to send, and to read at a start."""
+        self.cheaper_log_bytes = cheaper_log_bytes(size)
 
     async def mark(self, snapshot: Snapshot, *, restart: bool = False) -> bool:
         """Writes the mark of a snapshot of applied entries. It counts as a save. With `restart`, or if that soon frees

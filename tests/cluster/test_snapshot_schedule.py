@@ -25,7 +25,7 @@ class State:
     def __init__(self) -> None:
         self.applied_index, self.applied_term, self.applied_commands = 7, 2, 0
         self.is_within_entry = False
-        self.applied_bytes = self.applied_entries = self.cheaper_log_bytes = 0
+        self.applied_bytes = self.applied_entries = self.cheaper_log_bytes = self.size = 0
         self.created: list[Snapshot] = []
         self.discarded: list[int] = []
 
@@ -34,6 +34,9 @@ class State:
 
     def dump(self) -> Iterator[bytes]:
         return iter(())
+
+    def dump_bytes(self) -> int:
+        return self.size
 
     async def nothing(self, *arguments) -> None:
         pass
@@ -149,6 +152,19 @@ def test_a_large_state_waits_for_a_log_in_proportion_unless_the_count_is_unusual
         assert len(state.created) == made
 
     scenario(test, count)
+
+
+@pytest.mark.parametrize(("compacts_at", "begins_at"), [(50, 96), (110, 110), (500, 120)])
+def test_the_snapshot_of_a_swollen_state_waits_a_little_for_a_compaction(compacts_at, begins_at):
+    async def test(state, children, clock, schedule):
+        while not children.asked:
+            state.applied_bytes += 1 << 20
+            state.size = (100 << 20) + state.applied_bytes % (compacts_at << 20)
+            schedule.check()
+        await children.end()
+        assert state.applied_bytes >> 20 == begins_at
+
+    scenario(test)
 
 
 @pytest.mark.parametrize(
