@@ -26,7 +26,6 @@ class Call(Stream):
         super().__init__(outbox, stream)
         self.on_cancel: Callable[[], object] | None = None
         self.on_drained: Callable[[], object] | None = None
-        self.is_endless = False
         self.method = method
         self.deadline = deadline  # of `time.monotonic`, or 0
         self.held_bytes = held_bytes

@@ -117,7 +117,6 @@ class Connection:
         self._read_ahead = 0
         self._call_bytes = 0
         self._has_narrow_windows = False
-        self._is_paused = False
         self._needs_flush = True
         self._has_ended = False
         self._timer = asyncio.get_running_loop().call_later(PREFACE_SECONDS, self.abort)
@@ -187,13 +186,7 @@ class Connection:
         self._limit_memory()
 
     def _limit_reading(self) -> None:
-        is_paused = len(self._unread) > MAX_READ_AHEAD_BYTES or self._read_ahead > MAX_READ_AHEAD_BYTES
-        if is_paused != self._is_paused and not self._transport.is_closing():
-            self._is_paused = is_paused
-            if is_paused:
-                self._transport.pause_reading()
-            else:
-                self._transport.resume_reading()
+        self._share.pause_reading(max(len(self._unread), self._read_ahead) > MAX_READ_AHEAD_BYTES)
 
     def _limit_memory(self) -> None:
         outbox = self._outbox
@@ -379,8 +372,8 @@ class Connection:
             elif stream in self._calls:
                 _start_timer(self._calls[stream])
 
-    def _ping(self) -> None:
-        self._http2.ping(bytes(8))
+    def _ping(self, payload: bytes = b"\0\0\0\0\0\0\0\0") -> None:
+        self._http2.ping(payload)
         self._outbox.flush_soon()
 
     # The end.
@@ -392,20 +385,14 @@ class Connection:
 
     @property
     def has_finite_calls(self) -> bool:
-        if any(not plain.is_endless for plain in self._plain.values()):
-            return True
-        return any(not call.is_endless for call in self._calls.values())
+        return any(not stream.is_endless for stream in [*self._plain.values(), *self._calls.values()])
 
     def announce_stop(self) -> None:
         """Sends GOAWAY. Calls that the client has begun before it knows this are served: they arrive before the
         response to the PING."""
         self._http2.go_away(is_final=False)
         self._outbox.flush_soon()
-        asyncio.get_running_loop().call_soon(self._ping_for_stop)  # the library would send a PING first
-
-    def _ping_for_stop(self) -> None:
-        self._http2.ping(_STOP_PING)
-        self._outbox.flush_soon()
+        asyncio.get_running_loop().call_soon(self._ping, _STOP_PING)  # the library would send a PING first
 
     def refuse_new_calls(self) -> None:
         """The connection ends with its last call. Clients open their endless streams again at another server."""

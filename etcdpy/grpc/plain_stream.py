@@ -38,6 +38,7 @@ class Port:
     def __init__(self, app: App, direct: DirectRoutes | None, in_task: Callable[..., object], has_grpc: bool) -> None:
         self.app, self.direct, self.in_task, self.has_grpc = app, direct, in_task, has_grpc
         self.framing = Framing(version=0, cors=app.cors_without_origin)  # as in HTTP/1.0, a body has no chunks
+        self.max_simple_bytes = 0 if direct is None else direct.max_body_bytes
         self.senders: dict[int, dict[PlainStream, None]] = {}  # by the id of their data; it counts for the first
 
 
@@ -52,7 +53,6 @@ class PlainStream(Stream):
         self.held_bytes = _OPEN_BYTES
         self.on_change: Callable[[], object] = bool
         self.on_cancel: Callable[[], object] = bool
-        self.is_endless = False
         self.received_bytes = 0
         self._inbox = inbox
         self._body = bytearray()
@@ -60,7 +60,7 @@ class PlainStream(Stream):
         self._has_ended = False  # END_STREAM is in the queue
         self._linger: asyncio.TimerHandle | None = None
         self._answer: Answer | None = None  # of a simple request
-        self._credentials, self._content_length = NO_CREDENTIALS, 0
+        self._credentials = NO_CREDENTIALS
         self._poll: LongPoll | None = None
         self._stall: StallTimer | None = None
         self._shared = b""
@@ -81,13 +81,13 @@ class PlainStream(Stream):
                 method = value
         if path is not None:
             self._answer = path.find(b"%b %b HTTP/1.1" % (method, target), b"".join(lines))
-            self._credentials, self._content_length = path.credentials, path.content_length
+            self._credentials = path.credentials
         if self._answer is None:
             self._serve_in_turn()
 
     def tick(self) -> None:
-        """A body that is slow, or has no stated length, needs the limits of a task."""
-        if self._answer is not None and (not self.has_all_requests or self.received_bytes > self._content_length):
+        """A body that is slow, or turns out to be large, needs the limits of a task."""
+        if self._answer is not None and (not self.has_all_requests or self.received_bytes > self.port.max_simple_bytes):
             self._answer = None
             self._serve_in_turn()
 
@@ -119,7 +119,7 @@ class PlainStream(Stream):
         size, work = self.received_bytes, self.work
         if self._answer is None:
             self.on_change()
-        elif size > self._content_length:
+        elif size > self.port.max_simple_bytes:
             self.tick()
         elif is_last and (not size or work.reserve(work.share.memory.for_request(size), size, self._serve_in_turn)):
             self._serve_in_turn()

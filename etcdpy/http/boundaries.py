@@ -13,6 +13,7 @@ from etcdpy.http.request import BadRequest
 from etcdpy.http.request_line import MAX_PARSED_LINE_BYTES, MAX_REQUEST_LINE_BYTES, is_valid
 
 MAX_HEADERS: Final = 100
+MAX_SIMPLE_CHUNKS: Final = 32
 MAX_OVERHEAD_BYTES: Final = 16 << 10
 """The limit for chunk sizes, chunk extensions and trailers, in addition to the number of bytes in the chunks."""
 
@@ -117,3 +118,20 @@ class Body:
 
 
 NO_BODY: Final = Body(b"")
+
+
+def join_chunks(data: bytes, at: int, limit: int) -> tuple[bytes, int]:
+    """The body at `at`, and its end: beyond the data if more must come, and 0 if the body is large or unusual."""
+    body = b""
+    for _ in range(MAX_SIMPLE_CHUNKS):
+        line = _CHUNK_SIZE.match(data, at)
+        if line is None or b";" in line[0]:
+            return b"", at + 1 if at >= len(data) else 0
+        size = int(line[1], 16)
+        at = line.end() + size + 2
+        if len(body) + size > limit or not b"\r\n".startswith(data[at - 2 : at]):
+            break
+        if not size:
+            return body, at
+        body += data[line.end() : at - 2]
+    return b"", 0

@@ -17,7 +17,7 @@ from etcdpy.http.boundaries import MAX_HEADERS, NO_BODY, Body, Head
 from etcdpy.http.fast_lane import FastLane
 from etcdpy.http.incoming import Incoming
 from etcdpy.http.request import BadRequest
-from etcdpy.http.request_line import MAX_PARSED_LINE_BYTES, RequestLine, rewrite
+from etcdpy.http.request_line import MAX_PARSED_LINE_BYTES, rewrite
 from etcdpy.http.stalls import StallTimer
 from etcdpy.http.wire import Framing, bare_error
 from etcdpy.process.record import REFUSALS
@@ -151,11 +151,10 @@ class Connection(web.RequestHandler):
         self._lane, self._is_client = lane, server.is_for_clients
         self._has_answered = False
         self._received = bytearray()
-        self._is_paused = False
         self._has_ended = False  # the client has closed its sending side
         self._head = Head()
         self._head_deadline: asyncio.TimerHandle | None = None
-        self.line: RequestLine | None = None  # the original, if it was replaced for the parser
+        self.line: tuple[str, str] | None = None  # the original method and target, if they were replaced for the parser
         self._body = NO_BODY
         self._is_answering = False
         self._is_stream = False
@@ -187,7 +186,8 @@ class Connection(web.RequestHandler):
             if self.transport is not None:
                 self.transport.write(refusal.answer)
             self.force_close()
-        self._limit_reading()
+        self.share.memory.unparsed.update(self.share, len(self._received))
+        self.share.pause_reading(self._is_busy and len(self._received) > MAX_READ_AHEAD_BYTES)
         if self._has_ended and not self._is_busy:
             self.close()
 
@@ -258,16 +258,6 @@ class Connection(web.RequestHandler):
         taken = bytes(self._received[:size])
         del self._received[:size]
         return taken
-
-    def _limit_reading(self) -> None:
-        self.share.memory.unparsed.update(self.share, len(self._received))
-        is_paused = self._is_busy and len(self._received) > MAX_READ_AHEAD_BYTES
-        if is_paused != self._is_paused and self.transport is not None:
-            self._is_paused = is_paused
-            if is_paused:
-                self.transport.pause_reading()
-            else:
-                self.transport.resume_reading()
 
     def eof_received(self) -> bool:  # type: ignore[override]  # asyncio uses the result; aiohttp returns None
         """The client has closed its sending side, but may wait for responses. Then the connection stays open until the

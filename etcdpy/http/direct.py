@@ -1,4 +1,4 @@
-"""The way to a key without a task, for HTTP/1.1 and HTTP/2. A request that can take it is *simple*.
+"""The way to a key without a task, for all versions of HTTP. A request that can take it is *simple*.
 
 Of its headers, only those matter that affect framing, access or the response. Nothing is refused here: all that is
 invalid, forbidden or unusual is left to `App`.
@@ -35,8 +35,8 @@ MAX_REMEMBERED: Final = 4096
 MAX_REMEMBERED_OWN: Final = 8
 MAX_REMEMBERED_BYTES: Final = 1024
 
-_USED: Final = b"host|connection|content-type|content-length|authorization|user-agent"
-_FOR_APP: Final = b"transfer-encoding|expect|upgrade|origin|sec-fetch-site|grpc-timeout|grpc-metadata-hasleader"
+_USED: Final = b"host|connection|content-type|content-length|transfer-encoding|authorization|user-agent"
+_FOR_APP: Final = b"expect|upgrade|origin|sec-fetch-site|grpc-timeout|grpc-metadata-hasleader"
 MEANINGFUL: Final = (*_USED.split(b"|"), *_FOR_APP.split(b"|"), b"grpc-metadata-token")
 
 _KEPT: Final = b"|accept|accept-encoding"
@@ -45,7 +45,7 @@ _NAME: Final = rb"[-!#$%&'*+.^`|~\w]++"
 _VALUE: Final = rb":([\t -~\x80-\xff]*+)(?=\r\n[!-~]|\Z)"
 _IGNORED_LINE: Final = re.compile(rb"\r\n(?!(?i:%b):)%b%b" % (b"|".join(MEANINGFUL) + _KEPT, _NAME, _VALUE))
 _USED_LINE: Final = re.compile(rb"\r\n((?i:%b))%b" % (_USED + _KEPT, _VALUE))
-_REQUEST_LINE: Final = re.compile(rb"(GET|PUT|POST|DELETE) (/[!\"$-~]*) HTTP/1\.1")
+_REQUEST_LINE: Final = re.compile(rb"(GET|PUT|POST|DELETE) (/[!\"$-~]*) HTTP/1\.[01]")
 _HOST: Final = re.compile(rb"[A-Za-z0-9.:_\-\[\]]+")
 
 
@@ -60,9 +60,10 @@ class _Headers:
         self.content_type = None if content_type is None else content_type.decode("utf-8", "surrogateescape")
         self.agent = values.get(b"user-agent", b"")[:MAX_AGENT_LENGTH].decode("utf-8", "surrogateescape")
         is_valid = len(values) == lines.count(b"\n") and _HOST.fullmatch(self.host) is not None
-        connection = values.get(b"connection", b"keep-alive").lower()
-        self.closes = connection == b"close"
-        is_valid = is_valid and (self.closes or connection == b"keep-alive")
+        connection, encoding = values.get(b"connection", b"").lower(), values.get(b"transfer-encoding")
+        self.closes, self.keeps_alive = connection == b"close", connection == b"keep-alive"
+        self.is_chunked = encoding == b"chunked" and b"content-length" not in values
+        is_valid = is_valid and connection in (b"", b"close", b"keep-alive") and (encoding is None or self.is_chunked)
         self.is_simple = is_valid and 0 <= self.content_length <= max_body_bytes
 
 
@@ -90,10 +91,10 @@ class DirectRoutes:
 
 
 class DirectPath:
-    """One connection. `content_length`, `closes` and `credentials` are those of its last simple request."""
+    """One connection. `headers` and `credentials` are those of its last simple request."""
 
     def __init__(self, routes: DirectRoutes, share: Share) -> None:
-        self.content_length, self.closes = 0, False
+        self.headers: _Headers
         self.credentials = NO_CREDENTIALS
         self._routes = routes
         self._share = share
@@ -104,12 +105,13 @@ class DirectPath:
         """None if the request is not simple. Both are as in HTTP/1.1, with CRLF before each of the header `lines`."""
         routes, share = self._routes, self._share
         headers = routes.headers.get(lines) or self._own.get(lines) or self._parse(lines)
-        if not headers.is_simple or (headers.content_length and not line.startswith((b"PUT", b"POST"))):
+        if not headers.is_simple or (headers.is_chunked and line.endswith(b"1.0")):
+            return None
+        if (headers.content_length or headers.is_chunked) and not line.startswith((b"PUT", b"POST")):
             return None
         if headers.host != self._safe_host and not routes.guard.allows_host(headers.host.decode(), share):
             return None
-        self._safe_host, share.agent = headers.host, headers.agent
-        self.content_length, self.closes = headers.content_length, headers.closes
+        self.headers, self._safe_host, share.agent = headers, headers.host, headers.agent
         if self.credentials is NO_CREDENTIALS or headers.authorization != self.credentials.authorization:
             common_name = share.common_name if routes.names_from_certificates else None
             self.credentials = Credentials(headers.authorization, common_name, share.address)

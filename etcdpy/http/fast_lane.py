@@ -1,4 +1,4 @@
-"""The HTTP/1.1 server for simple requests (`direct.py`). It answers them in `data_received`, without tasks and futures.
+"""The HTTP/1.x server for simple requests (`direct.py`). It answers them in `data_received`, without tasks and futures.
 
 Each connection begins here. At any other request, an incomplete head or a slow body, it is passed to aiohttp's
 protocol with all unanswered bytes. It comes back with its next simple request.
@@ -13,12 +13,13 @@ import asyncio
 from collections.abc import Callable, Iterator
 from typing import Final, TypeAlias, cast
 
+from etcdpy.http.boundaries import join_chunks
 from etcdpy.http.direct import Answer, DirectPath, DirectRoutes
 from etcdpy.http.responses import Response
 from etcdpy.http.stalls import StallTimer
 from etcdpy.http.stream import LargeResponse, LongPoll
 from etcdpy.http.two_threads import Output, Write, write_all
-from etcdpy.http.wire import Framing, encode, encode_stream_head
+from etcdpy.http.wire import BUFFER_BYTES, Framing, encode, encode_stream_head
 from etcdpy.process.scheduler import LARGE, SMALL, Share, Turn
 from etcdpy.process.work import Work
 
@@ -40,7 +41,8 @@ class Lane:
         self.routes = routes
         self.slow_lane = slow_lane
         self.date = date
-        self.framing = Framing(cors=cors)
+        self.keeping = [Framing(version, True, cors=cors) for version in (0, 1)]
+        self.closing = [Framing(version, False, cors=cors) for version in (0, 1)]
         self.connections: set[FastLane] = set()
         self._answers: list[Write] = []
         self._ended_polls: list[LongPoll] = []
@@ -100,9 +102,10 @@ class FastLane:
     would make the compiled class slower."""
 
     def __init__(self, lane: Lane) -> None:
-        self._lane, self._framing = lane, lane.framing
+        self._lane, self._framing = lane, lane.keeping[1]
         self._transport: asyncio.Transport
         self._output: Output
+        self._version = 1  # the minor one, of the last request
         self._buffer = b""
         self.share = Share()
         self._turn = Turn(self.share, self._take_turn)
@@ -113,7 +116,6 @@ class FastLane:
         self._running = False  # `_run` is on the stack
         self._has_ended = False  # the client sends no more
         self._is_writable = True
-        self._is_paused = False
         self._path = DirectPath(lane.routes, self.share)
         self._deadline: asyncio.TimerHandle | StallTimer | None = None
 
@@ -131,9 +133,7 @@ class FastLane:
             return
         self._buffer = self._buffer + data if self._buffer else data
         if self._busy or not self._is_writable:
-            if len(self._buffer) > MAX_BUFFERED_BYTES and not self._is_paused:
-                self._is_paused = True
-                self._transport.pause_reading()
+            self.share.pause_reading(len(self._buffer) > MAX_BUFFERED_BYTES)
             self._limit_poll()
             return
         self._run()
@@ -189,7 +189,7 @@ class FastLane:
         if self._deadline is None and self._buffer and not self._busy and self._is_writable:
             self._deadline = asyncio.get_running_loop().call_later(BODY_SECONDS, self._hand_over)
         if len(self._buffer) <= MAX_BUFFERED_BYTES:
-            self._resume_reading()
+            self.share.pause_reading(False)
 
     def _begin_next(self) -> bool:
         """Begins to answer the first request in the buffer. Returns False if its body is incomplete, or if it is not
@@ -200,17 +200,23 @@ class FastLane:
         if answer is None:
             self._hand_over()
             return False
-        end = blank_line + 4 + self._path.content_length
-        if len(buffer) < end:
+        headers, lane = self._path.headers, self._lane
+        end = blank_line + 4 + headers.content_length
+        body = buffer[blank_line + 4 : end]
+        if headers.is_chunked:
+            body, end = join_chunks(buffer, end, lane.routes.max_body_bytes)
+        if not end:
+            self._hand_over()
+        if not 0 < end <= len(buffer):
             return False
         self._clear_deadline()
         self._busy = True
-        self._buffer = buffer[end:]
-        if self._path.closes:
-            self._buffer, self._framing = b"", Framing(keep_alive=False, cors=self._framing.cors)
+        self._buffer, self._framing = buffer[end:], lane.keeping[self._version]
+        if headers.closes or not (self._version or headers.keeps_alive):
+            self._buffer, self._framing = b"", lane.closing[self._version]
         self.share.count_request()
         self._work = Work(self.share)
-        answer(buffer[blank_line + 4 : end], self._path.credentials, self._work, self._reply)
+        answer(body, self._path.credentials, self._work, self._reply)
         return True
 
     def find(self, data: bytes, head_bytes: int) -> Answer | None:
@@ -218,9 +224,12 @@ class FastLane:
         if not 0 < head_bytes <= MAX_HEAD_BYTES:
             return None
         line_end = data.find(b"\r\n")
+        self._version = int(data[line_end - 1] != ord("0"))
         return self._path.find(data[:line_end], data[line_end:head_bytes])
 
     def _reply(self, answer: object) -> None:
+        if not self._version and (type(answer) is not Response or len(answer.body) > BUFFER_BYTES):
+            self._buffer, self._framing = b"", self._lane.closing[0]  # without chunks, only that can end the body
         if type(answer) is Response and not self._transport.is_closing():
             self._write(encode(answer, self._lane.date(), self._framing))
             self._work.end()
@@ -342,7 +351,7 @@ class FastLane:
         transport, slow_lane = self._transport, self._lane.slow_lane(self)
         transport.set_protocol(slow_lane)
         slow_lane.connection_made(transport)
-        self._resume_reading()
+        self.share.pause_reading(False)
         self.share.bytes_in -= len(data)  # they are received again
         slow_lane.data_received(data)
         if self._has_ended and not slow_lane.eof_received():
@@ -353,11 +362,6 @@ class FastLane:
         self.connection_made(self._transport)
         self._buffer, self._turn = data, Turn(self.share, self._take_turn)
         self._wait_for_turn()
-
-    def _resume_reading(self) -> None:
-        if self._is_paused and not self._transport.is_closing():
-            self._is_paused = False
-            self._transport.resume_reading()
 
     def _clear_deadline(self) -> None:
         if self._deadline is not None:

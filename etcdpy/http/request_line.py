@@ -7,7 +7,7 @@ The parser gets a simple line instead, and the handler gets the original one. Th
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple
+from typing import Final
 
 MAX_REQUEST_LINE_BYTES: Final = (1 << 20) + len("\r\n")
 MAX_PARSED_LINE_BYTES: Final = 8190
@@ -17,30 +17,17 @@ _PLAIN: Final = re.compile(rb"(?:GET|PUT|POST|DELETE|HEAD|OPTIONS|PATCH) /[!-~]*
 _VALID: Final = re.compile(rb"([!#$%&'*+\-.^_`|~0-9A-Za-z]+) ([^\x00-\x20\x7f]+) (HTTP/[0-9]\.[0-9]\r\n)")
 
 
-class RequestLine(NamedTuple):
-    """`target` is decoded with surrogateescape."""
-
-    method: str
-    target: str
-
-
-class Rewritten(NamedTuple):
-    head: bytes
-    line: RequestLine | None
-
-
 def is_valid(head: bytes | bytearray) -> bool:
     """Whether `head` begins with a request line that Go accepts."""
     return _VALID.match(head) is not None
 
 
-def rewrite(head: bytes) -> Rewritten:
-    """Returns the head for the parser, and the original request line if it was replaced. `head` must have a valid
-    one."""
+def rewrite(head: bytes) -> tuple[bytes, tuple[str, str] | None]:
+    """Returns the head for the parser, and the original method and target if they were replaced."""
     plain = _PLAIN.match(head)
     if plain and plain.end() <= MAX_PARSED_LINE_BYTES:
-        return Rewritten(head, None)
+        return head, None
     match = _VALID.match(head)
     assert match is not None
-    line = RequestLine(match[1].decode(), match[2].decode("utf-8", "surrogateescape"))
-    return Rewritten(b"POST / " + match[3] + head[match.end() :], line)
+    line = match[1].decode(), match[2].decode("utf-8", "surrogateescape")
+    return b"POST / " + match[3] + head[match.end() :], line

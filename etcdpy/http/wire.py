@@ -14,12 +14,6 @@ from typing import Final, NamedTuple
 
 from etcdpy.http.responses import Headers, Response
 
-CORS_HEADERS: Final = (
-    "Access-Control-Allow-Headers: accept, content-type, authorization\r\n"
-    "Access-Control-Allow-Methods: POST, GET, OPTIONS, PUT, DELETE\r\n"
-    "Access-Control-Allow-Origin: {origin}\r\n"
-)
-
 _STATUS: Final = {status.value: f"{status.value} {status.phrase}" for status in HTTPStatus} | {
     413: "413 Request Entity Too Large",
     416: "416 Requested Range Not Satisfiable",
@@ -33,7 +27,11 @@ chunks."""
 
 
 def cors_headers(origin: str) -> str:
-    return CORS_HEADERS.format(origin=origin)
+    return (
+        "Access-Control-Allow-Headers: accept, content-type, authorization\r\n"
+        "Access-Control-Allow-Methods: POST, GET, OPTIONS, PUT, DELETE\r\n"
+        f"Access-Control-Allow-Origin: {origin}\r\n"
+    )
 
 
 class HttpDate:

@@ -102,6 +102,15 @@ def test_the_responses_are_those_of_http_1():
     with_api(scenario, max_request_bytes=120_000)
 
 
+def test_a_small_body_without_a_length_needs_no_task(monkeypatch):
+    async def scenario(api, client):
+        response = await ask(client, "PUT", "/v2/keys/a", b"value=1", [("content-type", FORM)])
+        assert json.loads(response.body)["node"]["value"] == "1"
+
+    monkeypatch.setattr("etcdpy.grpc.exchange.Exchange", lambda stream: stream.abort())
+    with_api(scenario)
+
+
 @pytest.mark.parametrize(("host", "status"), [("evil.example", b"403"), ("evil.example/", b"400"), ("", b"200")])
 def test_the_authority_is_checked_like_a_host(host, status):
     async def scenario(api, client):

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import httptools
 import pytest
 
+from etcdpy.http.boundaries import join_chunks
 from etcdpy.http.direct import DirectPath, DirectRoutes
 from etcdpy.http.guard import Guard
 from etcdpy.process.scheduler import Share
@@ -36,9 +37,30 @@ def test_a_simple_head_means_the_same_to_llhttp(seed):
                 headers = headers[:at] + dice.choice(NOISE) + headers[at:]
             if path.find(LINE, headers):
                 found, simple = parsed(headers), simple + 1
-                assert not {b"transfer-encoding", b"origin"} & set(found), headers
-                assert path.content_length == int(found.get(b"content-length", 0)), headers
+                assert b"origin" not in found, headers
+                assert found.get(b"transfer-encoding") == (b"chunked" if path.headers.is_chunked else None), headers
+                assert path.headers.content_length == int(found.get(b"content-length", 0)), headers
                 assert path.credentials.authorization == found.get(b"authorization", b""), headers
         assert simple > 500
 
     asyncio.run(scenario())
+
+
+def test_simple_chunks_mean_the_same_to_llhttp():
+    dice, simple = Random(0), 0
+    for _ in range(3000):
+        pieces = [*dice.choices([b"a", b"0\r\n\r\n", b"x" * 26], k=dice.randrange(4)), b""]
+        data = b"".join(b"%x\r\n%b\r\n" % (len(piece), piece) for piece in pieces)
+        for _ in range(dice.randrange(3)):
+            at = dice.randint(0, len(data))
+            data = data[:at] + dice.choice([*NOISE, b";", b"0", b""]) + data[at + dice.randrange(2) :]
+        body, end = join_chunks(data, 0, 50)
+        if 0 < end <= len(data):
+            found, simple = [], simple + 1
+            listener = SimpleNamespace(on_body=found.append, on_message_complete=lambda found=found: found.append(b"."))
+            parser = httptools.HttpRequestParser(listener)
+            parser.feed_data(LINE + b"\r\nTransfer-Encoding: chunked\r\n\r\n" + data[: end - 1])
+            assert b"".join(found) == body[:50] == body, data
+            parser.feed_data(data[end - 1 : end])
+            assert found[-1] == b".", data
+    assert simple > 500

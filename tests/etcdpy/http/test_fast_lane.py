@@ -221,11 +221,44 @@ def test_a_client_that_asks_for_keep_alive_stays_here() -> None:
     in_loop(test)
 
 
+CHUNKED = b"PUT /v2/keys/a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
+
+
+def test_a_body_in_chunks_stays_here() -> None:
+    def test(bench: Bench) -> None:
+        for piece in (CHUNKED, b"6\r\nval", b"ue=\r\n", b"1\r\nx\r\n0\r\n", b"\r\n" + get()):
+            assert not bench.keys.asked
+            bench.receive(piece)
+        assert [body for *_, body in bench.keys.asked] == [b"value=x", b""]
+
+    in_loop(test)
+
+
+@pytest.mark.parametrize("size", [2048, 2049])
+@pytest.mark.parametrize("header", ["", "Connection: close\r\n", "Connection: Keep-Alive\r\n"])
+def test_http_1_0_keeps_its_connection_only_on_request_and_after_a_body_with_a_length(header: str, size: int) -> None:
+    def test(bench: Bench) -> None:
+        bench.keys.answer = Response(200, "", bytes(size))
+        bench.receive(get(headers=f"Host: h\r\n{header}").replace(b"1.1", b"1.0") + get())
+        is_kept = "Keep" in header and size == 2048
+        assert [data[:8] for data in bench.written] == [b"HTTP/1.0", b"HTTP/1.1"][: 1 + is_kept]
+        assert bench.written[0].endswith(b"\r\n\r\n" + bytes(size))
+        assert (b"keep-alive" in bench.written[0], bench.transport.aborted) == (is_kept, not is_kept)
+
+    in_loop(test)
+
+
 ODD = {
     "another endpoint": b"GET /v2/members HTTP/1.1\r\nHost: h\r\n\r\n",
     "a name that only begins like ours": get("/v2/keysfoo"),
     "HEAD": b"HEAD /v2/keys/a HTTP/1.1\r\nHost: h\r\n\r\n",
-    "HTTP/1.0": b"GET /v2/keys/a HTTP/1.0\r\nHost: h\r\n\r\n",
+    "HTTP/1.2": b"GET /v2/keys/a HTTP/1.2\r\nHost: h\r\n\r\n",
+    "chunks in HTTP/1.0": CHUNKED.replace(b"1.1", b"1.0") + b"0\r\n\r\n",
+    "chunks with a length": CHUNKED.replace(b"Host", b"Content-Length: 0\r\nHost") + b"0\r\n\r\n",
+    "a chunk with an extension": CHUNKED + b"1;a\r\nx\r\n0\r\n\r\n",
+    "trailers": CHUNKED + b"0\r\nA: b\r\n\r\n",
+    "a large chunk": CHUNKED + b"fffffffffffffff\r\n",
+    "many chunks": CHUNKED + b"1\r\nx\r\n" * 40,
     "no Host": get(headers=""),
     "two Hosts": get(headers="Host: h\r\nHost: i\r\n"),
     "two lengths": get(headers="Host: h\r\nContent-Length: 0\r\nContent-Length: 0\r\n"),

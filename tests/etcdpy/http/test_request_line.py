@@ -4,8 +4,6 @@ import pytest
 
 from etcdpy.http.request_line import (
     MAX_PARSED_LINE_BYTES,
-    RequestLine,
-    Rewritten,
     is_valid,
     rewrite,
 )
@@ -34,21 +32,21 @@ def test_invalid_request_lines_are_refused(line: bytes) -> None:
 @pytest.mark.parametrize("line", [b"GET / HTTP/1.1\r\n", b"DELETE /v2/keys/a%20b?c=d#e HTTP/1.0\r\n"])
 def test_normal_request_lines_are_not_changed(line: bytes) -> None:
     assert is_valid(line + REST)
-    assert rewrite(line + REST) == Rewritten(line + REST, None)
+    assert rewrite(line + REST) == (line + REST, None)
 
 
 @pytest.mark.parametrize(
     ("data", "line"),
     [
-        (b"GET /\xc3\xa9 HTTP/1.1\r\n", RequestLine("GET", "/é")),
-        (b"GET /\xff HTTP/1.1\r\n", RequestLine("GET", "/\udcff")),
-        (b"FOO /a HTTP/1.1\r\n", RequestLine("FOO", "/a")),
-        (b"get /a HTTP/1.1\r\n", RequestLine("get", "/a")),
-        (b"GET /" + LONG + b" HTTP/1.1\r\n", RequestLine("GET", "/" + LONG.decode())),
-        (b"GET * HTTP/1.1\r\n", RequestLine("GET", "*")),
-        (b"CONNECT foo:80 HTTP/1.1\r\n", RequestLine("CONNECT", "foo:80")),
+        (b"GET /\xc3\xa9 HTTP/1.1\r\n", ("GET", "/é")),
+        (b"GET /\xff HTTP/1.1\r\n", ("GET", "/\udcff")),
+        (b"FOO /a HTTP/1.1\r\n", ("FOO", "/a")),
+        (b"get /a HTTP/1.1\r\n", ("get", "/a")),
+        (b"GET /" + LONG + b" HTTP/1.1\r\n", ("GET", "/" + LONG.decode())),
+        (b"GET * HTTP/1.1\r\n", ("GET", "*")),
+        (b"CONNECT foo:80 HTTP/1.1\r\n", ("CONNECT", "foo:80")),
     ],
 )
-def test_unusual_request_lines_are_replaced(data: bytes, line: RequestLine) -> None:
+def test_unusual_request_lines_are_replaced(data: bytes, line: tuple[str, str]) -> None:
     assert is_valid(data + REST)
-    assert rewrite(data + REST) == Rewritten(b"POST / HTTP/1.1\r\n" + REST, line)
+    assert rewrite(data + REST) == (b"POST / HTTP/1.1\r\n" + REST, line)
