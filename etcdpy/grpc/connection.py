@@ -199,11 +199,11 @@ class Connection:
             self._limit_windows()
 
     def _limit_windows(self) -> None:
-        """Windows shrink only to save the connection: thousands of requests that wait for memory each fill theirs."""
+        """Windows shrink only to save thousands of gRPC calls that wait for memory: their clients would not retry."""
         if self._has_narrow_windows:
             is_narrow = self._inbox.held_bytes > 16 * NARROW_WINDOW
         else:
-            is_narrow = self._uploads_fill(0.75 if self._plain else 0.5)
+            is_narrow = bool(self._calls) and self._uploads_fill(0.875 if self._plain else 0.5)
         if is_narrow != self._has_narrow_windows:
             self._has_narrow_windows = is_narrow
             self._http2.set_windows(NARROW_WINDOW if is_narrow else STREAM_WINDOW)
@@ -319,7 +319,12 @@ class Connection:
             TRAFFIC.received_bytes += len(data)
             self._inbox.receive(call, data, is_last)
         elif stream in self._plain:
-            self._plain[stream].receive(data, is_last)
+            plain = self._plain[stream]
+            is_upload = plain.is_open and plain.received_bytes + len(data) > NARROW_WINDOW
+            if is_upload and plain.may_be_retried and self._uploads_fill(0.75):
+                REFUSALS["memory"] += 1
+                plain.reset(http2.REFUSED_STREAM)
+            plain.receive(data, is_last)
         else:
             self._http2.acknowledge(stream, len(data))
 

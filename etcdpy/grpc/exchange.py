@@ -52,7 +52,9 @@ class Exchange(Incoming):
     async def make_room(self, size: int, limit: int) -> int:
         stream = self._stream
         needed = stream.received_bytes if stream.has_all_requests else self.content_length or limit
+        stream.may_be_retried = True
         await self.work.room_for_request(needed)
+        stream.may_be_retried = False
         stream.expect_body(needed)
         return limit
 

@@ -53,7 +53,7 @@ class PlainStream(Stream):
         self.held_bytes = _OPEN_BYTES
         self.on_change: Callable[[], object] = bool
         self.on_cancel: Callable[[], object] = bool
-        self.received_bytes = 0
+        self.received_bytes, self.may_be_retried = 0, True  # it has had no effect, and waits
         self._inbox = inbox
         self._body = bytearray()
         self._queued_bytes = 0
@@ -98,10 +98,11 @@ class PlainStream(Stream):
             self.work.start(one_step(self._serve), bool, SMALL)
 
     def _serve(self) -> None:
+        self.may_be_retried = False
         try:
-            if self._answer is None:
+            if self.is_open and self._answer is None:
                 self.port.in_task(self)
-            elif self.is_open:
+            elif self.is_open and self._answer is not None:
                 self._answer(self.take_body(), self._credentials, self.work, self.reply)
         except Exception as error:
             self.fail(error)

@@ -323,3 +323,25 @@ async def test_uploads_beyond_the_memory_can_be_retried_and_no_window_shrinks(to
         assert (await client.call("/echo", b"ok")).messages == [b"ok"]
     assert (await closed(client, last)).reset == REFUSED_STREAM
     assert client.engine.remote_settings[ngh2.Setting.INITIAL_WINDOW_SIZE] == STREAM_WINDOW
+
+
+@pytest.mark.parametrize("headers", [[], [("content-length", "70000")]])
+@with_toy()
+async def test_bodies_that_follow_all_heads_shrink_no_window_and_only_waiting_ones_are_refused(
+    toy, monkeypatch, headers
+):
+    monkeypatch.setattr(memory, "QUEUED_BYTES", 4 << 20)
+    monkeypatch.setattr(memory, "CONNECTION_BYTES", 1)
+    pages, client = await Pages.of(toy)
+    first, *waiting = [begin(client, "PUT", "/upload", None, headers, is_last=False) for _ in range(80)]
+    await until(lambda: len(pages.requests) == 80)
+    for stream in waiting:
+        client.engine.send_data(stream, bytes(70_000), end_stream=True)
+        client.flush()
+    assert (await closed(client, waiting[-1])).reset == REFUSED_STREAM
+    assert client.engine.remote_settings[ngh2.Setting.INITIAL_WINDOW_SIZE] == STREAM_WINDOW
+    client.engine.send_data(first, bytes(70_000), end_stream=True)
+    client.flush()
+    responses = [await closed(client, stream) for stream in (first, *waiting)]
+    assert responses[0].body == responses[1].body == b"70000"
+    assert all(one.body == b"70000" or one.reset == REFUSED_STREAM for one in responses)
