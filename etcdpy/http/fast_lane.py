@@ -25,7 +25,7 @@ from etcdpy.process.work import Work
 
 BODY_SECONDS = 1.0
 MAX_HEAD_BYTES: Final = 8 << 10
-MAX_BUFFERED_BYTES: Final = 256 << 10
+MAX_BUFFERED_BYTES: Final = 128 << 10
 MAX_TURN_BYTES: Final = 256 << 10
 """Responses wait for the end of an iteration of the event loop only up to this sum."""
 MANY_POLLS: Final = 64
@@ -188,8 +188,8 @@ class FastLane:
         self._running = False
         if self._deadline is None and self._buffer and not self._busy and self._is_writable:
             self._deadline = asyncio.get_running_loop().call_later(BODY_SECONDS, self._hand_over)
-        if len(self._buffer) <= MAX_BUFFERED_BYTES:
-            self.share.pause_reading(False)
+        if self in self._lane.connections:  # otherwise aiohttp has the connection
+            self.share.pause_reading(len(self._buffer) > MAX_BUFFERED_BYTES)
 
     def _begin_next(self) -> bool:
         """Begins to answer the first request in the buffer. Returns False if its body is incomplete, or if it is not

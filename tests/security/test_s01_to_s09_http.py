@@ -130,7 +130,9 @@ def test_s03_a_large_value_can_be_named_in_the_request_line(member: Member, befo
 def test_s03_unfinished_heads_hold_64_mib_at_most(member: Member, earlier: bytes) -> None:
     before = member.memory_bytes
     with contextlib.ExitStack() as stack:
-        for _ in range(200):
+        for number in range(200):
+            if not number % 10:  # a connection counts only from its first turn
+                assert member.ask("GET", "/version")[0] == 200
             connection = stack.enter_context(member.connect())
             with contextlib.suppress(ConnectionError):
                 connection.sendall(earlier + b"GET /v2/keys/" + b"a" * 1_000_000)

@@ -955,3 +955,22 @@ def test_a_client_that_sends_no_more_loses_its_connection_after_a_long_poll_with
         assert (bench.written[-1], bench.transport.aborted) == (b"event", True)
 
     in_simulated_time(scenario())
+
+
+def test_a_connection_that_waits_for_its_turn_takes_only_one_large_read() -> None:
+    def test(bench: Bench) -> None:
+        use_up_the_budget()
+        bench.receive(b"a" * 256_000)
+        assert not bench.slow
+        assert not bench.transport.reading
+
+    in_loop(test)
+
+
+def test_a_pause_of_the_other_server_lasts(monkeypatch: pytest.MonkeyPatch) -> None:
+    def test(bench: Bench) -> None:
+        monkeypatch.setattr(SlowLane, "data_received", lambda *_: bench.connection.share.pause_reading(True))
+        bench.receive(ODD["HEAD"])
+        assert not bench.transport.reading
+
+    in_loop(test)
