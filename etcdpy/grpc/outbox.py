@@ -185,7 +185,7 @@ class Outbox(Job):
             queued = http2.queued_bytes(stream.id)
             if http2.window(stream.id) <= queued:
                 self._blocked[stream.id] = stream
-            elif queued and not stream.has_backlog:
+            elif queued and stream._backlog is None:
                 flushing[stream.id] = stream
             elif stream.advance():
                 self._ready[stream.id] = stream
@@ -213,10 +213,6 @@ class Stream:
         self._rest = b""  # of the last piece
         self._error: StatusError | None = None  # the status waits for the backlog
         self._sent_bytes = 0  # since the last progress
-
-    @property
-    def has_backlog(self) -> bool:
-        return self._backlog is not None
 
     @property
     def has_room(self) -> bool:

@@ -181,7 +181,7 @@ class PlainStream(Stream):
     def write(self, data: bytes) -> None:
         if not data or not self.is_open or self._has_ended:
             return
-        if self.has_backlog or (len(data) > SMALL_BYTES and (len(data) > self._room() or not self.has_room)):
+        if self._backlog is not None or (len(data) > SMALL_BYTES and (len(data) > self._room() or not self.has_room)):
             self.send_pieces(_pieces(data), len(data) if self._shared else 0)
             if not self._shared:
                 self._share(data)
@@ -191,7 +191,7 @@ class PlainStream(Stream):
 
     def _write_last(self, data: bytes, is_complete: bool = True) -> None:
         """Like `write` and `finish`, but a small body needs only one frame."""
-        if self.is_open and not self._has_ended and not self.has_backlog and len(data) <= SMALL_BYTES:
+        if self.is_open and not self._has_ended and self._backlog is None and len(data) <= SMALL_BYTES:
             self._has_ended = True
             self._outbox.http2.send_last_data(self.id, data)
             self._outbox.queued_bytes += len(data)
@@ -231,7 +231,7 @@ class PlainStream(Stream):
 
     def abort(self) -> None:
         """Tells the client that the response is incomplete."""
-        if self.is_open or self.has_backlog:
+        if self.is_open or self._backlog is not None:
             self.reset(_CANCEL)
 
     def drained(self) -> None:

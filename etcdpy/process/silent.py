@@ -37,10 +37,9 @@ class SilentConnections:
         self._waiting.pop(connection, None)
 
     def close_oldest(self) -> None:
-        if self._waiting:
-            _, close = self._waiting.pop(next(iter(self._waiting)))
-            REFUSALS["silent"] += 1
-            close()
+        _, close = self._waiting.pop(next(iter(self._waiting)))
+        REFUSALS["silent"] += 1
+        close()
 
     def close_all(self) -> None:
         while self._waiting:
