@@ -15,6 +15,7 @@ import signal
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -92,11 +93,11 @@ def _run(config: Config, connect: Connect | None) -> int:
     if os.getpid() == 1:  # the first process of a container gets only signals that have a handler
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     if config.discovery_endpoints:
-        from etcdpy.member.discovery import DiscoveryFailed, discover
-
+        # By name, because it uses the client, whose changes must not make the compiled modules stale.
+        discovery = import_module("etcdpy.member.discovery")
         try:
-            config = discover(config)
-        except DiscoveryFailed as failure:
+            config = discovery.discover(config)
+        except discovery.DiscoveryFailed as failure:
             log.critical("discovery failed", extra={"fields": {"reason": str(failure)}})
             return FAILED
     # Imported late: `--help` and errors in flags appear without waiting for the server's modules.
