@@ -128,7 +128,7 @@ def _end_of_request(pieces: list[bytes]) -> int | None:
         for piece in filter(None, pieces):
             received += piece
             if body is None and (at := head.end(received)):
-                body = Body(rewrite(bytes(received[:at])).head)
+                body = Body(rewrite(bytes(received[:at]))[0])
             if body is not None:
                 at += body.take(received[at:])
     except BadRequest:
