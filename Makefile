@@ -111,10 +111,11 @@ test-etcd: .venv/ready-dev $(ETCD_PROGRAMS) $(ETCD_SUITES)
 	$(PYTEST) -n $(JOBS) tests/etcd $(if $(ONLY),-k '$(ONLY)')
 
 # Only tests that run the code in pytest's own process. The others start members as processes, and these always use
-# compiled modules if there are any.
+# compiled modules if there are any. Then all that `make test` leaves out.
 test-compiled: .venv/ready-dev compiled
 	$(PYTEST) -p tests.compiled -n 2 --dist loadfile tests/raft tests/cluster tests/etcdpy tests/integration \
 		tests/fuzz $(addprefix --ignore=tests/etcdpy/,cli client mirror registry testing)
+	$(PYTEST) $(USUAL_TESTS) -m long
 
 test-faults: .venv/ready-dev
 	$(PYTEST) -n 3 --dist loadfile $(FAULT_TESTS)

@@ -190,6 +190,7 @@ def test_a_checkpoint_that_has_failed_on_a_full_disk_is_retried_after_more_comma
     in_simulated_time(scenario())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("source", ["client", "follower", "leader"])
 def test_writes_wait_for_a_slow_checkpoint_instead_of_taking_its_space(source, caplog):
     async def slowly(work):

@@ -20,6 +20,7 @@ def offered():
     return set(printed.splitlines())
 
 
+@pytest.mark.long
 def test_no_name_flag_command_route_metric_or_make_target_is_lost(offered, released):
     assert sorted(line for line in released - offered if not line.startswith("required ")) == []
 

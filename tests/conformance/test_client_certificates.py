@@ -155,6 +155,7 @@ def is_healthy(server: Server) -> bool:
         return False
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", COMMANDS)
 def test_certificates_and_passwords_give_the_right_permissions(kind: str, tmp_path: Path) -> None:
     if kind == "etcd" and ETCD is None:

@@ -97,6 +97,7 @@ def test_a_watch_wakes_on_the_leader_key(stores: dict[str, Etcd]) -> None:
     assert two.get_cluster().is_unlocked()
 
 
+@pytest.mark.long
 def test_a_quiet_watch_times_out(stores: dict[str, Etcd]) -> None:
     one, two = stores["one"], stores["two"]
     assert one.attempt_to_acquire_leader()

@@ -24,6 +24,7 @@ def running(quirks: str) -> Iterator[list[Pair]]:
         yield started
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2])
 def test_no_difference_to_etcd(running: list[Pair], quirks: str, seed: int) -> None:
     report = check(running[seed % len(running)], seed, 400, quirks=quirks == "etcd")

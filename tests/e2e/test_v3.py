@@ -78,6 +78,7 @@ def put(members: Sequence[Member], key: str, value: str) -> int:
     return eventually(write, "acknowledged write")
 
 
+@pytest.mark.long
 def test_watches_are_complete_and_in_order_while_members_die() -> None:
     with Cluster(3) as cluster:
         followers = [Follower([*cluster.members[number:], *cluster.members[:number]]) for number in range(3)]
@@ -100,6 +101,7 @@ def test_watches_are_complete_and_in_order_while_members_die() -> None:
         assert {revision: seen[revision] for revision in acknowledged} == acknowledged
 
 
+@pytest.mark.long
 def test_a_new_leader_gives_a_lease_its_whole_ttl_and_then_ends_it() -> None:
     with Cluster(3) as cluster:
         one, other = cluster.followers
@@ -132,6 +134,7 @@ def value_of_any(members: Sequence[Member], key: str) -> str | None:
     return eventually(read, "answer")[0]
 
 
+@pytest.mark.long
 def test_21671_leases_are_renewed_through_any_member_while_the_leader_changes() -> None:
     with Cluster(3) as cluster:
         members = cluster.followers
@@ -188,6 +191,7 @@ def fill(member: Member) -> str:
     return lease
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("snapshot_count", [10, 10_000])
 def test_members_have_the_same_state_after_a_restart(snapshot_count: int) -> None:
     with Cluster(3, flags=[f"--snapshot-count={snapshot_count}"]) as cluster:

@@ -123,6 +123,7 @@ def nodes(request: pytest.FixtureRequest) -> list[ast.AST]:
     return list(ast.walk(ast.parse(request.param.read_text())))
 
 
+@pytest.mark.long
 def test_no_compiled_coroutine_awaits_while_it_handles_an_exception(nodes: list[ast.AST]) -> None:
     """If a compiled coroutine is suspended while it handles an exception, the exception gets lost or the process
     crashes. `async with` handles exceptions, too."""

@@ -11,6 +11,7 @@ from .mutation import mutate
 from .targets import TARGETS, seeds
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", TARGETS)
 def test_the_corpus_and_some_new_inputs(name: str) -> None:
     target, known, dice = TARGETS[name], seeds(name) + corpus(name), random.Random(name)

@@ -119,6 +119,7 @@ def test_writes_continue_while_a_large_snapshot_is_sent(tmp_path: Path, caplog: 
     assert RECEIVED in caplog.messages
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("snapshot_count", [100_000, 40])
 def test_a_restart_of_the_whole_cluster_keeps_everything(tmp_path: Path, snapshot_count: int) -> None:
     async def scenario(cluster: Cluster) -> None:

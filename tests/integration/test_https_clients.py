@@ -132,6 +132,7 @@ CLIENTS: dict[str, tuple[bool, Callable[[Authority, Authority], ssl.SSLContext]]
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("who", CLIENTS)
 @pytest.mark.parametrize("flag", ["client_cert_auth", "trusted_ca_file only"])
 def test_clients_that_are_accepted_when_certificates_are_required(tmp_path: Path, who: str, flag: str) -> None:

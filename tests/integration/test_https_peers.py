@@ -186,6 +186,7 @@ def test_an_attacker_on_the_peer_port_changes_nothing(tmp_path: Path) -> None:
     run_prepared(tmp_path, mutual(ours), scenario)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("host", ["127.0.0.1", "127.0.0.2"])
 def test_an_unknown_peer_with_a_valid_certificate_changes_nothing(tmp_path: Path, host: str) -> None:
     """It is not a member, even if its certificate matches its URLs."""
@@ -235,6 +236,7 @@ def test_a_new_member_is_accepted_when_another_member_knows_it(tmp_path: Path) -
     run_prepared(tmp_path, mutual(pki), scenario)
 
 
+@pytest.mark.long
 def test_the_attack_works_with_the_certificate_of_a_member(tmp_path: Path) -> None:
     """This proves that the tests with attackers above can fail."""
     pki = Authority(tmp_path)

@@ -7,6 +7,7 @@ import pytest
 from etcdpy.testing import Cluster
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("flags", "kept"), [([], 1000), (["--watch-history=1100"], 1100)])
 def test_the_oldest_event_that_a_watch_can_get(flags: list[str], kept: int) -> None:
     with Cluster(flags=[*flags, "--unsafe-no-fsync"]) as cluster, cluster.client() as etcd:

@@ -235,6 +235,7 @@ def test_services_with_their_health(visit: Visit, client: Client) -> None:
     expect(row).to_contain_text("passing")
 
 
+@pytest.mark.long
 def test_a_hundred_thousand_keys(visit: Visit) -> None:
     """They can be scrolled and searched, and changes still show."""
     with cluster_with_keys(100_000) as cluster, cluster.client() as client:

@@ -178,6 +178,7 @@ def test_services_have_a_filter(visit, member):
     expect(page.get_by_role("rowheader")).to_have_text(["db"])
 
 
+@pytest.mark.long
 def test_a_hundred_thousand_keys_come_in_pages_also_without_v2(visit):
     with cluster_with_v3_keys(100_000, "--enable-v2=false") as cluster:
         cluster.start()

@@ -34,6 +34,7 @@ QUICK = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.filterwarnings("ignore:coroutine")
 @pytest.mark.parametrize(
     "mutant", [mutant for mutant in MUTANTS if mutant.name in QUICK], ids=lambda mutant: mutant.name

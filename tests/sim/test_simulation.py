@@ -33,6 +33,7 @@ def _trace_of_another_process(hash_seed: str, path: Path) -> str:
     return hashlib.sha256(path.read_bytes()).hexdigest()
 
 
+@pytest.mark.long
 def test_the_same_seed_is_the_same_run_to_the_byte(tmp_path: Path) -> None:
     traces = [_trace_of_another_process(hash_seed, tmp_path / hash_seed) for hash_seed in ("0", "4711")]
     assert traces[0] == traces[1]

@@ -249,6 +249,7 @@ def test_slow_followers_get_entries_as_long_as_they_cost_less_than_the_snapshot(
     assert [one.index for one in driver.storage.entries(10, 42, 1 << 30)] == list(range(10, 42))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(20))
 def test_raft_reads_the_same_from_the_files_as_from_memory(seed):
     random = Random(seed)
@@ -457,6 +458,7 @@ def _live(driver: DurableDriver, acknowledged: list[int]) -> None:
             acknowledged[:] = [last, storage_term]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.usefixtures("_small_files")
 def test_repeated_power_cuts_lose_no_acknowledged_entry(seed: int) -> None:

@@ -483,6 +483,7 @@ BROKEN: dict[str, Callable[[Path], object]] = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("damage", BROKEN)
 @pytest.mark.parametrize("file", ["server.pem", "server-key.pem", "authority-ca.pem", "authority-ca.crl"])
 def test_an_invalid_new_file_is_logged_once_and_ignored(

@@ -347,6 +347,7 @@ def test_a_second_stream_of_the_same_member_replaces_the_first(loop: str) -> Non
     run_on(loop, test)
 
 
+@pytest.mark.long
 def test_pings_keep_an_incoming_connection_open(loop: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(inbound, "IDLE_SECONDS", 0.4)
     monkeypatch.setattr(peer, "PING_SECONDS", 0.1)

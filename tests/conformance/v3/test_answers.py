@@ -76,6 +76,7 @@ LOCKS: Final[tuple[tuple[str, Any], ...]] = (
 )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2], ids=["without users", "with users"])
 def test_random_requests_get_equal_answers(seed: int) -> None:
     with both() as servers:

@@ -32,6 +32,7 @@ def invoke(line: str, **options: Any) -> Result:
     return CliRunner().invoke(commands, line, catch_exceptions=False, **options)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("line", "expected"),
     [

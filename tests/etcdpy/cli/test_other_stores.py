@@ -141,6 +141,7 @@ def errors_of_both_clients(url):
             yield str(caught.value)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("server", ["etcdpy", "etcd"])
 @pytest.mark.parametrize(
     ("tls", "text"), [(True, "plain HTTP was sent to a TLS port"), (False, "TLS was sent to a plain")]

@@ -212,6 +212,7 @@ def test_events_that_nobody_reads_stay_on_the_server() -> None:
     in_simulated_time(scenario())
 
 
+@pytest.mark.long
 def test_requests_can_wait_for_their_turn_in_one_event_loop_after_another(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(aio_connections, "REQUESTS_AT_ONCE", 1)
     etcd = AsyncClient("http://127.0.0.1:1")

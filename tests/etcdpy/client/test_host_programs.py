@@ -90,6 +90,7 @@ def test_a_forked_child_gives_up_nothing_of_an_async_parent(cluster):
     run(cluster, program)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "patch", ["import eventlet; eventlet.monkey_patch()", "import gevent.monkey; gevent.monkey.patch_all()"]
 )

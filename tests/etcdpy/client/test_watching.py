@@ -101,12 +101,14 @@ def test_a_watch_goes_on_from_what_was_read(etcd: Client) -> None:
     assert values(etcd.watch("/dir", recursive=True, after=index), 20) == written
 
 
+@pytest.mark.long
 def test_events_arrive_while_others_write(etcd: Client, writing: Callable[[int], None]) -> None:
     watch = etcd.watch("/dir", recursive=True)
     writing(600)
     assert values(watch, 600) == [str(number) for number in range(600)]
 
 
+@pytest.mark.long
 def test_cut_connections_lose_and_repeat_nothing(
     etcd: Client, make_client: Callable[..., Client], relay: Relay, writing: Callable[[int], None]
 ) -> None:
@@ -129,6 +131,7 @@ def test_a_silent_connection_is_replaced(etcd: Client, make_client: Callable[...
     assert values(watch, 1) == ["2"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("recursive", [False, True])
 def test_a_quiet_key_on_a_busy_cluster(
     etcd: Client, url: str, unreliable: Client, relay: Relay, monkeypatch: pytest.MonkeyPatch, recursive: bool
@@ -266,6 +269,7 @@ def test_an_index_from_an_earlier_cluster_is_a_resync(etcd: Client) -> None:
     assert values(watch, 1) == ["2"]
 
 
+@pytest.mark.long
 def test_removals_and_expiries_are_events(etcd: Client) -> None:
     watch = etcd.watch("/dir", recursive=True)
     etcd.set("/dir/b", "1")

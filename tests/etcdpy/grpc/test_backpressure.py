@@ -16,6 +16,7 @@ def window_of(client):
     return client.engine.remote_settings[ngh2.Setting.INITIAL_WINDOW_SIZE]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [20_000, 70_000, 400_000])
 @with_toy()
 async def test_a_burst_of_large_requests_waits_in_the_client_and_all_arrive(toy, monkeypatch, size):

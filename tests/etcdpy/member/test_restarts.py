@@ -49,6 +49,7 @@ def restarted(machine: StateMachine) -> StateMachine:
     return copy
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("runs", "steps"), [(400, 5), (25, 120)], ids=["young stores", "old stores"])
 def test_a_member_that_restarts_has_the_results_of_one_that_does_not(runs: int, steps: int) -> None:
     for seed in range(runs):

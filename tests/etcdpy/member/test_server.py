@@ -202,6 +202,7 @@ def test_a_member_measures_its_event_loop_and_begins_all_its_checks(
     in_process.run(tmp_path, scenario, size=1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_v3_keys", [False, True])
 def test_a_member_finds_damage_while_it_loads_its_snapshot_and_starts_from_the_one_before(has_v3_keys):
     with Cluster(1, flags=["--snapshot-count=10"]) as cluster:

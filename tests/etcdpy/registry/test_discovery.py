@@ -163,6 +163,7 @@ def kind(request: pytest.FixtureRequest) -> str:
     return text
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("frequent_questions")
 def test_the_copy_answers_while_the_cluster_is_away(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(freshness, "ANSWER_SECONDS", 1.0)
@@ -208,6 +209,7 @@ def relay(member: Cluster) -> Iterator[Relay]:
         yield relay
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("frequent_questions")
 def test_a_silently_dead_connection_is_replaced(
     etcd: Client, kind: str, relay: Relay, monkeypatch: pytest.MonkeyPatch
@@ -230,6 +232,7 @@ def test_a_silently_dead_connection_is_replaced(
         web.close()
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("frequent_questions")
 def test_many_copies_ask_as_rarely_as_one(member: Cluster, library: Library) -> None:
     def questions() -> int:

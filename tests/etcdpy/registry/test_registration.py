@@ -85,6 +85,7 @@ def test_it_is_critical_until_somebody_listens(etcd: Client, library: Library) -
         eventually(lambda: health(etcd) == "critical", "end of the health")
 
 
+@pytest.mark.long
 def test_after_some_time_a_critical_instance_is_removed(
     etcd: Client, library: Library, caplog: pytest.LogCaptureFixture
 ) -> None:

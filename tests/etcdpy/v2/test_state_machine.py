@@ -123,6 +123,7 @@ commands = st.one_of(
 batches = st.lists(st.tuples(st.lists(commands, max_size=6), st.integers(0, 3 * SECOND)), max_size=12)
 
 
+@pytest.mark.long
 @settings(max_examples=150)
 @given(batches, st.integers(0, 12))
 def test_any_command_has_the_same_effect_on_all_members(batches: list[Any], joins_at: int) -> None:

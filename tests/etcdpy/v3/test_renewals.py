@@ -89,6 +89,7 @@ def run(scenario, ttl=5, rate=1e9, version="0.5.0"):
     in_simulated_time(main())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
 def test_renewals_pass_bulk_puts_on_slow_links(version):
     async def scenario(members, cluster):

@@ -158,6 +158,7 @@ OTHER_PROMISES = {
 """The checks that none of these answers concerns."""
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", WRONG)
 @given(seed=SEEDS)
 @settings(max_examples=10)

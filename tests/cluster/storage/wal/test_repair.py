@@ -101,6 +101,7 @@ def worthwhile(data: bytes, saves: int) -> Iterator[int]:
             yield offset
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("saves", [1, 4, 6, 9, 15])
 def test_every_changed_bit_is_detected_or_harmless(saves: int) -> None:
     disk, states = built(saves)
@@ -117,6 +118,7 @@ def test_every_changed_bit_is_detected_or_harmless(saves: int) -> None:
     assert refused > 400
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("saves", [4, 6, 15])
 @pytest.mark.parametrize("value", [0x00, 0xFF])
 def test_every_changed_byte_is_detected_or_harmless(saves: int, value: int) -> None:

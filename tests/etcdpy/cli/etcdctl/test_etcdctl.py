@@ -228,6 +228,7 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Program
         yield Program(ETCDCTL, one), Program(str(ours), other)
 
 
+@pytest.mark.long
 @pytest.mark.timeout(300)
 def test_the_same_commands_have_the_same_outcome(programs: tuple[Program, Program]) -> None:
     theirs, ours = programs

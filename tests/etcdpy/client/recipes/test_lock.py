@@ -128,6 +128,7 @@ with Client(sys.argv[1]) as etcd:
 """
 
 
+@pytest.mark.long
 def test_while_the_holder_is_paused_the_lock_goes_on_and_the_holder_sees_it(etcd: Client, url: str) -> None:
     command = [sys.executable, "-c", HOLDER, url]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as holder:

@@ -92,6 +92,7 @@ async def work(cluster: Cluster, folder: Path) -> None:
         await runner.cleanup()
 
 
+@pytest.mark.long
 def test_a_thousand_changes_under_faults(tmp_path: Path) -> None:
     """No dead instance is left, and no living one is missing."""
     with Cluster(3, flags=["--unsafe-no-fsync"]) as cluster:

@@ -151,6 +151,7 @@ def test_a_watch_ends_when_its_user_gets_a_new_password():
     run(scenario)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("method", "target", "body", "status"), [*CHANGES, ("GET", "/v2/auth/users", None, 200)])
 def test_while_only_v3_has_users_its_root_administrates_the_cluster(method, target, body, status):
     async def scenario(api):

@@ -47,6 +47,7 @@ STATES: dict[str, Callable[[FakeNode], object]] = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("prepare", STATES.values(), ids=STATES)
 def test_both_ways_give_the_same_answers(prepare: Callable[[FakeNode], object]) -> None:
     ways = []
