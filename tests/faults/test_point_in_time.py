@@ -163,6 +163,7 @@ def test_it_survives_kills_and_finished_files_never_change(cluster, follow):
         seen = {revision: digests(etcd.get_prefix("", revision=revision)) for revision in range(1, 202, 10)}
     assert judge_restores(follow.folder, seen)[:2] == ("passed", "21 revisions, 0 gaps")
     assert judge_restores(follow.folder, {12: seen[11]}).conclusion == "violated"
+    assert judge_restores(follow.folder, {**seen, 1_000_000: {}}).conclusion == "violated"
 
 
 def write_1000_a_second(member, seconds, measure):

@@ -83,6 +83,8 @@ def judge_restores(folder: Path, seen: Mapping[int, dict[bytes, int]]) -> Verdic
     survey, count = Survey(folder, verifies=True), 0
     if survey.damage:
         return violated(survey.damage[0])
+    if max(seen, default=0) > max((span.last_revision for span in survey.spans), default=0):
+        return violated(f"the backup lacks the newest revision, {max(seen)}")
     for span in survey.spans:
         for revision in (one for one in seen if span.first.revision <= one <= span.last_revision):
             state = load_archive(
