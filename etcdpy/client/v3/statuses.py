@@ -27,6 +27,7 @@ _BY_TEXT: Final[dict[str, type[EtcdError]]] = {
     "password was given for no password user": PermissionDenied,
     "required revision has been compacted": HistoryCleared,
     LEASE_NOT_FOUND: LeaseLost,
+    "unhealthy cluster": EtcdError,
 }
 _BY_CODE: Final[dict[int, type[EtcdError]]] = {3: InvalidRequest, 7: PermissionDenied, 11: InvalidRequest}
 _CODES_BY_NAME: Final = {"InvalidArgument": 3, "PermissionDenied": 7, "Unavailable": 14, "Unauthenticated": 16}

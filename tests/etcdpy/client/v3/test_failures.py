@@ -424,3 +424,10 @@ def test_a_damaged_snapshot_leaves_the_old_file(make_client, fake, tmp_path):
 def test_a_bad_argument_is_named_before_anything_is_sent(kind, named, call):
     with Client("http://127.0.0.1:1") as etcd, pytest.raises(kind, match=named):
         call(etcd)
+
+
+def test_an_unhealthy_cluster_has_refused_the_change(make_client, fake):
+    member = fake(Put=lambda asked: asked.status(14, "etcdserver: unhealthy cluster"))
+    with pytest.raises(EtcdError, match="unhealthy cluster") as refusal:
+        make_client(member.url).put("/a", "1")
+    assert type(refusal.value) is EtcdError
