@@ -10,9 +10,7 @@ import pytest
 from tests.etcd.suites import LEFT_OUT, SUITES
 
 TESTS = {suite: suite.tests() for suite in SUITES}
-ALONE = re.compile(
-    "WatchDelay|WithConcurrentOperation|RenewLostQuorum|TinySnapshotCatchup|SnapshotV3Restore|GetOnRestart"
-)
+ALONE = re.compile("WatchDelay|WithConcurrentOperation|TinySnapshotCatchup|SnapshotV3Restore|GetOnRestart")
 """These tests have deadlines that only a machine without other work meets."""
 
 
