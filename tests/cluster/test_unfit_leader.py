@@ -13,8 +13,12 @@ ELECTION_TICKS = 10
 
 
 def connected_members():
+    def send(messages):
+        for message in messages:
+            nodes[message.to].calls.receive(message)
+
     members = {number: SimpleNamespace(id=number) for number in (*VOTERS, LEARNER)}
-    network = SimpleNamespace(send=lambda messages: [nodes[one.to].calls.receive(one) for one in messages])
+    network = SimpleNamespace(send=send)
     nodes = {
         number: SimpleNamespace(
             calls=Calls(number, network, float, 0),
