@@ -71,10 +71,10 @@ class Checkpoints:
         self._runtime = runtime
         self._on_repaired = on_repaired
         self._replayed_at = max(storage.initial_state()[0].commit, 1)
-        self._space = self._measure()  # while a snapshot is written, the space before it
+        self._space = self._measure()  # while it `limits_log`, the space before that
         self._appended_before = 0
         self._asked: list[Done] = []
-        self._is_running = self._is_stopped = self._must_decide = False
+        self._is_running = self._is_shedding = self._is_stopped = self._must_decide = False
         self._failures = 0
         self._chore: Task | None = None
         self._shed_at_index = self._made_at_index = self._last_resort_index = -1
@@ -88,9 +88,13 @@ class Checkpoints:
     def _log_growth(self) -> int:
         return self._storage.appended_bytes - self._appended_before
 
+    @property
+    def limits_log(self) -> bool:
+        return self._is_shedding or self._snapshots.is_writing
+
     def log_room(self) -> int:
-        """While a snapshot is written: how many bytes the log may take now, so that both fit."""
-        return self._space.log_allowance(self._snapshots.written_bytes) - self._log_growth
+        """While it `limits_log`: how many bytes the log may take now, so that the next snapshot still fits."""
+        return self._space.log_allowance(0 if self._is_shedding else self._snapshots.written_bytes) - self._log_growth
 
     def ask(self, done: Done) -> None:
         """`done` gets None when a checkpoint of the present state has replaced the old files, or a `ClusterError`."""
@@ -134,12 +138,16 @@ class Checkpoints:
             if self.damage or self._asked or self._space.is_short:
                 self._snapshots.hurry()
             return
+        if self._is_shedding:
+            self._set_full(self.is_full)
+            return
         self._space, self._appended_before = self._measure(), self._storage.appended_bytes
         must_shed = self._space.is_short and self._shed_at_index != self._storage.last_snapshot.index
         self._set_full(self._space.is_exhausted if must_shed and not self.is_full else self._space.is_full)
         if self._chore is not None:
             return
         if must_shed:
+            self._is_shedding = True
             self._chore = self._runtime.create_task(self._shed())
         elif self._applier.applied_index >= self._replayed_at and (reason := self._reason()):
             self._begin(reason)
@@ -233,6 +241,7 @@ class Checkpoints:
                 await self._storage.drop_now(ONLY_NEWEST)
         finally:
             self._chore, self._must_decide, self._shed_at_index = None, True, index
+            self._is_shedding = False
 
     def doubt_snapshot(self) -> None:
         """Call this if a peer has not taken the snapshot. Only this member can tell whether its file is the reason."""

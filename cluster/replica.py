@@ -354,7 +354,7 @@ class Replica:
     def _limit_growth(self) -> None:
         refuses = self.checkpoints.refuses_growth or self._unfit_leader.lacks_fit_majority
         self.node.lacks_room_for = self._adds_data if refuses else None
-        self.node.log_room = self.checkpoints.log_room if self._snapshots.is_writing else None
+        self.node.log_room = self.checkpoints.log_room if self.checkpoints.limits_log else None
 
     def _sync_peers(self) -> None:
         self._synced_membership = self.membership.version

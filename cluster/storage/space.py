@@ -5,7 +5,7 @@ can never write again. As the free space shrinks, it takes these steps:
 
 1. It deletes the files that a start doesn't need (`is_short`).
 2. It makes a checkpoint whenever the log has used half of the space that the snapshot leaves (`wants_checkpoint`).
-   Meanwhile, the log may grow only in step with the snapshot (`log_allowance`).
+   During both steps, the log may grow only in step with the snapshot (`log_allowance`).
 3. If the state is too large for that, it refuses to let it grow (`is_full`). Deleting half of it then makes room.
 """
 

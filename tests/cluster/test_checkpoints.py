@@ -283,3 +283,27 @@ def test_a_refused_write_on_a_volume_with_free_bytes_names_the_other_limits(numb
         assert "inodes, the disk quota and the file size limit" in caplog.text
 
     in_simulated_time(scenario())
+
+
+def test_writes_wait_while_old_files_are_deleted_instead_of_filling_the_disk(caplog):
+    async def slowly(work):
+        await asyncio.sleep(delays.pop() if delays else 0)
+        work()
+
+    async def scenario():
+        alone = Alone(names="a")
+        alone.machine, alone.in_thread = Filling, slowly
+        async with alone.running(snapshot_count=60) as replica:
+            await add(replica, 4 * MIB)
+            await asyncio.gather(*(add(replica, 0) for _ in range(60)))
+            await asyncio.sleep(1)
+            alone.disk.capacity = alone.disk.used + 24 * MIB
+            delays.append(2)
+            await until(lambda: not delays)  # the member verifies its newest snapshot
+            for _ in range(56):
+                assert await add(replica, bytes(MIB // 2)) == 4 * MIB
+                await asyncio.sleep(0.02)
+        assert "disk full" not in caplog.text
+
+    delays = []
+    in_simulated_time(scenario())

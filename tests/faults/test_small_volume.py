@@ -91,7 +91,7 @@ def test_a_directory_that_the_last_release_has_filled_recovers(previous):  # noq
         use(member, ROOT)
         cluster.start()
         assert count(member) == 10 * PER_MIB
-        eventually(lambda: is_healthy(member) and mib_in(member.data_dir) < 55, "free space")
+        eventually(lambda: is_healthy(member) and mib_in(member.data_dir) < 45, "free space")
         rewrite(member, 10, 80)
 
 
