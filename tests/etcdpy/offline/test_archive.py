@@ -224,6 +224,17 @@ def test_spellings_of_a_time(in_berlin):
         "Sun, 27 Dec 2026 14:03:07 GMT",
         "Sun Dec 27 14:03:07 UTC 2026",
         "Sun 2026-12-27 15:03:07 CET",
+        "Sun Dec 27 03:03:07 PM CET 2026",
+        "Sun 27 Dec 2026 02:03:07 PM UTC",
+        "Sun 27 Dec 15:03:07 CET 2026",
+        "Sun Dec 27 17:03:07 +03 2026",
+        "Sun Dec 27 14:03:07 2026 +0000",
+        "Sun Dec 27 2026 15:03:07 GMT+0100",
+        "December 27, 2026, 3:03:07 PM",
+        "Dec 27 15:03:07.000000",
+        "2026-12-27 9:03:07-05",
+        "1798380187000",
+        "now-90m",
         "2026/12/27 15:03:07",
         "today 14:03:07Z",
         "1h30m ago",
@@ -232,7 +243,20 @@ def test_spellings_of_a_time(in_berlin):
         "0.0625 days ago",
     ]
     assert [text for text in spellings if parse(text, moment + 5400 * SECOND) != moment] == []
-    assert parse("yesterday 15:03:07", moment + 86400 * SECOND) == moment
-    for text in ("", "4711", "soon", "2026-13-01", "14:03 PST", "2026-10-25 02:30", "9" * 30 + "h ago"):
-        with pytest.raises(ValueError, match="such as"):
-            parse(text, moment)
+    for text, hours in {"yesterday 15:03:07": 24, "an hour ago": 1, "1 week ago": 168, "Dec 27 15:03:07": 200}.items():
+        assert parse(text, moment + hours * 3600 * SECOND) == moment
+    midnight = parse("2026-12-27", moment)
+    assert [parse(text, moment) - midnight for text in ("today", "12:00 AM", "12:00 PM")] == [0, 0, 43200 * SECOND]
+    assert parse("2026-10-25 02:30 CET", moment) - parse("2026-10-25 02:30 CEST", moment) == 3600 * SECOND
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("", "4711", "soon", "2026-13-01", "14:03 PST", "14:03 PM", "9" * 30 + "h ago"),
+        *("2026-10-25 02:30", "2026-12-27+01:00", "202612", "01/02/2026 14:03", "14:03 UTC+1"),
+    ],
+)
+def test_an_invalid_or_ambiguous_time_is_refused(in_berlin, text):
+    with pytest.raises(ValueError, match="such as"):
+        parse(text, 1798380187 * SECOND)
