@@ -63,13 +63,17 @@ def configured(network: Network, name: str, configuration: str, cluster: Cluster
 
 @pytest.fixture(scope="module")
 def hosts(network: Network, cluster: Cluster) -> Iterator[tuple[Daemon, Daemon]]:
-    """Two hosts with the overlay network `shop`."""
+    """Two hosts with the overlay network `shop`.
+
+    On each, a container stays in it. When the last one leaves, a thread of Docker remains in the network's namespace,
+    and any later connection to the cluster may fail with "network is unreachable" (libnetwork issue 1838)."""
     with (
         configured(network, "alpha", FOR_HTTP, cluster) as alpha,
         configured(network, "beta", FOR_HTTP, cluster) as beta,
     ):
         on_first_host, on_second_host = examples("docs/registry-operations.md", "sh", chapter=CHAPTER)
         alpha.host.execute("sh", "-ec", on_first_host)
+        serve(beta, "resident")
         assert beta.host.execute("sh", "-ec", on_second_host) == "hello"
         yield alpha, beta
 
