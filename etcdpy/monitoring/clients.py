@@ -115,6 +115,8 @@ class RecentClients:
             methods = {
                 name: time - earlier.get(name, 0.0) for name, time in methods.items() if time != earlier.get(name)
             }
+        if "" in methods:  # the time before the first request had a name may be all that it has
+            methods = {record.method: methods[""]} | methods
         self._periods[-1].add(_client(record), counts, methods)
 
 

@@ -6,6 +6,7 @@ from unittest.mock import Mock
 
 from etcdpy.monitoring.clients import MAX_CLIENTS, RecentClients
 from etcdpy.process.scheduler import Share
+from etcdpy.process.work import Work
 from tests.support.simulated_time import in_simulated_time
 from tests.support.steps import finished
 
@@ -38,6 +39,18 @@ def test_connections_add_up_and_their_work_is_forgotten_after_a_minute():
         lasting.disconnect()
         await asyncio.sleep(61)
         assert report() == []
+        clients.close()
+
+    in_simulated_time(scenario())
+
+
+def test_a_connection_with_one_request_has_its_method_although_its_time_was_charged_before():
+    async def scenario():
+        clients, share = RecentClients(), connection("h", "a")
+        share.charge(0.1)
+        Work(share).name("GET /v2/members")
+        share.disconnect()
+        assert [(row["method"], row["cpu_seconds"]) for row in finished(clients.rows())] == [("GET /v2/members", 0.1)]
         clients.close()
 
     in_simulated_time(scenario())
