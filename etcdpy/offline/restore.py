@@ -23,6 +23,7 @@ from cluster.storage.disk import RealDisk
 from etcdpy.config.flag_values import DEFAULT_QUOTA_BYTES
 from etcdpy.etcd_directory.files import Layout
 from etcdpy.etcd_snapshot.file import Progress
+from etcdpy.member.state_machine import StateMachine
 from etcdpy.offline.archive.folder import is_archive
 from etcdpy.offline.archive.recovery import THE_END, Until, load_archive
 from etcdpy.offline.data_directory import load_directory
@@ -30,6 +31,7 @@ from etcdpy.offline.ownership import hand_over
 from etcdpy.offline.snapshot_file import dump_for_new_cluster, dump_state, is_from_etcd, no_progress
 from etcdpy.quota import quota_for
 from etcdpy.snapshot_rows import collector_off
+from etcdpy.v3.commands import AlarmKind
 
 UNFINISHED: Final = ".restoring"
 HIGHEST_REVISION: Final = 1 << 62
@@ -106,13 +108,16 @@ def _dump(
 ) -> Iterator[tuple[int, Iterator[bytes]]]:
     from_etcd = not source.is_dir() and is_from_etcd(source)
 
-    def tell_quota(size: int) -> None:
-        """A restore doesn't know the member's flags."""
+    def tell_obstacles(state: StateMachine, size: int) -> None:
+        """What would make the new cluster refuse writes. A restore doesn't know the member's flags."""
         needs = f"this data needs --quota-backend-bytes={quota_for(size)} or more"
         if quota_for(size) > DEFAULT_QUOTA_BYTES:
             tell(f"Warning: the default quota is too small: {needs}.")
         elif from_etcd:
             tell(f"If you set a quota, {needs}.")
+        for kind in AlarmKind:
+            if any(raised == kind for _, raised in state.v3.alarms):
+                tell(f"Warning: the alarm {kind.name} is restored, too. v3 needs `etcdpyctl v3 alarm disarm` to write.")
 
     if source.is_dir():
         layout = Layout.of(str(source), str(wal_dir) if wal_dir else None)
@@ -122,10 +127,10 @@ def _dump(
             else:
                 state = load_directory(layout, verifies=verifies, bump_revision=bump, progress=progress, tell=tell)
             yield dump_state(state, progress)
-        tell_quota(state.used_bytes())
+        tell_obstacles(state, state.used_bytes())
     else:
         with dump_for_new_cluster(
-            source, verifies=verifies, bump_revision=bump, progress=progress, on_size=tell_quota
+            source, verifies=verifies, bump_revision=bump, progress=progress, on_dumped=tell_obstacles
         ) as dump:
             yield dump
 

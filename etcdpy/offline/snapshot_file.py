@@ -86,11 +86,11 @@ def dump_for_new_cluster(
     verifies: bool = True,
     bump_revision: int = 0,
     progress: Progress = no_progress,
-    on_size: Callable[[int], object] = lambda size: None,
+    on_dumped: Callable[[StateMachine, int], object] = lambda state, size: None,
 ) -> Iterator[tuple[int, Iterator[bytes]]]:
     """Yields the v3 revision and the dump of `load_for_new_cluster`. Unless the revision changes, the v3 keys of a file
     in etcd's format go into the dump as they are read, without a store. So the dump raises InvalidSnapshot, too.
-    Afterwards, `on_size` gets about the bytes that the state takes of a quota."""
+    Afterwards, `on_dumped` gets the state, perhaps without these keys, and about the bytes that it takes of a quota."""
     with collector_off(), ExitStack() as files:
         if is_from_etcd(path) and not bump_revision:
             with _reading(path):
@@ -98,11 +98,11 @@ def dump_for_new_cluster(
                 state = StateMachine(Store())
                 revision, pieces = _converted(opened, state)
             yield revision, _read(pieces, path)
-            on_size(state.v2.store.bytes + opened.store_bytes)
+            on_dumped(state, state.v2.store.bytes + opened.store_bytes)
         else:
             state = load_for_new_cluster(path, verifies=verifies, bump_revision=bump_revision, progress=progress)
             yield dump_state(state, progress)
-            on_size(state.used_bytes())
+            on_dumped(state, state.used_bytes())
 
 
 def dump_state(state: StateMachine, progress: Progress) -> tuple[int, Iterator[bytes]]:

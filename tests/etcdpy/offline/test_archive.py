@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.bootstrap import InitialCluster
 from cluster.codec import Kind, Payload, pack_payload, pack_value, with_prefix
 from cluster.committed_log import Cursor
 from cluster.members.membership import Membership
@@ -25,10 +26,11 @@ from etcdpy.offline.archive.retention import prune
 from etcdpy.offline.archive.segments import Point
 from etcdpy.offline.archive.wall_clock import WallClock
 from etcdpy.offline.archive.writer import Writer, create_segment
+from etcdpy.offline.restore import restore
 from etcdpy.offline.snapshot_file import InvalidSnapshot, no_progress
 from etcdpy.v2.commands import Delete, Set, Sync
 from etcdpy.v2.store.store import Store
-from etcdpy.v3.commands import Compact, DeleteRange, LeaseExpire, LeaseGrant, Put
+from etcdpy.v3.commands import Alarm, AlarmKind, Compact, DeleteRange, LeaseExpire, LeaseGrant, Put
 from raft.messages import ConfState, Entry, EntryType, Snapshot
 
 AHEAD = 10**9
@@ -111,6 +113,20 @@ def test_leases_that_expire_together_have_their_own_revisions(tmp_path):
     timeline.add(LeaseExpire([1, 2]))
     assert [len(pairs(restored(tmp_path, revision=one))) for one in (3, 4, 5)] == [2, 1, 0]
     assert restored(tmp_path, time=2_250_000).v3.store.keys.leases.get(1).deadline_ns == 750_000_000
+
+
+def test_a_restore_names_the_alarm_that_the_new_cluster_begins_with(tmp_path):
+    def warnings(source, **until):
+        lines, initial = [], InitialCluster("m1", {"m1": ("http://127.0.0.1:1",)}, "token")
+        restore(source, initial, tmp_path / "new", until=Until(**until), tell=lines.append)
+        shutil.rmtree(tmp_path / "new")
+        return [line for line in lines if "alarm NOSPACE" in line and "v3 alarm disarm" in line]
+
+    (folder := tmp_path / "backup").mkdir()
+    timeline = Timeline(folder).fill(1)
+    timeline.add(Alarm(True, 7, AlarmKind.NOSPACE), Alarm(True, 8, AlarmKind.NOSPACE))
+    assert warnings(folder, time=2 * SECOND) == []
+    assert len(warnings(folder)) == len(warnings(timeline.base())) == 1
 
 
 def test_the_log_has_effects_and_the_directories_above_a_prefix(tmp_path):
