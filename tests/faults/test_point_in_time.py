@@ -211,6 +211,21 @@ def test_it_waits_for_disk_space_and_its_metric_shows_the_lag(cluster, tmp_path)
         assert (keys(follow.folder), len(follow.spans)) == ([b"large"], 1)
 
 
+def test_it_says_where_the_backup_ends_when_it_stops_on_a_full_disk(cluster, follow):
+    follow.catch_up()
+    resource.prlimit(follow.pid, resource.RLIMIT_FSIZE, (50_000, 50_000))
+    put(cluster, b"large", b"v" * 100_000)
+    eventually(lambda: "cannot write" in follow.log_text, "warning")
+    follow.stop()
+    assert f"Stopped. The backup reaches {show(follow.spans[0].last.time)}" in follow.log_text
+
+
+def test_it_has_a_name_among_the_clients(cluster, follow):
+    follow.catch_up()
+    rows = json.loads(ctl("clients", "-w", "json", f"--endpoints={cluster.endpoints[0]}").stdout)
+    assert any(row["agent"].endswith("(snapshot follow)") for row in rows), rows
+
+
 def test_a_stalled_one_holds_nothing_back_and_reports_its_gap(cluster, follow, tmp_path):
     follow.catch_up()
     follow.send(signal.SIGSTOP)
@@ -312,6 +327,7 @@ def test_new_bases_replace_old_files_without_a_gap(cluster, tmp_path):
     ("words", "error"),
     [
         ("restore --until=", "--until '': expected a time"),
+        ("restore --until 2026-12-27 15:03", "exactly one file name, but got '15:03', '/"),
         ("restore --until-revision=0", "--until-revision '0'"),
         ("restore --until-revision=2 --until=12:00", "either"),
         ("restore --until-revision=2", "need a folder of `snapshot follow`"),

@@ -13,8 +13,10 @@ from etcdpy.cli.etcdctl.output import size
 
 
 def only_path(options: Options) -> Path:
+    """A misspelled flag after the file, and the second word of a time without quotes, arrive as arguments."""
     if len(options.arguments) != 1 or not options.arguments[0]:
-        raise Failure(1, "Error: this command needs exactly one file name")
+        given = ", ".join(map(repr, options.arguments)) or "none"
+        raise Failure(1, f"Error: this command needs exactly one file name, but got {given}")
     return Path(options.arguments[0])
 
 

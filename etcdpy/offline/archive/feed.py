@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from cluster.codec import unpack_value
 from cluster.committed_log import Cursor
 from cluster.storage.failures import DataCorrupt
+from etcdpy import __version__
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.sockets import connect
 from etcdpy.client.v3.snapshot import Download
@@ -23,6 +24,7 @@ from etcdpy.offline.save import PIECE_BYTES, SILENCE_SECONDS, failure_text, logi
 from raft.messages import Entry
 
 RESPONSE_SECONDS: Final = 2.0
+AGENT: Final = {"User-Agent": f"etcdpyctl/{__version__} (snapshot follow)"}
 
 
 class FeedError(Exception):
@@ -94,7 +96,7 @@ class Feed:
         try:
             socket = connection.sock = connection.sock or connect(self.endpoint, self._tls, RESPONSE_SECONDS)
             is_sent = True
-            connection.request("POST", path + query, headers=login_headers(self._user))
+            connection.request("POST", path + query, headers=AGENT | login_headers(self._user))
             with connection.getresponse() as response:
                 has_answered = True
                 if response.status != 200:

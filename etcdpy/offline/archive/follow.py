@@ -193,9 +193,11 @@ class Follower:
             if writer := self._resume():
                 with suppress(FeedError):
                     writer.append(*self._clock.date(self._feeds[0].entries(writer.point.cursor), writer.point))
+                self.current_at = writer.point.time
                 writer.finish()
-                self._tell(f"Stopped. The backup reaches {show(writer.point.time)}")
         self._feeds[0].close()
+        if self.current_at:
+            self._tell(f"Stopped. The backup reaches {show(self.current_at)}")
 
     def _maintain(self) -> None:
         seconds = min(1.0, self._segment_length / SECOND)
