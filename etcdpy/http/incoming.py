@@ -57,6 +57,7 @@ class Incoming:
                 REFUSALS["stalled"] += 1
                 raise BadRequest("408 Request Timeout") from None
             body += piece
+            self.work.some_data_moved()
             if not piece or len(body) == self.content_length:
                 self.work.wait_for_client(None)
                 return await self.work.in_turn(partial(bytes, body))

@@ -29,7 +29,7 @@ FREE_BYTES = 128 << 10
 """A connection always gets so much."""
 CONNECTION_BYTES = 16 << 20
 MEMBER_BYTES = 48 << 20
-"""For the first reservation of a connection, the limit is twice as high."""
+"""For the first reservation of a connection, the limit is twice as high. For a jammed one, 1.5 times."""
 
 # The limits for bytes without a reservation, of all connections together.
 UNPARSED_BYTES = 56 << 20
@@ -80,10 +80,13 @@ class Reservation:
 
 
 class Pool:
-    """The connections that wait take turns, and each one's reservations keep their order."""
+    """The connections that wait take turns, and each one's reservations keep their order. One is jammed if its uploads
+    stand still while more of them wait: HAProxy sends nothing that lies behind a stream without a window."""
 
-    def __init__(self) -> None:
+    def __init__(self, is_for_requests: bool = False) -> None:
         self.total = 0
+        self._is_for_requests = is_for_requests
+        self._jammed: set[Record] = set()  # until they hold nothing
         self._held: dict[Record, int] = {}
         self._granted: set[Reservation] = set()
         self._waiting: dict[Record, OrderedDict[Reservation, None]] = {}
@@ -123,6 +126,7 @@ class Pool:
                 self._granted.remove(reservation)
             if not self._held[owner]:
                 del self._held[owner]
+                self._jammed.discard(owner)
         elif not size and not reservation.is_granted:
             self._stop_waiting(reservation)
         reservation.size = size
@@ -158,7 +162,7 @@ class Pool:
             owners = [owner for owner in owners if self._grant_next(owner)]
         if self._waiting and not self._is_watching:
             self._is_watching = True
-            asyncio.get_running_loop().call_later(STALL_SECONDS / 10, self._end_stalled)
+            asyncio.get_running_loop().call_later(STALL_SECONDS / 50, self._end_stalled)
 
     def _grant_next(self, owner: Record) -> bool:
         """The owner goes to the end of the line. Once the pool is full, only first reservations overtake."""
@@ -166,7 +170,8 @@ class Pool:
         if queue is None:
             return False
         reservation, held = next(iter(queue)), self._held.get(owner, 0)
-        if not self._fits(reservation) or (self._is_full and held and held + reservation.size > FREE_BYTES):
+        fits = self._fits(reservation) and not (self._is_full and held and held + reservation.size > FREE_BYTES)
+        if not fits and not (owner in self._jammed and self.total + reservation.size <= 1.5 * MEMBER_BYTES):
             self._is_full = self._is_full or not held or held + reservation.size <= CONNECTION_BYTES
             return False
         self._waiting[owner] = self._waiting.pop(owner)
@@ -183,20 +188,17 @@ class Pool:
         for reservation in self._granted:
             if reservation.on_stalled is not None and (self._is_full or reservation.owner in self._waiting):
                 in_the_way.setdefault(reservation.owner, []).append(reservation)
-        for reservations in in_the_way.values():
-            stalled_at = monotonic() - _patience(reservations)
+        for owner, reservations in in_the_way.items():
+            idle_seconds = monotonic() - max([one.moved_at for one in reservations])
+            if self._is_for_requests and owner in self._waiting and idle_seconds > STALL_SECONDS / 20:
+                self._jammed.add(owner)
+            link_seconds = sum([min(one.size, PROGRESS_BYTES) for one in reservations]) / SLOW_LINK_BYTES_PER_SECOND
+            stalled_at = monotonic() - max(STALL_SECONDS, link_seconds if idle_seconds <= STALL_SECONDS else 0.0)
             for reservation in reservations:
                 if reservation.on_stalled is not None and reservation.progress_at < stalled_at:
                     REFUSALS["stalled"] += 1
                     reservation.on_stalled()
         self._grant_soon()
-
-
-def _patience(of_one_connection: list[Reservation]) -> float:
-    if max([one.moved_at for one in of_one_connection]) < monotonic() - STALL_SECONDS:
-        return STALL_SECONDS
-    needed_bytes = sum([min(one.size, PROGRESS_BYTES) for one in of_one_connection])
-    return max(STALL_SECONDS, needed_bytes / SLOW_LINK_BYTES_PER_SECOND)
 
 
 class Buffers:
@@ -225,7 +227,7 @@ class Memory:
     """All that the clients of a member hold."""
 
     def __init__(self) -> None:
-        self._requests = [Pool(), Pool(), Pool(), Pool()]
+        self._requests = [Pool(is_for_requests=True) for _ in range(4)]
         self._responses = [Pool(), Pool(), Pool(), Pool()]
         self.lasting = Pool()
         self.unparsed, self.queued = Buffers(by_age=True), Buffers(by_age=False)

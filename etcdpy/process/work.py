@@ -137,6 +137,10 @@ class Work:
             for reservation in self._reservations:
                 reservation.wait_for_client(on_stalled)
 
+    def some_data_moved(self) -> None:
+        for reservation in self._reservations or ():
+            reservation.some_data_moved()
+
     async def _room(self, pool: Pool, size: int) -> None:
         granted = asyncio.Event()
         if not self.reserve(pool, size, granted.set):

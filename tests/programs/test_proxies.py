@@ -8,7 +8,9 @@ import subprocess
 import aiohttp
 import pytest
 
+from etcdpy.process.memory import CONNECTION_BYTES
 from tests.support.cluster import HOST, Cluster, eventually, reserved_ports
+from tests.support.http2 import Client, message
 from tests.support.programs import program
 
 TRAEFIK = """
@@ -126,6 +128,20 @@ def test_a_websocket_passes_a_proxy_that_prefers_http_2(name, cluster, tmp_path)
 
     with proxy(name, cluster, tmp_path) as url:
         assert asyncio.run(first_response(url))["result"]["created"]
+
+
+def test_more_uploads_than_a_connection_has_memory_for_pass_haproxy(cluster, tmp_path):
+    """It reads nothing that lies behind a stream without a window, so not the rest of the uploads that have memory."""
+    request = message(b"\x0a\x80\x80\x40" + bytes(1 << 20))  # a key of 1 MiB: reading it needs no disk
+
+    async def statuses(url):
+        client = await Client.connect(int(url.rpartition(":")[2]))
+        with contextlib.closing(client.transport):
+            streams = [client.open("/etcdserverpb.KV/Range", request) for _ in range(2 * CONNECTION_BYTES >> 20)]
+            return {(await client.ended(stream)).status for stream in streams}
+
+    with proxy("haproxy", cluster, tmp_path) as url:
+        assert asyncio.run(statuses(url)) == {(0, "")}
 
 
 def test_curl_gets_http_2_unless_it_asks_for_http_1(cluster):

@@ -22,6 +22,7 @@ def window_of(client):
 async def test_a_burst_of_large_requests_waits_in_the_client_and_all_arrive(toy, monkeypatch, size):
     monkeypatch.setattr(memory, "CONNECTION_BYTES", 1 << 20)
     monkeypatch.setattr(memory, "QUEUED_BYTES", 4 << 20)
+    monkeypatch.setattr(memory, "STALL_SECONDS", 1000.0)  # no pause counts as a jam
     client, at_once = await toy.connect(), (1 << 20) // size
     filling = at_once + (3 << 20) // min(size, STREAM_WINDOW)
     for _ in range(filling):
@@ -55,7 +56,7 @@ async def test_cancelled_uploads_free_their_memory(toy):
 
 @with_toy()
 async def test_a_stalled_upload_gives_way_without_ending_its_connection(toy, monkeypatch):
-    monkeypatch.setattr(memory, "CONNECTION_BYTES", 1 << 20)
+    monkeypatch.setattr(memory, "MEMBER_BYTES", 1 << 20)
     monkeypatch.setattr(memory, "STALL_SECONDS", 0.3)
     proxy = await toy.connect()
     stalled = proxy.open("/hold", message(bytes(1 << 20))[:10], is_last=False)
@@ -80,11 +81,11 @@ async def test_a_stalled_download_gives_way_without_ending_its_connection(toy, m
 @pytest.mark.plain
 @with_toy()
 async def test_uploads_that_share_a_slow_link_have_not_stalled(toy, monkeypatch):
-    monkeypatch.setattr(memory, "CONNECTION_BYTES", 8 * 70_000)
+    monkeypatch.setattr(memory, "MEMBER_BYTES", 6 * 70_000)
     monkeypatch.setattr(memory, "STALL_SECONDS", 0.05)
     monkeypatch.setattr(memory, "monotonic", lambda: now)
     client, data, now = await toy.connect(), message(bytes(70_000)), 0.0
-    streams = [client.open("/echo", data[:5], is_last=False) for _ in range(9)]
+    streams = [client.open("/echo", data[:5], is_last=False) for _ in range(10)]
     for first in range(5, len(data), 5000):
         await client.call("/echo")
         now += 0.02

@@ -226,6 +226,7 @@ async def test_a_body_has_a_limit_and_a_deadline(toy, monkeypatch):
 @with_toy()
 async def test_uploads_wait_for_memory_and_small_requests_pass_them(toy, monkeypatch):
     monkeypatch.setattr(memory, "CONNECTION_BYTES", 1_000_000)
+    monkeypatch.setattr(memory, "STALL_SECONDS", 1000.0)  # no pause counts as a jam
     pages, client = await Pages.of(toy)
     length = [("content-length", "900000")]
     slow = begin(client, "PUT", "/upload", b"a", length, is_last=False)
@@ -237,6 +238,27 @@ async def test_uploads_wait_for_memory_and_small_requests_pass_them(toy, monkeyp
     client.send(slow, bytes(899_999), is_last=True)
     assert [(await closed(client, one)).body for one in (slow, *others)] == [b"900000"] * 4
     assert pages.requests[0].work.share.memory.for_request(900_000).total == 0
+
+
+@pytest.mark.plain
+@with_toy()
+async def test_a_slow_upload_is_no_jam_but_one_that_stands_still_is(toy, monkeypatch):
+    monkeypatch.setattr(memory, "CONNECTION_BYTES", 1_000_000)
+    monkeypatch.setattr(memory, "monotonic", lambda: now)
+    now, length = 0.0, [("content-length", "900000")]
+    pages, client = await Pages.of(toy)
+    slow = begin(client, "PUT", "/upload", b"a", length, is_last=False)
+    waiting = begin(client, "PUT", "/upload", bytes(900_000), length)
+    await until(lambda: len(pages.requests) == 2)
+    pool = pages.requests[0].work.share.memory.for_request(900_000)
+    (reservation,) = await until(lambda: [one for one in pool._granted if one.on_stalled])
+    for _ in range(3):
+        now += 0.3
+        client.send(slow, b"a")
+        await until(lambda now=now: reservation.moved_at == now)
+    assert pool.total == 900_000
+    now += 1
+    assert (await closed(client, waiting)).body == b"900000"
 
 
 @with_toy()
@@ -332,6 +354,7 @@ async def test_bodies_that_follow_all_heads_shrink_no_window_and_only_waiting_on
 ):
     monkeypatch.setattr(memory, "QUEUED_BYTES", 4 << 20)
     monkeypatch.setattr(memory, "CONNECTION_BYTES", 1)
+    monkeypatch.setattr(memory, "STALL_SECONDS", 1000.0)  # no pause counts as a jam
     pages, client = await Pages.of(toy)
     first, *waiting = [begin(client, "PUT", "/upload", None, headers, is_last=False) for _ in range(80)]
     await until(lambda: len(pages.requests) == 80)

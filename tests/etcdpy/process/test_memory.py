@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from etcdpy.process import memory
-from etcdpy.process.memory import CONNECTION_BYTES, FREE_BYTES, MEMBER_BYTES, STALL_SECONDS, Pool
+from etcdpy.process.memory import CONNECTION_BYTES, FREE_BYTES, MEMBER_BYTES, STALL_SECONDS, Memory, Pool
 from etcdpy.process.record import Record
 from tests.support.simulated_time import in_simulated_time
 from tests.support.steps import new_work
@@ -62,6 +62,29 @@ def test_a_stalled_client_loses_its_call_only_if_it_is_in_the_way(monkeypatch):
         waiting = pool.reserve(Record(), 1 << 20, int)
         await asyncio.sleep(STALL_SECONDS / 2)
         assert (waiting.is_granted, stalled.size, busy.size) == (True, 0, MEMBER_BYTES)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.plain
+@pytest.mark.parametrize(("pool_for", "jammed_mib"), [(Memory.for_request, 72), (Memory.for_response, 16)])
+def test_jammed_uploads_get_more_memory_for_one_burst_and_leave_room_for_others(monkeypatch, pool_for, jammed_mib):
+    async def scenario():
+        monkeypatch.setattr(memory, "monotonic", asyncio.get_running_loop().time)
+        pool, proxy = pool_for(Memory(), 1 << 20), Record()
+        for _ in range(2):
+            burst = [pool.reserve(proxy, 1 << 20, int) for _ in range(100)]
+            burst[0].wait_for_client(burst[0].release)
+            for _ in range(5):
+                await asyncio.sleep(0.4)
+                burst[0].some_data_moved()
+            assert pool.total == CONNECTION_BYTES
+            await asyncio.sleep(1)
+            assert pool.total == jammed_mib << 20
+            burst.append(pool.reserve(Record(), 2 << 20, int))
+            assert burst[-1].is_granted
+            for reservation in burst:
+                reservation.release()
 
     in_simulated_time(scenario())
 
