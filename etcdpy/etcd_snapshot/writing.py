@@ -14,7 +14,7 @@ from etcdpy.etcd_snapshot import buckets
 from etcdpy.etcd_snapshot.buckets import NUMBER, REVISION, REVISION_BYTES, SEPARATOR, TOMBSTONE
 from etcdpy.sorting import sorted_in_steps
 from etcdpy.v3.auth.model import UNUSABLE_HASH, AuthState, Permission, User
-from etcdpy.v3.grpc.records import append_key_value, record_size
+from etcdpy.v3.grpc.records import Parts, record_size
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, message_field, number_field
 from etcdpy.v3.state_machine import VersionedStateMachine
 from etcdpy.v3.store.frozen import FrozenKeys
@@ -65,9 +65,9 @@ def key_entries(versions: FrozenKeys) -> Iterator[tuple[Record, bytes, bytes] | 
         revision = record.mod_revision
         place = _pack_revision(revision, SEPARATOR, number)
         if record.version:
-            parts: list[bytes] = []
-            append_key_value(parts, record, True)
-            yield record, place, b"".join(parts)
+            parts = Parts()
+            parts.add_key_value(record, True)
+            yield record, place, parts.joined()
         else:
             yield record, place + TOMBSTONE, _tombstone(record)
 

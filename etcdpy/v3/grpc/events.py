@@ -10,7 +10,7 @@ from typing import Final
 
 from etcdpy.grpc.call import Call
 from etcdpy.protocol.framing import prefix
-from etcdpy.v3.grpc.records import RECORDS_AT_ONCE, append_record, field_size, pieces_of
+from etcdpy.v3.grpc.records import RECORDS_AT_ONCE, Parts, field_size, pieces_of
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, tagged, tagged_size
 from etcdpy.v3.rpc.call import MAX_SHARED_BYTES, SharedEvents
 from etcdpy.v3.store.record import Record
@@ -29,7 +29,7 @@ def send_events(call: Call, start: bytes, events: SharedEvents) -> None:
     if events.size <= MAX_SHARED_BYTES and call.has_room:
         whole: bytes | None = events.encoded.get(_ENCODING)
         if whole is None:
-            whole = events.encoded[_ENCODING] = b"".join(_parts(events, 0, len(events.records)))
+            whole = events.encoded[_ENCODING] = _parts(events, 0, len(events.records)).joined()
         call.send(start + whole)
         return
     is_first = _SIZE not in events.encoded  # the memory counts for the first watch only
@@ -53,14 +53,14 @@ def events_in_pieces(start: bytes, events: SharedEvents) -> Iterator[bytes]:
     events.encoded[_SIZE] = size
     yield prefix(len(start) + size) + start
     for first in range(0, count, RECORDS_AT_ONCE):
-        yield from pieces_of([_parts(events, first, min(first + RECORDS_AT_ONCE, count))])
+        yield from pieces_of([_parts(events, first, min(first + RECORDS_AT_ONCE, count)).as_list()])
 
 
-def _parts(events: SharedEvents, first: int, end: int) -> list[bytes]:
-    parts: list[bytes] = []
+def _parts(events: SharedEvents, first: int, end: int) -> Parts:
+    parts = Parts()
     previous = events.previous
     for place in range(first, end):
-        _append_event(parts, events.records[place], None if previous is None else previous[place])
+        _add_event(parts, events.records[place], None if previous is None else previous[place])
     return parts
 
 
@@ -69,8 +69,10 @@ def _event_size(record: Record, previous: Record | None) -> int:
     return size if record.version else size + len(_DELETE)
 
 
-def _append_event(parts: list[bytes], record: Record, previous: Record | None) -> None:
-    parts.append(tagged(11 << 3 | LENGTH, _event_size(record, previous)) + (b"" if record.version else _DELETE))
-    append_record(parts, 2 << 3 | LENGTH, record, True)
+def _add_event(parts: Parts, record: Record, previous: Record | None) -> None:
+    parts.add_tagged(11 << 3 | LENGTH, _event_size(record, previous))
+    if not record.version:
+        parts.add(_DELETE)
+    parts.add_record(2 << 3 | LENGTH, record, True)
     if previous is not None:
-        append_record(parts, 3 << 3 | LENGTH, previous, True)
+        parts.add_record(3 << 3 | LENGTH, previous, True)

@@ -11,7 +11,7 @@ from typing import Final
 from etcdpy.grpc.call import Call
 from etcdpy.grpc.outbox import PIECE_BYTES
 from etcdpy.protocol.framing import prefix
-from etcdpy.v3.grpc.records import RECORDS_AT_ONCE, Records, append_record, pieces_of
+from etcdpy.v3.grpc.records import RECORDS_AT_ONCE, Parts, Records, pieces_of
 from etcdpy.v3.grpc.wire import LENGTH, VARINT, message_field, number_field, tagged, varint
 from etcdpy.v3.store.ranges import RangeResult
 from etcdpy.v3.store.transaction import DeleteResult, OperationResult, PutResult, TxnResult
@@ -77,18 +77,21 @@ def encode_result(result: OperationResult, header: bytes) -> bytes:
     """`header` is the encoded field."""
     if isinstance(result, PutResult) and result.previous is None:
         return header
-    parts = [header, _numbers_of(result)]
+    parts = Parts()
+    parts.add(header)
+    parts.add(_numbers_of(result))
     if isinstance(result, TxnResult):
         for response in result.responses:
             operation = message_field(_tag_of(response), encode_result(response, _inner_header(response)))
-            parts.append(message_field(_RESPONSES, operation))
+            parts.add_tagged(_RESPONSES, len(operation))
+            parts.add(operation)
     elif isinstance(result, RangeResult):
         for record in result.records:
-            append_record(parts, 2 << 3 | LENGTH, record, not result.keys_only)
+            parts.add_record(2 << 3 | LENGTH, record, not result.keys_only)
     else:
         for more in _records_of(result).slices():
-            parts.extend(more)
-    return b"".join(parts)
+            parts.add(b"".join(more))
+    return parts.joined()
 
 
 def result_in_pieces(result: OperationResult, header: bytes) -> Iterator[bytes]:

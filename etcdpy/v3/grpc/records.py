@@ -1,20 +1,19 @@
-"""Encodes the store's records, of which all large responses consist, without making messages of them first.
-
-The functions append parts to a list. A key or a value is a part of its own, so it is copied only when the parts are
-joined.
-"""
+"""Encodes the store's records, of which all large responses consist, without making messages of them first."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from librt.strings import BytesWriter
+
 from etcdpy.grpc.outbox import PIECE_BYTES
-from etcdpy.v3.grpc.wire import LENGTH, VARINT, number_field, number_size, tagged, tagged_size, varint
+from etcdpy.v3.grpc.wire import LENGTH, TWO_TO_64, VARINT, number_size, tagged_size
 from etcdpy.v3.store.record import Record
 
 RECORDS_AT_ONCE: Final = 250
 """Between two slices of so many records, other clients are served."""
+MAX_COPIED_BYTES: Final = 128
 
 
 def record_size(record: Record, has_value: bool) -> int:
@@ -26,40 +25,66 @@ def record_size(record: Record, has_value: bool) -> int:
     return size + revisions + number_size(record.version) + number_size(record.lease)
 
 
-def append_record(parts: list[bytes], tag: int, record: Record, has_value: bool) -> None:
-    """Appends a field with a KeyValue, or with the tag 0 only its content. Each part costs time, so all numbers between
-    two byte strings are one. The formats have the tags of the fields 1 to 4."""
-    key, value = record.key, record.value if has_value else b""
-    value_start = tagged(5 << 3 | LENGTH, len(value)) if value else b""
-    if record.create_revision and record.mod_revision and record.version:
-        created = varint(record.create_revision)
-        modified = created if record.mod_revision == record.create_revision else varint(record.mod_revision)
-        middle = b"\x10%b\x18%b\x20%b%b" % (created, modified, varint(record.version), value_start)
-    else:
-        middle = number_field(2 << 3 | VARINT, record.create_revision)
-        middle += number_field(3 << 3 | VARINT, record.mod_revision)
-        middle += number_field(4 << 3 | VARINT, record.version) + value_start
-    lease = tagged(6 << 3 | VARINT, record.lease) if record.lease else b""
-    key_tag, key_size = (b"\x0a", varint(len(key))) if key else (b"", b"")
-    size = len(key_tag) + len(key_size) + len(key) + len(middle) + len(value) + len(lease)
-    parts.append(b"%b%b%b%b" % (varint(tag), varint(size), key_tag, key_size) if tag else key_tag + key_size)
-    parts.append(key)
-    parts.append(middle)
-    if value:
-        parts.append(value)
-    if lease:
-        parts.append(lease)
-
-
-def append_key_value(parts: list[bytes], record: Record, has_value: bool) -> None:
-    """Appends the fields of a KeyValue."""
-    append_record(parts, 0, record, has_value)
-
-
 def field_size(record: Record, has_value: bool) -> int:
-    """The length of what `append_record` appends."""
+    """The length of what `Parts.add_record` adds."""
     size = record_size(record, has_value)
     return tagged_size(size) + size
+
+
+class Parts:
+    """The bytes of a message, or of a slice of it. A large key or value stays a part of its own, so it is copied only
+    when the parts are joined."""
+
+    def __init__(self) -> None:
+        self._parts: list[bytes] = []
+        self._last = BytesWriter()
+
+    def add(self, data: bytes) -> None:
+        if len(data) <= MAX_COPIED_BYTES:
+            self._last.write(data)
+        else:
+            self._parts.append(self._last.getvalue())
+            self._parts.append(data)
+            self._last.truncate(0)
+
+    def add_tagged(self, tag: int, value: int) -> None:
+        """Like `wire.tagged`."""
+        last = self._last
+        last.append(tag)
+        if value < 0:
+            value += TWO_TO_64
+        while value > 0x7F:
+            last.append(value & 0x7F | 0x80)
+            value >>= 7
+        last.append(value)
+
+    def add_record(self, tag: int, record: Record, has_value: bool) -> None:
+        """A field with a KeyValue."""
+        self.add_tagged(tag, record_size(record, has_value))
+        self.add_key_value(record, has_value)
+
+    def add_key_value(self, record: Record, has_value: bool) -> None:
+        """The fields of a KeyValue."""
+        if record.key:
+            self.add_tagged(1 << 3 | LENGTH, len(record.key))
+            self.add(record.key)
+        if record.create_revision:
+            self.add_tagged(2 << 3 | VARINT, record.create_revision)
+        if record.mod_revision:
+            self.add_tagged(3 << 3 | VARINT, record.mod_revision)
+        if record.version:
+            self.add_tagged(4 << 3 | VARINT, record.version)
+        if has_value and record.value:
+            self.add_tagged(5 << 3 | LENGTH, len(record.value))
+            self.add(record.value)
+        if record.lease:
+            self.add_tagged(6 << 3 | VARINT, record.lease)
+
+    def as_list(self) -> list[bytes]:
+        return [*self._parts, self._last.getvalue()]
+
+    def joined(self) -> bytes:
+        return b"".join(self.as_list()) if self._parts else self._last.getvalue()
 
 
 class Records:
@@ -70,10 +95,11 @@ class Records:
         self._tag = tag
         self._has_values = has_values
 
-    def append_to(self, parts: list[bytes], first: int) -> None:
-        """Appends the slice that begins with this record."""
+    def _slice(self, first: int) -> list[bytes]:
+        parts = Parts()
         for record in self.records[first : first + RECORDS_AT_ONCE]:
-            append_record(parts, self._tag, record, self._has_values)
+            parts.add_record(self._tag, record, self._has_values)
+        return parts.as_list()
 
     def size_of_slice(self, first: int) -> int:
         size = 0
@@ -83,9 +109,7 @@ class Records:
 
     def slices(self) -> Iterator[list[bytes]]:
         for first in range(0, len(self.records), RECORDS_AT_ONCE):
-            parts: list[bytes] = []
-            self.append_to(parts, first)
-            yield parts
+            yield self._slice(first)
 
 
 def pieces_of(slices: Iterable[list[bytes]]) -> Iterator[bytes]:

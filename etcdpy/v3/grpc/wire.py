@@ -15,14 +15,14 @@ GROUP: Final = 3
 GROUP_END: Final = 4
 FIXED_32: Final = 5
 
-_TWO_TO_64: Final = 1 << 64
+TWO_TO_64: Final = 1 << 64
 _BYTES: Final = tuple([bytes([byte]) for byte in range(256)])
 
 
 def varint(value: int) -> bytes:
     """Compiled, a format with bytes from a table is several times faster than `to_bytes`."""
     if value < 0:
-        value += _TWO_TO_64
+        value += TWO_TO_64
     if value < 1 << 7:
         return _BYTES[value]
     first = _BYTES[value & 0x7F | 0x80]
@@ -137,7 +137,7 @@ class Reader:
 
     def int64_value(self) -> int:
         value = self._varint()
-        return value - _TWO_TO_64 if value >> 63 else value
+        return value - TWO_TO_64 if value >> 63 else value
 
     def enter(self) -> int:
         """Begins the nested message after a tag. Pass the result to `leave`."""
