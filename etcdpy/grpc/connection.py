@@ -427,12 +427,8 @@ class Connection:
         self._unread = b""
         self._keepalive.stop()
         self._share.memory.queued.update(self._share, 0)
-        calls, self._calls = self._calls, {}
-        for call in calls.values():
-            self._inbox.forget(call.id)
-            call.close()
-        while self._plain:
-            self._plain.popitem()[1].close()
+        for stream in [*self._calls, *reversed(self._plain)]:
+            self.stream_closed(stream, NO_ERROR)
 
 
 def _start_timer(call: Call) -> None:

@@ -45,9 +45,8 @@ class Work:
             first, more = self._pending, self._more_pending
             self._pending = self._more_pending = None
             first.cancel()
-            if more is not None:
-                for one in more:
-                    one.cancel()
+            for one in more or ():
+                one.cancel()
 
     @contextmanager
     def part(self) -> Iterator[Work]:
@@ -133,9 +132,8 @@ class Work:
 
     def wait_for_client(self, on_stalled: Callable[[], object] | None) -> None:
         """See `Reservation.wait_for_client`."""
-        if self._reservations is not None:
-            for reservation in self._reservations:
-                reservation.wait_for_client(on_stalled)
+        for reservation in self._reservations or ():
+            reservation.wait_for_client(on_stalled)
 
     def some_data_moved(self) -> None:
         for reservation in self._reservations or ():
