@@ -18,7 +18,7 @@ from etcdpy.v2.commands import Command, Get, Watch
 from etcdpy.v2.errors import EtcdError
 from etcdpy.v2.quota import refusal
 from etcdpy.v2.store.event import Event
-from etcdpy.v2.store.store import Store
+from etcdpy.v2.store.store import Store, TooLarge
 from etcdpy.v2.store.watcher import Watcher
 
 log = logging.getLogger(__name__)
@@ -42,10 +42,13 @@ class Service:
             return None
         return self.node.propose(command, done, client)
 
-    def read_now(self, get: Get) -> Event | Exception:
-        """Reads this member's data, which may be old. After a ReadIndex, the read is linearizable."""
+    def read_now(self, get: Get, limit: int = 0) -> Event | Exception | None:
+        """Reads this member's data, which may be old. After a ReadIndex, the read is linearizable. None if there is a
+        `limit`, and the result has more bytes."""
         try:
-            event = self.store.get(get.path, get.recursive, get.sorted, self.now_ns())
+            event = self.store.get(get.path, get.recursive, get.sorted, self.now_ns(), limit)
+        except TooLarge:
+            return None
         except EtcdError as refusal:
             self.store.stats.failed("gets")
             return refusal

@@ -182,14 +182,14 @@ class Keys:
             done = self._when_done(method, request, begun, reply, access, credentials, work)
             command = command if access is None else self._on_behalf(access, command, credentials)
             work.cancel_at_end(self._service.write(command, done, work.share))
-        elif operation.quorum or not self._reads.is_small(operation):
+        elif operation.quorum or (result := self._reads.read_if_small(operation)) is None:
             counted = _QUORUM_GET if operation.quorum else method
             self._reads.read(
                 operation, work, self._when_done(counted, request, begun, reply, access, credentials, work)
             )
         else:
             self._counters.received[method] += 1
-            reply(self._response(method, request, self._service.read_now(operation), begun, work))
+            reply(self._response(method, request, result, begun, work))
 
     def _on_behalf(self, access: Access, command: Any, credentials: Credentials) -> Any:
         """The permission is checked again when the command is applied. So is the password, if all members can."""

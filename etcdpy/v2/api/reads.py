@@ -20,6 +20,7 @@ from etcdpy.v2.api.render import listing_parts
 from etcdpy.v2.commands import Get
 from etcdpy.v2.errors import RAFT_INTERNAL, EtcdError
 from etcdpy.v2.service import Service
+from etcdpy.v2.store.event import Event
 from etcdpy.v2.store.listing import Listing
 from etcdpy.v2.store.store import Store
 
@@ -149,8 +150,8 @@ class Reads:
         self._store = service.store
         self._large, self._huge = _Line(service), _Line(service)
 
-    def is_small(self, get: Get) -> bool:
-        return self._store.fits(get.path, get.recursive, SMALL_BYTES)
+    def read_if_small(self, get: Get) -> Event | Exception | None:
+        return self._service.read_now(get, SMALL_BYTES)
 
     def read(self, get: Get, work: Work, done: Callable[[Any], None]) -> None:
         if get.quorum:
@@ -168,8 +169,8 @@ class Reads:
             work.start(one_step(partial(self._read_now, get, work, done)), partial(_report, done), SMALL)
 
     def _read_now(self, get: Get, work: Work, done: Callable[[Any], None]) -> None:
-        if self.is_small(get):
-            done(self._service.read_now(get))
+        if (result := self.read_if_small(get)) is not None:
+            done(result)
             return
         self._store.stats.succeeded("gets")
         get = get._replace(quorum=False)

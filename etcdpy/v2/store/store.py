@@ -54,6 +54,10 @@ RESTORED_INDEX_STEP: Final = 1_000_000_000
 _MIN_EXPIRATION_NS: Final = 946_684_800 * 1_000_000_000
 
 
+class TooLarge(Exception):
+    """The result of a read needs a listing."""
+
+
 class Store:
     """`quirks` reproduces etcd's bugs in watches. It does not affect the state.
 
@@ -75,9 +79,12 @@ class Store:
 
     # Reads
 
-    def get(self, path: str, recursive: bool, sorted: bool, now_ns: int) -> Event:
-        """Returns the node. A directory includes its children, or with `recursive` everything below it."""
+    def get(self, path: str, recursive: bool, sorted: bool, now_ns: int, limit: int = 0) -> Event:
+        """Returns the node. A directory includes its children, or with `recursive` everything below it. With a `limit`,
+        raises `TooLarge` unless the result `fits`."""
         node = self._find(path)
+        if limit and not fits(node, path, recursive, limit):
+            raise TooLarge
         key = "" if path == "/" else path
         if isinstance(node, Directory):
             view = _view_below(node, key, recursive, sorted, now_ns)
