@@ -9,6 +9,7 @@ import json
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 from etcdpy.client import AsyncClient, EtcdError, KeyNotFound
@@ -204,4 +205,6 @@ class Entries:
 
     def _keep(self, key: str, value: str, may_take: Callable[[str], Awaitable[bool]] | None = None) -> Kept:
         entry = Entry(self._etcd.session, key, ttl=self._layout.ttl, refresh=self._refresh, replaces=not may_take)
-        return Kept(self._etcd, entry, value, self.may_refresh, may_take)
+        place = self._inherited.get(key)
+        remove_inherited = None if place is None else partial(leftovers.remove_entry, self._etcd, key, place)
+        return Kept(self._etcd, entry, value, self.may_refresh, may_take, remove_inherited)

@@ -26,14 +26,17 @@ class Kept:
         value: str,
         may_refresh: asyncio.Event,
         may_take: Callable[[str], Awaitable[bool]] | None = None,
+        remove_inherited: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         """While `may_refresh` is clear, the key isn't refreshed, so that it expires. `may_take` is asked if somebody
-        else has the key. It is taken over at most once, because a later writer is a successor."""
+        else has the key. It is taken over at most once, because a later writer is a successor. If the key is
+        removed before that, `remove_inherited` removes the entry of the predecessor."""
         entry.value = value
         self._etcd = etcd
         self._entry = entry
         self._may_refresh = may_refresh
         self._may_take = may_take
+        self._remove_inherited = remove_inherited
         self._was_written = False
         self._changed = asyncio.Event()
         self._is_stored = asyncio.Event()
@@ -85,6 +88,8 @@ class Kept:
             self._was_written |= self._entry.may_exist and self.error is None
             if self._entry.is_taken and await self._tries_again():
                 continue
+            if self._entry.value is None and not self._was_written and not await self._leaves_nothing():
+                continue
             if not isinstance(self.error, Unavailable | UnknownOutcome) and not self._changed.is_set():
                 self._is_stored.set()
                 if self._entry.value is None and self.error is None:
@@ -92,6 +97,15 @@ class Kept:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(seconds):
                     await self._changed.wait()
+
+    async def _leaves_nothing(self) -> bool:
+        try:
+            if self._remove_inherited is not None:
+                await self._remove_inherited()
+        except EtcdError:
+            await asyncio.sleep(AGAIN_SECONDS)
+            return False
+        return True
 
     async def _tries_again(self) -> bool:
         """Whether to write a key that somebody else had."""

@@ -66,10 +66,15 @@ async def remove_claimed(etcd: AsyncClient, key: str, wanted: Collection[str]) -
     except KeyNotFound:
         return
     for claimed in claims.keys() - wanted:
-        with contextlib.suppress(KeyNotFound, NotADirectory, PermissionDenied, ValueError):
-            node = await etcd.get(claimed, quorum=True) if claimed.startswith("/") else None
-            if node and place_in(node) == claims[claimed]:
-                await _remove(etcd, node)
+        await remove_entry(etcd, claimed, claims[claimed])
+
+
+async def remove_entry(etcd: AsyncClient, key: str, place: str) -> None:
+    """Removes one claimed entry, if it still has this address and port."""
+    with contextlib.suppress(KeyNotFound, NotADirectory, PermissionDenied, ValueError):
+        node = await etcd.get(key, quorum=True) if key.startswith("/") else None
+        if node and place_in(node) == place:
+            await _remove(etcd, node)
 
 
 def place_in(node: Node) -> str | None:

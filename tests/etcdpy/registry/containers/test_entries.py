@@ -85,6 +85,19 @@ def test_the_next_registrar_removes_only_own_entries_of_ended_containers(member:
     run(member, goes_on, A)
 
 
+@pytest.mark.parametrize("end", [lambda entries: entries.update([]), Entries.close], ids=["container", "registrar"])
+def test_an_inherited_entry_is_removed_also_before_it_was_taken_over(member, etcd, end):
+    async def ends_at_once(entries):
+        etcd.set("/registry/web/b", "10.0.0.9:80")
+        await end(entries)
+        await until(lambda: "a" not in stored(etcd))
+        await entries.close()
+
+    run(member, lambda _: until(lambda: len(stored(etcd)) == 2), A, B)
+    run(member, ends_at_once, A, B)
+    assert stored(etcd) == {"b": "10.0.0.9:80"}
+
+
 def test_an_entry_that_registrator_has_left_stays_only_while_its_container_runs(member: Cluster, etcd: Client) -> None:
     async def scenario(entries: Entries) -> None:
         await until(lambda: len(stored(etcd)) == 1)
