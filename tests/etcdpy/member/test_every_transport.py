@@ -19,6 +19,7 @@ import uvloop
 from etcdpy.process import memory
 from etcdpy.process.listening import Address, bind
 from etcdpy.process.scheduler import SMALL
+from etcdpy.v2.api.reads import Reads
 from etcdpy.v3.rpc.kv import Keys
 from etcdpy.v3.rpc.watch import WatchSession
 from tests.support.certificates import Authority
@@ -322,7 +323,7 @@ async def test_an_exception_in_a_scheduled_step_ends_its_call(api):
     link = await api.link()
     api.patch(api.node, "read_index", lambda done: use_up_the_budget() or done(None))
     api.patch(Keys, "read_now", lambda *_: 1 / 0)
-    api.patch(type(api.store), "fits", lambda *_: 1 / 0)
+    api.patch(Reads, "read_if_small", lambda *_: 1 / 0)
     api.patch(WatchSession, "serve_next", lambda *_: 1 / 0)
     assert await link.status(link.v3("kv/range", {"key": "a"})) in (500, 13)
     assert await link.status(link.request("GET", "/v2/keys/a?quorum=true")) == 500
