@@ -237,9 +237,10 @@ def grant_leases(member: Member) -> range:
 
 
 def keep_alive(cluster: Cluster, lease: int, ended: threading.Event) -> None:
-    """Like etcd's client: at a third of the TTL, and at the next member after a failure."""
+    """Like etcd's client: at a third of the TTL, and at the next member after a failure. A member that stops may
+    add an error to the stream after its result, which is a second JSON text."""
     for member in itertools.islice(itertools.cycle(cluster.members), lease, None):
-        with contextlib.suppress(OSError, HTTPException, Refused, KeyError):
+        with contextlib.suppress(OSError, HTTPException, Refused, KeyError, json.JSONDecodeError):
             while not ended.is_set():
                 assert "TTL" in call(member, "lease/keepalive", {"ID": lease})["result"], f"lease {lease} has ended"
                 ended.wait(1)
