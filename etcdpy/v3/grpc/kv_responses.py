@@ -78,8 +78,7 @@ def encode_result(result: OperationResult, header: bytes) -> bytes:
     if isinstance(result, PutResult) and result.previous is None:
         return header
     parts = Parts()
-    parts.add(header)
-    parts.add(_numbers_of(result))
+    parts.add(header + _numbers_of(result))
     if isinstance(result, TxnResult):
         for response in result.responses:
             operation = message_field(_tag_of(response), encode_result(response, _inner_header(response)))
