@@ -23,7 +23,7 @@ from tests.support.cluster import Cluster, Member, eventually
 from tests.support.v3 import Refused, call
 
 ROOT = Path(__file__).parents[2]
-COMMITS = {"0.1.0": "0aa309b", "0.2.0": "44ec591", "0.3.0": "70dba1b", "0.4.0": "22d34bff"}
+COMMITS = {"0.1.0": "0aa309b", "0.2.0": "44ec591", "0.3.0": "70dba1b", "0.4.0": "22d34bff", "0.5.0": "a951617f"}
 
 
 @pytest.fixture(params=COMMITS)
@@ -180,7 +180,7 @@ def state_of_v3(member: Member, leases: Sequence[int]) -> list[object]:
     return [newest, [found["kvs"] for found in history], list(map(sorted, attached)), roles]
 
 
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0"])
 def test_both_releases_install_and_open_the_snapshots_of_the_other(
     cluster: Cluster, previous: Path, release: str
 ) -> None:
@@ -261,7 +261,7 @@ def keep_alive(cluster: Cluster, lease: int, ended: threading.Event) -> None:
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0"])
+@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0", "0.5.0"])
 def test_a_rolling_upgrade_under_load_loses_no_write_and_no_lease(
     cluster: Cluster, previous: Path, release: str
 ) -> None:
