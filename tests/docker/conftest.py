@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from examples.registry.image import make_image
-from tests.support.docker import Daemon, Network
+from tests.support.docker import Daemon
+from tests.support.hosts import Network
 from tests.support.page import Page
 
 ROOT = Path(__file__).parents[2]

@@ -21,7 +21,8 @@ from typing import Final, NamedTuple
 
 from etcdpy.client import Client, KeyNotFound
 from tests.support.cluster import Cluster, eventually
-from tests.support.docker import Daemon, Network
+from tests.support.docker import Daemon
+from tests.support.hosts import Network
 
 CONTAINERS: Final = 12
 WITH_CHECK: Final = 2

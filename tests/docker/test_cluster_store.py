@@ -14,8 +14,9 @@ import pytest
 from etcdpy.client import KeyNotFound
 from tests.support.certificates import Authority
 from tests.support.cluster import Cluster, eventually
-from tests.support.docker import IMAGE, Daemon, Network, why_impossible
+from tests.support.docker import IMAGE, Daemon, why_impossible
 from tests.support.documentation import examples
+from tests.support.hosts import Network
 
 NODES = "/docker/nodes"
 TTL = 3

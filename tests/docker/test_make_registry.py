@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.docker import Daemon, Host, Network, why_impossible
+from tests.support.docker import Daemon, why_impossible
+from tests.support.hosts import Host, Network
 from tests.support.terminal import CTRL_C, Terminal
 
 ROOT = Path(__file__).parents[2]

@@ -13,8 +13,9 @@ import pytest
 from examples.registry.image import make_image
 from tests.docker.test_systemd import GROUPS, PACKAGES, SYSTEMD
 from tests.support.cluster import eventually
-from tests.support.docker import Daemon, Network, why_impossible
+from tests.support.docker import Daemon, why_impossible
 from tests.support.documentation import examples
+from tests.support.hosts import Network
 from tests.support.page import Page
 
 PAGE: Final = "docs/operations.md"

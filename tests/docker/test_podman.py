@@ -10,7 +10,8 @@ import pytest
 
 from tests.docker.test_registrar import HOST, becomes, members
 from tests.support.cluster import eventually
-from tests.support.docker import Host, Network, _busybox, why_impossible
+from tests.support.docker import _busybox, why_impossible
+from tests.support.hosts import Host, Network
 
 pytestmark = [
     pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible())),

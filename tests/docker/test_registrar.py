@@ -19,7 +19,8 @@ from etcdpy.client import Client, Event, KeyNotFound
 from etcdpy.testing import Cluster
 from tests.docker import restless
 from tests.support.cluster import eventually
-from tests.support.docker import Daemon, Network, why_impossible
+from tests.support.docker import Daemon, why_impossible
+from tests.support.hosts import Network
 
 pytestmark = pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
 

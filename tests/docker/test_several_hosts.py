@@ -14,7 +14,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster import eventually
-from tests.support.docker import Daemon, Network, why_impossible
+from tests.support.docker import Daemon, why_impossible
+from tests.support.hosts import Network
 from tests.support.page import Page
 from tests.support.programs import program
 

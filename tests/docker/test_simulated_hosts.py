@@ -13,7 +13,8 @@ from tests.support.docker import why_impossible
 pytestmark = pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
 
 TEST_RUN = """
-from tests.support.docker import Daemon, Network
+from tests.support.docker import Daemon
+from tests.support.hosts import Network
 with Network() as network, Daemon(network, "alpha") as alpha:
     alpha.run("web", "sleep", "1000")
     print(alpha.directory, alpha.host.pid, network.interface, flush=True)

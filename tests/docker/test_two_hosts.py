@@ -15,7 +15,8 @@ import pytest
 
 from etcdpy.client import Client
 from tests.support.cluster import DEADLINE_SECONDS, Cluster, eventually
-from tests.support.docker import Daemon, Host, Network, why_impossible
+from tests.support.docker import Daemon, why_impossible
+from tests.support.hosts import Host, Network
 
 pytestmark = [
     pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible())),

@@ -23,9 +23,10 @@ from etcdpy.testing import Cluster
 from etcdpy.testing.ports import reserved_ports
 from tests.support import documentation, etcd_data
 from tests.support.cluster import catch_up
-from tests.support.docker import Daemon, Network, why_impossible
+from tests.support.docker import Daemon, why_impossible
 from tests.support.etcdctl import etcdpyctl
 from tests.support.grpc_client import GrpcClient, GrpcError
+from tests.support.hosts import Network
 from tests.support.programs import program
 
 ROOT = Path(__file__).parents[2]

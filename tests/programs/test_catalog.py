@@ -13,7 +13,8 @@ import pytest
 
 from etcdpy.testing import Cluster
 from tests.support.cluster import eventually
-from tests.support.docker import Daemon, Network, why_impossible
+from tests.support.docker import Daemon, why_impossible
+from tests.support.hosts import Network
 from tests.support.page import Page
 from tests.support.ports import free_port
 from tests.support.programs import program
