@@ -3,6 +3,8 @@
 It compares the state with what it saw last, so the code that changes the state contains no log calls. It begins to
 compare when the member has caught up. Before that, it replays old entries, from its own WAL or from the leader, and
 these are no events. Only the leader is reported from the start.
+
+An expired lease leaves nothing to compare, so the state machine reports it (`expiry_log.py`). The same rule holds.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from typing import Any
 
 from cluster.members.membership import Member
 from cluster.node import ClusterNode
+from etcdpy.member.expiry_log import ExpiryLog
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.v3.state_machine import alarm_name
 
@@ -23,6 +26,7 @@ class Events:
     """Call `check` after each `Ready`, `begin` when the member has caught up, and then `ready`."""
 
     def __init__(self, node: ClusterNode, state: StateMachine) -> None:
+        self.expiries = ExpiryLog()
         self._node = node
         self._state = state
         self._has_begun = False
@@ -33,7 +37,12 @@ class Events:
         self._check_leader()
         self._remember()
         self._has_begun = True
+        self._begin_expiries()
         self._log_alarms(logging.WARNING, "alarm is active", self._alarms)
+
+    def _begin_expiries(self, failure: Exception | None = None) -> None:
+        if failure is None:
+            self._state.v3.on_expiry = self.expiries.add
 
     def ready(self) -> None:
         """Tools wait for etcd's words in this line, and for its field `status`."""
@@ -93,6 +102,8 @@ class Events:
         else:
             _log(logging.WARNING, "leader lost", **self._named(self._lead), term=self._term)
         self._lead, self._term = lead, term
+        if self._node.is_leader:  # it may end a lease before `begin`, and then no member would log that
+            self._node.as_leader(self._begin_expiries)
 
     def _log_alarms(self, level: int, message: str, alarms: Iterable[tuple[int, int]]) -> None:
         for member_id, kind in sorted(alarms):

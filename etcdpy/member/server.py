@@ -166,6 +166,7 @@ class Server:
         garbage = GarbageCollection(time.monotonic, self._state_machine.used_bytes, lambda: memory.total)
         self.replica.at_each_tick(garbage.check)
         self.replica.at_each_tick(self._sources.event_loop.check)
+        self.replica.at_each_tick(self._events.expiries.tick)
         self.replica.after_each_ready(self._events.check)
         self._lease_expiry.has_open_ports = False
         self.replica.start()
@@ -247,5 +248,6 @@ class Server:
             if listener.drain is not None:
                 await listener.drain()
         await self.replica.stop()
+        self._events.expiries.flush()
         for listener in self._ports:
             await listener.close()

@@ -6,7 +6,7 @@ the user, and then what the store knows.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias, get_args
 
 import msgpack
@@ -65,13 +65,15 @@ def needs_space(command: Any) -> bool:
 
 class VersionedStateMachine:
     """`alarms` has pairs of a member's id and an `AlarmKind`. In a restored backup, `is_stopped` is true until the
-    first command: then the deadlines of leases are only the time that was left."""
+    first command: then the deadlines of leases are only the time that was left. `on_expiry` gets each lease that
+    expires, still with its keys, and the time. It must change nothing."""
 
     def __init__(self) -> None:
         self.store = Store()
         self.auth = AuthState()
         self.alarms: set[tuple[int, int]] = set()
         self.is_stopped = False
+        self.on_expiry: Callable[[Lease, int], None] = lambda lease, now_ns: None
         self._has_old_members = False
 
     @property
@@ -146,7 +148,7 @@ class VersionedStateMachine:
         elif op == _LEASE_REVOKE:
             store.revoke_lease(command.id)
         elif op == Op.LEASE_EXPIRE:
-            store.expire_leases(command.ids, store.keys.leases.counted_ns or now_ns)
+            self._expire(command.ids, now_ns)
         elif op == Op.LEASE_TIME:
             store.keys.leases.count_time(min(command.until_ns, now_ns), command.outage_ns)
         elif op == Op.COMPACT:
@@ -156,6 +158,10 @@ class VersionedStateMachine:
         else:
             self._change_auth(command, is_admitted)
         return Applied(store.revision, value)
+
+    def _expire(self, ids: Sequence[int], now_ns: int) -> None:
+        counted_ns = self.store.keys.leases.counted_ns or now_ns
+        self.store.expire_leases(ids, counted_ns, lambda lease: self.on_expiry(lease, now_ns))
 
     def _change_auth(self, command: Any, is_admitted: bool) -> None:
         if command.op == Op.NEW_SECRET:

@@ -128,7 +128,8 @@ def log(etcd: Connection, options: Options) -> None:
 def _change_as_text(change: Change) -> str:
     key = change.key.decode(errors="backslashreplace")
     number = f"{'revision' if change.api == 'v3' else 'v2-index'} {change.revision}"
-    return f"{show(change.time)}  {number}  {change.action:6}  {key if key.isprintable() else repr(key)}"
+    shown = key if key.isprintable() else repr(key)
+    return f"{show(change.time)}  {number}  {change.action:6}  {shown}  cause={change.cause}"
 
 
 def _change_as_json(change: Change) -> str:

@@ -33,6 +33,11 @@ LEASES_AT_ONCE: Final = 1000
 KEYS_AT_ONCE: Final = 10_000
 """Leases that end in one command have about so many keys at most, unless a single one has more."""
 
+GRANTED: Final = 0
+RENEWED: Final = 1
+LOADED: Final = 2
+"""Where a lease's `renewed_ns` comes from."""
+
 _SECOND: Final = 1_000_000_000
 _FEW_KEYS: Final = 16
 
@@ -40,9 +45,24 @@ _FEW_KEYS: Final = 16
 class Lease:
     """`ttl` is in seconds, and `deadline_ns` in the cluster's time. `look_at_ns` and `promised_ns` are not
     replicated. The deadline counts from the proposal of a grant or renewal, but a client counts from the response,
-    which a slow disk delays. So the leader keeps the lease until `promised_ns`: a TTL after it has applied that."""
+    which a slow disk delays. So the leader keeps the lease until `promised_ns`: a TTL after it has applied that.
 
-    __slots__ = ("_in_order", "deadline_ns", "id", "is_prolonged", "keys", "look_at_ns", "promised_ns", "ttl")
+    `renewed_ns` is the time of the grant or the last renewal, for the member's log. The deadline can't tell it, because
+    elections and outages move that. But a snapshot has only the deadline, so a `LOADED` lease has the latest time that
+    is possible."""
+
+    __slots__ = (
+        "_in_order",
+        "deadline_ns",
+        "id",
+        "is_prolonged",
+        "keys",
+        "look_at_ns",
+        "promised_ns",
+        "renewed_by",
+        "renewed_ns",
+        "ttl",
+    )
 
     def __init__(self, id: int, ttl: int, deadline_ns: int, is_prolonged: bool = False) -> None:
         self.id = id
@@ -51,6 +71,8 @@ class Lease:
         self.deadline_ns = deadline_ns
         self.look_at_ns = deadline_ns
         self.promised_ns = 0
+        self.renewed_ns = deadline_ns - ttl * _SECOND
+        self.renewed_by = LOADED
         self.keys: set[bytes] = set()
         self._in_order: SortedList[bytes] | None = None  # only for many keys, after the first search
 
@@ -136,6 +158,7 @@ class Leases:
         if id in self._leases:
             raise RequestError(LEASE_EXISTS)
         lease = self._leases[id] = Lease(id, ttl, now_ns + ttl * _SECOND)
+        lease.renewed_ns, lease.renewed_by = now_ns, GRANTED
         self._queue.add((lease.look_at_ns, id))
         self._promise(lease)
         return lease
@@ -148,6 +171,7 @@ class Leases:
             if lease is not None:
                 lease.deadline_ns = now_ns + lease.ttl * _SECOND
                 lease.is_prolonged = False
+                lease.renewed_ns, lease.renewed_by = now_ns, RENEWED
                 self._promise(lease)
             ttls.append(0 if lease is None else lease.ttl)
         return ttls
@@ -199,6 +223,7 @@ class Leases:
         for lease in self._leases.values():
             lease.is_prolonged = False
             lease.deadline_ns += later_ns
+            lease.renewed_ns += later_ns
             lease.look_at_ns = lease.deadline_ns
         self._queue = SortedList((lease.look_at_ns, lease.id) for lease in self._leases.values())
 

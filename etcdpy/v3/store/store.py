@@ -14,7 +14,7 @@ accepted them.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
@@ -166,11 +166,12 @@ class Store:
         self.counters.leases_renewed += len(ttls) - ttls.count(0)
         return ttls
 
-    def expire_leases(self, ids: Sequence[int], now_ns: int) -> None:
+    def expire_leases(self, ids: Sequence[int], now_ns: int, before_each: Callable[[Lease], object] = bool) -> None:
         """Revokes those of the leases that have expired. Each one has its own revision, as in etcd."""
         for id in ids:
             lease = self.keys.leases.get(id)
             if lease is not None and lease.deadline_ns <= now_ns:
+                before_each(lease)
                 self.revoke_lease(id)
                 self.counters.leases_expired += 1
 

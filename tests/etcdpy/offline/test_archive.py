@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import random
 import shutil
+import subprocess
+import sys
 import time
 from pathlib import Path
 
@@ -30,7 +33,18 @@ from etcdpy.offline.restore import restore
 from etcdpy.offline.snapshot_file import InvalidSnapshot, no_progress
 from etcdpy.v2.commands import Delete, Set, Sync
 from etcdpy.v2.store.store import Store
-from etcdpy.v3.commands import Alarm, AlarmKind, Compact, DeleteRange, LeaseExpire, LeaseGrant, Put
+from etcdpy.v3.commands import (
+    Admitted,
+    Alarm,
+    AlarmKind,
+    Compact,
+    DeleteRange,
+    LeaseExpire,
+    LeaseGrant,
+    LeaseRenew,
+    LeaseRevoke,
+    Put,
+)
 from raft.messages import ConfState, Entry, EntryType, Snapshot
 
 AHEAD = 10**9
@@ -135,7 +149,32 @@ def test_the_log_has_effects_and_the_directories_above_a_prefix(tmp_path):
     timeline.add(Sync(), Put(b"/a/b/refused", lease=9), DeleteRange(b"/", b"0"), Delete("/a", True, True))
     list_changes(Survey(tmp_path, verifies=True).spans[0], b"/a/b/", 3 * SECOND, found.append, no_progress)
     assert [change.action for change in found[:-2]] == ["expire"] * 1001
-    assert [change[1:] for change in found[-2:]] == [(4, "delete", b"/a/b/1", "v3"), (2003, "delete", b"/a", "v2")]
+    assert [change[1:5] for change in found[-2:]] == [(4, "delete", b"/a/b/1", "v3"), (2003, "delete", b"/a", "v2")]
+
+
+def test_the_log_tells_an_expiry_from_a_revocation_and_a_deletion(tmp_path):
+    timeline = Timeline(tmp_path)
+    timeline.add(*(one for id in range(1, 6) for one in (LeaseGrant(id, 1), Put(b"/%d" % id, lease=id))))
+    timeline.add(
+        LeaseGrant(6, 0), LeaseRevoke(6), Set("/ttl", "", False, 1, False), Set("/v2", "", False, 10**10, False)
+    )
+    timeline.add(
+        *(LeaseRenew([3]), LeaseExpire([1, 3, 9, 2]), DeleteRange(b"/3"), Admitted(None, LeaseRevoke(4))),
+        *(LeaseRevoke(4), Put(b"/new"), LeaseRevoke(5), Sync(), Delete("/v2", False, False)),
+    )
+    expected = [
+        *("delete /1 expiry", "delete /2 expiry", "delete /3 request", "delete /4 revocation", "put /new request"),
+        *("delete /5 revocation", "expire /ttl expiry", "delete /v2 request"),
+    ]
+
+    def lines(*flags):
+        command = [sys.executable, "-m", "etcdpy.cli", "snapshot", "log", str(tmp_path), *flags]
+        return subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()[7:]
+
+    changes = [json.loads(line) for line in lines("-w", "json")]
+    assert [" ".join((one["action"], one["key"], one["cause"])) for one in changes] == expected
+    assert list(changes[0]) == ["time", "revision", "action", "key", "api", "cause"]
+    assert [" ".join(line.split()[3:]).replace("cause=", "") for line in lines()] == expected
 
 
 def test_each_damaged_or_missing_byte_of_a_finished_file_is_found(tmp_path):
