@@ -7,7 +7,7 @@ whole membership.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from cluster.codec import pack_value
@@ -18,6 +18,8 @@ from cluster.storage.disk import Disk
 from cluster.storage.durable import create_storage
 from cluster.storage.failures import REBUILD
 from cluster.storage.wal.repair import Metadata
+from etcdpy.names.resolver import DnsError
+from etcdpy.names.urls import matching
 from raft.messages import ConfState, Snapshot
 
 
@@ -51,7 +53,10 @@ def create_joining_member(
     """Creates a member that was added to a running cluster. `cluster` is the membership of that cluster. Raises
     CannotJoin."""
     urls = sorted(initial.peer_urls[initial.name])
-    own = next((member for member in cluster.members if sorted(member.peer_urls) == urls), None)
+    try:
+        own = member_at(urls, cluster)
+    except DnsError as error:
+        raise CannotJoin(f"cannot tell which member has the peer URLs {' '.join(urls)}: {error}") from None
     if own is None:
         raise CannotJoin(f"no member with the peer URLs {' '.join(urls)} has been added to the cluster")
     if own.has_started:
@@ -59,6 +64,23 @@ def create_joining_member(
             f"member {own.id:x} has already been bootstrapped, but {directory.wal_dir} has no data: {REBUILD}"
         )
     _create(disk, directory, cluster, own, Snapshot(0, 0, ConfState()), empty_state, Origin.OTHER)
+
+
+def member_at(urls: Sequence[str], cluster: Membership) -> Member | None:
+    """The member whose peer URLs mean the same as these. It doesn't wait for DNS: it raises DnsError while a member
+    that has not started yet may be the one. Raises CannotJoin if several are, because a guess may take a wrong id."""
+    members = cluster.members
+    try:
+        found = [members[position] for position in matching(urls, [one.peer_urls for one in members], seconds=0)]
+    except DnsError:
+        if all(member.has_started for member in members):
+            return None
+        raise
+    found = [member for member in found if sorted(member.peer_urls) == sorted(urls)] or found
+    if len(found) > 1:
+        listed = " and ".join(",".join(member.peer_urls) for member in found)
+        raise CannotJoin(f"the peer URLs {' '.join(urls)} mean several members, {listed}: use the URLs of one of them")
+    return found[0] if found else None
 
 
 def create_imported_member(

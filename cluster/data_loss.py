@@ -35,6 +35,7 @@ from cluster.storage.directory_file import DirectoryFile, KnownPeer, Loss, Origi
 from cluster.storage.durable import LAST_FIRST_INDEX, DurableStorage
 from cluster.storage.failures import DataLost
 from cluster.transport.introduction import Introduction
+from etcdpy.names.urls import places
 
 log = logging.getLogger(__name__)
 
@@ -225,7 +226,7 @@ class DataLossCheck:
         if has_other_token and not any(membership.get(member.id) for member in theirs.members):
             return
         for member in theirs.members:
-            is_own = sorted(member.peer_urls) == sorted(own.peer_urls) if is_refused else member.id == own.id
+            is_own = places(member.peer_urls) == places(own.peer_urls) if is_refused else member.id == own.id
             if is_own and member.has_started:
                 self._lose(peer, _BOOTSTRAPPED, (theirs.cluster_id, member.id))
 

@@ -14,9 +14,10 @@ from typing import Any, Final, Protocol
 from cluster.calls import Calls
 from cluster.errors import NotEnoughStartedMembers, RequestTimeout
 from cluster.members.cluster_version import FIRST, Version
-from cluster.members.membership import Member, Membership, compute_member_id
+from cluster.members.membership import Member, Membership, PeerUrlExists, compute_member_id
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES
 from etcdpy.etcd_version import CLUSTER_VERSION, MIXED_CLUSTER_VERSION
+from etcdpy.names.urls import places
 from etcdpy.process.work import Cancellable
 from raft.messages import ConfChangeType
 
@@ -197,6 +198,7 @@ class ClusterService:
         member = Member(compute_member_id(urls, "", int(self._wall_seconds())), "", urls, stays_learner=stays_learner)
         limit = max_learners if stays_learner else None
         self.node.membership.check_room(limit)
+        self._refuse_other_spellings(member)
         all_check = Version.parse(self.node.cluster_version) >= Version(0, 5)  # again, in the order of the log
         await self._change(ConfChangeType.ADD_LEARNER, member, limit if all_check else None)
         return member
@@ -211,7 +213,16 @@ class ClusterService:
         await self._change(ConfChangeType.ADD_VOTER, member)
 
     async def update_member(self, member_id: int, peer_urls: Sequence[str]) -> None:
-        await self._change(ConfChangeType.UPDATE, Member(member_id, "", tuple(peer_urls)))
+        member = Member(member_id, "", tuple(peer_urls))
+        self._refuse_other_spellings(member)
+        await self._change(ConfChangeType.UPDATE, member)
+
+    def _refuse_other_spellings(self, member: Member) -> None:
+        """The log refuses only a URL with the same text as another member's, and old logs must keep their results."""
+        taken = [url for other in self.members if other.id != member.id for url in other.peer_urls]
+        for url in member.peer_urls:
+            if url not in taken and places([url]) <= places(taken):
+                raise PeerUrlExists(url)
 
     async def remove_member(self, member_id: int) -> None:
         if [member.id for member in self.node.membership.members] == [member_id]:

@@ -10,8 +10,10 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from etcdpy.names import resolver
 from etcdpy.testing.process import Process
 from tests.support import forking, tiers
+from tests.support.fake_dns import FakeDns
 
 # etcd3gw imports eventlet if it is installed, and eventlet changes dnspython and `fork` for the whole process.
 sys.modules["eventlet"] = None
@@ -100,3 +102,13 @@ def needs_toxiproxy() -> None:
         find_server()
     except FileNotFoundError as missing:
         pytest.skip(str(missing))
+
+
+@pytest.fixture
+def fake_dns(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeDns]:
+    """Replaces the system's resolver, and lets the process forget all names."""
+    dns = FakeDns()
+    monkeypatch.setattr("socket.getaddrinfo", dns.getaddrinfo)
+    monkeypatch.setattr(resolver, "_NAMES", resolver._Names())
+    yield dns
+    dns.speak()

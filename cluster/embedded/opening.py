@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, suppress
 
 from cluster.assembly import Assembly
 from cluster.bootstrap import InitialCluster
@@ -18,6 +19,11 @@ from cluster.storage.durable import StorageConfig
 from cluster.storage.syncer import WorkerThread
 from cluster.tls.contexts import Tls, TlsConfig
 from cluster.transport.dial import Dialler
+from etcdpy.names.resolver import DnsError
+from etcdpy.names.urls import matching
+
+DNS_POLLS = 40
+POLL_SECONDS = 0.05
 
 
 @asynccontextmanager
@@ -53,7 +59,7 @@ async def open_member(
         port = PeerPort(transport, replica.membership, contexts)
         try:
             own = replica.membership.get(replica.id)
-            if own is not None and (own.name, sorted(own.peer_urls)) != (name, sorted(urls)):
+            if own is not None and (own.name != name or await _differ(own.peer_urls, urls)):
                 raise ValueError(f"data_dir {directory.path} belongs to {own.name!r} at {', '.join(own.peer_urls)}")
             for url in urls:
                 await port.bind(url)
@@ -66,6 +72,15 @@ async def open_member(
             yield member
         finally:
             await member.close()
+
+
+async def _differ(stored: Sequence[str], urls: Sequence[str]) -> bool:
+    """A member may have joined under another name of its host. It restarts even if DNS can't confirm that now."""
+    for _ in range(DNS_POLLS):
+        with suppress(DnsError):
+            return not matching(urls, [stored], seconds=0)
+        await asyncio.sleep(POLL_SECONDS)
+    return False
 
 
 def _valid_peers(name: str, peers: Mapping[str, str | Sequence[str]], *, has_tls: bool) -> dict[str, tuple[str, ...]]:

@@ -19,23 +19,31 @@ import httptools
 
 from cluster.tls.certificate import Certificate, names_one_of
 from cluster.tls.contexts import Tls
+from etcdpy.names import aio
+from etcdpy.names.resolver import DnsError
+from etcdpy.names.spelling import normal_host
 
 MAX_HEAD_BYTES = 16 << 10
 MAX_ANSWER_BYTES = 1 << 20
 DEAD_AFTER_MS = 5000
 CONNECT_SECONDS = 2.0
 """Short, because the kernel repeats a lost SYN only after increasing pauses, even if the network works again."""
-
+LOOKUP_SECONDS = 1.5
+"""Then the caller learns that DNS is the cause. The look-up goes on, and a retry gets its result."""
+OPEN_SECONDS = LOOKUP_SECONDS + CONNECT_SECONDS + 0.25
+"""For both steps and the TLS handshake, whatever function opens the connection."""
 
 Connect = Callable[..., Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
 
 
 class DialError(Exception):
-    """The peer is unreachable, or rejected the request. `status` is its HTTP status, or 0."""
+    """The peer is unreachable, or rejected the request. `status` is its HTTP status, or 0. With `is_dns`, its
+    name has no current address."""
 
-    def __init__(self, reason: str, status: int = 0) -> None:
+    def __init__(self, reason: str, status: int = 0, *, is_dns: bool = False) -> None:
         super().__init__(reason)
         self.status = status
+        self.is_dns = is_dns
 
 
 class Connection(NamedTuple):
@@ -53,11 +61,17 @@ class Connection(NamedTuple):
                 await self.writer.wait_closed()
 
 
+async def open_connection(host: str, port: int, **options: Any) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Like `asyncio.open_connection`, with the process's resolver. The look-up takes no time from the connection."""
+    lookup = await aio.resolve(host, LOOKUP_SECONDS)
+    return await asyncio.open_connection(sock=await aio.connect(lookup, port, CONNECT_SECONDS), **options)
+
+
 class Dialler:
     """Opens all connections to other members: streams, snapshots and questions. `connect` takes the arguments of
     `asyncio.open_connection`, and is called for each of them."""
 
-    def __init__(self, tls: Tls | None = None, connect: Connect = asyncio.open_connection) -> None:
+    def __init__(self, tls: Tls | None = None, connect: Connect = open_connection) -> None:
         self._tls = tls
         self._connect = connect
 
@@ -115,14 +129,15 @@ class Dialler:
             if is_tls and tls is None:
                 raise DialError("https peer URL, but no TLS configured")
             options: dict[str, Any] = {"limit": MAX_HEAD_BYTES}
+            host = parts.hostname or "localhost"
             if tls and is_tls:
-                options |= {"ssl": tls.dialling(), "server_hostname": parts.hostname or "localhost"}
-            async with asyncio.timeout(CONNECT_SECONDS):
+                options |= {"ssl": tls.dialling(), "server_hostname": normal_host(host)}
+            async with asyncio.timeout(OPEN_SECONDS):
                 if parts.scheme in ("unix", "unixs"):
                     path = unquote(parts.netloc + parts.path)
                     connection = Connection(*await asyncio.open_unix_connection(path, **options))
                 else:
-                    connection = Connection(*await self._connect(parts.hostname, parts.port, **options))
+                    connection = Connection(*await self._connect(host, parts.port, **options))
                     tune(connection.writer.get_extra_info("socket"))
         except (OSError, ValueError) as error:
             raise self._failure(error) from None
@@ -135,7 +150,7 @@ class Dialler:
     def _failure(self, error: Exception) -> DialError:
         if self._tls is not None and isinstance(error, ssl.SSLError):
             return DialError(self._tls.config.loader.describe(error))
-        return DialError(describe(error))
+        return DialError(describe(error), is_dns=isinstance(error, DnsError))
 
 
 def _head(url: str, method: str, path: str, headers: Mapping[str, str]) -> bytes:

@@ -29,6 +29,7 @@ from cluster.transport.introduction import DataCheck, Introduction, as_header, f
 from cluster.transport.outbound import Outbound
 from cluster.transport.questions import ask_members
 from cluster.transport.stats import TransportStats
+from etcdpy.names.urls import places
 
 HANDSHAKE_SECONDS = 5.0
 PING_SECONDS = 1.0
@@ -78,7 +79,7 @@ class Peer:
         self._on_refused = on_refused
         self._data_check = data_check
         self._wakeup = asyncio.Event()
-        self._logged: set[tuple[str, int]] = set()
+        self._logged: set[tuple[str, int | str]] = set()
 
     @property
     def urls(self) -> tuple[str, ...]:
@@ -89,7 +90,8 @@ class Peer:
         """The member states these URLs. If it has moved, it needs our messages there to change its URLs in the
         cluster. A URL with another scheme is ignored, so that TLS is never given up."""
         schemes = tuple(f"{url.partition(':')[0]}:" for url in self._known_urls)
-        others = tuple(url for url in urls if url not in (*self._known_urls, _DEFAULT_URL) and url.startswith(schemes))
+        known = places((*self._known_urls, _DEFAULT_URL))
+        others = tuple(url for url in urls if not places([url]) <= known and url.startswith(schemes))
         if others and others != self._stated_urls:
             log.warning(
                 "peer advertises other URLs than the cluster has for it: if it has moved, run `etcdctl member update`",
@@ -140,7 +142,8 @@ class Peer:
             async with asyncio.timeout(HANDSHAKE_SECONDS):
                 connection, response = await self._dialler.exchange_heads(url, "GET", STREAM_PATH, headers, expect=101)
         except DialError as error:
-            self._warn_once(url, error.status, IS_ETCD if error.status in ETCDS_STATUSES else str(error))
+            reason = IS_ETCD if error.status in ETCDS_STATUSES else str(error)
+            self._warn_once(url, error.status, reason, is_dns=error.is_dns)
             if error.status in (GONE, MISMATCH):
                 await self._compare_members(url, is_refused=True, has_other_token=OTHER_TOKEN in str(error))
             if error.status:
@@ -218,10 +221,11 @@ class Peer:
                     return describe(error)
             self.outbound.ping_if_silent()
 
-    def _warn_once(self, url: str, status: int, reason: str) -> None:
+    def _warn_once(self, url: str, status: int, reason: str, *, is_dns: bool = False) -> None:
         """Logs each kind of failure once until the next success, not at every attempt."""
-        if (url, status) not in self._logged:
-            self._logged.add((url, status))
+        kind = url, "DNS" if is_dns else status
+        if kind not in self._logged:
+            self._logged.add(kind)
             log.warning(
                 "peer rejected our connection" if status else "peer unreachable",
                 extra={"fields": self._fields(url=url, reason=reason)},

@@ -16,7 +16,7 @@ ANSWER_SECONDS = 5.0
 
 async def ask_members(urls: Iterable[str], dialler: Dialler) -> Membership:
     """The answer from the first of a member's peer URLs that gives one. Raises DialError."""
-    reasons = []
+    reasons, is_dns = [], False
     for url in urls:
         try:
             async with asyncio.timeout(ANSWER_SECONDS):
@@ -28,7 +28,8 @@ async def ask_members(urls: Iterable[str], dialler: Dialler) -> Membership:
             reasons.append(f"{url}: the answer has no cluster id")
         except (DialError, ValueError) as error:
             reasons.append(f"{url}: {error}")
-    raise DialError("; ".join(reasons))
+            is_dns |= isinstance(error, DialError) and error.is_dns
+    raise DialError("; ".join(reasons), is_dns=is_dns)
 
 
 async def is_etcd(url: str, dialler: Dialler) -> bool:

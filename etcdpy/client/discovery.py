@@ -14,6 +14,7 @@ from typing import Final
 from etcdpy.client.endpoints import Endpoint, Endpoints
 from etcdpy.client.flow import Exchange, Flow
 from etcdpy.client.http import Answer, ConnectionFailed, Request
+from etcdpy.names.spelling import normal_host
 
 _LOCAL_HOST: Final = re.compile(r"(.+\.)?localhost(\.localdomain)?\.?|(::ffff:)?127(\.\d+){3}|0\.0\.0\.0|[0:]+:1?")
 _LOCALHOST: Final = ("localhost", "127.0.0.1", "0.0.0.0")
@@ -72,8 +73,10 @@ def is_local(endpoint: Endpoint) -> bool:
 
 
 def is_among(endpoint: Endpoint, others: list[Endpoint]) -> bool:
-    hosts = _LOCALHOST if endpoint.host in _LOCALHOST else (endpoint.host,)
-    return any(one.host in hosts and (one.port, one.path) == (endpoint.port, endpoint.path) for one in others)
+    """By the text alone: behind a mapped port, an equal address would prove nothing."""
+    host = normal_host(endpoint.host)
+    hosts, place = _LOCALHOST if host in _LOCALHOST else (host,), (endpoint.port, endpoint.path)
+    return any(normal_host(one.host) in hosts and (one.port, one.path) == place for one in others)
 
 
 def _identify(endpoint: Endpoint, members: list[str], seconds: float) -> Flow[str]:

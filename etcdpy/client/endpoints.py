@@ -11,6 +11,8 @@ from math import inf
 from typing import Final
 from urllib.parse import urlsplit
 
+from etcdpy.names.spelling import normal_host
+
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 UNIX_URL: Final = re.compile(r"(?P<scheme>unixs?):(?://(?P<path>[^\0]+)|(?P<short>(?!//|\d+$)[^\0]+))")
 FIRST_BACKOFF_SECONDS: Final = 0.1
@@ -52,15 +54,17 @@ class Endpoint:
         self.failures = 0
         """The attempts in a row that got no response."""
         self._tried_at = self._backoff = 0.0
-        self.address: object = None
-        """Which of its name's addresses was tried last."""
-        self.failed_addresses: list[object] = []
+        self.address = ""
+        """Which of its name's addresses has accepted the last connection."""
+        self.failed_addresses: list[str] = []
         """The latest failure is the last."""
 
     @property
     def tls_names(self) -> tuple[str, ...]:
         """The member's certificate must have one of these. For a socket, etcd's clients expect the name of its file."""
-        return (self.host, "localhost") if self.path and self.host != "localhost" else (self.host,)
+        if not self.path:
+            return (normal_host(self.host),)
+        return (self.host, "localhost") if self.host != "localhost" else (self.host,)
 
     @property
     def other_scheme(self) -> str:
@@ -92,10 +96,7 @@ class Endpoint:
             self._backoff = min(FIRST_BACKOFF_SECONDS * 2 ** min(self.failures, 10), LONGEST_BACKOFF_SECONDS) * jitter()
             self._tried_at = now
             self.failures += 1
-            self.address_failed(self.address)
-
-    def address_failed(self, address: object) -> None:
-        self.failed_addresses = [*(one for one in self.failed_addresses[-32:] if one != address), address]
+            self.failed_addresses = [*(one for one in self.failed_addresses[-32:] if one != self.address), self.address]
 
     def answered(self) -> None:
         self.has_answered = True

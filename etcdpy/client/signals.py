@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import signal
-import threading
 import traceback
-from collections.abc import Callable
 from types import FrameType
 
 
@@ -23,23 +21,3 @@ def _has_interrupted(frame: FrameType) -> bool:
     no plain functions."""
     values = (value[-1] if type(value) is tuple and value else value for value in frame.f_locals.values())
     return frame.f_back is not None and any(value is frame.f_back for value in values)
-
-
-def start_thread(name: str, work: Callable[[], None]) -> threading.Thread:
-    """Starts a daemon thread that leaves all signals to the program's threads.
-
-    Under gevent and eventlet, the thread is a greenlet in the caller's thread. Its signal mask would be that of the
-    whole program, and of its child processes."""
-    caller = threading.get_native_id()
-    is_ready = threading.Event()
-
-    def run() -> None:
-        if threading.get_native_id() != caller and hasattr(signal, "pthread_sigmask"):  # Windows has no masks
-            signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-        is_ready.set()
-        work()
-
-    thread = threading.Thread(target=run, name=name, daemon=True)
-    thread.start()
-    is_ready.wait()
-    return thread

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import re
 import select
 import socket
 import ssl
-from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
 from etcdpy.client.endpoints import Endpoint
-from etcdpy.client.flow import now
 from etcdpy.client.http import ConnectionFailed, WrongScheme
 from etcdpy.client.signals import is_from_signal_handler
 from etcdpy.client.tls import for_connection
 from etcdpy.golang.openssl import describe
+from etcdpy.names import staggered
+from etcdpy.names.resolver import DnsError
 
 _KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 5, "TCP_KEEPALIVE": 5, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 3}
 """After 5 idle seconds, the kernel asks the other side every 2 seconds, and ends the connection after 3 questions. This
@@ -58,41 +59,16 @@ def _shake_hands(plain: socket.socket, tls: ssl.SSLContext, name: str) -> socket
 
 
 def _connect(endpoint: Endpoint, seconds: float) -> socket.socket:
-    """`socket.create_connection` would take the exception of a signal handler for the failure of one address."""
     if endpoint.path:
-        return _connect_to(socket.AF_UNIX, endpoint.path, seconds)
-    failure = OSError("the name has no address")
-    found = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
-    for family, address, share in addresses(endpoint, found, seconds):
-        try:
-            connection = _connect_to(family, address, share)
-        except OSError as error:
-            if is_from_signal_handler(error):
-                raise
-            failure = error
-        else:
-            connection.settimeout(seconds)
-            return connection
-    raise failure
-
-
-def addresses(endpoint: Endpoint, found: Sequence[Any], seconds: float) -> Iterator[tuple[int, Any, float]]:
-    """Yields the results of `getaddrinfo` with their share of the time, until the caller stops. Those that have failed
-    before come last."""
-    deadline = now() + seconds
-    ranks = {address: rank for rank, address in enumerate(endpoint.failed_addresses)}
-    for done, (family, *_, address) in enumerate(sorted(found, key=lambda one: ranks.get(one[-1], -1))):
-        endpoint.address = address
-        yield family, address, max(deadline - now(), 0.001) / (len(found) - done)
-        endpoint.address_failed(address)
-
-
-def _connect_to(family: int, address: Any, seconds: float) -> socket.socket:
-    connection = socket.socket(family, socket.SOCK_STREAM)
+        connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    else:
+        connection = staggered.connect(endpoint.host, endpoint.port, seconds, endpoint.failed_addresses)
     try:
-        connection.settimeout(seconds)
-        connection.connect(address)
-        set_options(connection)
+        if endpoint.path:
+            connection.settimeout(seconds)
+            connection.connect(endpoint.path)
+        else:
+            adopt(connection, endpoint)
     except BaseException:
         connection.close()
         raise
@@ -111,6 +87,8 @@ def failure_of(error: Exception, *, sent: bool) -> Exception:
     """The ConnectionFailed for an error of a socket. The exception of a signal handler is returned unchanged."""
     if is_from_signal_handler(error):
         return error
+    if isinstance(error, DnsError):
+        return ConnectionFailed(str(error), sent=sent, silent=error.is_pending)
     if isinstance(error, TimeoutError):
         return ConnectionFailed("no answer in time", sent=sent, silent=True)
     if isinstance(error, ssl.SSLError) and not sent and getattr(error, "reason", None) in _NOT_TLS:
@@ -124,9 +102,14 @@ def failure_of(error: Exception, *, sent: bool) -> Exception:
     return ConnectionFailed(reason, sent=sent, refused=isinstance(error, ssl.SSLError), hung_up=hung_up)
 
 
+def adopt(connection: socket.socket, endpoint: Endpoint) -> None:
+    """Sets the options of a new TCP connection, and notes which address it has reached."""
+    set_options(connection)
+    with contextlib.suppress(OSError):  # it is reset already, which its first use will tell
+        endpoint.address = connection.getpeername()[0]
+
+
 def set_options(connection: socket.socket) -> None:
-    if connection.family not in (socket.AF_INET, socket.AF_INET6):
-        return
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in _KEEP_ALIVE.items():

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import socket
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from etcdpy.config.fields import Config
 from etcdpy.config.flags import ConfigError
 from etcdpy.golang.quote import quote
-from etcdpy.golang.url import Url, parse_socket_url
+from etcdpy.golang.url import Url
+from etcdpy.names.resolver import DnsError
+from etcdpy.names.urls import Resolve, matching
 
 MAX_ELECTION_TIMEOUT_MS = 50_000
 ELECTION_HEARTBEATS = 5
@@ -71,37 +72,21 @@ def validate_discovery_service(config: Config, given: Mapping[str, Any]) -> None
     _check_pair(config.discovery_cert, config.discovery_key, "discovery-", "")
 
 
-def validate_initial_cluster(config: Config, resolve: Callable[[str], str]) -> None:
+def validate_initial_cluster(config: Config, resolve: Resolve) -> None:
+    """Raises ConfigError, and DnsError if the flags may be right."""
     own = config.initial_cluster.get(config.name)
     if own is None:
         raise ConfigError(
             f"--initial-cluster: couldn't find local name {quote(config.name)} in the initial cluster configuration"
         )
     advertised = tuple(map(str, config.initial_advertise_peer_urls))
-    if not are_same_urls(own, advertised, resolve):
-        raise ConfigError(
-            f"--initial-cluster has {config.name}={','.join(own)}"
-            f" but --initial-advertise-peer-urls is {','.join(advertised)}"
-        )
-
-
-def are_same_urls(ones: Sequence[str], others: Sequence[str], resolve: Callable[[str], str]) -> bool:
-    """As in etcd, a host name equals its address."""
-    return sorted(ones) == sorted(others) or _resolved(ones, resolve) == _resolved(others, resolve)
-
-
-def host_address(host: str) -> str:
-    """The host's first address. Returns the host unchanged if it can't be resolved, and for localhost, as in etcd."""
-    if host == "localhost":
-        return host
+    given = f"--initial-cluster has {config.name}={','.join(own)}"
     try:
-        return str(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)[0][4][0])
-    except (OSError, UnicodeError):
-        return host
-
-
-def _resolved(urls: Sequence[str], resolve: Callable[[str], str]) -> list[tuple[str, str, int]]:
-    return sorted((url.scheme, resolve(url.host), url.port) for url in map(parse_socket_url, urls))
+        is_same = matching(advertised, [own], resolve)
+    except DnsError as error:
+        raise DnsError(f"cannot tell whether {','.join(advertised)} is this member, as {given}: {error}") from None
+    if not is_same:
+        raise ConfigError(f"{given} but --initial-advertise-peer-urls is {','.join(advertised)}")
 
 
 def _check_tls(config: Config) -> None:

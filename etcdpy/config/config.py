@@ -40,6 +40,7 @@ from etcdpy.config.foreign_flags import FOREIGN, first_start_warnings
 from etcdpy.config.printed_config import DEFAULT, config_file_text
 from etcdpy.config.srv_records import Lookup, find_members, record_names
 from etcdpy.config.token_options import jwt_options
+from etcdpy.names.urls import Resolve
 
 __all__ = [
     "DEFAULT_SNAPSHOT_COUNT",
@@ -136,12 +137,12 @@ class Machine(NamedTuple):
     """The functions through which `parse` uses disk and network. The default has no data, files or DNS servers.
 
     `has_data` says whether the member already has data. Then `--initial-cluster` no longer matters, as in etcd.
-    `resolve` returns a host's address: as in etcd, `--initial-cluster` may contain the host name and
+    `resolve` returns a host's addresses: as in etcd, `--initial-cluster` may contain the host name and
     `--initial-advertise-peer-urls` the address. `read_file` returns the text of a file, or raises OSError.
     """
 
     has_data: Callable[[Config], bool] = lambda config: False
-    resolve: Callable[[str], str] = lambda host: host
+    resolve: Resolve = lambda host: [host]
     read_file: Callable[[str], str] = _no_file
     srv_records: Lookup = lambda name: ()
 

@@ -7,17 +7,17 @@ come from their URLs, so all members must read the same records. They need not k
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import NamedTuple
+from contextlib import suppress
 
 from etcdpy.config.flags import ConfigError
 from etcdpy.golang.url import Url
+from etcdpy.names.resolver import DnsError
+from etcdpy.names.srv import SrvRecord
+from etcdpy.names.urls import Resolve, matching
 
 _SERVICES = {"https": "etcd-server-ssl", "http": "etcd-server"}
-
-
-class SrvRecord(NamedTuple):
-    host: str
-    port: int
+TWINS_SECONDS = 0.5
+"""For each record. Other members may start later, so the start doesn't wait for their names."""
 
 
 Lookup = Callable[[str], Sequence[SrvRecord]]
@@ -31,24 +31,25 @@ def record_names(domain: str, service_name: str) -> Mapping[str, str]:
 
 
 def find_members(
-    names: Mapping[str, str], own_name: str, own_url: Url, lookup: Lookup, resolve: Callable[[str], str]
+    names: Mapping[str, str], own_name: str, own_url: Url, lookup: Lookup, resolve: Resolve
 ) -> dict[str, tuple[str, ...]]:
     """The peer URLs of each member, by name. This member has the record with the address of `own_url`. The names of the
     others are unknown, so their hosts and ports stand for them. Raises ConfigError, OSError."""
-    urls = [Url(scheme, host, port) for scheme, name in names.items() for host, port in lookup(name)]
-    found: dict[tuple[str, int], Url] = {}
-    for url in sorted(urls, key=str):
-        other = found.setdefault(_address(url, resolve), url)
-        if other != url:
-            raise ConfigError(f"--discovery-srv: {other} and {url} have the same address")
-    if not found:
+    urls = sorted({Url(scheme, host, port) for scheme, name in names.items() for host, port in lookup(name)}, key=str)
+    if not urls:
         raise ConfigError(f"--discovery-srv: there are no SRV records for {' or '.join(names.values())}")
-    own = found.pop(_address(own_url, resolve), None)
+    records = [_address(url) for url in urls]
+    own = next((urls[position] for position in matching(_address(own_url), records, resolve)), None)
+    for position, url in enumerate(urls):
+        with suppress(DnsError):
+            for twin in matching(records[position], records[:position], resolve, TWINS_SECONDS):
+                raise ConfigError(f"--discovery-srv: {urls[twin]} and {url} have the same address")
     if own is None or own.scheme != own_url.scheme:
-        known = " ".join(map(str, found.values() if own is None else [own]))
+        known = " ".join(map(str, urls if own is None else [own]))
         raise ConfigError(f"--discovery-srv: --initial-advertise-peer-urls is {own_url}, but DNS has {known}")
-    return {own_name: (str(own),), **{f"{url.host}:{url.port}": (str(url),) for url in found.values()}}
+    return {own_name: (str(own),), **{f"{url.host}:{url.port}": (str(url),) for url in urls if url != own}}
 
 
-def _address(url: Url, resolve: Callable[[str], str]) -> tuple[str, int]:
-    return "127.0.0.1" if url.host == "localhost" else resolve(url.host), url.port
+def _address(url: Url) -> list[str]:
+    """The URL as it is compared. One port can't have two members, so the scheme doesn't count."""
+    return [str(Url("http", "127.0.0.1" if url.host == "localhost" else url.host, url.port))]

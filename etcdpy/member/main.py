@@ -23,12 +23,12 @@ from cluster.members.cluster_version import ProgramTooOld
 from cluster.storage.data_dir import DataDirInUse
 from cluster.storage.disk import RealDisk
 from cluster.storage.failures import REBUILD, DataCorrupt, DataLost, DiskFull, StorageFailed
-from etcdpy.config.checks import host_address
 from etcdpy.config.config import FLAGS, Config, Machine, PrintRequested, VersionRequested, parse
 from etcdpy.config.config_file import decode
 from etcdpy.config.flags import ConfigError, HelpRequested
-from etcdpy.config.srv_records import SrvRecord
 from etcdpy.config.usage import help_text, version_text
+from etcdpy.names.srv import SrvRecord, srv_records
+from etcdpy.names.urls import known_addresses, patiently
 from etcdpy.process import logs
 from etcdpy.process.descriptors import raise_limit
 from etcdpy.process.memory_limit import memory_limit
@@ -49,11 +49,12 @@ _CERTIFICATES = "SSL_CERT_FILE"
 
 def main(argv: Sequence[str] | None = None, connect: Connect | None = None) -> int:
     """`argv` has no program name. By default, it comes from the process. `connect` opens the connections to other
-    members, by default `asyncio.open_connection`."""
+    members, by default `cluster.transport.dial.open_connection`."""
     if argv is None and connect is None:
         _restart_with_utf_8()
+    _obey_sigterm()
     try:
-        machine = Machine(_has_data, host_address, _read_file, _srv_records)
+        machine = Machine(_has_data, known_addresses, _read_file, _srv_records)
         return _run(parse(sys.argv[1:] if argv is None else argv, os.environ, machine), connect)
     except HelpRequested:
         return _answer(help_text(FLAGS))
@@ -73,6 +74,12 @@ def main(argv: Sequence[str] | None = None, connect: Connect | None = None) -> i
         return INTERRUPTED
 
 
+def _obey_sigterm() -> None:
+    """The first process of a container gets only signals that have a handler. The flags may already wait for DNS."""
+    if os.getpid() == 1:
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
+
+
 def _restart_with_utf_8() -> None:
     """As in Go, arguments, variables and paths are UTF-8 in every locale. Python can choose that only at its start."""
     if sys.getfilesystemencoding() != "utf-8" and "utf8" not in sys._xoptions:
@@ -90,8 +97,6 @@ def _run(config: Config, connect: Connect | None) -> int:
     # No core dumps: memory can contain passwords, and a crash must not write them to a file.
     _, hard_limit = resource.getrlimit(resource.RLIMIT_CORE)
     resource.setrlimit(resource.RLIMIT_CORE, (0, hard_limit))
-    if os.getpid() == 1:  # the first process of a container gets only signals that have a handler
-        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     if config.discovery_endpoints:
         # By name, because it uses the client, whose changes must not make the compiled modules stale.
         discovery = import_module("etcdpy.member.discovery")
@@ -101,15 +106,14 @@ def _run(config: Config, connect: Connect | None) -> int:
             log.critical("discovery failed", extra={"fields": {"reason": str(failure)}})
             return FAILED
     # Imported late: `--help` and errors in flags appear without waiting for the server's modules.
-    import asyncio
-
     import uvloop
 
     with _without_system_certificates():
+        from cluster.transport.dial import open_connection
         from etcdpy.member.server import serve
 
     try:
-        return uvloop.run(serve(config, connect or asyncio.open_connection))
+        return uvloop.run(serve(config, connect or open_connection))
     except (OSError, StorageFailed, DiskFull, DataCorrupt, ProgramTooOld) as error:
         is_damage = isinstance(error, DataCorrupt) and not isinstance(error, DataLost)
         reason = f"{error}. {_recovery_advice(config, error.__cause__)}" if is_damage else str(error)
@@ -161,16 +165,7 @@ def _read_file(path: str) -> str:
 
 
 def _srv_records(name: str) -> list[SrvRecord]:
-    from dns.exception import DNSException
-    from dns.resolver import NXDOMAIN, NoAnswer, resolve
-
-    try:
-        answer = resolve(name, "SRV", search=True)
-    except (NXDOMAIN, NoAnswer):
-        return []
-    except DNSException as error:
-        raise OSError(f"cannot look up the SRV records of {name}: {error}") from None
-    return [SrvRecord(str(record.target).rstrip("."), record.port) for record in answer]
+    return patiently(lambda: srv_records(name))
 
 
 def _answer(text: str) -> int:

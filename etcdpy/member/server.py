@@ -29,7 +29,7 @@ from cluster.storage.flusher import Flusher, NoFlusher
 from cluster.storage.measured_disk import MeasuredDisk
 from cluster.storage.snapshot_format import CorruptSnapshot
 from cluster.storage.syncer import WorkerThread
-from cluster.transport.dial import Connect, Dialler
+from cluster.transport.dial import Connect, Dialler, open_connection
 from cluster.transport.handler import peer_handler
 from etcdpy import __version__
 from etcdpy.cluster_service import ClusterService
@@ -64,7 +64,7 @@ PUBLISH_POLLS = 100
 POLL_SECONDS = 0.01
 
 
-async def serve(config: Config, connect: Connect = asyncio.open_connection) -> int:
+async def serve(config: Config, connect: Connect = open_connection) -> int:
     """Runs one member until SIGTERM, SIGINT or its removal from the cluster. Returns the exit code. `connect` opens all
     connections to other members. Raises errors that prevent the start or stop the member: DataDirInUse, OSError, and
     the storage's errors."""
@@ -93,7 +93,7 @@ async def serve(config: Config, connect: Connect = asyncio.open_connection) -> i
         directory.close()
 
 
-async def open_server(config: Config, directory: DataDir, connect: Connect = asyncio.open_connection) -> Server:
+async def open_server(config: Config, directory: DataDir, connect: Connect = open_connection) -> Server:
     """Creates the member's files at its first start, and opens them."""
     tls = make_tls(config, directory.path)
     assembly = Assembly(

@@ -6,7 +6,6 @@ socket for both. Here each family has its own, so that an IPv4 client never appe
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import errno
 import ipaddress
@@ -17,6 +16,8 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from etcdpy.golang.url import Url
+from etcdpy.names.aio import resolve
+from etcdpy.names.urls import PATIENCE_SECONDS
 
 BACKLOG = 1024
 KEEP_ALIVE_SECONDS = 30
@@ -50,8 +51,8 @@ async def address_of(url: Url) -> Address:
     """Where several addresses stand behind a name, the first IPv4 one is meant. Raises OSError."""
     if url.is_unix:
         return Address(socket.AF_UNIX, url.host, 0)
-    found = await asyncio.get_running_loop().getaddrinfo(url.host, url.port, type=socket.SOCK_STREAM)
-    family, _, _, _, (host, *_) = next((info for info in found if info[0] == socket.AF_INET), found[0])
+    found = (await resolve(url.host, PATIENCE_SECONDS)).result()
+    family, host, _ = next((one for one in found if one.family == socket.AF_INET), found[0])
     if family == socket.AF_INET:
         return Address(family, str(host), url.port)
     address = ipaddress.IPv6Address(url.host if "%" in url.host else host)

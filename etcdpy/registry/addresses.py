@@ -6,13 +6,19 @@ import fcntl
 import socket
 import struct
 from collections.abc import Iterator
+from contextlib import suppress
 from ipaddress import ip_address
 from typing import Final
 
+from etcdpy.client.flow import now
 from etcdpy.client.search import BaseSession
+from etcdpy.names.resolver import FRESH_SECONDS, Lookup, look_up
 
 ELSEWHERE: Final = ("192.0.2.1", "2001:db8::1")
 """Addresses for documentation (RFC 5737, RFC 3849). No network contains them, so their route is the default route."""
+
+SLOW_DNS_SECONDS: Final = 12.0
+"""Enough for a look-up that begins with two dead name servers."""
 
 SIOCGIFADDR: Final = 0x8915
 """Linux returns the IPv4 address of a network interface for this number."""
@@ -26,19 +32,27 @@ def own_address(session: BaseSession) -> str:
 
 
 def _candidates(session: BaseSession) -> Iterator[str | None]:
+    lookups = []
     for endpoint in session.endpoints.known:
-        yield _source(endpoint.host)
-    yield from map(_source, ELSEWHERE)
+        with suppress(ValueError):
+            lookups += [] if endpoint.path else [look_up(endpoint.host, may_block=True)]
+    # A name for which DNS is silent must not hide the others. But the default route may be the wrong one, so the
+    # second round waits for slow names.
+    for seconds in (FRESH_SECONDS, SLOW_DNS_SECONDS):
+        deadline = now() + seconds
+        yield from (_source(lookup, deadline - now()) for lookup in lookups)
+    yield from (_source(look_up(address), 0) for address in ELSEWHERE)
     for _, interface in socket.if_nameindex():
         yield _address_of(interface)
 
 
-def _source(host: str) -> str | None:
-    """The address from which this host would send to the other one. Connecting a UDP socket sends nothing."""
+def _source(lookup: Lookup, seconds: float) -> str | None:
+    """The address from which this host would send to the other one. Connecting a UDP socket sends nothing, so it
+    can't show that a firewall drops IPv6. If the name has both, IPv4 is the safer choice."""
     try:
-        [(family, _, _, _, target), *_] = socket.getaddrinfo(host, 9, type=socket.SOCK_DGRAM)
-        with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.connect(target)
+        target = min(lookup.wait(seconds), key=lambda address: address.family != socket.AF_INET)
+        with socket.socket(target.family, socket.SOCK_DGRAM) as probe:
+            probe.connect(target.with_port(9))
             return str(probe.getsockname()[0])
     except OSError:
         return None

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-import socket
 import ssl
 import tempfile
 import time
@@ -20,6 +19,7 @@ from etcdpy.client.endpoints import DEFAULT_PORTS, Endpoint
 from etcdpy.client.flow import Flow, Open, Stream, now
 from etcdpy.client.http import Answer, ConnectionFailed, Request
 from etcdpy.client.tls import make_context
+from etcdpy.names import staggered
 from etcdpy.registry.instance import Instance, with_port
 
 Check: TypeAlias = Callable[[float, Callable[[], bool]], None]
@@ -67,7 +67,7 @@ def make_check(text: str | None, instance: Instance, *, method: str = "GET", ver
 
 def _connect(address: str, port: int, timeout: float, _: object) -> None:
     try:
-        with socket.create_connection((address, port), timeout) as connection:
+        with staggered.connect(address, port, timeout) as connection:
             connected_to_itself = connection.getsockname() == connection.getpeername()
     except OSError as error:
         raise CheckFailed(f"{address}:{port}: {error.strerror or error}") from None

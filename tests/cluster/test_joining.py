@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from cluster.bootstrap import CannotJoin, member_at
 from cluster.joining import RETRY_SECONDS, TIMEOUT_SECONDS, NoPeerAnswers, fetch_membership
+from cluster.members.membership import Member, Membership
 from cluster.transport.dial import Dialler
+from etcdpy.names.resolver import DnsError, look_up
+from etcdpy.names.urls import PATIENCE_SECONDS, patiently
 from tests.cluster.transport.transport_harness import Scripted, response
+from tests.support.fake_dns import SILENT
 from tests.support.in_process import Cluster, run
 from tests.support.simulated_time import in_simulated_time
 
@@ -70,3 +76,44 @@ def test_the_order_of_the_urls_in_the_answer_does_not_matter() -> None:
         assert len(connect.called_at) == 2, "the members, and the program"
 
     in_simulated_time(scenario())
+
+
+def members(*urls: str, started: int = 0) -> Membership:
+    return Membership(
+        1, [Member(id, "m" * (id <= started), (url,), (url,) * (id <= started)) for id, url in enumerate(urls, 1)]
+    )
+
+
+def test_a_member_finds_itself_under_another_spelling_or_name(fake_dns) -> None:
+    cluster = members("http://[2001:0db8::0001]:1", "http://b:1", "http://dead:1")
+    assert member_at(["http://[2001:db8::1]:1"], cluster).id == 1
+    assert not fake_dns.asked
+    fake_dns.answers = {"b": ["10.0.0.2"], "alias": ["10.0.0.2"], "dead": SILENT}
+    assert patiently(lambda: member_at(["http://alias:1"], cluster)).id == 2
+
+
+def test_a_member_does_not_guess_between_two_at_its_address(fake_dns) -> None:
+    fake_dns.answers = {name: ["10.0.0.2"] for name in "abc"}
+    for name in "abc":
+        look_up(name).wait(20)
+    assert member_at(["http://b:1"], members("http://a:1", "http://b:1")).id == 2
+    with pytest.raises(CannotJoin, match="mean several members, http://a:1 and http://b:1"):
+        member_at(["http://c:1"], members("http://a:1", "http://b:1"))
+
+
+def test_dns_is_waited_for_only_if_a_new_member_may_be_this_one(fake_dns) -> None:
+    assert member_at(["http://c:1"], members("http://a:1", "http://b:1", started=2)) is None
+    with pytest.raises(DnsError):
+        member_at(["http://c:1"], members("http://a:1", "http://b:1", started=1))
+
+
+@pytest.mark.parametrize("known_at", [PATIENCE_SECONDS - 1, None])
+def test_joining_waits_longer_for_dns_than_for_a_peer(known_at: float | None, caplog) -> None:
+    async def connect(*address: Any, **options: Any) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        if known_at is None or asyncio.get_running_loop().time() < known_at:
+            raise DnsError("DNS has not answered for old")
+        return await Scripted(response(b'[{"id": 2, "peerURLs": ["http://a:1"]}]'))()
+
+    with pytest.raises(NoPeerAnswers, match="DNS has not") if known_at is None else contextlib.nullcontext():
+        assert in_simulated_time(fetch_membership(["http://old:1"], ["http://a:1"], Dialler(connect=connect))).get(2)
+    assert caplog.messages == ["waiting for DNS to join the cluster"]

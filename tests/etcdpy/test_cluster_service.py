@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from cluster.errors import NotEnoughStartedMembers, RequestTimeout
-from cluster.members.membership import Member, Membership
+from cluster.members.membership import Member, Membership, PeerUrlExists
 from cluster.promotion import CAUGHT_UP_ENTRIES
 from etcdpy.cluster_service import TRANSFER_SECONDS, ClusterService, awaited
 from etcdpy.v2.store.store import Store
@@ -38,6 +38,17 @@ def test_a_removed_member_can_return_as_a_new_one() -> None:
     first = asyncio.run(add_and_remove())
     clock[0] += 1
     assert asyncio.run(add_and_remove()) != first
+
+
+def test_another_spelling_of_a_members_url_is_refused_for_all_but_that_member() -> None:
+    cluster = ClusterService(FakeNode(Store()), lambda: 1.0)
+    (first,) = cluster.members
+    added = asyncio.run(cluster.add_member(["http://[2001:db8::1]:1"]))
+    other = ["http://[2001:0db8::0001]:1"]
+    for change in (cluster.add_member(other), cluster.update_member(first.id, other)):
+        with pytest.raises(PeerUrlExists):
+            asyncio.run(change)
+    asyncio.run(cluster.update_member(added.id, other))
 
 
 def test_the_last_member_cannot_be_removed() -> None:

@@ -4,25 +4,27 @@ from __future__ import annotations
 
 from typing import Final
 
+from etcdpy.names.resolver import DnsError
+from etcdpy.names.srv import srv_records
+
 SERVICES: Final = {"https": "_etcd-client-ssl._tcp", "http": "_etcd-client._tcp"}
 
 
 def discover(domain: str) -> list[str]:
-    """The client URLs that the domain's SRV records name. Raises ValueError if there are none."""
+    """The client URLs that the domain's SRV records name. Raises ValueError if there are none, or if DNS fails: the
+    records for HTTP alone would be a reason to leave out TLS."""
     try:
-        from dns.exception import DNSException
-        from dns.resolver import resolve
+        found = [
+            f"{scheme}://{host}:{port}"
+            for scheme, service in SERVICES.items()
+            for host, port in srv_records(f"{service}.{domain}")
+        ]
     except ModuleNotFoundError:
         from etcdpy.extras import install_command
 
         raise ValueError(f"--discovery-srv needs the package dnspython: {install_command(['dnspython'])}") from None
-    found = []
-    for scheme, service in SERVICES.items():
-        try:
-            records = resolve(f"{service}.{domain}", "SRV")
-        except DNSException:
-            continue
-        found += [f"{scheme}://{str(record.target).rstrip('.')}:{record.port}" for record in records]
+    except DnsError as error:
+        raise ValueError(f"dns lookup errors: {error}") from None
     if not found:
         raise ValueError(f"dns lookup errors: {domain} has no SRV records for {' or '.join(SERVICES.values())}")
     return found

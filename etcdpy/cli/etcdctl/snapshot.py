@@ -153,8 +153,9 @@ def restore(_: Connection, options: Options) -> None:
 def _initial_cluster(options: Options) -> InitialCluster:
     """By default, the cluster has one member."""
     from cluster.bootstrap import InitialCluster
-    from etcdpy.config.checks import are_same_urls, host_address
     from etcdpy.config.flag_values import advertised_urls, initial_cluster
+    from etcdpy.names.resolver import DnsError
+    from etcdpy.names.urls import matching
 
     name = options["name"] or "default"
     flag = "initial-advertise-peer-urls"
@@ -166,7 +167,13 @@ def _initial_cluster(options: Options) -> InitialCluster:
         raise Failure(1, f"Error: --{flag}: {error}") from None
     if name not in members:
         raise Failure(1, f"Error: --initial-cluster has no member with the name {name} (--name)")
-    if urls and not are_same_urls(urls, members[name], host_address):
+    try:
+        is_same = not urls or matching(urls, [members[name]])
+    except DnsError as error:
+        raise Failure(
+            1, f"Error: cannot compare --initial-advertise-peer-urls with --initial-cluster: {error}"
+        ) from None
+    if not is_same:
         raise Failure(1, f"Error: --initial-cluster has other URLs for {name} than --initial-advertise-peer-urls")
     return InitialCluster(name, members, options["initial-cluster-token"] or "etcd-cluster")
 

@@ -15,7 +15,8 @@ from etcdpy.client.errors import ClientClosed, EtcdError, LeaseLost
 from etcdpy.client.recipes import counter, queue
 from etcdpy.client.recipes.keeping import Keeping
 from etcdpy.client.recipes.lock import Lock
-from etcdpy.client.signals import is_from_signal_handler, start_thread
+from etcdpy.client.signals import is_from_signal_handler
+from etcdpy.daemon_threads import start_thread
 
 Kept = TypeVar("Kept", bound=Keeping)
 

@@ -20,6 +20,7 @@ from aiodocker import Docker, DockerError
 from aiohttp import ClientError, ClientSession, ClientTimeout
 
 from etcdpy.registry.containers.container import Container, Summary, read_container, read_summary
+from etcdpy.registry.containers.remote import with_connector
 
 log = logging.getLogger(__name__)
 
@@ -70,11 +71,12 @@ class StaleSocket(Exception):
 @contextlib.asynccontextmanager
 async def connect(url: str) -> AsyncIterator[Daemon]:
     """Raises ConnectionError, StaleSocket, or ValueError for a URL that isn't Docker's."""
+    reached_at, connector = with_connector(url)
     try:
-        docker = Docker(url=url, timeout=ClientTimeout(total=ANSWER_SECONDS))
+        docker = Docker(url=reached_at, connector=connector, timeout=ClientTimeout(total=ANSWER_SECONDS))
     except ValueError:
         raise ValueError(f"Docker host {url!r}: expected unix://PATH or tcp://HOST:PORT") from None
-    docker.session.detach()  # aiodocker has made the connector for the URL, but has no option for the buffer
+    docker.session.detach()  # aiodocker has no option for the buffer
     docker.session = ClientSession(connector=docker.connector, read_bufsize=EVENT_BYTES)
     async with docker:
         try:

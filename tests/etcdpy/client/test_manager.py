@@ -4,7 +4,6 @@
 
 import asyncio
 import logging
-import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -20,6 +19,8 @@ from tests.etcdpy.client.kinds import any_client, read, write  # noqa: F401
 from tests.etcdpy.client.listener import SILENCE, WHOLE, Listener
 from tests.etcdpy.client.relay import Relay
 from tests.etcdpy.client.script import REFUSED, SILENT, Script
+from tests.support.fake_dns import SILENT as SILENT_DNS
+from tests.support.fake_dns import black_hole
 
 
 def test_one_caller_tries_a_lost_member_and_the_log_has_each_change_once(caplog):
@@ -77,14 +78,35 @@ def test_a_read_leaves_a_dead_connection(any_client, etcdpy_url, monkeypatch):
         assert read(etcd, "/dead") == "1"
 
 
-def test_an_address_that_drops_packets_is_left(any_client, etcdpy_url, monkeypatch):
-    with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.create_connection(full.getsockname()):
-        addresses = [full.getsockname(), ("127.0.0.1", Endpoint(etcdpy_url).port)]
-        monkeypatch.setattr(
-            socket, "getaddrinfo", lambda *_, **__: [(socket.AF_INET, 1, 6, "", one) for one in addresses]
-        )
+def test_an_address_that_drops_packets_is_left(any_client, etcdpy_url, monkeypatch, fake_dns):
+    port = Endpoint(etcdpy_url).port
+    with black_hole("127.0.0.2", port):
+        fake_dns.answers["localhost"] = ["127.0.0.2", "127.0.0.1"]
         monkeypatch.setattr(search, "FIRST_ATTEMPT_SECONDS", 0.1)
-        assert write(any_client("http://localhost"), "/address", "1")
+        assert write(any_client(f"http://localhost:{port}"), "/address", "1")
+
+
+def test_new_connections_use_the_last_addresses_while_dns_is_silent(any_client, etcdpy_url, fake_dns):
+    url = f"http://localhost:{Endpoint(etcdpy_url).port}"
+    fake_dns.answers["localhost"] = ["127.0.0.1"]
+    write(any_client(url), "/silent", "1")
+    fake_dns.answers["localhost"] = SILENT_DNS
+    assert read(any_client(url), "/silent") == "1"
+
+
+def test_a_name_for_which_dns_is_silent_does_not_hide_another_endpoint(any_client, etcdpy_url, fake_dns, monkeypatch):
+    monkeypatch.setattr(search, "FIRST_ATTEMPT_SECONDS", 0.1)
+    monkeypatch.setattr("random.shuffle", lambda _: None)
+    fake_dns.answers["silent.test"] = SILENT_DNS
+    assert write(any_client(f"http://silent.test:1,{etcdpy_url}"), "/silent", "1")
+    assert fake_dns.asked["silent.test"] == 1
+
+
+def test_a_call_keeps_its_timeout_and_names_dns(any_client, fake_dns):
+    fake_dns.answers["silent.test"] = SILENT_DNS
+    with pytest.raises(Unavailable, match=r"DNS has not answered for silent\.test"):
+        read(any_client("http://silent.test:1", timeout=0.3), "/silent")
+    assert fake_dns.asked["silent.test"] == 1
 
 
 @pytest.mark.parametrize("kind", [AsyncClient, v3.AsyncClient], ids=["v2", "v3"])

@@ -290,13 +290,13 @@ def test_initial_cluster_may_have_the_host_name_of_the_advertised_address() -> N
         "http://10.0.0.1:2380",
     ]
     addresses = {"node1": "10.0.0.1", "node2": "10.0.0.2"}
-    config = parse(arguments, {}, Machine(resolve=lambda host: addresses.get(host, host)))
+    config = parse(arguments, {}, Machine(resolve=lambda host: [addresses.get(host, host)]))
     assert config.initial_cluster == {"default": ("http://node1:2380",)}
     with pytest.raises(ConfigError, match="but --initial-advertise-peer-urls is"):
         parse(
             [argument.replace("node1", "node2") for argument in arguments],
             {},
-            Machine(resolve=lambda host: addresses.get(host, host)),
+            Machine(resolve=lambda host: [addresses.get(host, host)]),
         )
 
 
@@ -390,7 +390,7 @@ def test_initial_cluster_must_have_the_advertised_scheme() -> None:
 
 
 def test_host_names_and_their_addresses_may_have_different_orders() -> None:
-    machine = Machine(resolve=lambda host: {"a": "10.0.0.2", "b": "10.0.0.1"}.get(host, host))
+    machine = Machine(resolve=lambda host: [{"a": "10.0.0.2", "b": "10.0.0.1"}.get(host, host)])
     named, advertised = "default=http://a:1,default=http://b:1", "http://10.0.0.1:1,http://10.0.0.2:1"
     config = parse([f"--initial-cluster={named}", f"--initial-advertise-peer-urls={advertised}"], {}, machine)
     assert config.initial_cluster == {"default": ("http://a:1", "http://b:1")}

@@ -8,7 +8,8 @@ import pytest
 
 from etcdpy.config.config import Config, Machine, parse
 from etcdpy.config.flags import ConfigError
-from etcdpy.config.srv_records import SrvRecord
+from etcdpy.names.resolver import DnsError
+from etcdpy.names.srv import SrvRecord
 
 TLS = "_etcd-server-ssl._tcp.example.com"
 PLAIN = "_etcd-server._tcp.example.com"
@@ -17,7 +18,7 @@ RECORDS = [SrvRecord(host, 2380) for host in ADDRESSES]
 
 
 def discovered(records: Mapping[str, Sequence[SrvRecord]], *arguments: str) -> Config:
-    machine = Machine(srv_records=lambda name: records.get(name, ()), resolve=lambda host: ADDRESSES.get(host, host))
+    machine = Machine(srv_records=lambda name: records.get(name, ()), resolve=lambda host: [ADDRESSES.get(host, host)])
     flags = ["--name=infra2", "--discovery-srv=example.com", "--initial-advertise-peer-urls=http://10.0.0.2:2380"]
     return parse([*flags, *arguments], {}, machine)
 
@@ -73,3 +74,17 @@ def test_a_member_with_data_asks_no_dns_server() -> None:
         raise AssertionError(name)
 
     parse(["--discovery-srv=example.com"], {}, Machine(has_data=lambda config: True, srv_records=fail))
+
+
+def test_a_member_waits_for_its_own_name_and_not_for_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    failures = ["b.example.com"] * 3
+
+    def resolve(host: str) -> list[str]:
+        if host in ("a.example.com", "c.example.com") or (host in failures and failures.pop()):
+            raise DnsError(f"DNS has not answered for {host}")
+        return [ADDRESSES.get(host, host)]
+
+    monkeypatch.setattr("etcdpy.config.srv_records.TWINS_SECONDS", 0)
+    flags = ["--name=infra2", "--discovery-srv=example.com", "--initial-advertise-peer-urls=http://10.0.0.2:2380"]
+    config = parse(flags, {}, Machine(srv_records=lambda name: RECORDS * (name == PLAIN), resolve=resolve))
+    assert (config.initial_cluster["infra2"], len(config.initial_cluster)) == (("http://b.example.com:2380",), 3)

@@ -256,13 +256,6 @@ def test_initial_cluster_does_not_matter_once_a_data_directory_exists(tmp_path: 
         assert process.returncode == 0
 
 
-def test_a_host_name_that_cannot_be_resolved_stays_unchanged() -> None:
-    assert command.host_address("localhost") == "localhost"
-    assert command.host_address("127.0.0.1") == "127.0.0.1"
-    assert command.host_address("no-such-host.invalid") == "no-such-host.invalid"
-    assert command.host_address("a" * 70) == "a" * 70
-
-
 def test_a_configuration_file_made_for_etcd_starts_a_member(tmp_path: Path) -> None:
     sample = (Path(__file__).parents[2] / "fixtures" / "etcd-3.4.conf.yml").read_text()
     (tmp_path / "etcd.yml").write_text(re.sub(r"(listen-\w+-urls: http://localhost):\d+", r"\1:0", sample))
@@ -284,9 +277,14 @@ def test_a_printed_configuration_is_a_file_that_can_be_used(tmp_path: Path) -> N
     assert "\nmax-wals: 7 # etcd.yml\n" in again.stdout
 
 
-def test_a_dns_server_that_does_not_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_dns_server_that_does_not_answer_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dns.resolver.resolve", Mock(side_effect=[NoNameservers, [Mock(target="a.", port=1)]]))
+    assert command._srv_records("a.test") == [("a", 1)]
     monkeypatch.setattr("dns.resolver.resolve", Mock(side_effect=NoNameservers))
-    with pytest.raises(OSError, match=r"^cannot look up the SRV records of a\.test: All nameservers failed"):
+    monkeypatch.setattr("etcdpy.names.urls.PATIENCE_SECONDS", 0.01)
+    with pytest.raises(
+        OSError, match=r"^the DNS look-up of the SRV records of a\.test failed \(All nameservers failed"
+    ):
         command._srv_records("a.test")
 
 

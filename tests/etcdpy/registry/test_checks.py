@@ -58,13 +58,13 @@ def test_a_tcp_port_must_accept_connections(text: str | None) -> None:
 def test_a_connection_to_itself_proves_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     """If nobody listens on a port, the kernel may choose the same port for the side of the check."""
 
-    def connect_to_itself(address: tuple[str, int], timeout: float) -> socket.socket:
-        connection = socket.socket()
+    def connect_to_itself(host: str, port: int, timeout: float) -> socket.socket:
+        connection, address = socket.socket(), (host, port)
         connection.bind(address)
         connection.connect(address)
         return connection
 
-    monkeypatch.setattr(socket, "create_connection", connect_to_itself)
+    monkeypatch.setattr("etcdpy.names.staggered.connect", connect_to_itself)
     with pytest.raises(CheckFailed, match="nobody listens"):
         check("tcp", free_port())
 

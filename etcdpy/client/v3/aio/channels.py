@@ -22,6 +22,7 @@ from etcdpy.client.http import ConnectionFailed, ConnectionLost, closed_early, t
 from etcdpy.client.sockets import failure_of, is_readable
 from etcdpy.client.tls import without_alpn
 from etcdpy.client.v3.http2 import Http2, Stream
+from etcdpy.names.resolver import problem_with
 from etcdpy.protocol import methods
 
 READ_BYTES: Final = 1 << 18
@@ -310,7 +311,7 @@ class ChannelPool(Pool):
             if task.done() and not task.cancelled() and (failure := task.result()):
                 raise failure.with_traceback(None)
             if now() >= deadline:
-                raise ConnectionFailed("no connection in time", sent=False, silent=True)
+                raise ConnectionFailed(problem_with(endpoint.host) or "no connection in time", sent=False, silent=True)
 
     async def _open_channel(self, endpoint: Endpoint, seconds: float) -> ConnectionFailed | None:
         deadline, channels = now() + seconds, self._channels[endpoint.url]

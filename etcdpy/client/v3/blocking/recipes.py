@@ -12,13 +12,13 @@ from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.blocking.recipes import Held
 from etcdpy.client.blocking.watch import Watch as Changes
 from etcdpy.client.flow import now
-from etcdpy.client.signals import start_thread
 from etcdpy.client.v3 import leases
 from etcdpy.client.v3.cache import BaseCache, Copying, OnChange
 from etcdpy.client.v3.locks import Lock
 from etcdpy.client.v3.session import Session
 from etcdpy.client.v3.transactions import Comparison
 from etcdpy.client.v3.values import Data, Event, LeaseOrId, Resync, seconds_of
+from etcdpy.daemon_threads import start_thread
 
 Kept = TypeVar("Kept", bound=leases.Lease)
 

@@ -15,14 +15,17 @@ RECORDS = {
     "_etcd-client-ssl._tcp.both.test": ["0 0 1 a.both.test.", "0 0 2 b.both.test."],
     "_etcd-client._tcp.both.test": ["0 0 3 c.both.test."],
     "_etcd-client._tcp.plain.test": ["0 0 4 d.plain.test."],
+    "_etcd-client._tcp.silent.test": ["0 0 5 e.silent.test."],
 }
 
 
 @pytest.fixture(autouse=True)
 def _records(monkeypatch: pytest.MonkeyPatch) -> None:
-    def resolve(name: str, kind: str) -> list[dns.rdata.Rdata]:
+    def resolve(name: str, kind: str, search: bool) -> list[dns.rdata.Rdata]:
+        if name == "_etcd-client-ssl._tcp.silent.test":
+            raise dns.exception.Timeout
         if name not in RECORDS:
-            raise dns.exception.DNSException
+            raise dns.resolver.NXDOMAIN
         return [dns.rdata.from_text("IN", kind, text) for text in RECORDS[name]]
 
     monkeypatch.setattr(dns.resolver, "resolve", resolve)
@@ -34,6 +37,7 @@ def _records(monkeypatch: pytest.MonkeyPatch) -> None:
         ("both.test", "Cluster-Endpoints: https://a.both.test:1, https://b.both.test:2, http://c.both.test:3\n"),
         ("plain.test", "Cluster-Endpoints: http://d.plain.test:4\n"),
         ("other.test", "dns lookup errors: other.test has no SRV records"),
+        ("silent.test", "dns lookup errors: the DNS look-up of the SRV records of _etcd-client-ssl._tcp.silent"),
     ],
 )
 def test_the_records_replace_the_endpoints(domain: str, text: str) -> None:
