@@ -9,6 +9,7 @@ SEEDS ?= 20
 REQUESTS ?= 2000
 STEPS ?= 5000
 SECONDS ?= 60
+MINUTES ?= 30
 SINGLE ?= 300
 CHANGES ?= 1000
 CLUSTER ?= 100
@@ -31,7 +32,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled guided wheel sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-calls bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz
+.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled guided wheel sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-calls bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz soak
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
@@ -57,7 +58,7 @@ help:
 	@echo 'make test-docker         test with real Docker daemons on simulated hosts (as root)'
 	@echo 'make test-platform       run the tests that depend on the versions of Python, OpenSSL and Docker'
 	@echo 'make test-debian         test on another Debian: as an ordinary user, then compiled; SUITE=trixie (as root)'
-	@echo 'make test-all            all of the above, the simulator and jepsen: the check before a release (as root)'
+	@echo 'make test-all            all of the above, the simulator, jepsen and soak: the check before a release (as root)'
 	@echo 'make sim                 simulate clusters with random faults; SEEDS=500 STEPS=5000, or a single SEED=7'
 	@echo 'make sim-mutants         check that the simulation finds known bugs, and write tests/sim/MUTANTS.md; RESUME=1'
 	@echo 'make conformance         send random requests to etcd and etcdpy, and compare; SEEDS=20 REQUESTS=2000'
@@ -69,6 +70,7 @@ help:
 	@echo 'make jepsen-quick        the same in less than three minutes: one run with several workloads and faults'
 	@echo 'make chaos               the same with one fault: kill -9 of random members under load; SECONDS=60'
 	@echo 'make restless            change containers while leader, registrar and Docker are killed; CHANGES=1000 (as root)'
+	@echo 'make soak                check that memory, descriptors, threads and files level off; MINUTES=30 PLAIN=1 (as root)'
 	@echo 'make fuzz                send random bytes to every parser; SECONDS=60'
 	@echo 'make powercuts           simulate power cuts while clients write (as root); SINGLE=300 CLUSTER=100'
 	@echo 'make bench               compare the performance with etcd, using the guided modules'
@@ -134,7 +136,7 @@ test-platform: .venv/ready-dev
 test-debian:
 	.ci/debian $(SUITE) bash -c '.ci/ordinary-user test && .ci/packages && make test-compiled test'
 
-test-all: check test test-compiled test-programs test-etcd test-faults test-docker test-debian sim jepsen
+test-all: check test test-compiled test-programs test-etcd test-faults test-docker test-debian sim jepsen soak
 	.ci/debian $(SUITE) bash -c '.ci/packages && make test-faults test-docker'
 
 sim: SEEDS = 500
@@ -224,6 +226,9 @@ jepsen-quick: .venv/ready-dev
 
 restless: .venv/ready-dev
 	$(BIN)/python -m tests.docker.restless --changes $(CHANGES)
+
+soak: .venv/ready-dev $(if $(PLAIN),,compiled)
+	@$(BIN)/python -m tests.soak --minutes $(MINUTES) $(if $(PLAIN),--plain)
 
 powercuts: .venv/ready-dev
 	$(BIN)/python -m tests.faults.powercut --single $(SINGLE) --cluster $(CLUSTER)

@@ -1,0 +1,107 @@
+"""The verdict of `make soak` finds slow leaks, and accepts what a healthy process shows."""
+
+import math
+import random
+
+import pytest
+
+from tests.soak.verdict import (
+    DESCRIPTORS,
+    FILES,
+    LOG_BYTES,
+    MB,
+    MEMORY,
+    OTHER_BYTES,
+    THREADS,
+    Load,
+    Peaks,
+    Record,
+    judge,
+)
+
+SEEDS = range(20)
+WAL_FILE = 64 << 20
+
+
+def series(value, minutes=30):
+    return [(at, value(at)) for at in range(0, minutes * 60, 2)]
+
+
+def verdict_of(figure, value, minutes=30):
+    return judge(Record(minutes * 60, {"dns": {figure: series(value, minutes)}}, {}, {}))
+
+
+def healthy_memory(seed):
+    """A warm-up, noise, bursts in a tenth of the samples, and one lasting step at any time."""
+    chance = random.Random(seed)
+    step_at, step, warm_up = chance.uniform(0, 1800), chance.uniform(0, 5), chance.uniform(5, 100)
+
+    def value(at):
+        burst = chance.uniform(0, 30) if chance.random() < 0.1 else 0
+        return MB * (100 - 40 * math.exp(-at / warm_up) + chance.gauss(0, 0.3) + burst + step * (at > step_at))
+
+    return value
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_warm_up_noise_and_one_step_pass_but_hide_no_leak_of_200_kb_a_minute(seed):
+    healthy = healthy_memory(seed)
+    assert verdict_of(MEMORY, healthy).word == "passed"
+    assert verdict_of(MEMORY, lambda at: healthy(at) + 0.2 * MB * at / 60).word == "failed"
+
+
+@pytest.mark.parametrize("minutes", [3, 10, 30])
+def test_a_leak_of_152_mb_in_eight_minutes_fails_also_if_three_members_share_it(minutes):
+    [failure] = verdict_of(MEMORY, lambda at: MB * (98 + 152 / 3 * at / 480), minutes).failures
+    assert failure.startswith("dns: growth of resident memory: ")
+
+
+def test_a_leak_fails_although_a_collection_frees_half_of_it_every_ten_minutes():
+    assert verdict_of(MEMORY, lambda at: MB * (90 + at / 30 - at // 600 * 10)).word == "failed"
+
+
+def test_a_fast_leak_fails_although_it_begins_in_the_last_minutes():
+    assert verdict_of(MEMORY, lambda at: MB * (90 + max(0, at - 1400) / 10)).word == "failed"
+
+
+def test_growth_that_ends_with_the_first_half_passes():
+    assert verdict_of(MEMORY, lambda at: MB * (50 + min(at, 900) / 10)).word == "passed"
+
+
+@pytest.mark.parametrize(
+    ("figure", "each_minute"), [(DESCRIPTORS, 1), (THREADS, 0.5), (FILES, 0.5), (OTHER_BYTES, 0.2 * MB)]
+)
+def test_other_figures_may_vary_but_not_grow(figure, each_minute):
+    chance = random.Random(0)
+    assert verdict_of(figure, lambda _: each_minute * chance.randint(20, 30)).word == "passed"
+    assert verdict_of(figure, lambda at: each_minute * (chance.randint(20, 30) + at // 60)).word == "failed"
+
+
+@pytest.mark.parametrize("minutes", [3, 10, 30])
+def test_files_that_are_deleted_in_turn_pass_with_any_period_and_phase(minutes):
+    for seed in SEEDS:
+        chance = random.Random(seed)
+        period, phase = 10 ** chance.uniform(1, 3.3), chance.random()
+        wal = [(at, WAL_FILE * (1 + (at / period + phase) % 1)) for at in range(minutes * 60)]
+        files = [(at, 8 + int((at / period + phase) % 1 * 3)) for at in range(minutes * 60)]
+        assert judge(Record(minutes * 60, {"m1": {LOG_BYTES: wal, FILES: files}}, {}, {})).word == "passed", seed
+
+
+def test_a_wal_that_is_never_deleted_fails():
+    assert verdict_of(LOG_BYTES, lambda at: 0.4 * MB * at).word == "failed"
+
+
+@pytest.mark.parametrize(("peak", "word"), [(164, "passed"), (166, "failed")])
+def test_a_member_stays_within_the_sizing_table(peak, word):
+    assert judge(Record(1800, {}, {"m1": Peaks(10 * MB, peak * MB)}, {})).word == word
+
+
+@pytest.mark.parametrize(("ends_at", "word"), [(1800, "passed"), (1000, "void"), (0, "void")])
+def test_a_run_is_void_if_a_load_did_too_little_in_the_second_half(ends_at, word):
+    load = Load(2, series(lambda at: 1.5 * min(at, ends_at)))
+    assert judge(Record(1800, {}, {}, {"locks": load})).word == word
+
+
+def test_a_run_is_void_if_samples_are_missing():
+    memory = series(lambda _: 100 * MB, minutes=24)
+    assert judge(Record(1800, {"dns": {MEMORY: memory}}, {}, {})).gaps == ["dns: too few samples of resident memory"]
