@@ -20,7 +20,17 @@ from tests.jepsen.bug import BUGS
 from tests.jepsen.client_bugs import CLIENT_BUGS
 from tests.jepsen.faults import FAULTS
 from tests.jepsen.faults.noisy_client import NoisyClient
-from tests.jepsen.plans import NOISY_RUNS, NOISY_WORKLOADS, Choice, left_out, many_watchers, noisy, plans, quick
+from tests.jepsen.plans import (
+    NOISY_RUNS,
+    NOISY_WORKLOADS,
+    Choice,
+    conflicts,
+    left_out,
+    many_watchers,
+    noisy,
+    plans,
+    quick,
+)
 from tests.jepsen.run import Plan, execute
 from tests.jepsen.verdict import Verdict, worst
 from tests.jepsen.workloads import WORKLOADS
@@ -98,6 +108,8 @@ def _options(arguments: Sequence[str] | None) -> argparse.Namespace:
     others = {*options.fault, *options.workload} - {NoisyClient.name, *NOISY_WORKLOADS}
     if NoisyClient.name in options.fault and (len(options.fault) > 1 or others):
         parser.error(f"{NoisyClient.name} runs without other faults, and only with {', '.join(NOISY_WORKLOADS)}")
+    if NoisyClient.name not in options.fault and options.runs in (None, 1) and (found := conflicts(options.fault)):
+        parser.error(f"{found[0]} can't be in one run with faults that need proxies or disks; RUNS=N takes turns")
     return options
 
 

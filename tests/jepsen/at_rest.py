@@ -33,7 +33,9 @@ class AtRest:
     def __init__(self, members: Sequence[Member]) -> None:
         self._members = members
         self._hash_seconds: dict[Member, float] = {}
-        eventually(lambda: all(_peers(member) == len(members) - 1 for member in members), "link between all members")
+        eventually(
+            lambda: all(connected_peers(member) == len(members) - 1 for member in members), "link between all members"
+        )
         rounds = []
         for _ in range(IDLE_SAMPLES):
             time.sleep(PAUSE_SECONDS)
@@ -80,7 +82,7 @@ def _describe(member: Member, surplus: Mapping[str, int]) -> str:
     return f"{member.name} still holds {', '.join(f'{count} {what}' for what, count in surplus.items())}"
 
 
-def _peers(member: Member) -> float:
+def connected_peers(member: Member) -> float:
     return _metrics(member).get("etcd_network_active_peers", 0)
 
 

@@ -15,8 +15,9 @@ from typing import Final
 from etcdpy.testing import cluster as testing
 from tests.jepsen.connection import Connection, Refused, Unknown
 from tests.support import cluster as support
-from tests.support.cluster import HOST, Member
+from tests.support.cluster import Member
 from tests.support.loop_disk import LoopDisk, loop_disks
+from tests.support.named_hosts import NamedMember, NamedNetwork
 
 DISK_MEBIBYTES: Final = 256
 FLAGS: Final = ("--snapshot-count=100",)
@@ -30,16 +31,30 @@ LARGE: Final = "v" * 100_000
 
 
 class Cluster(support.Cluster):
-    """With `disks=True`, the data of each member is on a disk of its own. This needs root."""
+    """With `disks=True`, the data of each member is on a disk of its own. With `hosts=True`, each member is
+    on a host of `named_network`, and has the name of that host in its peer URL. Both need root."""
 
     disks: Mapping[str, LoopDisk]
     """By the member's name."""
 
-    def __init__(self, members: int, *, toxiproxy: bool = False, disks: bool = False) -> None:
+    def __init__(self, members: int, *, toxiproxy: bool = False, disks: bool = False, hosts: bool = False) -> None:
         super().__init__(members, start=False, toxiproxy=toxiproxy, flags=FLAGS)
+        if hosts:
+            self._move_to_hosts()
         places = [member.data_dir for member in self.members] if disks else []
         mounted = self._resources.enter_context(loop_disks(places, DISK_MEBIBYTES))
         self.disks = {disk.mount_point.name: disk for disk in mounted}
+
+    def _move_to_hosts(self) -> None:
+        """The client URLs have addresses, because the clients run beside the tests, where nobody knows the names."""
+        self.named_network = self._resources.enter_context(NamedNetwork())
+        self.members = tuple(
+            NamedMember(member.name, self.directory, self.named_network.add_host(member.name), None, None)
+            for member in self.members
+        )
+        for member in self.members:
+            flags = [*member.flags_among(self.members), f"--advertise-client-urls={member.endpoint}"]
+            member.command = [*testing.PROGRAM, *flags, *testing.QUICK, *FLAGS]
 
     def __exit__(self, *failure: object) -> None:
         """A traceback in a log is a verdict here, and no exception."""
@@ -69,7 +84,7 @@ class Cluster(support.Cluster):
 
     async def write_until(self, is_noticed: Callable[[], bool]) -> bool:
         """Writes large values until the members have noticed a fault of their disks. Returns whether they have."""
-        connections = [Connection(HOST, member.port) for member in self.members]
+        connections = [Connection(member.address, member.port) for member in self.members]
         deadline = time.monotonic() + NOTICE_SECONDS
         for connection in itertools.cycle(connections):
             if is_noticed() or time.monotonic() > deadline:

@@ -11,7 +11,7 @@ from typing import Any, Final
 from tests.jepsen.connection import Connection, Refused, Unknown
 from tests.jepsen.v3_transports import Gateway
 from tests.jepsen.workloads.v3 import ask
-from tests.support.cluster import HOST, Member
+from tests.support.cluster import Member
 
 DEMAND_SECONDS: Final = 25.0
 """Longer than a fault of the network, which may be in force at the same time, and the election after it."""
@@ -25,7 +25,7 @@ class Unmet(Exception):
 async def demand(member: Member, method: str, message: Mapping[str, Any]) -> Any:
     """Retries a request of the v3 API until it succeeds. Raises Unmet."""
     deadline = time.monotonic() + DEMAND_SECONDS
-    with closing(Connection(HOST, member.port)) as connection:
+    with closing(Connection(member.address, member.port)) as connection:
         while True:
             try:
                 return await ask(Gateway(connection), method, message)

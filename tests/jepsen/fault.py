@@ -34,6 +34,9 @@ class Fault(ABC):
     needs_disks: ClassVar[bool] = False
     """Whether each member needs a disk of its own."""
 
+    needs_hosts: ClassVar[bool] = False
+    """Whether each member needs a host of its own, with a name. Hosts see neither the proxies nor the disks."""
+
     allows_backup: ClassVar[bool] = True
     """Whether `snapshot follow` can run beside it, without a login."""
 

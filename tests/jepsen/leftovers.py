@@ -13,7 +13,7 @@ from typing import Any, Final
 from tests.jepsen.connection import Connection, Refused, Unknown
 from tests.jepsen.v3_transports import Gateway
 from tests.jepsen.workloads.v3 import ask
-from tests.support.cluster import HOST, Member
+from tests.support.cluster import Member
 
 EQUAL_WITHIN_SECONDS: Final = 10.0
 """Keys may still expire between two reads, so the reads are repeated until all members have the same index."""
@@ -50,7 +50,7 @@ async def _states(members: Sequence[Member]) -> list[Any]:
 
 
 async def _state(member: Member) -> Any:
-    connection = Connection(HOST, member.port)
+    connection = Connection(member.address, member.port)
     try:
         answer = await connection.ask("GET", "/v2/keys/?recursive=true&sorted=true&quorum=true")
         v3 = await ask(Gateway(connection), "kv/range", {"key": "\0", "range_end": "\0"})

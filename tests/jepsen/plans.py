@@ -15,7 +15,7 @@ from tests.jepsen.workloads.watch import WATCHERS
 
 ALL_RUNS: Final = 30
 MIXED_EVERY: Final = 5
-"""Each fifth run of many has all workloads and faults at once. The others have one of each."""
+"""Each fifth run of many has all workloads and faults at once, without `conflicts`. The others have one of each."""
 QUICK_WORKLOADS: Final = ("register", "watch", "lock", "ttl")
 QUICK_SECONDS: Final = 80.0
 QUICK_LEAST: Final = {"register": 1000}
@@ -44,10 +44,18 @@ def left_out() -> dict[str, str]:
     return {name: reason for name, fault in FAULTS.items() if (reason := fault.why_impossible())}
 
 
+def conflicts(faults: Sequence[str]) -> list[str]:
+    """Those of the faults that need hosts, if another one needs proxies or disks."""
+    needs_loopback = any(FAULTS[name].needs_toxiproxy or FAULTS[name].needs_disks for name in faults)
+    return [name for name in faults if FAULTS[name].needs_hosts and needs_loopback]
+
+
 def quick(seed: int) -> Plan:
     """The faults that need no root."""
     impossible = left_out()
-    faults = [name for name, fault in FAULTS.items() if name not in impossible and not fault.needs_disks]
+    faults = [
+        name for name, fault in FAULTS.items() if not (name in impossible or fault.needs_disks or fault.needs_hosts)
+    ]
     plan = _plan(seed, QUICK_WORKLOADS, faults, QUICK_SECONDS)
     return plan._replace(members=3, least=QUICK_LEAST, command=f"make jepsen-quick SEED={seed}")
 
@@ -85,7 +93,7 @@ def _mixture(
 ) -> tuple[Sequence[str], Sequence[str]]:
     """The workloads and faults of one of several runs."""
     if runs == 1 or number % MIXED_EVERY == MIXED_EVERY - 1:
-        return workloads, faults
+        return workloads, [name for name in faults if name not in conflicts(faults)]
     single = number - number // MIXED_EVERY
     return [workloads[single % len(workloads)]], [faults[single % len(faults)]] if faults else []
 

@@ -29,7 +29,7 @@ from tests.jepsen.report import write_report
 from tests.jepsen.restores import Restores
 from tests.jepsen.verdict import PASSED, Conclusion, Verdict, worst
 from tests.jepsen.workload import User, Workload
-from tests.support.cluster import HOST, Member
+from tests.support.cluster import Member
 
 THINK_SECONDS: Final = 0.05
 """The longest pause between two steps of a user. Without pauses, the 1,000 events that members keep for watches would
@@ -65,6 +65,7 @@ def execute(plan: Plan, directory: Path, show: Show) -> dict[str, Verdict]:
                 plan.members,
                 toxiproxy=any(fault.needs_toxiproxy for fault in plan.faults),
                 disks=any(fault.needs_disks for fault in plan.faults),
+                hosts=any(fault.needs_hosts for fault in plan.faults),
             )
         )
         if plan.bug in BUGS:
@@ -143,7 +144,12 @@ class _Run:
         reason if it does not recover."""
         bug = None if self._plan.bug in BUGS else self._plan.bug
         users = [
-            (user, Client(self._recorder, member.name, HOST, member.port, Remote(self._endpoints_from(member), bug)))
+            (
+                user,
+                Client(
+                    self._recorder, member.name, member.address, member.port, Remote(self._endpoints_from(member), bug)
+                ),
+            )
             for make_users in self._plan.workloads.values()
             for user, member in zip(make_users(), itertools.cycle(self._cluster.members), strict=False)
         ]

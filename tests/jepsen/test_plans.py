@@ -72,6 +72,15 @@ def test_noise_has_nothing_beside_it_that_causes_elections(arguments: str, capsy
     assert "without other faults" in capsys.readouterr().err
 
 
+def test_dns_is_in_no_run_with_proxies_or_disks(capsys: pytest.CaptureFixture[str]) -> None:
+    for plan in plans(Choice(7, [], [], None, 60)):
+        if any(fault.needs_hosts for fault in plan.faults):
+            assert not any(fault.needs_toxiproxy or fault.needs_disks for fault in plan.faults)
+    with pytest.raises(SystemExit):
+        program.main(["--fault", "dns,partition"])
+    assert "dns can't be in one run" in capsys.readouterr().err
+
+
 def test_a_partial_partition_needs_a_stable_leader_and_successful_writes() -> None:
     assert elections.judge_partition(elections.Seen(True, 1, 0.8)).conclusion == "passed"
     for seen in ((False, 0, 1.0), (True, 2, 1.0), (True, 0, 0.79)):

@@ -53,7 +53,8 @@ class Member(testing.Member):
 
     def __init__(self, name: str, directory: Path, endpoint: str, peer_url: str, ca: Path | None) -> None:
         super().__init__(name, directory, endpoint, peer_url, ca)
-        self.port = int(endpoint.rpartition(":")[2])
+        self.address, _, port = endpoint.partition("://")[2].rpartition(":")
+        self.port = int(port)
         self._ca = ca
 
     @property

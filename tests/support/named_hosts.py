@@ -206,8 +206,8 @@ class NamedMember(Member):
 
     def connection(self, seconds: float = DEADLINE_SECONDS) -> http.client.HTTPConnection:
         if self._tls is None:
-            return http.client.HTTPConnection(self.host.fixed_address, self.port, timeout=seconds)
-        return http.client.HTTPSConnection(self.host.fixed_address, self.port, timeout=seconds, context=self._tls)
+            return http.client.HTTPConnection(self.address, self.port, timeout=seconds)
+        return http.client.HTTPSConnection(self.address, self.port, timeout=seconds, context=self._tls)
 
     def flags_among(self, members: Iterable[Any]) -> list[str]:
         everywhere = f"{self._scheme}://{'[::]' if self.host.ipv6_address else '0.0.0.0'}"

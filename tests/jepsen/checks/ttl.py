@@ -27,7 +27,9 @@ CHANGES: Final = frozenset({"write", "create", "cas", "cas-index", "delete", "re
 LOCAL: Final = frozenset({"watch", "follow", "local-read", "changes", "cached", "held", "unlock"})
 """These operations succeed without a leader, too."""
 KEY_NOT_FOUND: Final = 100
-DOWN: Final = frozenset({"kill", "io-error", "power-cut", "restart", "wiped-disk", "damaged-file", "planned-stop"})
+DOWN: Final = frozenset(
+    {"kill", "io-error", "power-cut", "restart", "wiped-disk", "damaged-file", "planned-stop", "dns"}
+)
 """The faults after which a member starts again."""
 
 

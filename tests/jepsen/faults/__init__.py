@@ -10,6 +10,7 @@ from tests.jepsen.faults.blocked_log import BlockedLog
 from tests.jepsen.faults.clock import Clock
 from tests.jepsen.faults.damaged_file import DamagedFile
 from tests.jepsen.faults.disk_full import DiskFull
+from tests.jepsen.faults.dns import Dns
 from tests.jepsen.faults.io_error import IoError
 from tests.jepsen.faults.kill import Kill
 from tests.jepsen.faults.lossy import Lossy
@@ -40,6 +41,7 @@ _ALL: Final = (
     SmallVolume,
     DamagedFile,
     PlannedStop,
+    Dns,
 )
 FAULTS: Final[Mapping[str, type[Fault]]] = {fault.name: fault for fault in _ALL}
 """By name, as in the history."""

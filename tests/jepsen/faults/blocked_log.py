@@ -13,7 +13,7 @@ from typing import Any, ClassVar, Final
 from tests.jepsen.cluster import Cluster
 from tests.jepsen.fault import Fault, Layer, value_of
 from tests.jepsen.faults.log_pipe import LogPipe
-from tests.support.cluster import HOST, Member
+from tests.support.cluster import Member
 
 ANSWER_SECONDS: Final = 2.0
 
@@ -51,7 +51,7 @@ def _cause_lines(member: Member) -> None:
     """Makes the member log something. It may be down or paused."""
     with suppress(OSError, http.client.HTTPException):
         _set_log_level(member, "DEBUG")
-        with socket.create_connection((HOST, member.port), ANSWER_SECONDS) as malformed:
+        with socket.create_connection((member.address, member.port), ANSWER_SECONDS) as malformed:
             malformed.sendall(b"\x00\x01\r\n\r\n")
             malformed.recv(1)
         _set_log_level(member, "INFO")

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, Final
 
 from tests.jepsen.cluster import Cluster
 from tests.jepsen.fault import Fault, Layer, value_of
-from tests.support.cluster import HOST, Member
+from tests.support.cluster import Member
 
 PROGRAM: Final = Path(__file__).parent / "wrong_clock"
 """Python imports its `sitecustomize` at the start of a member."""
@@ -81,7 +81,7 @@ async def _date(member: Member) -> float:
     """The time of day in an answer of the member, or the correct one if there is no answer."""
     try:
         async with asyncio.timeout(ANSWER_SECONDS):
-            reader, writer = await asyncio.open_connection(HOST, member.port)
+            reader, writer = await asyncio.open_connection(member.address, member.port)
             try:
                 writer.write(b"GET /version HTTP/1.1\r\nHost: member\r\nConnection: close\r\n\r\n")
                 head = await reader.readuntil(b"\r\n\r\n")

@@ -10,7 +10,7 @@ from typing import Any, ClassVar, Final
 from tests.jepsen.cluster import Cluster, stop
 from tests.jepsen.demands import RETRY_SECONDS, Unmet, demand
 from tests.jepsen.fault import Fault, value_of
-from tests.support.cluster import HOST, Member
+from tests.support.cluster import Member
 
 TTL_SECONDS: Final = 6
 EXPIRY_SECONDS: Final = 1.0
@@ -64,7 +64,7 @@ async def _opened_at(member: Member) -> float:
     closed_at = time.monotonic()
     while member.is_running:
         try:
-            _, writer = await asyncio.open_connection(HOST, member.port)
+            _, writer = await asyncio.open_connection(member.address, member.port)
         except OSError:
             closed_at = time.monotonic()
             await asyncio.sleep(RETRY_SECONDS)

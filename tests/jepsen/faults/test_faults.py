@@ -24,7 +24,7 @@ def test_a_fault_has_an_effect_and_is_undone(name: str) -> None:
     if reason := FAULTS[name].why_impossible():
         pytest.skip(reason)
     fault = FAULTS[name]()
-    with Cluster(3, toxiproxy=fault.needs_toxiproxy, disks=fault.needs_disks) as cluster:
+    with Cluster(3, toxiproxy=fault.needs_toxiproxy, disks=fault.needs_disks, hosts=fault.needs_hosts) as cluster:
         fault.prepare(cluster)
         cluster.start()
         assert fault.missing_effect()
