@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Protocol
 
 from cluster.codec import Kind, pack_value, prefix_of, unpack_payload, unpack_value
+from cluster.errors import without_frames
 from cluster.members.cluster_version import FIRST, ClusterVersion, Version
 from cluster.members.membership import Member, Membership, MembershipError, unpack_member
 from cluster.proposals import Proposals
@@ -239,7 +240,7 @@ class Applier:
             self._membership.check(change, member)
             self._membership.check_room(max_learners)
         except MembershipError as refusal:  # a conflict between two simultaneous changes; all members refuse the second
-            return refusal
+            return without_frames(refusal)
         is_promotion = change.type == ConfChangeType.ADD_VOTER and self._membership.get(change.node_id) is not None
         self._membership.apply(change, member)
         if not is_promotion:  # in etcd, a new member votes immediately, so there are no promotions

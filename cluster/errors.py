@@ -6,6 +6,10 @@ after which a request has certainly had no effect.
 
 from __future__ import annotations
 
+from typing import TypeVar
+
+E = TypeVar("E", bound=BaseException)
+
 
 class ClusterError(Exception):
     """`str()` returns etcd's text."""
@@ -98,3 +102,10 @@ class LearnerNotReady(ClusterError):
     """The leader refused a promotion, because the learner is behind or doesn't respond. It had no effect."""
 
     text = "etcdserver: can only promote a learner member which is in sync with leader"
+
+
+def without_frames(error: E) -> E:
+    """Call it when a caught exception becomes a value: a result, or an attribute. Its traceback keeps all frames up to
+    the event loop, and one of them usually keeps the value. That cycle would hold the whole request in memory."""
+    error.__traceback__ = error.__context__ = error.__cause__ = None
+    return error

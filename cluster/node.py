@@ -28,6 +28,7 @@ from cluster.errors import (
     RequestTimeoutLeaderFailure,
     RequestTooLarge,
     Stopped,
+    without_frames,
 )
 from cluster.members.cluster_version import ClusterVersion, Version
 from cluster.members.membership import Member, Membership, MembershipError, pack_member
@@ -209,7 +210,7 @@ class ClusterNode:
         kept. Returns an object with `cancel()`, or None if the command was refused at once."""
         refusal = self._refusal(command)
         if refusal is not None:
-            done(refusal)
+            done(without_frames(refusal))
             return None
         if not self._is_called:
             self._wake()
@@ -258,7 +259,7 @@ class ClusterNode:
         an entry of the present term or none: it is not repeated under another leader, but ends with `LeaderChanged`."""
         refusal = self._refusal(command) if self.is_leader else LeaderChanged()
         if refusal is not None:
-            done(refusal)
+            done(without_frames(refusal))
         else:
             self._proposals.ask_in_term(command, done, self._monotonic(), self._raw.term)
             self._wake()
@@ -298,7 +299,7 @@ class ClusterNode:
             if self._config.strict_reconfig:
                 check_reconfiguration(change, self.membership.voters, self.reachable())
         except (MembershipError, ClusterError) as refusal:
-            done(refusal)
+            done(without_frames(refusal))
             return
         self._propose_alone(proposal_id, change, done)
 

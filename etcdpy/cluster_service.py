@@ -264,5 +264,5 @@ async def awaited(start: Callable[[Callable[[Any], None]], object]) -> Any:
         future = asyncio.get_running_loop().create_future()
         await future
     if isinstance(results[0], Exception):
-        raise results[0]
+        raise results.pop()  # its traceback keeps this frame, which must not keep it in turn
     return results[0]

@@ -2,23 +2,39 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import logging
 import ssl
 import time
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
 
 REPEAT_SECONDS = 10.0
 
 log = logging.getLogger(__name__)
 
-on_failure: ContextVar[Callable[[ssl.SSLError], None]] = ContextVar("on_failure")
-"""The task that accepts a connection sets this to hear of a failed handshake. It must then close the connection."""
+_listeners: ContextVar[list[Callable[[ssl.SSLError], None]]] = ContextVar("listeners")
+"""Who waits for the handshake of this context. A connection keeps a copy of the context for all its life, so the entry
+is a list, which can be emptied."""
+
+
+@contextlib.asynccontextmanager
+async def ending_at_failure(report: Callable[[ssl.SSLError], None]) -> AsyncIterator[None]:
+    """Accept one connection in the block. If its handshake fails, `report` gets the reason, and the block ends with
+    TimeoutError after the event loop has sent the alert."""
+    async with asyncio.timeout(None) as timeout:
+        listeners = [report, lambda _: timeout.reschedule(0)]
+        _listeners.set(listeners)
+        try:
+            yield
+        finally:
+            listeners.clear()
 
 
 class AlertingConnection(ssl.SSLObject):
     """An event loop closes a connection at once if its handshake fails, without sending the alert that OpenSSL has
-    prepared. The client would see only a reset. So this class reports the failure to `on_failure`, and tells the loop
+    prepared. The client would see only a reset. So this class reports to `ending_at_failure`, and tells the loop
     that the handshake goes on. OpenSSL never completes a handshake that has failed."""
 
     _has_failed = False
@@ -29,11 +45,12 @@ class AlertingConnection(ssl.SSLObject):
         except ssl.SSLWantReadError:
             raise
         except ssl.SSLError as error:
-            report = on_failure.get(None)
-            if report is None or self._has_failed:
+            listeners = _listeners.get(None)
+            if not listeners or self._has_failed:
                 raise
             self._has_failed = True
-            report(error)
+            for listener in listeners:
+                listener(error)
             raise ssl.SSLWantReadError from None
 
 

@@ -7,6 +7,7 @@ import logging
 from collections.abc import Callable
 from typing import NamedTuple, Protocol, TypeAlias
 
+from cluster.errors import without_frames
 from etcdpy.grpc.head import Head
 from etcdpy.grpc.outbox import Outbox, Stream
 from etcdpy.process.memory import Reservation
@@ -89,7 +90,7 @@ def _call_back(callback: Callable[[], object] | None) -> None:
 def status_of(error: Exception) -> StatusError:
     """Logs an exception that is not meant for the client."""
     if isinstance(error, StatusError):
-        return error
+        return without_frames(error)
     log.error("unhandled exception in a gRPC call", exc_info=error)
     return StatusError(INTERNAL, "internal server error")
 

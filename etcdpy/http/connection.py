@@ -6,6 +6,7 @@ It has the responses to invalid requests, the deadline for a head, and flow cont
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from typing import Any, cast
@@ -13,6 +14,7 @@ from typing import Any, cast
 from aiohttp import web
 from aiohttp.abc import AbstractStreamWriter
 
+from cluster.errors import without_frames
 from etcdpy.http.boundaries import MAX_HEADERS, NO_BODY, Body, Head
 from etcdpy.http.fast_lane import FastLane
 from etcdpy.http.incoming import Incoming
@@ -105,8 +107,11 @@ class Exchange(Incoming):
             raise ConnectionResetError("client disconnected")
         try:
             return await self._request.content.readany()
-        except web.RequestPayloadError:
+        except web.RequestPayloadError as error:  # aiohttp keeps these exceptions
+            without_frames(error)
             raise BadRequest() from None
+        except ConnectionError as error:
+            raise ConnectionResetError(str(without_frames(error))) from None
 
     def write(self, data: bytes) -> None:
         if self._pieces or len(data) > MAX_WRITE_BYTES:
@@ -138,6 +143,8 @@ class Exchange(Incoming):
                     while self._pieces:
                         await self.work.in_turn(lambda: self._write_now(self._pieces.pop(0)), LARGE)
                         await self._request.writer.drain()
+                except ConnectionError as error:  # a future in aiohttp's frame keeps it
+                    raise without_frames(error) from None
                 finally:
                     timer.cancel()
 
@@ -176,6 +183,11 @@ class Connection(web.RequestHandler):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.share.connect(cast(asyncio.Transport, transport), self.force_close, self._server.is_for_clients)
         super().connection_made(transport)
+
+    async def start(self) -> None:
+        """The task of the connection. If it ended as cancelled, it would keep aiohttp's frame, which refers to it."""
+        with contextlib.suppress(asyncio.CancelledError):
+            await super().start()
 
     def data_received(self, data: bytes) -> None:
         if data:
@@ -303,6 +315,9 @@ class Connection(web.RequestHandler):
         self._cancel_head_deadline()
         self._turn.close()
         super().connection_lost(exc)
+        while self._messages:  # aiohttp keeps the requests that it has not begun, and they refer to the connection
+            if error := getattr(self._messages.pop()[0], "exc", None):
+                without_frames(error)
 
     def stream_begins(self) -> None:
         """From now on, a client that closes its sending side counts as disconnected, because a stream has no end."""
@@ -360,6 +375,8 @@ class Connection(web.RequestHandler):
             log.debug("unreadable request", exc_info=exc)
             reason = ": missing required Host header" if "Missing 'Host'" in str(exc or message) else ""
             answer = bare_error(f"400 Bad Request{reason}")
+        if exc is not None:
+            without_frames(exc)
         Exchange(request).write(answer)
         return Sent(keep_alive=False)
 

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from aiohttp import WSMsgType, web
 
+from cluster.errors import without_frames
 from etcdpy.http.connection import Exchange, connection_of
 from etcdpy.http.request import BadRequest, Request
 from etcdpy.http.stream import write_in_turns
@@ -73,8 +74,12 @@ class WebSocketHandler(NamedTuple):
             raise BadRequest("400 Bad Request: invalid websocket handshake")
         await response.prepare(raw)
         connection_of(raw).websocket_begins()
-        await self.serve(request, WebSocket(response, exchange))
-        await response.close()
+        try:
+            await self.serve(request, WebSocket(response, exchange))
+            await response.close()
+        finally:
+            if (error := response.exception()) is not None:
+                without_frames(error)
         return response
 
 

@@ -125,7 +125,10 @@ class Policy:
             return False
         failure = await self._read_index(freshness.patience)
         if failure is not None and self._progress < freshness.needed:
-            raise failure
+            try:
+                raise failure
+            finally:
+                failure = None  # its traceback keeps this frame
         return failure is None
 
     async def catch_up_after_start(self) -> None:

@@ -11,11 +11,10 @@ import asyncio
 import contextlib
 import select
 import socket
-import ssl
 from functools import partial
 
 from cluster.tls.contexts import HANDSHAKE_SECONDS, MAX_REFUSED_LOGGED, SHUTDOWN_SECONDS, ProtocolFactory, Tls
-from cluster.tls.refusals import RefusalLog, on_failure
+from cluster.tls.refusals import RefusalLog, ending_at_failure
 from etcdpy.golang.openssl import describe
 from etcdpy.golang.url import Url
 from etcdpy.process.descriptors import limit
@@ -176,7 +175,7 @@ class _Port:
                 await self._shake_hands(client, self.tls)
 
     async def _shake_hands(self, client: socket.socket, tls: Tls) -> None:
-        loop, task = asyncio.get_running_loop(), asyncio.current_task()
+        loop = asyncio.get_running_loop()
         try:
             refuse = partial(tls.refusals.add, client.getpeername(), client.getsockname())
             share = Share()
@@ -184,21 +183,15 @@ class _Port:
         except (OSError, asyncio.CancelledError):
             client.close()
             raise
-
-        def failed(error: ssl.SSLError) -> None:
-            refuse(describe(error))
-            if task is not None:
-                loop.call_soon(task.cancel)  # after the loop has sent the alert
-
-        on_failure.set(failed)
         try:
-            await loop.connect_accepted_socket(
-                tls.guard(self._silent_protocol),
-                client,
-                ssl=tls.listening,
-                ssl_handshake_timeout=HANDSHAKE_SECONDS,
-                ssl_shutdown_timeout=SHUTDOWN_SECONDS,
-            )
+            async with ending_at_failure(lambda error: refuse(describe(error))):
+                await loop.connect_accepted_socket(
+                    tls.guard(self._silent_protocol),
+                    client,
+                    ssl=tls.listening,
+                    ssl_handshake_timeout=HANDSHAKE_SECONDS,
+                    ssl_shutdown_timeout=SHUTDOWN_SECONDS,
+                )
         except ConnectionAbortedError:
             refuse(f"no complete handshake within {HANDSHAKE_SECONDS:g} s")
         except ConnectionError:

@@ -6,8 +6,10 @@ import asyncio
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from functools import partial
+from traceback import walk_tb
 from typing import Any, Protocol, TypeVar
 
+from cluster.errors import without_frames
 from etcdpy.process.errors import WorkEnded
 from etcdpy.process.memory import UNCOUNTED_BYTES, Pool, Reservation
 from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
@@ -79,16 +81,17 @@ class Work:
 
     async def finish(self, steps: Generator[Any, None, T], kind: int = LARGE) -> T:
         """The same for coroutines."""
-        future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        job = _Steps(self, steps, partial(resolve, future), kind)
+        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        results: list[Any] = []
+        job = _Steps(self, steps, partial(_deliver, results, future), kind)
         job.run()
         try:
-            result = await future
+            await future
         finally:
             job.is_wanted = False
-        if isinstance(result, Exception):
-            raise result
-        value: T = result
+        if isinstance(results[0], Exception):
+            raise results.pop()  # its traceback keeps this frame, which must not keep it in turn
+        value: T = results[0]
         return value
 
     async def in_turn(self, step: Callable[[], T], kind: int = SMALL) -> T:
@@ -173,9 +176,21 @@ class _Steps(Job):
         except StopIteration as end:
             result = end.value
         except Exception as failure:
-            result = failure
+            failure.__notes__ = [f"raised in {_places(failure)}"]
+            result = without_frames(failure)
         self._done(result)
         return False
+
+
+def _places(failure: Exception) -> str:
+    """For the log, if it is a bug. A formatted traceback would be too slow for all refusals."""
+    return ", ".join([f"{frame.f_code.co_filename}:{line}" for frame, line in walk_tb(failure.__traceback__)])
+
+
+def _deliver(results: list[Any], future: asyncio.Future[None], result: Any) -> None:
+    results.append(result)
+    if not future.done():
+        future.set_result(None)
 
 
 def _advance(steps: Any) -> None:

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Hashable
 from typing import Any
 
+from cluster.errors import without_frames
 from etcdpy.cluster_service import Node
 from etcdpy.process.work import Cancellable
 from etcdpy.quota import Quota
@@ -51,7 +52,7 @@ class Service:
             return None
         except EtcdError as refusal:
             self.store.stats.failed("gets")
-            return refusal
+            return without_frames(refusal)
         except Exception as unexpected:  # the node calls this function, and an exception would stop it
             log.exception("read failed")
             return unexpected

@@ -66,7 +66,11 @@ class AuthState:
         self._permissions: dict[str, Permissions] = {}
         self._password_revisions: dict[str, int] = {}
         self._first_known_revision = 1
-        self._changes: dict[int, Callable[..., None]] = {
+
+    def change(self, command: AuthChange) -> None:
+        """Raises RequestError, and then nothing has changed."""
+        *fields, _ = command
+        changes: dict[int, Callable[..., None]] = {  # as an attribute, it would be a reference cycle
             Op.AUTH_ENABLE: self._enable,
             Op.AUTH_DISABLE: self._disable,
             Op.USER_ADD: self._add_user,
@@ -80,11 +84,7 @@ class AuthState:
             Op.ROLE_GRANT_PERMISSION: self._grant_permission,
             Op.ROLE_REVOKE_PERMISSION: self._revoke_permission,
         }
-
-    def change(self, command: AuthChange) -> None:
-        """Raises RequestError, and then nothing has changed."""
-        *fields, _ = command
-        self._changes[command.op](*fields)
+        changes[command.op](*fields)
         self._permissions.clear()
 
     # The secret

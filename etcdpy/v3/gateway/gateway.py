@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any, Final
 
+from cluster.errors import without_frames
 from etcdpy.grpc.head import parse_timeout
 from etcdpy.http.app import Route
 from etcdpy.http.direct import Answer, Reply
@@ -178,7 +179,7 @@ class Gateway:
             (fields,) = await self._requests_in(method, message, call.work)
         except RequestError as refusal:
             self._dispatch.refused(method, refusal.kind.code)
-            result: Any = refusal
+            result: Any = without_frames(refusal)
         else:
             result = await unless_closed(socket, self._unary(method, fields, call))
         if isinstance(result, RequestError):

@@ -7,6 +7,7 @@ from collections.abc import Awaitable
 from functools import partial
 from typing import Any, Final
 
+from cluster.errors import without_frames
 from etcdpy.http.request import Request
 from etcdpy.http.websocket import WebSocket, fragments, text_frame
 from etcdpy.protocol.methods import Method
@@ -65,7 +66,7 @@ async def _read(method: Method, socket: WebSocket, session: Session, outbox: Out
             await outbox.wants_requests.wait()
             await outbox.drained()
     except RequestError as refusal:
-        error = refusal
+        error = without_frames(refusal)
     finally:
         session.close()
         outbox.finish(error)

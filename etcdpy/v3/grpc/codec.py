@@ -72,11 +72,18 @@ def _value_of(field: Field, value: Any) -> Any:
 def class_of(message: Message) -> Any:
     """The message's class in the `protobuf` package. It has a pool of its own, so a program may also import the
     generated modules of a client."""
+    return _classes_within(message)[_name_of(message)]
+
+
+@cache
+def _classes_within(message: Message) -> dict[str, Any]:
+    """The package refers only weakly to the classes of nested messages. Unless they are kept, each becomes garbage,
+    and is built again after the next collection."""
     file = descriptor_pb2.FileDescriptorProto(name="etcd.proto", syntax="proto3")
     _describe(message, file, set())
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
-    return message_factory.GetMessageClass(pool.FindMessageTypeByName(_name_of(message)))
+    return message_factory.GetMessageClassesForFiles([file.name], pool)
 
 
 def _describe(message: Message, file: descriptor_pb2.FileDescriptorProto, described: set[Message]) -> None:

@@ -10,6 +10,7 @@ from functools import partial
 from time import perf_counter
 from typing import Any, TypeAlias
 
+from cluster.errors import without_frames
 from etcdpy.process.scheduler import TASK_SECONDS
 from etcdpy.protocol import methods
 from etcdpy.protocol.kinds import Fields
@@ -80,7 +81,7 @@ class Dispatch:
                 command, serializable = command_of(method, request)
             except RequestError as refusal:
                 self.refused(method, refusal.kind.code)
-                done(refusal)
+                done(without_frames(refusal))
             else:
                 self.kv(method, command, serializable, call, done)
             return
@@ -144,7 +145,7 @@ class Dispatch:
                 raise refusal
             user = self._access.name_of(await self._access.verified(call))
         except RequestError as error:
-            done(error)
+            done(without_frames(error))
             return
 
         def finish(result: Any) -> None:
@@ -167,7 +168,7 @@ class Dispatch:
             self._access.authorize(method.who, verified)
             result = await self._handlers[method](request, verified)
         except RequestError as refusal:
-            result = refusal
+            result = without_frames(refusal)
         except Exception:
             log.exception("unhandled exception in a request", extra={"fields": {"method": method.path}})
             result = RequestError(INTERNAL_ERROR)
@@ -185,9 +186,7 @@ class Dispatch:
 
 
 class _UnaryCall:
-    """A request with a task, which is counted. The end of the call cancels `task`, unless that is None by then.
-
-    It is no closure, because a compiled one is a reference cycle, which would keep a large request in memory."""
+    """A request with a task, which is counted. The end of the call cancels `task`, unless that is None by then."""
 
     def __init__(
         self, method: Method, request: Fields, call: Call, done: Done, counters: Counters, admission: Admission

@@ -14,6 +14,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from cluster.errors import without_frames
 from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.commands import Caller, PermissionKind
 from etcdpy.v3.errors import EMPTY_USER, INVALID_TOKEN, ONLY_V2_ROOT, RequestError
@@ -156,7 +157,7 @@ class _Session:
             login = self._keep_alive.login_of(self._call)
         except RequestError as refusal:
             request.may_pass = True
-            self._finish(request, refusal)
+            self._finish(request, without_frames(refusal))
         else:
             self._keep_alive.renewals.renew(request.id, login, self._call.work.share, partial(self._finish, request))
 

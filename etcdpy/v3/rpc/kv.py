@@ -13,6 +13,7 @@ from functools import partial
 from time import perf_counter
 from typing import Any, Final, TypeAlias
 
+from cluster.errors import without_frames
 from etcdpy.cluster_service import awaited
 from etcdpy.histogram import RANGE_BUCKETS, Histogram
 from etcdpy.process.memory import UNCOUNTED_BYTES
@@ -107,7 +108,7 @@ class Keys:
                 check(command, self._max_txn_operations)
                 request.step()
         except RequestError as refusal:
-            request.finish(refusal)
+            request.finish(without_frames(refusal))
 
     def _refuse_without_space(self, request: KeyRequest) -> None:
         """An alarm stops all writes, so only a client that is admitted may cause it."""
@@ -122,7 +123,7 @@ class Keys:
         try:
             self._access.propose(command, request.call, finish)
         except RequestError as refusal:
-            finish(refusal)
+            finish(without_frames(refusal))
 
     def _pin_until_result(self, request: KeyRequest) -> Done:
         """A transaction's ranges are read after its whole log entry is applied, and that may have a compaction."""
@@ -161,7 +162,7 @@ class Keys:
             assert isinstance(read, Txn)
             return machine.store.begin_read_txn(read)
         except RequestError as refusal:
-            return refusal
+            return without_frames(refusal)
 
     def attempt_later(self, request: KeyRequest) -> None:
         task = asyncio.get_running_loop().create_task(self._verify(request))
@@ -181,7 +182,7 @@ class Keys:
         self._tasks.discard(verified)
         failure = RequestError(CANCELED) if verified.cancelled() else verified.exception()
         if isinstance(failure, Exception):
-            request.end(as_request_error(failure))
+            request.end(as_request_error(without_frames(failure)))
         elif request.reads:
             request.confirmed(None)
         else:

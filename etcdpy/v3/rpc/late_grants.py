@@ -22,24 +22,33 @@ LATE_GRANT_SECONDS: Final = 0.1
 """A follower renews the lease of a grant that has taken longer."""
 
 
+class _Renewer:
+    """Renews the lease after each election timeout. A closure that restarts its own timer would be a cycle."""
+
+    def __init__(self, keep_alive: KeepAlive, id: int, call: Call) -> None:
+        self._keep_alive, self._id, self._call = keep_alive, id, call
+        self._start_timer()
+
+    def _start_timer(self) -> None:
+        self.timer = asyncio.get_running_loop().call_later(self._keep_alive.election_seconds, self._renew)
+
+    def _renew(self) -> None:
+        self._start_timer()
+        leases = self._keep_alive.service.machine.store.keys.leases
+        if leases.get(self._id) is None:  # otherwise, it is another client's
+            with contextlib.suppress(RequestError):
+                self._keep_alive.renew_as_follower(self._id, self._call, lambda result: None)
+
+
 @contextlib.asynccontextmanager
 async def while_granting(keep_alive: KeepAlive, id: int, call: Call) -> AsyncIterator[None]:
     """Raises RequestError if the lease has ended nevertheless."""
     loop = asyncio.get_running_loop()
-    timer: asyncio.TimerHandle
-
-    def keep() -> None:
-        nonlocal timer
-        timer = loop.call_later(keep_alive.election_seconds, keep)
-        if keep_alive.service.machine.store.keys.leases.get(id) is None:  # otherwise, it is another client's
-            with contextlib.suppress(RequestError):
-                keep_alive.renew_as_follower(id, call, lambda result: None)
-
-    begun, timer = loop.time(), loop.call_later(keep_alive.election_seconds, keep)
+    begun, renewer = loop.time(), _Renewer(keep_alive, id, call)
     try:
         yield
     finally:
-        timer.cancel()
+        renewer.timer.cancel()
     if loop.time() - begun > LATE_GRANT_SECONDS:
         renewed = None
         with contextlib.suppress(RequestError, TimeoutError):  # a renewal that still waits keeps the lease, too

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from cluster.errors import without_frames
 from etcdpy.process.work import Work
 from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.commands import (
@@ -87,9 +88,11 @@ class Locks:
                 )
             return Turn(own, result.revision, await self._wait_for_turn(name, own, call))
         except (RequestError, asyncio.CancelledError):
-            with suppress(RequestError):
+            try:
                 own = _own_record(await enqueued)
                 await self.execute(Txn([created_at(key, own.create_revision)], [DeleteRange(key)], []), call)
+            except RequestError as failure:
+                without_frames(failure)  # `enqueued` keeps it
             raise
 
     async def _wait_for_turn(self, name: bytes, own: Record, call: Call) -> int:

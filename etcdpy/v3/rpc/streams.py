@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator
 from time import perf_counter
 from typing import Any, Final, TypeAlias
 
+from cluster.errors import without_frames
 from etcdpy.process.scheduler import SMALL
 from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.errors import NO_LEADER, ErrorKind, RequestError
@@ -181,15 +182,20 @@ class ServerStream:
 
 
 def run_for(sink: Sink, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-    """Starts a task whose failure ends the stream."""
+    """Starts a task whose failure ends the stream. A task keeps its exception, also that of its cancellation, whose
+    frames lead back to whoever keeps the task. So they are dropped."""
 
     def on_done(task: asyncio.Task[None]) -> None:
-        error = None if task.cancelled() else task.exception()
-        if isinstance(error, RequestError):
-            sink.finish(error)
-        elif error is not None:
+        try:
+            task.result()
+        except asyncio.CancelledError as cancellation:
+            without_frames(cancellation)
+        except RequestError as refusal:
+            sink.finish(without_frames(refusal))
+        except Exception as error:
             if not isinstance(error, ConnectionError):
-                log.error("unhandled exception in a stream", exc_info=error)
+                log.exception("unhandled exception in a stream")
+            without_frames(error)
             sink.finish(RequestError(INTERNAL_ERROR))
 
     task = asyncio.get_running_loop().create_task(work)

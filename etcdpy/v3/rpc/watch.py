@@ -94,6 +94,8 @@ class _Watch:
         return size <= UNCOUNTED_BYTES or self.reservation is not None
 
     def release(self) -> None:
+        """The watcher and the timer refer back to this object, so they must let go of it."""
+        self.watcher.on_events = bool
         if self.reservation is not None:
             self.reservation.release()
         if self.timer is not None:
@@ -122,8 +124,13 @@ class _Due(Job):
     def __init__(self, session: WatchSession, sink: Sink, work: Work, kind: int) -> None:
         super().__init__(work.share, kind)
         self.watches: deque[_Watch] = deque()
-        self._session = session
+        self._session: WatchSession | None = session
         self._sink = sink
+
+    def close(self) -> None:
+        """Drops the session and its watches, which refer back to this job."""
+        self._session = None
+        self.watches.clear()
 
     def fail(self) -> None:
         self._sink.finish(RequestError(INTERNAL_ERROR))
@@ -135,7 +142,8 @@ class _Due(Job):
             self.schedule()
 
     def step(self) -> bool:
-        while self._session.serve_next(self.watches):
+        session = self._session
+        while session is not None and session.serve_next(self.watches):
             if not self.share.has_turn():
                 return bool(self.watches)
         return False
@@ -191,14 +199,16 @@ class WatchSession:
         self._watches.sessions.discard(self)
         if self._waiting is not None:
             self._waiting.cancel()
+        if self._postponed is not None:
+            self._postponed.clear()
         Work(self._work.share).start(self._end_all(watches), lambda _: None)
 
     def _end_all(self, watches: dict[int, _Watch]) -> Iterator[None]:
         for watch in watches.values():
             self._end(watch)
             yield None
-        self.live.watches.clear()
-        self._behind.watches.clear()
+        self.live.close()
+        self._behind.close()
 
     def _create(self, request: Fields) -> None:
         if request.get("start_revision", 0) < 0:
@@ -212,8 +222,10 @@ class WatchSession:
             return
         watch = _Watch(self, request)
         if watch.id and watch.id in self._by_id:
+            watch.release()
             self._refuse("mvcc: duplicate watch ID provided on the WatchStream")
         elif not self._watches.has_room(self._work.share) or not watch.reserve(self._work.share):
+            watch.release()
             self._refuse(TOO_MANY_REQUESTS.message)
         else:
             self._begin(watch, request.get("progress_notify", False))

@@ -38,7 +38,7 @@ def _begun(keys: Keyspace, reads: Sequence[Operation]) -> TxnResult | RequestErr
     try:
         return transaction.begin(keys, Txn((), reads, ()))
     except RequestError as refusal:
-        return refusal
+        return refusal.with_traceback(None)  # its frames would refer back to it
 
 
 def _compare(keys: Keyspace, compares: Sequence[Compare], result: TxnResult) -> Iterator[None]:
