@@ -31,7 +31,7 @@ HOT = {
     "etcdpy/etcd_snapshot": "file kv_hash versions writing",
     "etcdpy/golang": "form json_string path quote",
     "etcdpy/grpc": "call connection head header_repair hpack http2 inbox outbox pings plain_stream",
-    "etcdpy/http": "boundaries direct fast_lane guard request request_line responses stream two_threads wire",
+    "etcdpy/http": "connection direct guard head link output parser request responses stream two_threads wire",
     "etcdpy/login": "credentials policy rate_limit verifier",
     "etcdpy/member": "commands data_hash events state_machine",
     "etcdpy/monitoring": "sources",

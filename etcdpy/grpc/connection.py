@@ -17,7 +17,7 @@ from etcdpy.grpc.outbox import Flusher, Outbox, Stream
 from etcdpy.grpc.pings import BANDWIDTH_PROBE, Keepalive, PingPolicy
 from etcdpy.grpc.plain_stream import PlainStream, Port
 from etcdpy.http.direct import DirectPath
-from etcdpy.http.two_threads import Output
+from etcdpy.http.link import Link
 from etcdpy.process import memory
 from etcdpy.process.record import MAX_AGENT_LENGTH, REFUSALS
 from etcdpy.process.scheduler import Share, Turn
@@ -94,14 +94,14 @@ class Connection:
         limits = shared.limits
         self._shared = shared
         self._port = port
-        self.transport = transport
+        self.transport, self.link = transport, Link(transport)
         self._http2 = Http2(limits.max_streams)
         self._repair = HeaderRepair()
         self._share = Share()
         self._share.connect(transport, self._close_for_memory)
         self._path = None if port.direct is None else DirectPath(port.direct, self._share)
         self._input = Turn(self._share, self._read_input)
-        self._outbox = Outbox(self._share, self._http2, Output(transport), shared.flusher, self._flushed)
+        self._outbox = Outbox(self._share, self._http2, self.link, shared.flusher, self._flushed)
         self._inbox = Inbox(self._outbox, limits.max_message_bytes)
         self._pings = PingPolicy(limits.min_ping_seconds)
         self._keepalive = Keepalive(limits.keepalive_interval, limits.keepalive_timeout, self._ping, self.abort)
@@ -185,7 +185,7 @@ class Connection:
         self._limit_memory()
 
     def _limit_reading(self) -> None:
-        self._share.pause_reading(max(len(self._unread), self._read_ahead) > MAX_READ_AHEAD_BYTES)
+        self.link.pause_reading(max(len(self._unread), self._read_ahead) > MAX_READ_AHEAD_BYTES)
 
     def _limit_memory(self) -> None:
         outbox = self._outbox
@@ -419,7 +419,7 @@ class Connection:
         self.abort()
 
     def abort(self) -> None:
-        self.transport.abort()
+        self.link.abort()
         self._end()
 
     def _end(self) -> None:

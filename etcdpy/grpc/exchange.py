@@ -14,6 +14,7 @@ from etcdpy.http.incoming import Incoming
 from etcdpy.http.request import BadRequest
 from etcdpy.http.responses import Response
 from etcdpy.http.stream import LargeResponse, LongPoll
+from etcdpy.http.websocket import Upgrade
 from etcdpy.process.scheduler import TASK_SECONDS
 from etcdpy.protocol.status import Headers
 
@@ -40,6 +41,7 @@ class Exchange(Incoming):
             if isinstance(answer, (Response, LargeResponse, LongPoll)):
                 stream.reply(answer)
             else:
+                assert not isinstance(answer, Upgrade)
                 stream.is_endless = True
                 stream.begin(200, answer.headers, True)
                 await answer.send(self, stream.framing)

@@ -17,7 +17,8 @@ from time import monotonic
 from typing import Final
 
 from etcdpy.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, Http2
-from etcdpy.http.two_threads import Output, Write, write_all
+from etcdpy.http.link import Link
+from etcdpy.http.two_threads import Write, write_all
 from etcdpy.process.memory import PROGRESS_BYTES
 from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
 from etcdpy.process.work import Work
@@ -62,9 +63,9 @@ class Flusher:
         for outbox in due:
             data = outbox.take()
             if len(due) >= MANY_WRITES and 0 < len(data) < PIECE_BYTES:
-                writes.append((outbox.output, data))
+                writes.append((outbox.link, data))
             elif data:
-                outbox.output.transport.write(data)
+                outbox.link.write(data)
         if writes:
             write_all(writes)
         for outbox in due:
@@ -76,12 +77,10 @@ class Outbox(Job):
     """The sending side of a connection. Its steps make the pieces. `flushed` is called after each write, and is None
     after the last."""
 
-    def __init__(
-        self, share: Share, http2: Http2, output: Output, flusher: Flusher, flushed: Callable[[], None]
-    ) -> None:
+    def __init__(self, share: Share, http2: Http2, link: Link, flusher: Flusher, flushed: Callable[[], None]) -> None:
         super().__init__(share, SMALL, True)
         self.http2 = http2
-        self.output = output
+        self.link = link
         self.flushed: Callable[[], None] | None = flushed
         self.is_writable = True
         self.has_responded = False
@@ -97,7 +96,7 @@ class Outbox(Job):
     def shorten_kernel_queue(self) -> None:
         """Otherwise a renewal's response may wait behind megabytes. Not for plain requests: their clients may pause
         without a limit only if the kernel has taken the response."""
-        raw = self.output.transport.get_extra_info("socket")
+        raw = self.link.transport.get_extra_info("socket")
         if raw is not None and hasattr(socket, "TCP_NOTSENT_LOWAT"):
             with suppress(OSError, ValueError):  # a Unix socket, or a closed one
                 raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, PIECE_BYTES)
@@ -146,7 +145,7 @@ class Outbox(Job):
 
     @property
     def _can_write(self) -> bool:
-        return self.is_writable and not self.output.transport.is_closing()
+        return self.is_writable and not self.link.transport.is_closing()
 
     def take(self) -> bytes:
         """The bytes to write now."""
@@ -197,7 +196,7 @@ class Outbox(Job):
         self._ready.update(flushing)
         self.kind = LARGE if self._ready or self.queued_bytes - before >= PIECE_BYTES // 2 else SMALL
         if self.queued_bytes - before >= PIECE_BYTES:  # a fast reader need not wait for the next iteration
-            self.output.transport.write(self.take())
+            self.link.write(self.take())
         self.flush_soon()
         return False
 

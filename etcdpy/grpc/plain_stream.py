@@ -207,7 +207,7 @@ class PlainStream(Stream):
 
     def _wait(self) -> None:
         super()._wait()
-        self._stall = self._stall or StallTimer(self._outbox.output.transport, self.abort, self.work, self._progress)
+        self._stall = self._stall or StallTimer(self._outbox.link.transport, self.abort, self.work, self._progress)
 
     def _progress(self) -> float:
         """While its window has room, a stream only waits for the others, or for the member."""

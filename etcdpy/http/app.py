@@ -1,4 +1,4 @@
-"""Finds the handler of each request and sends its response with aiohttp's low-level server. HTTP/2 uses `App.answer`.
+"""Finds the handler of each request that has a task, in any version of HTTP.
 
 The rules are those of Go's ServeMux and of etcd 3.4's embed/serve.go. All responses have CORS headers, and OPTIONS
 always gets status 200. Paths that are not clean are redirected. A handler is found by the exact path, or by the longest
@@ -7,14 +7,10 @@ prefix that ends with a slash. Then the method must be allowed.
 
 from __future__ import annotations
 
-import logging
 from http import HTTPMethod
 from typing import NamedTuple
 
-from aiohttp import web
-
 from etcdpy.golang.path import BadTarget, Target, clean_path, parse_target
-from etcdpy.http.connection import Exchange, Sent
 from etcdpy.http.guard import FOREIGN_ORIGIN, Guard
 from etcdpy.http.incoming import Incoming
 from etcdpy.http.request import BadRequest, Handler, Request
@@ -26,13 +22,11 @@ from etcdpy.http.responses import (
     redirect_response,
     too_many_logins,
 )
-from etcdpy.http.stream import LargeResponse, Stream
-from etcdpy.http.websocket import WebSocketHandler, wants_websocket
-from etcdpy.http.wire import cors_headers, encode, encode_stream_head, ends_with_connection, http_date
+from etcdpy.http.stream import Stream
+from etcdpy.http.websocket import INVALID_HANDSHAKE, Upgrade, WebSocketHandler, wants_websocket
+from etcdpy.http.wire import cors_headers, http_date
 from etcdpy.login.passwords import Busy
 from etcdpy.process.record import MAX_AGENT_LENGTH
-
-log = logging.getLogger(__name__)
 
 
 class Route(NamedTuple):
@@ -66,45 +60,14 @@ class App:
         self.cors_without_origin = cors_headers("*") if "*" in self._origins else ""
         self.date = http_date
 
-    async def serve(self, request: web.BaseRequest) -> web.StreamResponse:
-        """The handler for aiohttp."""
-        exchange = Exchange(request)
-        try:
-            return await self._serve(request, exchange)
-        except BadRequest as refusal:
-            exchange.write(refusal.answer)
-            return Sent(keep_alive=False)
-        except ConnectionError as reason:  # the client has disconnected, or reads too slowly
-            log.debug("connection ended", extra={"fields": {"reason": str(reason)}})
-            exchange.abort()
-            return Sent(keep_alive=False)
-        finally:
-            exchange.work.end()
-
-    async def _serve(self, request: web.BaseRequest, exchange: Exchange) -> web.StreamResponse:
-        exchange.validate_head()
-        if wants_websocket(request):
-            target = _target_of(exchange)
-            route = self._route(exchange, target.path)
-            if route is not None and route.websocket is not None:
-                refusal = self._refusal(exchange, "POST", route)  # browsers apply no CORS to websockets
-                if refusal is not None:
-                    return await self._send(exchange, refusal, self._cors(exchange, route))
-                return await route.websocket.run(request, self._request(exchange, target), exchange)
-        answer, cors = await self.answer(exchange)
-        if isinstance(answer, Response):
-            return await self._send(exchange, answer, cors)
-        framing = exchange.framing._replace(cors=cors)
-        if not isinstance(answer, LargeResponse):
-            exchange.stream_begins()
-        exchange.write(encode_stream_head(200, answer.headers, self.date(), framing))
-        is_complete = await answer.send(exchange, framing)
-        await exchange.drained()
-        return Sent(is_complete and framing.keep_alive and framing.version == 1)
-
-    async def answer(self, incoming: Incoming) -> tuple[Response | Stream, str]:
+    async def answer(self, incoming: Incoming) -> tuple[Response | Stream | Upgrade, str]:
         """The response and its CORS headers. Raises `BadRequest`."""
         target = _target_of(incoming)
+        if wants_websocket(incoming) and (route := self._route(incoming, target.path)) and route.websocket:
+            refusal = self._refusal(incoming, "POST", route)  # browsers apply no CORS to websockets
+            if refusal is None and not incoming.can_upgrade:
+                raise BadRequest(INVALID_HANDSHAKE)
+            return refusal or Upgrade(route.websocket, self._request(incoming, target)), self._cors(incoming, route)
         if incoming.headers.get("Expect") and not incoming.continue_is_due:
             return Response(417, "", close=True), ""
         if target.path == "*" and incoming.method == "OPTIONS":
@@ -177,14 +140,6 @@ class App:
             incoming.stream_begins,
             incoming.next_piece if incoming.is_duplex else None,
         )
-
-    async def _send(self, exchange: Exchange, response: Response, cors: str) -> web.StreamResponse:
-        framing = exchange.framing._replace(cors=cors)
-        if response.close or ends_with_connection(len(response.body), framing):
-            framing = framing._replace(keep_alive=False)
-        exchange.write(encode(response, self.date(), framing))
-        await exchange.drained()
-        return Sent(framing.keep_alive)
 
 
 def _target_of(incoming: Incoming) -> Target:

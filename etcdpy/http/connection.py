@@ -1,408 +1,451 @@
-"""aiohttp's connection, with the behaviour of Go's net/http server.
+"""One connection of HTTP/1.x: takes its requests in order, and answers each before it begins the next.
 
-It has the responses to invalid requests, the deadline for a head, and flow control. It knows nothing about etcd.
+So a pipelined request sees the effects of the earlier ones, as in Go. A simple request (`direct.py`) that has arrived
+whole is answered in `data_received`, without a task. Any other gets a task (`exchange.py`), which takes the body from
+here when it has room for it. All unparsed input is in one buffer, whose size alone decides whether the socket is read.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import logging
-from collections.abc import Awaitable, Callable
-from typing import Any, cast
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final, cast
 
-from aiohttp import web
-from aiohttp.abc import AbstractStreamWriter
-
-from cluster.errors import without_frames
-from etcdpy.http.boundaries import MAX_HEADERS, NO_BODY, Body, Head
-from etcdpy.http.fast_lane import FastLane
-from etcdpy.http.incoming import Incoming
+from etcdpy.http import head as heads
+from etcdpy.http.direct import Answer, DirectPath, DirectRoutes
+from etcdpy.http.head import Head
+from etcdpy.http.linger import LingerTimer
+from etcdpy.http.link import Link
+from etcdpy.http.output import Batch, Output
+from etcdpy.http.parser import RequestParser, WholeRequests, likely_end_of_chunks
 from etcdpy.http.request import BadRequest
-from etcdpy.http.request_line import MAX_PARSED_LINE_BYTES, rewrite
-from etcdpy.http.stalls import StallTimer
-from etcdpy.http.stream import MAX_WRITE_BYTES
-from etcdpy.http.wire import Framing, bare_error
-from etcdpy.process.memory import UNSENT_BYTES
+from etcdpy.http.responses import Response
+from etcdpy.http.stream import LargeResponse, LongPoll
+from etcdpy.http.wire import Framing, encode, encode_stream_head, ends_with_connection
 from etcdpy.process.record import REFUSALS
-from etcdpy.process.scheduler import LARGE, TASK_SECONDS, Share, Turn
+from etcdpy.process.scheduler import LIVE, Share, Turn
 from etcdpy.process.work import Work
 
-log = logging.getLogger(__name__)
-
-HEAD_SECONDS = 10.0
-IDLE_SECONDS = 3600.0
-LINGER_SECONDS = 0.5
-MAX_READ_AHEAD_BYTES = 64 << 10
-FRAMES_AT_ONCE_BYTES = 8 << 10
+BODY_SECONDS = 1.0
+"""A simple request whose body takes longer gets a task, which has the limits for slow bodies."""
+MAX_SIMPLE_HEAD_BYTES: Final = 8 << 10
+MAX_BUFFERED_BYTES: Final = 128 << 10
 
 
-class Sent(web.StreamResponse):
-    """Tells aiohttp that the handler has already written its response."""
+class Port:
+    """What the connections of a port have in common. Create it in the running event loop.
 
-    def __init__(self, keep_alive: bool) -> None:
-        super().__init__()
-        self._keeps_alive = keep_alive
+    `in_task` starts the task of a request. Without `direct`, every request gets one."""
 
-    @property
-    def keep_alive(self) -> bool | None:
-        return self._keeps_alive
-
-    async def prepare(self, request: web.BaseRequest) -> AbstractStreamWriter | None:
-        """Called by aiohttp when the handler has returned."""
-        if self._keeps_alive:
-            connection_of(request).request_ends()
-        return None
-
-    async def write_eof(self, data: bytes = b"") -> None:
-        """Does nothing, because everything is written."""
-
-
-def connection_of(request: web.BaseRequest) -> Connection:
-    assert isinstance(request.protocol, Connection)
-    return request.protocol
+    def __init__(
+        self,
+        in_task: Callable[[Connection, RequestParser], asyncio.Task[None]],
+        direct: DirectRoutes | None,
+        date: Callable[[], str],
+        cors: str,
+        is_for_clients: bool,
+    ) -> None:
+        self.in_task, self.direct, self.date, self.is_for_clients = in_task, direct, date, is_for_clients
+        self.keeping = [Framing(version, True, cors=cors) for version in (0, 1)]
+        self.closing = [Framing(version, False, cors=cors) for version in (0, 1)]
+        self.connections: set[Connection] = set()
+        self.batch = Batch()
+        self.whole = WholeRequests()
+        self.is_stopping = False
+        self.spared: tuple[str, ...] = ()
+        """A connection whose last request has such a target stays open during the stop."""
 
 
-class Exchange(Incoming):
-    """One request, and methods to write the response."""
+class Connection:
+    """Has the methods of `asyncio.Protocol`, but does not inherit from it: that would make the compiled class slower.
 
-    def __init__(self, request: web.BaseRequest) -> None:
-        self._request = request
-        self.transport = request.transport
-        self.headers = request.headers
-        self.method, self.target = connection_of(request).line or (request.method, request.raw_path)
-        self.work = Work(connection_of(request).share)
-        self.content_length = request.content_length
-        self._draining = asyncio.Lock()
-        self._pieces: list[memoryview] = []
+    `work` and `framing` are those of the latest request. `on_change` is for its task: it is called when more input has
+    come, and when the output is no longer congested."""
 
-    def validate_head(self) -> None:
-        if self._request.version not in ((1, 0), (1, 1)):
-            raise BadRequest("505 HTTP Version Not Supported")
-        super().validate_head()
-        if self._request.version == (1, 0):
-            self.continue_is_due = False
-        elif "Host" not in self.headers:
-            raise BadRequest("400 Bad Request: missing required Host header")
+    def __init__(self, port: Port) -> None:
+        self._port = port
+        self.share = Share()
+        self.link: Link
+        self.output: Output
+        self.work = Work(self.share)
+        self.framing = port.keeping[1]
+        self.on_change: Callable[[], object] = bool
+        self.has_all_input = False  # the client has closed its sending side
+        self._path = None if port.direct is None else DirectPath(port.direct, self.share)
+        self._turn = Turn(self.share, self._take_turn)
+        self._buffer = b""
+        self._head: Head | None = None  # an incomplete one
+        self._request: RequestParser | None = None  # one whose body is incomplete
+        self._task: asyncio.Task[None] | None = None
+        self._poll: LongPoll | None = None  # its head is sent, and its body is not
+        self._timer: asyncio.TimerHandle | LingerTimer | None = None  # for input that is due
+        self._is_answering = False  # the response is not complete yet
+        self._is_running = False  # `_run` is on the stack
+        self._is_upgraded = self._is_spared = self._is_closing = self._is_refused = False
 
-    @property
-    def framing(self) -> Framing:
-        """While a client waits for `100 Continue`, it may or may not send the body. So the beginning of the next
-        request is unknown, and the connection must be closed."""
-        request = self._request
-        ends = connection_of(request).must_end or (self.continue_is_due and request.body_exists)
-        return Framing(request.version.minor, request.keep_alive and not ends, self.method == "HEAD")
-
-    async def make_room(self, size: int, limit: int) -> int:
-        if not self.content_length and not size:  # most chunked bodies are small
-            return MAX_READ_AHEAD_BYTES
-        await self.work.room_for_request(self.content_length or limit)
-        return limit
-
-    async def next_piece(self) -> bytes:
-        if self.continue_is_due:
-            self.continue_is_due = False
-            self.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        if self._request.transport is None:  # aiohttp raises a RuntimeError if the client left before the handler ran
-            raise ConnectionResetError("client disconnected")
-        try:
-            return await self._request.content.readany()
-        except web.RequestPayloadError as error:  # aiohttp keeps these exceptions
-            without_frames(error)
-            raise BadRequest() from None
-        except ConnectionError as error:
-            raise ConnectionResetError(str(without_frames(error))) from None
-
-    def write(self, data: bytes) -> None:
-        if self._pieces or len(data) > MAX_WRITE_BYTES:
-            if not self._pieces:  # the task ends with the last piece, or with the connection
-                asyncio.gather(self.drained(), return_exceptions=True)
-            self._pieces += [memoryview(data)[at : at + UNSENT_BYTES] for at in range(0, len(data), UNSENT_BYTES)]
-        else:
-            self._write_now(data)
-
-    def _write_now(self, data: bytes | memoryview) -> None:
-        transport = self.transport  # an attribute, to be fast: one event may go to thousands of clients
-        if transport is not None and not transport.is_closing():
-            self.work.share.bytes_out += len(data)
-            transport.write(data)
-
-    @property
-    def is_congested(self) -> bool:
-        return bool(self._pieces or (self.transport and self.transport.get_write_buffer_size() > UNSENT_BYTES))
-
-    async def drained(self) -> None:
-        """Writes the pieces, and waits until the write buffer is small. A client that stalls is disconnected.
-
-        A timeout around `drain` would not work: after one cancellation, aiohttp cancels each further call."""
-        if self.transport is not None and self.is_congested:
-            async with self._draining:  # both sides of a websocket may wait
-                timer = StallTimer(self.transport, self.abort, self.work, lambda: len(self._pieces))
-                try:
-                    await self._request.writer.drain()
-                    while self._pieces:
-                        await self.work.in_turn(lambda: self._write_now(self._pieces.pop(0)), LARGE)
-                        await self._request.writer.drain()
-                except ConnectionError as error:  # a future in aiohttp's frame keeps it
-                    raise without_frames(error) from None
-                finally:
-                    timer.cancel()
-
-    def stream_begins(self) -> None:
-        connection_of(self._request).stream_begins()
-
-    def abort(self) -> None:
-        if self.transport is not None:
-            self.transport.abort()
-
-
-class Connection(web.RequestHandler):
-    """One connection of a `Server`.
-
-    aiohttp gets one request at a time: first the complete head, then the pieces of the body. Later requests wait until
-    this one is answered. So a request line that the parser would refuse can be replaced, and a part of a body can never
-    look like a request line.
-    """
-
-    def __init__(self, server: Server, lane: FastLane | None, **kwargs: Any) -> None:
-        super().__init__(server, **kwargs)
-        self.share = Share() if lane is None else lane.share
-        self._turn = Turn(self.share, self._feed)
-        self._lane, self._server = lane, server
-        self._has_answered = False
-        self._received = bytearray()
-        self._has_ended = False  # the client has closed its sending side
-        self._head = Head()
-        self._head_deadline: asyncio.TimerHandle | None = None
-        self.line: tuple[str, str] | None = None  # the original method and target, if they were replaced for the parser
-        self._body = NO_BODY
-        self._is_answering = False
-        self.is_stream = False
-        self._is_websocket = self._is_spared = False
+    # What the event loop calls.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.share.connect(cast(asyncio.Transport, transport), self.force_close, self._server.is_for_clients)
-        super().connection_made(transport)
-
-    async def start(self) -> None:
-        """The task of the connection. If it ended as cancelled, it would keep aiohttp's frame, which refers to it."""
-        with contextlib.suppress(asyncio.CancelledError):
-            await super().start()
+        self.link = Link(cast(asyncio.Transport, transport))  # uvloop's class is not a subclass of it
+        self.output = Output(self.share, self.link, self._port.batch, self._output_has_room)
+        self._port.connections.add(self)
+        self.share.connect(self.link.transport, self.abort, self._port.is_for_clients)
 
     def data_received(self, data: bytes) -> None:
-        if data:
-            self.share.bytes_in += len(data)
-            self._received += data
-            self._feed()
-        else:  # aiohttp asks to continue with its buffered data
-            super().data_received(data)
-
-    def _feed(self) -> None:
-        """Passes received data to aiohttp, as far as possible now."""
-        if self._is_websocket:
-            self._feed_frames()
+        self.share.bytes_in += len(data)
+        if self._is_closing or not (self.framing.keep_alive or self._request is not None or self._is_upgraded):
             return
-        try:
-            self._feed_body()
-            if self._received and self._body.is_complete and not self._is_answering:
-                self._begin_request()
-        except BadRequest as refusal:
-            REFUSALS["protocol"] += 1
-            if self.transport is not None:
-                self.transport.write(refusal.answer)
-            self.force_close()
-        self.share.memory.unparsed.update(self.share, len(self._received))
-        self.share.pause_reading(self._is_busy and len(self._received) > MAX_READ_AHEAD_BYTES)
-        if self._has_ended and not self._is_busy:
-            self.close()
+        self._buffer = self._buffer + data if self._buffer else data
+        if self._is_answering:
+            self._limit_input()
+            self.on_change()
+        else:
+            self._run()
 
-    def _feed_frames(self) -> None:
-        """aiohttp pauses and resumes the transport, too, when its messages wait."""
-        while self._received and not self._turn.is_queued and self.share.has_turn():
-            super().data_received(self._take(FRAMES_AT_ONCE_BYTES))
-        if self._received:
-            self._turn.schedule()
-        if self.transport is None or self.transport.is_closing():
-            return
-        if len(self._received) > MAX_READ_AHEAD_BYTES:
-            self.transport.pause_reading()
-        elif not self._reading_paused:
-            self.transport.resume_reading()
+    def pause_writing(self) -> None:
+        self.output.pause(self.work)
 
-    @property
-    def _is_busy(self) -> bool:
-        return self._is_answering or self._turn.is_queued
+    def resume_writing(self) -> None:
+        self.output.resume()
 
-    def _begin_request(self) -> None:
-        if self._turn.is_queued or not self.share.has_turn():
-            self._turn.schedule()
-        elif self._feed_head():
-            self.share.count_request()
-            self.share.charge(TASK_SECONDS)
-            self._feed_body()
-
-    def _feed_head(self) -> bool:
-        """Returns False if the head is incomplete, or for the fast lane."""
-        if self._received[0] in b"\r\n":  # empty lines before a request are ignored
-            self._received = self._received.lstrip(b"\r\n")
-        end = self._head.end(self._received) if self._received else 0
-        if not end:
-            if self._head_deadline is None:
-                self._head_deadline = asyncio.get_running_loop().call_later(HEAD_SECONDS, self._head_is_late)
-            return False
-        self._cancel_head_deadline()
-        if self._has_answered and self._hands_back(end):
-            return False
-        head, self.line = rewrite(self._take(end))
-        self._head = Head()
-        self._body = Body(head)
-        self._is_answering = True
-        self.is_stream, self._is_spared = False, head.startswith(self._server.spared)
-        super().data_received(head)
-        return True
-
-    def _hands_back(self, head_bytes: int) -> bool:
-        """The fast lane would not learn that the connection ends, or that its client must read first."""
-        lane, transport = self._lane, self.transport
-        if lane is None or transport is None or transport.is_closing() or self._has_ended or self.writing_paused:
-            return False
-        if self._close or lane.find(bytes(self._received[:head_bytes]), head_bytes - 4) is None:
-            return False
-        data, self.transport = bytes(self._received), None
-        self._leave(None)
-        transport.resume_reading()
-        lane.take_back(data)
-        return True
-
-    def _feed_body(self) -> None:
-        size = self._body.take(self._received)
-        if size:
-            super().data_received(self._take(size))
-
-    def _take(self, size: int) -> bytes:
-        taken = bytes(self._received[:size])
-        del self._received[:size]
-        return taken
-
-    def eof_received(self) -> bool:  # type: ignore[override]  # asyncio uses the result; aiohttp returns None
-        """The client has closed its sending side, but may wait for responses. Then the connection stays open until the
-        last one. (This is impossible with asyncio's TLS.)"""
-        self._has_ended = True
+    def eof_received(self) -> bool:
+        """The client sends no more, but may wait for responses. Then the connection is closed after the last one.
+        asyncio's TLS has no half-closed connections."""
+        self.has_all_input = True
         self.share.hang_up()
-        return self.has_finite_request and self.ssl_context is None
-
-    @property
-    def has_finite_request(self) -> bool:
-        if self._is_websocket or self.transport is None or self.transport.is_closing():  # TLS may close for seconds
+        self._port.batch.flush()
+        if self.share.has_tls or self._is_closing:
             return False
-        return self._turn.is_queued or (self._is_answering and not self.is_stream)
+        self.on_change()
+        self.limit_endless_response()
+        self._run()
+        return True
 
-    @property
-    def must_end(self) -> bool:
-        return self._server.is_stopping and not (self._is_spared or self._is_websocket)  # it has its own Close
-
-    def force_close(self) -> None:
-        if self._received:  # after `_hands_back`, the share's bytes are no longer ours
-            self._received.clear()
-            self.share.memory.unparsed.update(self.share, 0)
-        super().force_close()
-
-    def connection_lost(self, exc: BaseException | None) -> None:
-        self._leave(exc)
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._is_closing = True
+        self._port.connections.discard(self)
+        self._cancel_request()
+        self._drop_input()
+        self._stop_timer()
+        self._turn.close()
+        self.output.close()
         self.share.disconnect()
 
-    def _leave(self, exc: BaseException | None) -> None:
-        self._cancel_head_deadline()
-        self._turn.close()
-        super().connection_lost(exc)
-        while self._messages:  # aiohttp keeps the requests that it has not begun, and they refer to the connection
-            if error := getattr(self._messages.pop()[0], "exc", None):
-                without_frames(error)
+    # Beginning the requests in the buffer.
 
-    def stream_begins(self) -> None:
-        """From now on, a client that closes its sending side counts as disconnected, because a stream has no end."""
-        self.is_stream = True
-        if self._has_ended:
-            asyncio.get_running_loop().call_soon(self._close_stream)  # after the data that is there already
+    def _run(self) -> None:
+        """Goes on until a request is incomplete or must wait. Closes the connection if no other can come."""
+        if self._is_running or self._is_closing:
+            return
+        self._is_running, before = True, self.share.records.switch(self.share)
+        try:
+            while self._buffer and self._may_go_on():
+                if not self.share.has_turn():
+                    self._turn.schedule()
+                elif not self._step():
+                    break
+        finally:
+            self._is_running = False
+            self.share.records.switch(before)
+        if (self.has_all_input or not self.framing.keep_alive or self._request is not None) and self._may_go_on():
+            self._end_or_linger()
+        self._limit_input()
 
-    def websocket_begins(self) -> None:
-        """From now on, aiohttp gets all bytes."""
-        self._is_websocket = True
-        self.stream_begins()
-        self.share.memory.unparsed.update(self.share, 0)
-        self._feed_frames()
+    def _may_go_on(self) -> bool:
+        """A client that doesn't read gets no new responses. But a request that has begun has a deadline."""
+        if self._is_answering or self._turn.is_queued or self.output.has_queue or self._is_closing:
+            return False
+        return self.output.is_writable or self._head is not None
 
-    def _close_stream(self) -> None:
-        if self.is_stream:
-            self.force_close()
+    def _take_turn(self) -> bool:
+        self._run()
+        return False
 
-    async def shutdown(self, timeout: float | None = None) -> None:  # noqa: ASYNC109  # aiohttp's signature
-        """Waits only if a response is being sent. aiohttp would also wait for an idle connection."""
-        self.close()
-        await super().shutdown(timeout)
+    def _step(self) -> bool:
+        """Returns False if it needs more input."""
+        try:
+            if self._request is not None:
+                self._skip_body()
+                return True
+            if self._head is None and self._path is not None:
+                buffer = self._buffer
+                blank_line = buffer.find(b"\r\n\r\n")
+                if 0 < blank_line <= MAX_SIMPLE_HEAD_BYTES:
+                    line_end = buffer.find(b"\r\n")
+                    answer = self._path.find(buffer[:line_end], buffer[line_end:blank_line])
+                    if answer is not None:
+                        return self._begin_simple(self._path, answer, int(buffer[line_end - 1] != 48), blank_line + 4)
+            return self._collect_head()
+        except BadRequest as refusal:
+            REFUSALS["protocol"] += 1
+            self.refuse(refusal.answer)
+            return False
 
-    def close_after_response(self) -> None:
-        self.close()
-        if not self._is_answering:
-            self.force_close()
+    def _begin_simple(self, path: DirectPath, answer: Answer, version: int, body_begin: int) -> bool:
+        buffer, headers, port = self._buffer, path.headers, self._port
+        end = likely_end_of_chunks(buffer, body_begin) if headers.is_chunked else body_begin + headers.content_length
+        if headers.is_chunked and (end or len(buffer)) - body_begin > path.max_body_bytes:
+            return self._collect_head()
+        if end > len(buffer) or (not end and port.whole.may_go_on(buffer)):
+            if self._timer is None:
+                self._timer = asyncio.get_running_loop().call_later(BODY_SECONDS, self._body_is_slow)
+            return False
+        body = port.whole.body(buffer[:end])
+        if body is None:
+            return self._collect_head()
+        self._stop_timer()
+        self._buffer, self.framing, self._is_spared = buffer[end:], port.keeping[version], False
+        if headers.closes or not (version or headers.keeps_alive):
+            self._buffer, self.framing = b"", port.closing[version]
+        self._begin()
+        answer(body, path.credentials, self.work, self.reply)
+        return True
 
-    def request_ends(self) -> None:
-        """The response is written, and the connection stays open."""
-        self._is_answering, self._has_answered = False, True
-        self._feed()
+    def _body_is_slow(self) -> None:
+        self._timer, self._head = None, Head()
+        self._run()
+
+    def _collect_head(self) -> bool:
+        head = self._head
+        if head is None:
+            head = self._head = Head()
+            self._stop_timer()
+        rest = head.add(self._buffer)
+        self._buffer = rest or b""
+        if rest is None:
+            if self._timer is None:
+                self._timer = asyncio.get_running_loop().call_later(heads.HEAD_SECONDS, self._head_is_late)
+            return False
+        self._head = None
+        self._stop_timer()
+        request = RequestParser(bytes(head.data))
+        self._request = None if request.is_complete else request
+        self.framing = Framing(request.version, request.keeps_alive, request.method == "HEAD")
+        self._is_spared = request.method == "POST" and request.target.startswith(self._port.spared)
+        self._begin()
+        self._task = self._port.in_task(self, request)
+        return True
 
     def _head_is_late(self) -> None:
         REFUSALS["stalled"] += 1
-        self.force_close()
+        self.close()
 
-    def _cancel_head_deadline(self) -> None:
-        if self._head_deadline is not None:
-            self._head_deadline.cancel()
-            self._head_deadline = None
+    def _begin(self) -> None:
+        self._is_answering = True
+        self.share.count_request()
+        self.work = Work(self.share)
 
-    def handle_error(
-        self,
-        request: web.BaseRequest,
-        status: int = 500,
-        exc: BaseException | None = None,
-        message: str | None = None,
-    ) -> web.StreamResponse:
-        """Answers unparsable requests and internal errors, without details."""
-        if status == 500:
-            log.error("unhandled exception in a request", exc_info=exc)
-            answer = bare_error("500 Internal Server Error")
+    # The input of the request that has begun.
+
+    @property
+    def has_whole_body(self) -> bool:
+        return self._request is None
+
+    @property
+    def has_input(self) -> bool:
+        return bool(self._buffer)
+
+    def take_body(self) -> bytes:
+        """Parses some of what has come. The result may be empty. Raises BadRequest."""
+        request = self._request
+        if request is None or not self._buffer:
+            return b""
+        piece, used = request.parse_body(self._buffer)
+        self._buffer = self._buffer[used:]
+        if request.is_complete:
+            self._request = None
+        self._limit_input()
+        return piece
+
+    def _skip_body(self) -> None:
+        """Its request has its response already, so an error gets no second one."""
+        try:
+            self.take_body()
+        except BadRequest:
+            self.refuse(b"")
+        if self._request is None:
+            self._stop_timer()
+            self._buffer = self._buffer if self.framing.keep_alive else b""
+
+    def upgrade(self) -> None:
+        """From now on, the task takes all input with `take_input`, and the connection ends with the task."""
+        self._is_upgraded = True
+        self.framing = self._port.closing[1]
+
+    def take_input(self, size: int) -> bytes:
+        taken, self._buffer = self._buffer[:size], self._buffer[size:]
+        self._limit_input()
+        return taken
+
+    def _limit_input(self) -> None:
+        """Input that waits for the member has the limit of the buffer. Input that may wait for ever also counts in the
+        member's limit: an incomplete head, and requests behind an endless response."""
+        size = len(self._buffer)
+        self.link.pause_reading(size > MAX_BUFFERED_BYTES)
+        if self._head is not None:
+            size += len(self._head.data)
+        elif not (self._is_answering and self.work.is_endless) or self._is_upgraded:
+            size = 0
+        if size != self.share.held_bytes:
+            self.share.memory.unparsed.update(self.share, size)
+
+    def _drop_input(self) -> None:
+        self._buffer, self._head = b"", None
+        self._limit_input()
+
+    # The response.
+
+    def reply(self, answer: object) -> None:
+        """Takes a `Response`, a `LargeResponse` or a `LongPoll`."""
+        if self._is_closing or not self._is_answering or self.link.transport.is_closing():
+            if isinstance(answer, LongPoll):
+                answer.close()
+            return
+        self._task, self.on_change = None, bool
+        if type(answer) is Response:
+            if answer.close or self._must_end() or ends_with_connection(len(answer.body), self.framing):
+                self._end_after_response()
+            self.output.write(encode(answer, self._port.date(), self.framing))
+            self.finish()
+        elif isinstance(answer, LargeResponse):
+            self.begin_stream(answer.headers)
+            self.output.send(answer.chunks(self.framing))
+            self.finish()
+        elif isinstance(answer, LongPoll):
+            self.begin_stream(answer.headers)
+            self._poll, self.work.is_endless = answer, True
+            answer.wait(self.framing, self._finish_poll)
+            self.limit_endless_response()
+
+    def begin_stream(self, headers: str) -> None:
+        """Writes the head of a response whose body follows in pieces. In HTTP/1.0, only closing can end such a body."""
+        if self._must_end() or not self.framing.version:
+            self._end_after_response()
+        self.output.write(encode_stream_head(200, headers, self._port.date(), self.framing))
+
+    def _must_end(self) -> bool:
+        return self._port.is_stopping and not (self._is_spared and self._port.spared)
+
+    def _end_after_response(self) -> None:
+        self.framing = self.framing._replace(keep_alive=False)
+
+    def _finish_poll(self, rest: bytes, is_complete: bool) -> None:
+        if self._poll is None:
+            return
+        self.output.write(rest)
+        self._close_poll()
+        if not is_complete:
+            self._end_after_response()
+        if self._buffer or self.has_all_input or not self.framing.keep_alive:
+            self._turn.schedule()  # the next request must not run in the middle of a change
+        self.finish()
+
+    def finish(self, keep_alive: bool = True) -> None:
+        """The output has the whole response. The request keeps its memory until the last piece of it is made."""
+        self._task, self.on_change, self._is_answering = None, bool, False
+        self.work.is_endless = False
+        if not keep_alive:
+            self._end_after_response()
+        if not self.framing.keep_alive and self._request is None:
+            self._buffer = b""
+        if not self.output.has_queue:
+            self.work.end()
+        if self._buffer or self.has_all_input or not self.framing.keep_alive or self._request is not None:
+            self._run()
+
+    def refuse(self, answer: bytes) -> None:
+        """Ends the connection with these bytes, because the beginning of its next request is unknown."""
+        self._drop_input()
+        self._stop_timer()
+        self._request, self._is_refused = None, True
+        if answer:
+            self.output.write(answer)
+        self.finish(keep_alive=False)
+
+    def _output_has_room(self) -> None:
+        if self._is_answering:
+            self.on_change()
         else:
-            log.debug("unreadable request", exc_info=exc)
-            reason = ": missing required Host header" if "Missing 'Host'" in str(exc or message) else ""
-            answer = bare_error(f"400 Bad Request{reason}")
-        if exc is not None:
-            without_frames(exc)
-        Exchange(request).write(answer)
-        return Sent(keep_alive=False)
+            self.work.end()
+            self._run()
 
+    def limit_endless_response(self) -> None:
+        """Call it when the work has become endless. Only a write would show whether a half-closed client is still
+        there, and there may never be one. So it counts as gone, after the events that are on their way to it."""
+        if self._is_answering and self.work.is_endless:
+            self._limit_input()
+            if self.has_all_input:
+                behind_events = Turn(self.share, self._end_endless_response)
+                behind_events.kind, behind_events.is_of_socket = LIVE, False
+                behind_events.schedule()
 
-class Server(web.Server):
-    """Creates a `Connection` for each client."""
+    def _end_endless_response(self) -> None:
+        if self._is_answering and self.work.is_endless and not self._is_closing:
+            self._cancel_request()
+            self.finish(keep_alive=False)
 
-    def __init__(
-        self, handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]], clients: bool = True
-    ) -> None:
-        """The handler is cancelled when its client disconnects. With `clients`, the connections count as clients."""
-        self.is_for_clients, self.is_stopping = clients, False
-        self.spared: tuple[bytes, ...] = ()
-        """A connection whose last request begins like this stays open during the stop."""
-        super().__init__(handler, handler_cancellation=True)
+    def _cancel_request(self) -> None:
+        task, self._task, self.on_change = self._task, None, bool
+        if task is not None:
+            task.cancel()
+        self._close_poll()
+        self.work.end()
 
-    def __call__(self, lane: FastLane | None = None) -> web.RequestHandler:
-        return Connection(
-            self,
-            lane,
-            loop=asyncio.get_running_loop(),
-            keepalive_timeout=IDLE_SECONDS,
-            lingering_time=LINGER_SECONDS,
-            max_line_size=MAX_PARSED_LINE_BYTES,
-            max_field_size=MAX_PARSED_LINE_BYTES,
-            max_headers=MAX_HEADERS,
-            auto_decompress=False,
-            access_log=None,
-        )
+    def _close_poll(self) -> None:
+        if self._poll is not None:
+            self._port.batch.close_soon(self._poll)
+            self._poll = None
+
+    # The end.
+
+    @property
+    def is_open(self) -> bool:
+        return not self._is_closing
+
+    @property
+    def has_finite_request(self) -> bool:
+        """Whether a request has begun to arrive, or is being answered, and will end by itself."""
+        if self._is_closing:
+            return False
+        if self._is_answering:
+            return not self.work.is_endless
+        return self.output.has_queue or (bool(self._buffer) and self._request is None)
+
+    def close_if_idle(self) -> None:
+        """For the stop. Any other connection closes after its response, unless that is endless, or it is spared."""
+        is_spared = not self._must_end()
+        if self._poll is not None or not (self._is_answering or self.has_finite_request or is_spared):
+            self.close()
+        elif not is_spared and (self._is_answering or self.output.has_queue):
+            self._end_after_response()
+
+    def _end_or_linger(self) -> None:
+        """The response is out. A client that still sends would lose it to a reset (`linger.py`). Without TLS, it can be
+        told that no more will come. With TLS, only closing tells that, and a refusal has no other end."""
+        may_send = self._request is not None or (self._is_refused and not self.share.has_tls)
+        if self.has_all_input or not may_send:
+            self.close()
+        elif self._timer is None:
+            self._timer = LingerTimer(self.share, self.close)
+            self._port.batch.flush()
+            if not (self.framing.keep_alive or self.share.has_tls or self.link.transport.is_closing()):
+                with suppress(OSError):
+                    self.link.transport.write_eof()
+
+    def close(self) -> None:
+        """Closes the connection after what is written."""
+        self._is_closing = True
+        self._port.batch.flush()
+        self.link.transport.close()
+
+    def abort(self) -> None:
+        self._is_closing = True
+        self._close_poll()
+        self._port.batch.flush()
+        self.link.abort()
+
+    def _stop_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None

@@ -96,6 +96,7 @@ class DirectPath:
     def __init__(self, routes: DirectRoutes, share: Share) -> None:
         self.headers: _Headers
         self.credentials = NO_CREDENTIALS
+        self.max_body_bytes = routes.max_body_bytes
         self._routes = routes
         self._share = share
         self._own: dict[bytes, _Headers] = {}  # headers with credentials end with their connection

@@ -22,14 +22,15 @@ _VALID_HOST = re.compile(r"[A-Za-z0-9!$%&()*+,\-.:;=\[\]'_~]*")
 
 
 class Incoming:
-    """The names in `headers` have no case. If it `is_duplex`, the body may go on during the response."""
+    """The names in `headers` have no case. If it `is_duplex`, the body may go on during the response. If it
+    `can_upgrade`, its connection may become a websocket."""
 
     method: str
     target: str
     headers: MultiMapping[str]
     content_length: int | None
     work: Work
-    is_duplex = continue_is_due = False
+    is_duplex = continue_is_due = can_upgrade = False
 
     def validate_head(self) -> None:
         """Raises `BadRequest` for a head that Go's server refuses before it calls a handler."""

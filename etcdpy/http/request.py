@@ -1,4 +1,4 @@
-"""Requests, as handlers get them. They are independent of sockets and aiohttp."""
+"""Requests, as handlers get them. They are independent of sockets."""
 
 from __future__ import annotations
 

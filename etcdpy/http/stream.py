@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
@@ -31,9 +30,8 @@ class Client(Protocol):
         """Waits until more data can be sent. A client that does not read is disconnected."""
 
 
-class Stream(Protocol):
-    """A handler may return this instead of a `Response`. The status 200 and `headers` are sent first, then `send` is
-    called."""
+class TaskStream(Protocol):
+    """A response that its request's task writes. After the head, `send` is called."""
 
     @property
     def headers(self) -> Headers: ...
@@ -63,8 +61,8 @@ def _write_next(client: Client, pieces: Iterator[bytes]) -> bool:
 
 
 class LargeResponse:
-    """A `Stream` whose body is made in pieces, as fast as the client reads. It needs no task, so the fast lane can
-    serve it, too. `pieces` may raise ConnectionError."""
+    """A response whose body is made in pieces, as fast as the client reads. It needs no task.
+    `pieces` may raise ConnectionError."""
 
     def __init__(self, headers: Headers, pieces: Iterator[bytes], work: Work) -> None:
         self.headers = headers
@@ -84,10 +82,6 @@ class LargeResponse:
             yield chunk(piece, framing) if piece else b""
         raise ConnectionAbortedError("the client reads too slowly, and others wait for the memory of its response")
 
-    async def send(self, client: Client, framing: Framing) -> bool:
-        await write_in_turns(self._work, client, self.chunks(framing))
-        return True
-
     def _give_up(self) -> None:
         self._pieces = None
         self._work.end()
@@ -98,7 +92,7 @@ Finish: TypeAlias = Callable[[bytes, bool], None]
 
 
 class LongPoll:
-    """A `Stream` whose whole body comes at one moment. It needs no task, so the fast lane can serve it, too."""
+    """A response whose whole body comes at one moment. It needs no task."""
 
     def __init__(self, headers: Headers) -> None:
         self.headers = headers
@@ -111,16 +105,6 @@ class LongPoll:
     def close(self) -> None:
         """Call this once in the end, with or without `wait`. Then `finish` is not called any more."""
 
-    async def send(self, client: Client, framing: Framing) -> bool:
-        finished: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
-        def finish(rest: bytes, is_complete: bool) -> None:
-            if not finished.cancelled():
-                client.write(rest)
-                finished.set_result(is_complete)
-
-        try:
-            self.wait(framing, finish)
-            return await finished
-        finally:
-            self.close()
+Stream: TypeAlias = TaskStream | LargeResponse | LongPoll
+"""A handler may return one of these instead of a `Response`. The status 200 and its `headers` are sent first."""

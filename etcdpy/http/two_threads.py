@@ -8,43 +8,31 @@ The event loop waits for the second thread. So no transport closes or writes whi
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, TypeAlias
 
-_NO_DESCRIPTOR: Final = -1
+from etcdpy.http.link import NO_DESCRIPTOR, Link
 
 _second_thread: Final = ThreadPoolExecutor(1, "sender")
 
 
-class Output:
-    """The transport of a connection, and the descriptor of its socket. With TLS, only the transport may write."""
-
-    __slots__ = ("descriptor", "transport")
-
-    def __init__(self, transport: asyncio.Transport) -> None:
-        self.transport = transport
-        socket = None if transport.get_extra_info("sslcontext") else transport.get_extra_info("socket")
-        self.descriptor: int = _NO_DESCRIPTOR if socket is None else socket.fileno()
-
-
-Write: TypeAlias = tuple[Output, bytes]
+Write: TypeAlias = tuple[Link, bytes]
 
 
 def write_all(writes: list[Write]) -> None:
     """Has the same effect as `transport.write(data)` for each of them, in this order."""
-    direct: dict[Output, bytes] = {}  # one piece for each connection, because two threads could swap two pieces
+    direct: dict[Link, bytes] = {}  # one piece for each connection, because two threads could swap two pieces
     others: list[Write] = []
-    for output, data in writes:
-        transport = output.transport
-        if output.descriptor == _NO_DESCRIPTOR or transport.is_closing() or transport.get_write_buffer_size():
-            others.append((output, data))
+    for link, data in writes:
+        transport = link.transport
+        if link.descriptor == NO_DESCRIPTOR or transport.is_closing() or transport.get_write_buffer_size():
+            others.append((link, data))
         else:
-            direct[output] = direct.get(output, b"") + data
-    for output, data in _write_in_both_threads(iter(direct.items())) + others:
-        output.transport.write(data)
+            direct[link] = direct.get(link, b"") + data
+    for link, data in _write_in_both_threads(iter(direct.items())) + others:
+        link.write(data)
 
 
 def _write_in_both_threads(shared: Iterator[Write]) -> list[Write]:
@@ -59,11 +47,11 @@ def _write_in_both_threads(shared: Iterator[Write]) -> list[Write]:
 def _write(writes: Iterator[Write]) -> list[Write]:
     """Returns the data that the sockets did not take. A thread must do little here, or the other one waits for it."""
     unsent: list[Write] = []
-    for output, data in writes:
+    for link, data in writes:
         try:
-            sent = os.write(output.descriptor, data)
+            sent = os.write(link.descriptor, data)
         except OSError:  # the socket is full or broken, and the transport handles both
             sent = 0
         if sent < len(data):
-            unsent.append((output, data[sent:]))
+            unsent.append((link, data[sent:]))
     return unsent

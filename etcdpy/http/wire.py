@@ -1,4 +1,4 @@
-"""Encodes responses as bytes, as Go's net/http does. Both HTTP servers use this module.
+"""Encodes responses as bytes, as Go's net/http does.
 
 The headers have the same order as in Go: first those of the handler, sorted and with CORS first, then `Date`,
 `Content-Length`, an added `Content-Type`, `Connection` and `Transfer-Encoding`.

@@ -12,8 +12,8 @@ from time import monotonic
 from typing import Final
 
 from etcdpy.grpc.connection import Shared
-from etcdpy.http.connection import Connection, Server
-from etcdpy.http.fast_lane import Lane
+from etcdpy.http.connection import Connection
+from etcdpy.http.server import Server
 from etcdpy.http.stalls import kernel_progress
 
 NOTICE_SECONDS = 0.5
@@ -27,12 +27,11 @@ SMALL_REST_BYTES: Final = 4096
 _POLL_SECONDS: Final = 0.005
 
 
-def readers_of_responses(shared: Shared, lane: Lane, servers: Sequence[Server]) -> list[asyncio.Transport]:
+def readers_of_responses(shared: Shared, servers: Sequence[Server]) -> list[asyncio.Transport]:
     """The connections without an endless stream. The stop cuts a stream off anyway, and renews no lease meanwhile."""
-    shares = [fast.share for fast in lane.connections if not fast.share.watches]
-    shares += [slow.share for slow in _of_aiohttp(servers) if not slow.is_stream]
+    http1 = [each.link.transport for each in _connections(servers) if not each.work.is_endless]
     http2 = [each.transport for each in shared.connections if not any(one.is_endless for one in each.streams)]
-    return [share.transport for share in shares if share.transport is not None] + http2
+    return http1 + http2
 
 
 async def stop_http2(shared: Shared, readers: Sequence[asyncio.Transport] = ()) -> None:
@@ -55,30 +54,24 @@ async def stop_http2(shared: Shared, readers: Sequence[asyncio.Transport] = ()) 
 
 
 async def stop_http1(
-    lane: Lane, servers: Sequence[Server], has_other_work: Callable[[], bool], readers: Sequence[asyncio.Transport]
+    servers: Sequence[Server], has_other_work: Callable[[], bool], readers: Sequence[asyncio.Transport]
 ) -> None:
     """Responses get `Connection: close`. Afterwards, only spared connections take another request."""
 
     def is_done() -> bool:
-        is_busy = has_other_work() or any(each.has_finite_request for each in lane.connections)
-        return not (is_busy or any(each.has_finite_request for each in _of_aiohttp(servers)))
+        return not (has_other_work() or any(each.has_finite_request for each in _connections(servers)))
 
-    lane.is_stopping = True
     for server in servers:
-        server.is_stopping = True
+        server.port.is_stopping = True
     deadline = monotonic() + GRACE_SECONDS
     await _until(is_done, GRACE_SECONDS)
-    for fast in list(lane.connections):
-        if not fast.has_finite_request:
-            fast.close()
-    for slow in _of_aiohttp(servers):
-        if slow.must_end:
-            slow.close_after_response()
+    for each in _connections(servers):
+        each.close_if_idle()
     await _deliver(readers, deadline)
 
 
-def _of_aiohttp(servers: Sequence[Server]) -> list[Connection]:
-    return [each for server in servers for each in server.connections if isinstance(each, Connection)]
+def _connections(servers: Sequence[Server]) -> list[Connection]:
+    return [each for server in servers for each in server.port.connections]
 
 
 async def _deliver(readers: Sequence[asyncio.Transport], deadline: float) -> None:

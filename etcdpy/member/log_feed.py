@@ -35,7 +35,7 @@ from raft.messages import ConfState, Snapshot
 
 BASE_PATH: Final = "/snapshot/base"
 LOG_PATH: Final = "/snapshot/log"
-REQUEST_LINES: Final = tuple(f"POST {path}".encode() for path in (BASE_PATH, LOG_PATH))
+PATHS: Final = (BASE_PATH, LOG_PATH)
 """`drain` needs the connections of these requests."""
 OTHER_HISTORY: Final = 409
 COMPACTED: Final = 410

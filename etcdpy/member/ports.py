@@ -7,8 +7,6 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import NamedTuple
 
-from aiohttp import web
-
 from cluster.committed_log import CommittedLog
 from cluster.transport.dial import Ask
 from cluster.transport.stats import TransportStats
@@ -16,17 +14,17 @@ from etcdpy.cluster_service import ClusterService
 from etcdpy.config.config import Config
 from etcdpy.etcd_snapshot.kv_hash import kv_hash
 from etcdpy.http.app import App, Route
-from etcdpy.http.connection import Server
 from etcdpy.http.direct import Answer, DirectRoutes
-from etcdpy.http.fast_lane import Lane
 from etcdpy.http.guard import Guard, own_host_names
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response, message_response
+from etcdpy.http.server import Server
 from etcdpy.login.policy import Policy, Users
 from etcdpy.member.client_metrics import ClientMetrics
 from etcdpy.member.client_stop import readers_of_responses, stop_http1, stop_http2
 from etcdpy.member.held_metrics import HeldMetrics
-from etcdpy.member.log_feed import REQUEST_LINES, LogFeed
+from etcdpy.member.log_feed import PATHS, LogFeed
+from etcdpy.member.peer_port import AiohttpHandler, PeerPort
 from etcdpy.member.snapshot_download import SnapshotDownload
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.monitoring import probing
@@ -47,8 +45,6 @@ from etcdpy.web.overview import Overview
 from etcdpy.web.web_ui import WebUi
 
 CLOSE_SECONDS = 1.0
-
-AiohttpHandler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 
 class Listener(NamedTuple):
@@ -162,28 +158,29 @@ def _client_port(
 ) -> Listener:
     guard = Guard(config.host_whitelist, config.cors, own_host_names(map(str, config.advertise_client_urls)))
     app = App(routes, guard, config.client_cert_auth)
-    server = Server(app.serve)
-    server.spared = REQUEST_LINES
 
     def prepare(method: str, path: str, query: str, content_type: str | None) -> Answer | None:
         keys = v2.keys.prepare(method, path, query, content_type) if config.enable_v2 else None
         return keys or v3.prepare(method, path)
 
-    direct = DirectRoutes(prepare, config.max_request_bytes, guard, config.client_cert_auth)
-    lane = Lane(direct, server, app.date, app.cors_without_origin)
+    direct = (
+        DirectRoutes(prepare, config.max_request_bytes, guard, config.client_cert_auth) if config.fast_lane else None
+    )
+    server = Server(app, direct)
+    server.port.spared = PATHS
     grpc = grpc_server(config, v3.dispatch)
     without_data = {path: route for path, route in routes.items() if route.any_host or path == "/version"}
     probes_app = App({**without_data, **reports, "/": Route((), _only_grpc)}, guard, config.client_cert_auth)
-    probes = Server(probes_app.serve)
+    probes = Server(probes_app)
 
     catching_up = asyncio.create_task(policy.catch_up_after_start())
 
     async def drain() -> None:
         servers = (server, probes)
-        readers = readers_of_responses(grpc.shared, lane, servers)  # before the streams end
+        readers = readers_of_responses(grpc.shared, servers)  # before the streams end
         v3.dispatch.stop()
         await asyncio.gather(
-            stop_http2(grpc.shared, readers), stop_http1(lane, servers, lambda: v3.dispatch.has_tasks, readers)
+            stop_http2(grpc.shared, readers), stop_http1(servers, lambda: v3.dispatch.has_tasks, readers)
         )
         if feed:
             await feed.drain()
@@ -191,7 +188,6 @@ def _client_port(
     async def close() -> None:
         catching_up.cancel()
         clients.close()
-        lane.close()
         await server.shutdown(CLOSE_SECONDS)
         await probes.shutdown(CLOSE_SECONDS)
         v2.close()
@@ -199,7 +195,7 @@ def _client_port(
         if audit:
             audit.close()
 
-    http = partial(grpc.beside, lane, app, direct) if config.fast_lane else partial(grpc.beside, server, app)
+    http = partial(grpc.beside, server, app, direct)
     if config.listen_client_http_urls:
         return Listener(grpc.beside(probes, probes_app), close, drain, http(has_grpc=False))
     return Listener(http(), close, drain)
@@ -233,12 +229,12 @@ def _peer_port(
         "/version": Route(("GET",), info.version),
         probing.PATH: Route(("GET",), probing.answer_probe),
     }
-    server = Server(raft(App(pages).serve), clients=False)
+    server = PeerPort(App(pages), raft)
     return Listener(server, partial(server.shutdown, CLOSE_SECONDS))
 
 
 def _metrics_port(config: Config, routes: dict[str, Route]) -> Listener:
     """Serves programs that only watch the member. They need neither a certificate nor a password."""
     names = own_host_names(map(str, (*config.advertise_client_urls, *config.listen_metrics_urls)))
-    server = Server(App(routes, Guard(config.host_whitelist, frozenset(), names)).serve)
+    server = Server(App(routes, Guard(config.host_whitelist, frozenset(), names)))
     return Listener(server, partial(server.shutdown, CLOSE_SECONDS))

@@ -119,7 +119,7 @@ class Share(Record):
         super().__init__()
         self.transport: asyncio.Transport | None = None
         self.common_name: str | None = None  # in its verified certificate
-        self.has_tls = self.is_loopback = self._is_paused = False
+        self.has_tls = self.is_loopback = False
         self._scheduler = _scheduler_of(asyncio.get_running_loop())
         self._jobs: list[_Jobs | None] = [None, None, None, None]
         self.memory, self.records = self._scheduler.memory, self._scheduler.records
@@ -146,11 +146,6 @@ class Share(Record):
             self.records.open.remove(self)
             for on_closed in self.records.on_closed:
                 on_closed(self)
-
-    def pause_reading(self, is_paused: bool) -> None:
-        if is_paused != self._is_paused and self.transport is not None and not self.transport.is_closing():
-            self._is_paused = is_paused
-            (self.transport.pause_reading if is_paused else self.transport.resume_reading)()
 
     def hang_up(self) -> None:
         """The client has closed its sending side. Only a write would show whether it still waits for a response."""

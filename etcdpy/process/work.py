@@ -27,6 +27,7 @@ class Work:
     def __init__(self, share: Share) -> None:
         self.share, self.method = share, share.method
         self.has_ended = False
+        self.is_endless = False  # it may wait without a limit, as a watch or a lock does
         self.may_pause = False  # its client may stop reading for minutes, unless it holds room
         self.holds_room = False  # in a pool for which other calls wait
         self._pending: Cancellable | None = None  # most calls have one, and so need no list

@@ -5,6 +5,7 @@ A target returns True for accepted input and False for refused input. Any except
 
 from __future__ import annotations
 
+import contextlib
 import tempfile
 from collections.abc import Callable
 from functools import cache
@@ -26,9 +27,9 @@ from etcdpy.golang import json_values
 from etcdpy.golang.json_values import JsonError
 from etcdpy.golang.path import BadTarget, clean_path, parse_target
 from etcdpy.golang.url import UrlError
-from etcdpy.http.boundaries import Body, Head
+from etcdpy.http.head import MAX_HEADER_BYTES
+from etcdpy.http.parser import WholeRequests
 from etcdpy.http.request import BadRequest
-from etcdpy.http.request_line import rewrite
 from etcdpy.login.credentials import parse_basic
 from etcdpy.login.passwords import BadPassword, check_length
 from etcdpy.member.commands import named
@@ -43,6 +44,7 @@ from etcdpy.v2.store.store import Store
 from raft.messages import ConfState, Entry, EntryType, HardState, Message, MessageType, Snapshot
 from tests.cluster.storage.wal.wal_harness import save
 from tests.fuzz import etcd_snapshots, grpc_targets
+from tests.support.parsing import requests_in
 
 FORM = "application/x-www-form-urlencoded"
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE")
@@ -115,25 +117,22 @@ def credentials(data: bytes) -> bool:
 
 
 def request_head(data: bytes) -> bool:
-    """The bytes of a connection. The end of the first request must not depend on how the data is split."""
-    whole = _end_of_request([data])
-    assert whole == _end_of_request([data[: len(data) // 2], data[len(data) // 2 :]])
-    return whole is not None
+    """The bytes of a connection. Its requests must not depend on how the data is split, or on which form of the parser
+    reads them. Only the limits may: they count what has come so far."""
+    whole = _requests([data])
+    assert whole == _requests([data[: len(data) // 2], data[len(data) // 2 :]]) or len(data) > MAX_HEADER_BYTES
+    if (body := WholeRequests().body(data)) is not None:
+        assert [found for *_, found in whole] in ([], [body])
+    return bool(whole)
 
 
-def _end_of_request(pieces: list[bytes]) -> int | None:
-    """Returns None if the request is refused or incomplete."""
-    head, body, received, at = Head(), None, bytearray(), 0
-    try:
-        for piece in filter(None, pieces):
-            received += piece
-            if body is None and (at := head.end(received)):
-                body = Body(rewrite(bytes(received[:at]))[0])
-            if body is not None:
-                at += body.take(received[at:])
-    except BadRequest:
-        return None
-    return at if body is not None and body.is_complete else None
+def _requests(pieces: list[bytes]) -> list[tuple[str, str, bytes]]:
+    """The complete requests before the first refusal."""
+    found = []
+    with contextlib.suppress(BadRequest):
+        for request, body in requests_in(pieces):
+            found.append((request.method, request.target, body))
+    return found
 
 
 def frames(data: bytes) -> bool:

@@ -11,19 +11,11 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.errors import RequestTimeout, RequestTimeoutLeaderFailure
-from etcdpy.http import connection
 from etcdpy.http.app import App, Route
 from etcdpy.http.responses import message_response
 from etcdpy.v2.store.event import Event
 from tests.support.headers import CLUSTER, CORS, JSON, NOSNIFF, TEXT, own_headers
 from tests.support.http_fakes import FORM, Api, parse_answer, request_bytes, run
-
-
-@pytest.fixture
-def _short_lingering(monkeypatch: pytest.MonkeyPatch) -> None:
-    """For requests that announce a body, but never send it."""
-    monkeypatch.setattr(connection, "LINGER_SECONDS", 0.01)
-
 
 # Keys
 
@@ -132,7 +124,6 @@ def test_expect_continue_is_answered_when_the_body_is_wanted() -> None:
     run(scenario)
 
 
-@pytest.mark.usefixtures("_short_lingering")
 def test_expect_continue_without_need_of_the_body_closes() -> None:
     async def scenario(api: Api) -> None:
         data = b"GET /v2/keys HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 7\r\n\r\n"
@@ -151,7 +142,6 @@ def test_other_expectations_fail() -> None:
     run(scenario)
 
 
-@pytest.mark.usefixtures("_short_lingering")
 def test_request_size_limits() -> None:
     async def scenario(api: Api) -> None:
         assert (await api.ask("PUT", "/v2/keys/a", "value=" + "x" * 94)).status == 201
@@ -544,9 +534,8 @@ def test_unexpected_errors_elsewhere_are_hidden_from_clients(caplog: pytest.LogC
     assert any(record.exc_info for record in caplog.records)
 
 
-@pytest.mark.usefixtures("_short_lingering")
 def test_slow_heads_and_bodies_close_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(connection, "HEAD_SECONDS", 0.1)
+    monkeypatch.setattr("etcdpy.http.head.HEAD_SECONDS", 0.1)
     monkeypatch.setattr("etcdpy.http.incoming.BODY_GRACE_SECONDS", 0.1)
 
     async def scenario(api: Api) -> None:

@@ -1,37 +1,28 @@
-"""aiohttp's connection, driven by hand."""
+"""A connection of HTTP/1.x with requests that have a task, driven by hand."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import gc
 import gzip
 import itertools
-import weakref
+import re
 from collections.abc import Callable, Iterator
 from typing import cast
 from unittest.mock import Mock
 
 import pytest
-from aiohttp import web
 
 from etcdpy.http.app import App, Route
-from etcdpy.http.boundaries import MAX_HEADERS
-from etcdpy.http.connection import (
-    HEAD_SECONDS,
-    IDLE_SECONDS,
-    MAX_READ_AHEAD_BYTES,
-    Connection,
-    Exchange,
-    Sent,
-    Server,
-)
+from etcdpy.http.connection import MAX_BUFFERED_BYTES, Connection
+from etcdpy.http.head import HEAD_SECONDS, MAX_HEADERS
 from etcdpy.http.incoming import BODY_BYTES_PER_SECOND, BODY_GRACE_SECONDS
+from etcdpy.http.linger import IDLE_SECONDS, TOTAL_SECONDS
 from etcdpy.http.request import BodyTooLarge, Request
 from etcdpy.http.responses import Response
+from etcdpy.http.server import Server
 from etcdpy.http.stream import Client
 from etcdpy.http.wire import Framing
-from etcdpy.member.ports import AiohttpHandler
 from etcdpy.process import memory, scheduler
 from tests.support.http_fakes import Api, request_bytes, run
 from tests.support.simulated_time import in_simulated_time
@@ -40,17 +31,25 @@ from tests.support.waiting import until
 HEAD = b"PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n"
 
 
-async def read_body(request: web.BaseRequest) -> web.StreamResponse:
-    with contextlib.suppress(ConnectionError):
-        await Exchange(request).read(limit=100)
-    return Sent(keep_alive=True)
+def server_of(handler) -> Server:
+    return Server(App({"/": Route((), handler)}))
+
+
+def open_transport(**extra) -> Mock:
+    transport = Mock(spec=asyncio.Transport, get_write_buffer_size=lambda: 0, get_extra_info=extra.get)
+    transport.is_closing = lambda: transport.close.called or transport.abort.called
+    return transport
+
+
+async def read_body(request: Request) -> Response:
+    return Response(200, "", await request.read(100))
 
 
 @pytest.mark.parametrize("turns", range(1, 6))
 def test_a_client_that_disconnects_before_its_body_is_no_error(turns: int, caplog: pytest.LogCaptureFixture) -> None:
     async def scenario() -> None:
-        connection = Server(read_body)()
-        connection.connection_made(Mock(spec=asyncio.Transport))
+        connection = server_of(read_body)()
+        connection.connection_made(open_transport())
         await asyncio.sleep(0)
         connection.data_received(HEAD)
         for _ in range(turns):
@@ -68,15 +67,15 @@ def test_bodies_that_end_together_are_joined_in_turns(monkeypatch: pytest.Monkey
     """Each one may have megabytes."""
     bodies = []
 
-    async def keep_body(request: web.BaseRequest) -> web.StreamResponse:
-        bodies.append(await Exchange(request).read(limit=100))
-        return Sent(keep_alive=True)
+    async def keep_body(request: Request) -> Response:
+        bodies.append(await request.read(100))
+        return Response(200, "")
 
     async def scenario() -> None:
-        server = Server(keep_body)
+        server = server_of(keep_body)
         connections = [server() for _ in range(100)]
         for connection in connections:
-            connection.connection_made(Mock(spec=asyncio.Transport))
+            connection.connection_made(open_transport())
             connection.data_received(HEAD + b"value=")
         await asyncio.sleep(1)
         monkeypatch.setattr(scheduler, "monotonic", itertools.count(1, scheduler.BUDGET_SECONDS / 10).__next__)
@@ -93,7 +92,7 @@ def test_bodies_that_end_together_are_joined_in_turns(monkeypatch: pytest.Monkey
 
 def test_the_unfinished_heads_of_all_ports_have_one_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(memory, "UNPARSED_BYTES", 2500)
-    monkeypatch.setattr("etcdpy.http.connection.HEAD_SECONDS", 600.0)
+    monkeypatch.setattr("etcdpy.http.head.HEAD_SECONDS", 600.0)
 
     async def scenario(api: Api) -> None:
         async with contextlib.AsyncExitStack() as stack:
@@ -114,60 +113,20 @@ def test_a_refused_web_page_loses_its_connection() -> None:
     run(scenario)
 
 
-async def until_aborted(handler: AiohttpHandler, unsent_bytes: Callable[[], int]) -> None:
+async def until_aborted(handler, unsent_bytes: Callable[[], int]) -> None:
     """Sends a request on a congested connection. Only `abort` frees it: `close` waits until the client has read all."""
-    transport = Mock(spec=asyncio.Transport, get_write_buffer_size=unsent_bytes, get_extra_info={}.get)
-    connection = Server(handler)()
+    transport = open_transport()
+    transport.get_write_buffer_size = unsent_bytes
+    connection = server_of(handler)()
     connection.connection_made(transport)
-    connection.pause_writing()
     connection.data_received(request_bytes("GET", "/"))
+    connection.pause_writing()
     await until(lambda: transport.abort.called, "aborted connection")
     connection.connection_lost(None)
 
 
-def test_a_slow_client_stays_connected_until_it_reads_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.process.memory.STALL_SECONDS", 0.01)
-
-    async def answer(request: web.BaseRequest) -> web.StreamResponse:
-        await Exchange(request).drained()
-        return Sent(keep_alive=False)
-
-    unsent = iter(range(2_000_000, 1_000_000, -50_000))
-    asyncio.run(until_aborted(answer, lambda: next(unsent, 1_000_000)))
-    assert next(unsent, None) is None, "the client was still reading"
-
-
-def test_a_closing_connection_does_not_wait_for_a_client_that_reads_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.process.memory.STALL_SECONDS", 0.01)
-
-    async def answer(request: web.BaseRequest) -> web.StreamResponse:
-        asyncio.get_running_loop().call_soon(request.protocol.force_close)
-        await Exchange(request).drained()
-        return Sent(keep_alive=False)
-
-    asyncio.run(until_aborted(answer, lambda: 1 << 20))
-
-
 def test_a_client_that_is_too_slow_for_its_handler_loses_its_connection_immediately() -> None:
-    app = App({"/": Route((), Mock(side_effect=ConnectionAbortedError))})
-    asyncio.run(until_aborted(app.serve, lambda: 1 << 20))
-
-
-def test_a_client_that_has_read_everything_stays_connected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.process.memory.STALL_SECONDS", 0)
-    transport = Mock(spec=asyncio.Transport, get_write_buffer_size=lambda: 1 << 20)
-
-    async def read_everything() -> None:
-        transport.get_write_buffer_size = lambda: 0
-
-    async def scenario() -> None:
-        connection = Server(read_body)()
-        await Exchange(Mock(protocol=connection, transport=transport, writer=Mock(drain=read_everything))).drained()
-        for _ in range(10):
-            await asyncio.sleep(0)
-
-    asyncio.run(scenario())
-    assert not transport.abort.called
+    asyncio.run(until_aborted(Mock(side_effect=ConnectionAbortedError), lambda: 1 << 20))
 
 
 @contextlib.contextmanager
@@ -177,10 +136,8 @@ def connected() -> Iterator[tuple[Callable[[bytes], None], Mock]]:
     async def echo(request: Request) -> Response:
         return Response(200, "", await request.read(1 << 20))
 
-    transport = Mock(
-        spec=asyncio.Transport, is_closing=lambda: False, get_write_buffer_size=lambda: 0, get_extra_info={}.get
-    )
-    connection = Server(App({"/": Route((), echo)}).serve)()
+    transport = open_transport()
+    connection = server_of(echo)()
     connection.connection_made(transport)
     yield connection.data_received, transport
     connection.connection_lost(None)
@@ -222,7 +179,7 @@ def test_a_body_may_take_long_if_it_arrives_fast_enough(per_second: int, status:
 def test_a_client_that_sends_too_many_requests_ahead_must_wait_for_the_answers() -> None:
     async def scenario() -> None:
         request = request_bytes("GET", "/", headers=f"X-Odd: {'a' * 4000}\r\n", closes=False)
-        count = MAX_READ_AHEAD_BYTES // len(request) + 2
+        count = MAX_BUFFERED_BYTES // len(request) + 2
         with connected() as (send, transport):
             send(request * count)
             transport.pause_reading.assert_called_once()
@@ -261,7 +218,7 @@ def test_a_compressed_body_is_not_unpacked() -> None:
 
 def test_a_client_that_does_not_read_its_response_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcdpy.process.memory.STALL_SECONDS", 1.0)
-    in_simulated_time(until_aborted(App({}).serve, lambda: 1 << 20))
+    in_simulated_time(until_aborted(read_body, lambda: 1 << 20))
 
 
 def test_a_connection_stays_open_after_a_body_that_waited_for_continue() -> None:
@@ -296,10 +253,8 @@ def test_a_client_that_sends_no_more_gets_the_response_behind_a_finished_stream(
         return ShortStream() if request.path == "/stream" else await asyncio.sleep(1, Response(201, ""))
 
     async def scenario() -> None:
-        transport = Mock(
-            spec=asyncio.Transport, is_closing=lambda: False, get_write_buffer_size=lambda: 0, get_extra_info={}.get
-        )
-        connection = Server(App({"/": Route((), answer)}).serve)()
+        transport = open_transport()
+        connection = server_of(answer)()
         connection.connection_made(transport)
         connection.data_received(b"".join(request_bytes("GET", path, closes=False) for path in ("/stream", "/slow")))
         if seconds_before_the_end:
@@ -338,12 +293,10 @@ def test_a_shutdown_waits_for_a_response_but_not_for_an_idle_connection(path: st
     async def scenario() -> None:
         loop, server = (
             asyncio.get_running_loop(),
-            Server(App({"/": Route((), answer)}).serve),
+            server_of(answer),
         )
         connection = server()
-        transport = Mock(
-            spec=asyncio.Transport, is_closing=lambda: False, get_write_buffer_size=lambda: 0, get_extra_info={}.get
-        )
+        transport = open_transport()
         transport.close.side_effect = lambda: loop.call_soon(connection.connection_lost, None)
         connection.connection_made(transport)
         connection.data_received(request_bytes("GET", path, closes=False))
@@ -355,52 +308,15 @@ def test_a_shutdown_waits_for_a_response_but_not_for_an_idle_connection(path: st
     in_simulated_time(scenario())
 
 
-def test_a_connection_that_is_lost_within_a_head_leaves_the_memory_at_once() -> None:
-    async def scenario() -> None:
-        server = Server(read_body)
-        connection, part = server(), Mock()
-        connection.line, used_by_it = part, weakref.ref(part)
-        connection.connection_made(Mock(spec=asyncio.Transport))
-        connection.data_received(HEAD[:9])
-        connection.connection_lost(None)
-        del server, connection, part
-        await asyncio.sleep(HEAD_SECONDS / 10)
-        gc.collect()
-        assert used_by_it() is None
-
-    in_simulated_time(scenario())
-
-
 @pytest.mark.parametrize(("extra", "stays_open"), [({}, True), ({"sslcontext": Mock()}, False)])
 def test_only_a_connection_without_tls_can_be_half_closed(extra: dict[str, Mock], stays_open: bool) -> None:
     """With TLS, asyncio would log a warning for each such client."""
 
     async def scenario() -> None:
-        connection = Server(read_body)()
-        connection.connection_made(Mock(spec=asyncio.Transport, get_extra_info=extra.get, is_closing=lambda: False))
+        connection = server_of(read_body)()
+        connection.connection_made(open_transport(**extra))
         connection.data_received(HEAD)
         assert connection.eof_received() is stays_open  # type: ignore[func-returns-value]
-        connection.connection_lost(None)
-
-    in_simulated_time(scenario())
-
-
-def test_a_connection_that_is_closing_has_no_request_to_wait_for() -> None:
-    """With TLS, it is lost only when the client closes it too, or after seconds."""
-
-    async def last_response(request: web.BaseRequest) -> web.StreamResponse:
-        return Sent(keep_alive=False)
-
-    async def scenario() -> None:
-        connection, transport = cast(Connection, Server(last_response)()), Mock(spec=asyncio.Transport)
-        transport.is_closing = lambda: transport.close.called
-        transport.get_extra_info = {}.get
-        connection.connection_made(transport)
-        connection.data_received(HEAD + b"123456789")
-        assert connection.has_finite_request
-        await asyncio.sleep(1)
-        assert transport.close.called
-        assert not connection.has_finite_request
         connection.connection_lost(None)
 
     in_simulated_time(scenario())
@@ -415,14 +331,14 @@ def test_a_connection_that_is_closing_has_no_request_to_wait_for() -> None:
 def test_a_body_may_be_as_large_as_its_limit(form: str, size: int, is_read: bool) -> None:
     bodies: list[bytes] = []
 
-    async def read(request: web.BaseRequest) -> web.StreamResponse:
+    async def read(request: Request) -> Response:
         with contextlib.suppress(BodyTooLarge):
-            bodies.append(await Exchange(request).read(limit=9))
-        return Sent(keep_alive=False)
+            bodies.append(await request.read(9))
+        return Response(200, "")
 
     async def scenario() -> None:
-        connection = Server(read)()
-        connection.connection_made(Mock(spec=asyncio.Transport))
+        connection = server_of(read)()
+        connection.connection_made(open_transport())
         connection.data_received(b"PUT / HTTP/1.1\r\nHost: x\r\n" + form.format(size=size, body="a" * size).encode())
         await asyncio.sleep(1)
         connection.connection_lost(None)
@@ -448,15 +364,13 @@ def test_a_body_that_is_announced_as_too_large_is_not_asked_for_and_ends_the_con
         return Response(413, "")
 
     async def scenario() -> None:
-        transport = Mock(
-            spec=asyncio.Transport, is_closing=lambda: False, get_write_buffer_size=lambda: 0, get_extra_info={}.get
-        )
-        connection = Server(App({"/": Route((), refuse)}).serve)()
+        transport = open_transport()
+        connection = server_of(refuse)()
         connection.connection_made(transport)
         headers = "Content-Length: 101\r\nExpect: 100-continue\r\n"
         connection.data_received(request_bytes("PUT", "/", headers=headers, closes=False))
         await asyncio.sleep(1)
-        assert (statuses(transport), transport.close.called) == ([413], True)
+        assert (statuses(transport), transport.write_eof.called) == ([413], True)
         connection.connection_lost(None)
 
     in_simulated_time(scenario())
@@ -465,20 +379,8 @@ def test_a_body_that_is_announced_as_too_large_is_not_asked_for_and_ends_the_con
 def test_a_long_request_line_is_read_to_its_end() -> None:
     async def scenario() -> None:
         with connected() as (send, transport):
-            send(b"GET /?" + b"a" * 2 * MAX_READ_AHEAD_BYTES)
+            send(b"GET /?" + b"a" * 2 * MAX_BUFFERED_BYTES)
             transport.pause_reading.assert_not_called()
-
-    in_simulated_time(scenario())
-
-
-def test_an_idle_connection_is_closed_after_its_time() -> None:
-    async def scenario() -> None:
-        with connected() as (send, transport):
-            send(request_bytes("GET", "/", closes=False))
-            await asyncio.sleep(IDLE_SECONDS - 2)
-            assert not transport.close.called
-            await asyncio.sleep(4)
-            assert transport.close.called
 
     in_simulated_time(scenario())
 
@@ -498,7 +400,10 @@ def test_unusual_heads_get_the_answers_of_go(head: str, status: int, stays_open:
         with connected() as (send, transport):
             send(f"{head}\r\n\r\n".encode())
             await asyncio.sleep(1)
-            assert (statuses(transport), not transport.close.called) == ([status], stays_open)
+            assert (statuses(transport), not (transport.close.called or transport.write_eof.called)) == (
+                [status],
+                stays_open,
+            )
 
     in_simulated_time(scenario())
 
@@ -526,22 +431,119 @@ def test_a_client_with_few_requests_ahead_need_not_wait() -> None:
     in_simulated_time(scenario())
 
 
-@pytest.mark.parametrize(("is_stream", "stays_open"), [(False, True), (True, False)])
-def test_a_client_that_sends_no_more_may_wait_for_a_response_but_not_for_a_stream(
-    is_stream: bool, stays_open: bool
-) -> None:
-    async def answer(request: web.BaseRequest) -> web.StreamResponse:
-        if is_stream:
-            Exchange(request).stream_begins()
+def test_a_client_that_sends_no_more_may_wait_for_a_response_but_not_without_a_limit() -> None:
+    async def answer(request: Request) -> Response:
+        if request.path == "/lock":
+            request.may_wait()
+        return await asyncio.sleep(2, Response(200, ""))
+
+    async def scenario(path: str) -> list[int]:
+        connection, transport = server_of(answer)(), open_transport()
+        connection.connection_made(transport)
+        connection.data_received(request_bytes("GET", path, closes=False))
+        await asyncio.sleep(1)
+        connection.eof_received()
         await asyncio.sleep(2)
-        return Sent(keep_alive=False)
+        assert transport.close.called
+        return statuses(transport)
+
+    assert (in_simulated_time(scenario("/put")), in_simulated_time(scenario("/lock"))) == ([200], [])
+
+
+def test_a_connection_that_is_closing_has_no_request_to_wait_for() -> None:
+    """With TLS, it is lost only when the client closes it too, or after seconds."""
 
     async def scenario() -> None:
-        connection = Server(answer)()
-        connection.connection_made(Mock(spec=asyncio.Transport, get_extra_info={}.get, is_closing=lambda: False))
-        connection.data_received(request_bytes("GET", "/"))
+        connection, transport = cast(Connection, server_of(read_body)()), open_transport()
+        connection.connection_made(transport)
+        connection.data_received(request_bytes("PUT", "/", "a"))
+        assert connection.has_finite_request
         await asyncio.sleep(1)
-        assert bool(cast(asyncio.Protocol, connection).eof_received()) == stays_open
-        connection.connection_lost(None)
+        assert (transport.close.called, connection.has_finite_request) == (True, False)
 
     in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("tls", [{}, {"sslcontext": Mock()}], ids=["plain", "tls"])
+@pytest.mark.parametrize(
+    ("pause", "pieces", "seconds"),
+    [(1, 3, 3), (4, 100, TOTAL_SECONDS), (60, 3, IDLE_SECONDS)],
+    ids=["to its end", "endless", "silent"],
+)
+def test_the_rest_of_a_refused_upload_is_dropped_for_a_limited_time(tls, pause, pieces, seconds) -> None:
+    async def refuse(request: Request) -> Response:
+        return Response(413, "", close=True)
+
+    async def scenario() -> None:
+        connection, transport, loop = server_of(refuse)(), open_transport(**tls), asyncio.get_running_loop()
+        connection.connection_made(transport)
+        connection.data_received(request_bytes("PUT", "/", headers=f"Content-Length: {pieces << 20}\r\n"))
+        for number in range(1, pieces + 1):
+            loop.call_later(number * pause, connection.data_received, bytes(1 << 20))
+        await until(lambda: transport.close.called, seconds=100)
+        assert (round(loop.time()), statuses(transport)) == (seconds, [413])
+
+    in_simulated_time(scenario())
+
+
+def test_a_body_that_nobody_reads_is_no_request() -> None:
+    """Its length has more digits than a number of 64 bits."""
+
+    async def scenario(api: Api) -> None:
+        put = request_bytes("PUT", "/v2/keys/hidden", "value=1", closes=False)
+        first = request_bytes("GET", "/version", headers=f"Content-Length: {len(put):019}\r\n", closes=False)
+        responses = await api.raw(first + put + request_bytes("GET", "/v2/keys/hidden"))
+        assert re.findall(rb"HTTP/1.1 (\d+)", responses) == [b"200", b"404"]
+
+    run(scenario)
+
+
+def test_large_pipelined_requests_are_all_answered_and_cost_no_other_client_its_watch(monkeypatch) -> None:
+    monkeypatch.setattr(memory, "UNPARSED_BYTES", 1 << 20)
+
+    async def scenario(api: Api) -> None:
+        put = request_bytes("PUT", "/v2/keys/a", "value=" + "a" * 900_000, closes=False)
+        async with api.connected() as (events, watcher), api.connected() as (reader, writer):
+            watcher.write(request_bytes("GET", "/v2/keys/b?wait=true", closes=False) + request_bytes("GET", "/version"))
+            await events.readuntil(b"\r\n\r\n")
+            writer.write(put * 10 + request_bytes("PUT", "/v2/keys/b", "value=last"))
+            assert len(re.findall(rb"HTTP/1.1 20[01]", await reader.read())) == 11
+            assert b'"last"' in await events.read()
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("path", ["/v2/keys/a", "/raft/stream"])
+@pytest.mark.parametrize("line", ["Authorization : Basic c2VjcmV0", "Authorization: Basic c2VjcmV0\x01", " c2VjcmV0"])
+def test_a_malformed_line_is_never_logged(path: str, line: str, caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario(api: Api) -> None:
+        for port in (api.port, api.peer_port, api.metrics_port):
+            response = await api.raw(request_bytes("GET", path, headers=f"{line}\r\n"), port)
+            assert response.endswith(b"\r\n\r\n400 Bad Request")
+
+    caplog.set_level("DEBUG")
+    run(scenario)
+    assert "c2VjcmV0" not in caplog.text + repr([vars(record) for record in caplog.records])
+
+
+def test_the_first_of_two_content_types_counts() -> None:
+    async def scenario(api: Api) -> None:
+        request = request_bytes("PUT", "/v2/keys/a", "value=1").replace(b"Content-L", b"Content-Type: a/b\r\nContent-L")
+        assert b'"value":"1"' in await api.raw(request)
+
+    run(scenario)
+
+
+def test_a_half_closed_long_poll_gets_its_large_event() -> None:
+    async def poll(api: Api) -> bytes:
+        async with api.connected() as (reader, writer):
+            writer.write(request_bytes("GET", "/v2/keys/a?wait=true&waitIndex=1", closes=False))
+            writer.write_eof()
+            return await reader.read()
+
+    async def scenario(api: Api) -> None:
+        api.store.set("/a", "x" * 300_000, False, None, False, 0)
+        responses = await asyncio.gather(*(poll(api) for _ in range(80)))
+        assert [len(one) > 300_000 and one.endswith(b"\r\n0\r\n\r\n") for one in responses] == [True] * 80
+
+    run(scenario)

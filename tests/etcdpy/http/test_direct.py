@@ -7,10 +7,11 @@ from types import SimpleNamespace
 import httptools
 import pytest
 
-from etcdpy.http.boundaries import join_chunks
 from etcdpy.http.direct import DirectPath, DirectRoutes
 from etcdpy.http.guard import Guard
+from etcdpy.http.parser import WholeRequests, likely_end_of_chunks
 from etcdpy.process.scheduler import Share
+from tests.support.parsing import requests_in
 
 LINE = b"PUT /a HTTP/1.1"
 HEADERS = [b"Content-Length: 3", b"TRANSFER-ENCODING: chunked", b"Origin: a", b"Authorization:b ", b"A: c", b"Hosts:"]
@@ -46,21 +47,18 @@ def test_a_simple_head_means_the_same_to_llhttp(seed):
     asyncio.run(scenario())
 
 
-def test_simple_chunks_mean_the_same_to_llhttp():
-    dice, simple = Random(0), 0
+def test_simple_chunks_end_where_they_would_with_a_task():
+    dice, simple, whole = Random(0), 0, WholeRequests()
+    head = LINE + b"\r\nTransfer-Encoding: chunked\r\n\r\n"
     for _ in range(3000):
         pieces = [*dice.choices([b"a", b"0\r\n\r\n", b"x" * 26], k=dice.randrange(4)), b""]
         data = b"".join(b"%x\r\n%b\r\n" % (len(piece), piece) for piece in pieces)
         for _ in range(dice.randrange(3)):
             at = dice.randint(0, len(data))
             data = data[:at] + dice.choice([*NOISE, b";", b"0", b""]) + data[at + dice.randrange(2) :]
-        body, end = join_chunks(data, 0, 50)
-        if 0 < end <= len(data):
-            found, simple = [], simple + 1
-            listener = SimpleNamespace(on_body=found.append, on_message_complete=lambda found=found: found.append(b"."))
-            parser = httptools.HttpRequestParser(listener)
-            parser.feed_data(LINE + b"\r\nTransfer-Encoding: chunked\r\n\r\n" + data[: end - 1])
-            assert b"".join(found) == body[:50] == body, data
-            parser.feed_data(data[end - 1 : end])
-            assert found[-1] == b".", data
+        request = (head + data)[: likely_end_of_chunks(head + data, len(head))]
+        if (body := whole.body(request)) is not None:
+            simple += 1
+            assert not list(requests_in([request[:-1]])), data
+            assert [found for _, found in requests_in([request])] == [body], data
     assert simple > 500

@@ -16,7 +16,8 @@ from unittest.mock import Mock
 import pytest
 import uvloop
 
-from etcdpy.http.two_threads import Output, write_all
+from etcdpy.http.link import Link
+from etcdpy.http.two_threads import write_all
 from tests.support.certificates import Authority
 
 MORE_THAN_A_SOCKET_TAKES = 1 << 20
@@ -25,7 +26,7 @@ MORE_THAN_A_SOCKET_TAKES = 1 << 20
 class Connection(NamedTuple):
     """`output` is the server's end, and the other two are the client's."""
 
-    output: Output
+    output: Link
     reader: asyncio.StreamReader
     client: asyncio.StreamWriter
 
@@ -47,7 +48,7 @@ async def connected(count: int, authority: Authority | None = None) -> AsyncIter
             asyncio.get_running_loop().connect_accepted_socket(asyncio.Protocol, one, ssl=server_tls),
             asyncio.open_connection(sock=other, ssl=client_tls, server_hostname="127.0.0.1" if client_tls else None),
         )
-        connections.append(Connection(Output(transport), *streams))
+        connections.append(Connection(Link(transport), *streams))
     try:
         async with asyncio.timeout(30):
             yield connections
@@ -140,7 +141,7 @@ def test_the_transport_gets_the_data_that_its_socket_refuses() -> None:
         transport = Mock(
             asyncio.Transport, get_extra_info={"socket": own}.get, is_closing=bool, get_write_buffer_size=int
         )
-        write_all([(Output(transport), b"data")])
+        write_all([(Link(transport), b"data")])
     transport.write.assert_called_once_with(b"data")
 
 
@@ -151,7 +152,7 @@ def test_a_plain_socket_is_written_directly_and_other_connections_through_their_
             Mock(asyncio.Transport, get_extra_info=extra.get, is_closing=bool, get_write_buffer_size=int)
             for extra in ({"socket": own}, {"socket": own, "sslcontext": Mock()})
         )
-        write_all([(Output(plain), b"plain"), (Output(secure), b"secret")])
+        write_all([(Link(plain), b"plain"), (Link(secure), b"secret")])
         assert other.recv(100, socket.MSG_DONTWAIT) == b"plain"
     plain.write.assert_not_called()
     secure.write.assert_called_once_with(b"secret")

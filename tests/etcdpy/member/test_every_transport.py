@@ -22,7 +22,7 @@ import uvloop
 
 from etcdpy.etcd_snapshot import writing
 from etcdpy.http import stalls
-from etcdpy.http.connection import Exchange
+from etcdpy.http.exchange import Exchange
 from etcdpy.http.stalls import StallTimer
 from etcdpy.process import memory
 from etcdpy.process.listening import Address, bind

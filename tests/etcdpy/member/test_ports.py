@@ -6,7 +6,7 @@ import asyncio
 import threading
 from pathlib import Path
 from typing import Any, cast
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import psutil
 import pytest
@@ -15,6 +15,7 @@ from cluster.errors import RequestTimeout
 from cluster.transport.stats import TransportStats
 from etcdpy.cluster_service import ClusterService
 from etcdpy.config.config import Config
+from etcdpy.http.app import App
 from etcdpy.member.ports import Peers, open_ports
 from etcdpy.monitoring.sources import Sources
 from etcdpy.v2.store.store import Store
@@ -130,7 +131,7 @@ def test_the_fast_lane_answers_the_usual_requests_of_both_apis_itself(request_: 
         protocol.connection_made(transport)
         protocol.data_received(request_)
         assert transport.write.call_args.args[0].startswith(b"HTTP/1.1 20")
-        assert [type(call.args[0]).__name__ for call in transport.set_protocol.call_args_list] == ["FastLane"]
+        assert [type(call.args[0]).__name__ for call in transport.set_protocol.call_args_list] == ["Connection"]
         await port.close()
 
     in_simulated_time(scenario())
@@ -140,9 +141,10 @@ def test_the_fast_lane_answers_the_usual_requests_of_both_apis_itself(request_: 
 def test_only_the_fast_lane_answers_without_a_task(fast_lane: bool, path: str) -> None:
     async def scenario() -> None:
         async with running_api(fast_lane=fast_lane) as api, api.connected() as (reader, writer):
-            writer.write(request_bytes("GET", path, closes=False))
-            await reader.readuntil(b"\r\n\r\n")
-            assert (len(asyncio.all_tasks()) == 1) == (fast_lane and path == "/v2/keys")
+            with patch.object(App, "answer", autospec=True, side_effect=App.answer) as in_task:
+                writer.write(request_bytes("GET", path, closes=False))
+                await reader.readuntil(b"\r\n\r\n")
+            assert (not in_task.called) == (fast_lane and path == "/v2/keys")
 
     asyncio.run(scenario())
 

@@ -125,7 +125,6 @@ def test_the_cluster_id_is_the_same_text_as_in_the_list_of_members(target: str) 
 def test_only_a_form_above_the_limit_of_go_gets_the_answer_of_etcd(
     length: int, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("etcdpy.http.connection.LINGER_SECONDS", 0)  # the body never comes
 
     async def scenario(api: Api) -> None:
         headers = f"Content-Type: {FORM}\r\nContent-Length: {length}\r\n"

@@ -14,7 +14,7 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.state_machine import Position
-from etcdpy.http.fast_lane import MANY_POLLS
+from etcdpy.http.output import MANY_POLLS
 from etcdpy.http.wire import Framing
 from etcdpy.process import memory
 from etcdpy.v2.api import watch

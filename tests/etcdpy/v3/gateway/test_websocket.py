@@ -4,7 +4,7 @@ import json
 
 import aiohttp
 import pytest
-from aiohttp import web
+from websockets.protocol import Protocol
 
 from tests.support.http_fakes import run
 from tests.support.v3 import enable_users
@@ -66,10 +66,8 @@ def test_a_message_has_any_number_of_requests():
 @pytest.mark.plain
 def test_frames_are_parsed_in_turns(monkeypatch):
     """A message may have any number of empty fragments."""
-    sizes, parse = [], web.RequestHandler.data_received
-    monkeypatch.setattr(
-        web.RequestHandler, "data_received", lambda self, data: (sizes.append(len(data)), parse(self, data))
-    )
+    sizes, parse = [], Protocol.receive_data
+    monkeypatch.setattr(Protocol, "receive_data", lambda self, data: (sizes.append(len(data)), parse(self, data)))
 
     async def scenario(api):
         upgrade = f"Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Key: {'A' * 22}==\r\n"

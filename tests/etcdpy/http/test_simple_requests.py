@@ -1,4 +1,4 @@
-"""The fast lane: the requests that it answers, those that it passes on with all their bytes, and its limits."""
+"""A connection of HTTP/1.x: the requests that it answers without a task, those that get one, and its limits."""
 
 from __future__ import annotations
 
@@ -11,9 +11,11 @@ from unittest.mock import Mock
 import pytest
 
 from etcdpy.http import direct
+from etcdpy.http.connection import BODY_SECONDS, MAX_BUFFERED_BYTES, Connection, Port
 from etcdpy.http.direct import MAX_REMEMBERED, MAX_REMEMBERED_BYTES, Answer, DirectRoutes, Reply
-from etcdpy.http.fast_lane import BODY_SECONDS, MANY_POLLS, MAX_BUFFERED_BYTES, FastLane, Lane
 from etcdpy.http.guard import Guard
+from etcdpy.http.output import MANY_POLLS
+from etcdpy.http.parser import RequestParser
 from etcdpy.http.responses import Response
 from etcdpy.http.stream import LongPoll
 from etcdpy.login.credentials import Credentials
@@ -91,19 +93,7 @@ class FakeTransport(asyncio.Transport):
     def abort(self) -> None:
         self.aborted = True
 
-    close = abort
-
-
-class SlowLane(asyncio.Protocol):
-    def __init__(self) -> None:
-        self.received = b""
-        self.transport: asyncio.BaseTransport | None = None
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = transport
-
-    def data_received(self, data: bytes) -> None:
-        self.received += data
+    close = write_eof = abort
 
 
 class FakeApi:
@@ -128,25 +118,26 @@ class FakeApi:
 
 
 class Bench:
-    def __init__(self) -> None:
+    def __init__(self, limit: int = 1 << 20) -> None:
         self.keys = FakeApi()
-        self.slow: list[SlowLane] = []
-        self.lane = Lane(DirectRoutes(self.keys.prepare, 1 << 20, Guard(), False), self._slow_lane, lambda: "now", "")
+        self.slow: list[str] = []
+        """The method and the target of each request that has got a task."""
+        self.port = Port(self._in_task, DirectRoutes(self.keys.prepare, limit, Guard(), False), lambda: "now", "", True)
         self.transport = FakeTransport()
-        self.connection = FastLane(self.lane)
-        self.transport.set_protocol(self.connection)  # type: ignore[arg-type]
+        self.connection = Connection(self.port)
+        self.transport.set_protocol(self.connection)
         self.connection.connection_made(self.transport)
 
-    def _slow_lane(self, lane: FastLane) -> SlowLane:
-        self.slow.append(SlowLane())
-        return self.slow[-1]
+    def _in_task(self, connection: Connection, request: RequestParser) -> Any:
+        self.slow.append(f"{request.method} {request.target}")
+        return Mock()
 
     def receive(self, data: bytes) -> None:
         self.connection.data_received(data)
 
     @property
     def written(self) -> list[bytes]:
-        self.lane.flush()
+        self.port.batch.flush()
         return self.transport.written
 
     def close(self) -> None:
@@ -215,7 +206,7 @@ def test_a_pipelined_request_waits_for_the_answer_to_the_one_before() -> None:
     in_loop(test)
 
 
-def test_a_client_that_asks_for_keep_alive_stays_here() -> None:
+def test_a_client_that_asks_for_keep_alive_needs_no_task() -> None:
     def test(bench: Bench) -> None:
         bench.receive(get(headers="Host: h\r\nConnection: Keep-Alive\r\n"))
         assert len(bench.keys.asked) == 1
@@ -227,7 +218,7 @@ def test_a_client_that_asks_for_keep_alive_stays_here() -> None:
 CHUNKED = b"PUT /v2/keys/a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 
-def test_a_body_in_chunks_stays_here() -> None:
+def test_a_body_in_chunks_needs_no_task() -> None:
     def test(bench: Bench) -> None:
         for piece in (CHUNKED, b"6\r\nval", b"ue=\r\n", b"1\r\nx\r\n0\r\n", b"\r\n" + get()):
             assert not bench.keys.asked
@@ -258,9 +249,8 @@ ODD = {
     "HTTP/1.2": b"GET /v2/keys/a HTTP/1.2\r\nHost: h\r\n\r\n",
     "chunks in HTTP/1.0": CHUNKED.replace(b"1.1", b"1.0") + b"0\r\n\r\n",
     "chunks with a length": CHUNKED.replace(b"Host", b"Content-Length: 0\r\nHost") + b"0\r\n\r\n",
-    "a chunk with an extension": CHUNKED + b"1;a\r\nx\r\n0\r\n\r\n",
     "trailers": CHUNKED + b"0\r\nA: b\r\n\r\n",
-    "a large chunk": CHUNKED + b"fffffffffffffff\r\n",
+    "a large chunk": CHUNKED + b"fffff\r\n" + bytes(70_000),
     "many chunks": CHUNKED + b"1\r\nx\r\n" * 40,
     "no Host": get(headers=""),
     "two Hosts": get(headers="Host: h\r\nHost: i\r\n"),
@@ -292,30 +282,52 @@ ODD = {
     "bytes beyond ASCII": b"GET /v2/keys/\xff HTTP/1.1\r\nHost: h\r\n\r\n",
     "two spaces": b"GET  /v2/keys/a HTTP/1.1\r\nHost: h\r\n\r\n",
     "an absolute target": b"GET http://h/v2/keys/a HTTP/1.1\r\nHost: h\r\n\r\n",
-    "the beginning of a head": b"GET /v2/ke",
     "TLS": b"\x16\x03\x01\x02\x00\r\n\r\n",
 }
 
 
 @pytest.mark.parametrize("request_", ODD.values(), ids=ODD.keys())
-def test_unusual_requests_are_passed_on_with_all_later_data(request_: bytes) -> None:
+def test_unusual_requests_get_a_task_or_are_refused(request_: bytes) -> None:
     def test(bench: Bench) -> None:
-        bench.receive(get() + request_ + b"more")
+        bench.receive(get() + request_)
         assert len(bench.keys.asked) == 1
-        assert bench.transport.protocol is bench.slow[0]
-        assert bench.slow[0].transport is bench.transport
-        assert bench.slow[0].received == request_ + b"more"
+        assert len(bench.slow) + sum(data.startswith(b"HTTP/1.1 400 ") for data in bench.written) == 1
 
     in_loop(test)
 
 
-def test_an_endless_head_is_passed_on() -> None:
+def test_a_large_header_is_refused_in_a_request_that_is_otherwise_simple() -> None:
     def test(bench: Bench) -> None:
-        endless = b"GET /v2/keys/a HTTP/1.1\r\nX: " + b"y" * 9000
-        bench.receive(endless)
-        assert bench.slow[0].received == endless
+        bench.receive(get(headers=f"Host: h\r\nAccept: {'a' * 9000}\r\n"))
+        assert (bench.written[0][:12], bench.keys.asked) == (b"HTTP/1.1 431", [])
 
     in_loop(test)
+
+
+@pytest.mark.parametrize("form", [put, lambda body: CHUNKED + b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body.encode())])
+def test_a_small_limit_for_bodies_applies_here_too(form) -> None:
+    async def scenario() -> None:
+        bench = Bench(limit=20)
+        bench.receive(form("a" * 9) + form("a" * 21))
+        assert (len(bench.keys.asked), len(bench.slow)) == (1, 1)
+
+    asyncio.run(scenario())
+
+
+def test_large_responses_wait_for_the_client_and_leave_in_pieces() -> None:
+    async def scenario() -> None:
+        bench = Bench()
+        bench.transport.client_is_reading = False
+        bench.keys.answer = Response(200, "", b"v" * 1_000_000)
+        bench.receive(get() * 50)
+        while len(bench.keys.asked) < 3:
+            await asyncio.sleep(1)
+            assert HIGH_WATER < bench.transport.unsent_bytes <= 2 * HIGH_WATER
+            assert len(bench.keys.asked) <= 1 + sum(map(len, bench.written)) / 1_000_000
+            bench.transport.client_reads(bench.transport.unsent_bytes)
+        bench.close()
+
+    in_simulated_time(scenario())
 
 
 def test_credentials_are_passed_on_and_only_their_connection_remembers_them() -> None:
@@ -327,7 +339,7 @@ def test_credentials_are_passed_on_and_only_their_connection_remembers_them() ->
         assert [given.authorization for given in bench.keys.credentials] == [secret.encode()] * 3
         bench.receive(get())
         assert bench.keys.credentials[3].authorization == b""
-        assert secret not in str(bench.lane.routes.headers)
+        assert secret not in str(bench.port.direct.headers)
 
     in_loop(test)
 
@@ -341,23 +353,23 @@ def test_the_same_headers_serve_all_keys() -> None:
     in_loop(test)
 
 
-def test_a_request_that_the_api_does_not_accept_is_passed_on() -> None:
+def test_a_request_that_the_api_does_not_accept_gets_a_task() -> None:
     def test(bench: Bench) -> None:
         bench.receive(get("/v2/keys/a?wait=true"))
-        assert bench.slow[0].received == get("/v2/keys/a?wait=true")
+        assert bench.slow == ["GET /v2/keys/a?wait=true"]
         assert bench.written == []
 
     in_loop(test)
 
 
-def test_a_request_is_passed_on_only_after_earlier_ones_are_answered() -> None:
+def test_a_request_gets_a_task_only_after_earlier_ones_are_answered() -> None:
     def test(bench: Bench) -> None:
         bench.keys.answer = None
         bench.receive(put() + ODD["HEAD"])
         assert bench.slow == []
         bench.keys.replies.pop()(Response(201, "", b"1"))
         assert len(bench.written) == 1
-        assert bench.slow[0].received == ODD["HEAD"]
+        assert bench.slow == ["HEAD /v2/keys/a"]
 
     in_loop(test)
 
@@ -388,22 +400,6 @@ def test_a_client_that_does_not_read_gets_no_more_responses() -> None:
     in_loop(test)
 
 
-def test_large_responses_wait_for_the_client() -> None:
-    async def scenario() -> None:
-        bench = Bench()
-        bench.transport.client_is_reading = False
-        bench.receive(get())
-        bench.keys.answer = Response(200, "", b"v" * 1_000_000)
-        bench.receive(get() * 50)
-        for asked in (2, 3, 4):
-            assert len(bench.keys.asked) == asked
-            bench.transport.client_reads(bench.transport.unsent_bytes)
-            await reached(lambda: len(bench.keys.asked) > asked)  # noqa: B023
-        bench.close()
-
-    asyncio.run(scenario())
-
-
 def test_a_client_with_many_requests_does_not_delay_others(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcdpy.process.scheduler.monotonic", count(step=0.0001).__next__)
 
@@ -417,21 +413,6 @@ def test_a_client_with_many_requests_does_not_delay_others(monkeypatch: pytest.M
         bench.close()
 
     asyncio.run(scenario())
-
-
-def test_a_request_is_passed_on_only_when_the_client_reads() -> None:
-    """The other lane would not know that it must wait."""
-
-    def test(bench: Bench) -> None:
-        bench.receive(get())
-        bench.transport.client_is_reading = False
-        bench.transport.unsent_bytes = HIGH_WATER
-        bench.receive(get() + ODD["HEAD"])
-        assert bench.slow == []
-        bench.transport.client_reads(bench.transport.unsent_bytes)
-        assert bench.slow[0].received == ODD["HEAD"]
-
-    in_loop(test)
 
 
 def test_a_response_for_a_disconnected_client_is_dropped() -> None:
@@ -463,39 +444,39 @@ def test_a_long_poll_for_a_disconnected_client_is_closed() -> None:
     in_loop(test)
 
 
-def test_a_slow_body_is_passed_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.http.fast_lane.BODY_SECONDS", 0.01)
+def test_a_slow_body_gets_a_task(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.http.connection.BODY_SECONDS", 0.01)
 
     async def scenario() -> None:
         bench = Bench()
         bench.receive(put()[:-3])
         await reached(lambda: bench.slow)
-        assert bench.slow[0].received == put()[:-3]
+        assert bench.slow == ["PUT /v2/keys/a"]
         bench.close()
 
     asyncio.run(scenario())
 
 
-def test_a_body_that_arrives_byte_by_byte_is_passed_on(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_body_that_arrives_byte_by_byte_gets_a_task(monkeypatch: pytest.MonkeyPatch) -> None:
     """More bytes must not extend the deadline."""
-    monkeypatch.setattr("etcdpy.http.fast_lane.BODY_SECONDS", 0.05)
+    monkeypatch.setattr("etcdpy.http.connection.BODY_SECONDS", 0.05)
 
     async def scenario() -> None:
         bench = Bench()
         bench.receive(HEAD.format(60_000).encode())
 
-        def passed_on_after_another_byte() -> bool:
+        def has_task_after_another_byte() -> bool:
             bench.receive(b"a")
             return bool(bench.slow)
 
-        await reached(passed_on_after_another_byte)
+        await reached(has_task_after_another_byte)
         bench.close()
 
     asyncio.run(scenario())
 
 
-def test_a_client_that_has_left_is_not_passed_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.http.fast_lane.BODY_SECONDS", 0.01)
+def test_a_client_that_has_left_gets_no_task(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.http.connection.BODY_SECONDS", 0.01)
 
     async def scenario() -> None:
         gone, later = Bench(), Bench()
@@ -526,21 +507,11 @@ def test_only_a_limited_number_of_heads_is_remembered() -> None:
     def test(bench: Bench) -> None:
         for key in range(MAX_REMEMBERED + 10):
             bench.receive(get(f"/v2/keys/{key}", f"Host: h{key}\r\n"))
-        assert 0 < len(bench.lane.routes.headers) <= MAX_REMEMBERED
-        before = bench.lane.routes.remembered.cache_info()
+        assert 0 < len(bench.port.direct.headers) <= MAX_REMEMBERED
+        before = bench.port.direct.remembered.cache_info()
         assert before.currsize == MAX_REMEMBERED
         bench.receive(get("/v2/keys/" + "a" * MAX_REMEMBERED_BYTES))
-        assert bench.lane.routes.remembered.cache_info() == before
-
-    in_loop(test)
-
-
-def test_closing_the_lane_closes_its_connections() -> None:
-    def test(bench: Bench) -> None:
-        bench.lane.close()
-        assert bench.transport.aborted
-        bench.close()
-        assert bench.lane.connections == set()
+        assert bench.port.direct.remembered.cache_info() == before
 
     in_loop(test)
 
@@ -636,7 +607,7 @@ def test_each_request_of_a_connection_has_its_own_credentials() -> None:
 
 
 def test_the_deadline_of_a_body_ends_when_it_is_complete() -> None:
-    """Otherwise, the other lane could answer the next request first."""
+    """Otherwise, a task could answer the next request first."""
 
     async def scenario() -> None:
         bench = Bench()
@@ -651,11 +622,9 @@ def test_the_deadline_of_a_body_ends_when_it_is_complete() -> None:
 
 
 def test_a_client_must_wait_each_time_that_it_sends_too_many_requests_ahead() -> None:
-    """The other lane gets a connection that reads."""
-
     def test(bench: Bench) -> None:
         ahead = put("v" * (MAX_BUFFERED_BYTES // 8)) * 8
-        for requests in (ahead, ODD["HEAD"] + ahead):
+        for requests in (ahead, ahead):
             bench.connection.pause_writing()
             bench.receive(requests)
             assert not bench.transport.reading
@@ -668,46 +637,16 @@ def test_a_client_must_wait_each_time_that_it_sends_too_many_requests_ahead() ->
 def test_a_client_that_closes_its_sending_side_gets_the_waiting_responses_first() -> None:
     def test(bench: Bench) -> None:
         bench.receive(get() * 3)
-        assert not bench.connection.eof_received(), "the event loop closes the connection now"
-        assert len(bench.transport.written) == 3
+        bench.connection.eof_received()
+        assert (len(bench.transport.written), bench.transport.aborted) == (3, True)
 
     in_loop(test)
 
 
-def test_large_responses_do_not_slow_down_later_requests() -> None:
-    def test(bench: Bench) -> None:
-        small, bench.keys.answer = bench.keys.answer, Response(200, "", bytes(1 << 20))
-        bench.receive(get())
-        bench.keys.answer = small
-        bench.receive(get() * 3)
-        assert len(bench.keys.asked) == 4
-
-    in_loop(test)
-
-
-def test_a_large_head_is_passed_on_even_if_it_is_complete() -> None:
-    """The other lane has the limits for header lines."""
-
-    def test(bench: Bench) -> None:
-        bench.receive(get(headers=f"Host: h\r\nAccept: {'a' * 9000}\r\n"))
-        assert (len(bench.slow), bench.keys.asked) == (1, [])
-
-    in_loop(test)
-
-
-def test_the_lane_forgets_a_connection_that_it_has_passed_on() -> None:
-    def test(bench: Bench) -> None:
-        bench.receive(ODD["HEAD"])
-        bench.lane.close()
-        assert not bench.transport.aborted
-
-    in_loop(test)
-
-
-def test_a_connection_that_is_passed_on_ends_if_its_client_sends_no_more() -> None:
+def test_a_connection_with_half_a_head_ends_if_its_client_sends_no_more() -> None:
     def test(bench: Bench) -> None:
         bench.keys.answer = None
-        bench.receive(get() + ODD["the beginning of a head"])
+        bench.receive(get() + b"GET /v2/ke")
         assert bench.connection.eof_received()
         bench.keys.replies.pop()(Response(200, "", b"1"))
         assert bench.transport.aborted
@@ -732,7 +671,7 @@ def test_a_slow_reader_that_sends_no_more_gets_all_its_responses() -> None:
         assert bench.connection.eof_received(), "the event loop must not close the connection"
         for answered in (1, 2, 3):
             assert (len(bench.keys.asked), bench.transport.aborted) == (answered, False)
-            bench.lane.flush()
+            bench.port.batch.flush()
             bench.transport.client_reads(bench.transport.unsent_bytes)
         assert bench.transport.aborted
 
@@ -752,8 +691,8 @@ def test_with_tls_the_connection_ends_when_the_client_sends_no_more() -> None:
     in_loop(test)
 
 
-@pytest.mark.parametrize("end", [FastLane.close, FastLane.force_close])
-def test_the_waiting_responses_are_sent_before_the_connection_ends(end: Callable[[FastLane], None]) -> None:
+@pytest.mark.parametrize("end", [Connection.close, Connection.abort])
+def test_the_waiting_responses_are_sent_before_the_connection_ends(end: Callable[[Connection], None]) -> None:
     def test(bench: Bench) -> None:
         bench.receive(get() * 3)
         end(bench.connection)
@@ -772,7 +711,7 @@ def test_the_address_of_the_client_is_known_without_credentials_too() -> None:
 
 def test_a_repeated_request_is_prepared_once_and_its_credentials_are_reused() -> None:
     def test(bench: Bench) -> None:
-        bench.lane.routes._prepare = prepare = Mock(wraps=bench.keys.prepare)
+        bench.port.direct._prepare = prepare = Mock(wraps=bench.keys.prepare)
         bench.receive((get("/v2/keys/a") + get("/v2/keys/b")) * 3)
         assert prepare.call_count == 2
         bench.receive(get(headers="Host: h\r\nAuthorization: Basic YTpi\r\n") * 2)
@@ -791,15 +730,6 @@ def test_later_responses_of_a_turn_are_sent_together_at_its_end() -> None:
             assert len(bench.transport.written) == 3 * turn + 3
 
     in_simulated_time(scenario())
-
-
-def test_a_small_limit_for_bodies_applies_here_too() -> None:
-    def test(bench: Bench) -> None:
-        lane = FastLane(Lane(DirectRoutes(bench.keys.prepare, 9, Guard(), False), Mock(), lambda: "now", ""))
-        heads = [HEAD.format(size).encode() for size in (9, 10)]
-        assert [lane.find(head, len(head) - 4) is not None for head in heads] == [True, False]
-
-    in_loop(test)
 
 
 def test_a_client_must_wait_until_most_of_its_requests_are_answered() -> None:
@@ -826,18 +756,18 @@ def test_a_lost_connection_executes_no_more_requests() -> None:
     in_simulated_time(scenario())
 
 
-def test_a_slow_body_is_passed_on_after_an_earlier_one_was_in_time() -> None:
+def test_a_slow_body_gets_a_task_after_an_earlier_one_was_in_time() -> None:
     async def scenario() -> None:
         bench = Bench()
         for piece in (put()[:-1], put()[-1:], put()[:-1]):
             bench.receive(piece)
         await asyncio.sleep(2 * BODY_SECONDS)
-        assert [slow.received for slow in bench.slow] == [put()[:-1]]
+        assert bench.slow == ["PUT /v2/keys/a"]
 
     in_simulated_time(scenario())
 
 
-def test_a_connection_without_a_waiting_request_stays_here() -> None:
+def test_a_connection_without_a_waiting_request_needs_no_task() -> None:
     async def scenario() -> None:
         bench = Bench()
         bench.receive(get())
@@ -847,10 +777,10 @@ def test_a_connection_without_a_waiting_request_stays_here() -> None:
     in_simulated_time(scenario())
 
 
-def test_a_request_for_an_upgrade_is_passed_on() -> None:
+def test_a_request_for_an_upgrade_gets_a_task() -> None:
     def test(bench: Bench) -> None:
-        bench.receive(request := get(headers="Host: h\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n"))
-        assert [slow.received for slow in bench.slow] == [request]
+        bench.receive(get(headers="Host: h\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n"))
+        assert bench.slow == ["GET /v2/keys/a"]
 
     in_loop(test)
 
@@ -892,11 +822,11 @@ def test_known_headers_are_not_parsed_again(login: str, monkeypatch: pytest.Monk
 def test_two_threads_send_only_the_answers_of_many_long_polls(
     polls: int, answers: int, is_shared: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("etcdpy.http.fast_lane.write_all", write_all := Mock())
+    monkeypatch.setattr("etcdpy.http.output.write_all", write_all := Mock())
 
     def test(bench: Bench) -> None:
         for _ in range(polls):
-            bench.lane.close_soon(Mock(LongPoll))
+            bench.port.batch.close_soon(Mock(LongPoll))
         bench.receive(get() * (1 + answers))  # the first answer of a turn does not wait
         assert (len(bench.written), write_all.called) == (1 if is_shared else 1 + answers, is_shared)
 
@@ -904,13 +834,15 @@ def test_two_threads_send_only_the_answers_of_many_long_polls(
 
 
 def test_a_client_that_sends_no_more_does_not_wait_for_its_long_poll() -> None:
-    def test(bench: Bench) -> None:
+    async def scenario() -> None:
+        bench = Bench()
         bench.keys.answer = None
         bench.receive(get())
         begin_poll(bench)
-        assert not bench.connection.eof_received()
+        bench.connection.eof_received()
+        await reached(lambda: bench.transport.aborted)
 
-    in_loop(test)
+    in_simulated_time(scenario())
 
 
 def test_the_end_of_a_long_poll_is_not_written_to_a_closing_connection() -> None:
@@ -965,15 +897,6 @@ def test_a_connection_that_waits_for_its_turn_takes_only_one_large_read() -> Non
         use_up_the_budget()
         bench.receive(b"a" * 256_000)
         assert not bench.slow
-        assert not bench.transport.reading
-
-    in_loop(test)
-
-
-def test_a_pause_of_the_other_server_lasts(monkeypatch: pytest.MonkeyPatch) -> None:
-    def test(bench: Bench) -> None:
-        monkeypatch.setattr(SlowLane, "data_received", lambda *_: bench.connection.share.pause_reading(True))
-        bench.receive(ODD["HEAD"])
         assert not bench.transport.reading
 
     in_loop(test)
