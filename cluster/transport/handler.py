@@ -18,6 +18,11 @@ from cluster.transport.transport import Transport
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 
+def is_endpoint(path: str) -> bool:
+    """Whether `peer_handler` answers this path itself. Each such request is the last one of its connection."""
+    return path in (STREAM_PATH, SNAPSHOT_PATH) or path.startswith(ETCDS_STREAMS)
+
+
 def peer_handler(transport: Transport, extra: Handler) -> Handler:
     """A handler for aiohttp's low-level server. `extra` answers all other paths. Call `Transport.stop` before the
     server's `shutdown`, which would otherwise wait for the open streams."""

@@ -52,6 +52,8 @@ class Port:
         self.connections: set[Connection] = set()
         self.batch = Batch()
         self.whole = WholeRequests()
+        self.other_server: Callable[[RequestParser], asyncio.Protocol | None] | None = None
+        """May return a protocol that takes the connection for good, beginning with this request."""
         self.is_stopping = False
         self.spared: tuple[str, ...] = ()
         """A connection whose last request has such a target stays open during the stop."""
@@ -220,12 +222,27 @@ class Connection:
         self._head = None
         self._stop_timer()
         request = RequestParser(bytes(head.data))
+        if self._port.other_server is not None and (protocol := self._port.other_server(request)) is not None:
+            self._hand_over(protocol, bytes(head.data) + rest)
+            return False
         self._request = None if request.is_complete else request
         self.framing = Framing(request.version, request.keeps_alive, request.method == "HEAD")
         self._is_spared = request.method == "POST" and request.target.startswith(self._port.spared)
         self._begin()
         self._task = self._port.in_task(self, request)
         return True
+
+    def _hand_over(self, protocol: asyncio.Protocol, received: bytes) -> None:
+        """The transport would not tell the new protocol again that it is full, or that its input has ended."""
+        self._port.batch.flush()
+        transport = self.link.transport
+        if self.has_all_input or self.output.is_congested or transport.is_closing():
+            self.close()
+            return
+        self.connection_lost(None)
+        transport.set_protocol(protocol)
+        protocol.connection_made(transport)
+        protocol.data_received(received)
 
     def _head_is_late(self) -> None:
         REFUSALS["stalled"] += 1
