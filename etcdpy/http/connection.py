@@ -193,7 +193,7 @@ class Connection:
             if self._timer is None:
                 self._timer = asyncio.get_running_loop().call_later(BODY_SECONDS, self._body_is_slow)
             return False
-        body = port.whole.body(buffer[:end])
+        body = port.whole.body(buffer[:end], end - body_begin if headers.is_chunked else 0)
         if body is None:
             return self._collect_head()
         self._stop_timer()

@@ -36,7 +36,7 @@ MAX_REMEMBERED_OWN: Final = 8
 MAX_REMEMBERED_BYTES: Final = 1024
 
 _USED: Final = b"host|connection|content-type|content-length|transfer-encoding|authorization|user-agent"
-_FOR_APP: Final = b"expect|upgrade|origin|sec-fetch-site|grpc-timeout|grpc-metadata-hasleader"
+_FOR_APP: Final = b"expect|upgrade|trailer|origin|sec-fetch-site|grpc-timeout|grpc-metadata-hasleader"
 MEANINGFUL: Final = (*_USED.split(b"|"), *_FOR_APP.split(b"|"), b"grpc-metadata-token")
 
 _KEPT: Final = b"|accept|accept-encoding"

@@ -43,7 +43,7 @@ from etcdpy.v2.store import snapshot
 from etcdpy.v2.store.store import Store
 from raft.messages import ConfState, Entry, EntryType, HardState, Message, MessageType, Snapshot
 from tests.cluster.storage.wal.wal_harness import save
-from tests.fuzz import etcd_snapshots, grpc_targets
+from tests.fuzz import etcd_snapshots, grpc_targets, http1_connection
 from tests.support.parsing import requests_in
 
 FORM = "application/x-www-form-urlencoded"
@@ -194,6 +194,7 @@ TARGETS: dict[str, Target] = {
     "json": json,
     "credentials": credentials,
     "request_head": request_head,
+    "http1_connection": http1_connection.target,
     "frames": frames,
     "wal_record": wal_record,
     "wal_file": wal_file,
@@ -262,6 +263,7 @@ _SEEDS: dict[str, Callable[[], list[bytes]]] = {
     "request_head": lambda: [
         b"PUT /v2/keys/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n3;x=y\r\nabc\r\n0\r\nT: u\r\n\r\n"
     ],
+    "http1_connection": http1_connection.seeds,
     "frames": lambda: [encode_frame(MESSAGE), bytes(4) + encode_frame(MESSAGE._replace(entries=()))],
     "wal_record": lambda: [
         encode_save(HardState(1, 1, 3), ENTRIES, Mark(3, 1, False)),
