@@ -171,6 +171,7 @@ fix: .venv/ready-dev
 
 conformance: .venv/ready-dev
 	$(BIN)/python -m tests.conformance.differential --seeds $(SEEDS) --requests $(REQUESTS)
+	EXAMPLES=$$(($(REQUESTS) / 5)) $(BIN)/python -m pytest --timeout=0 -rs tests/conformance/test_framing.py
 
 conformance-v3: .venv/ready-dev build/etcd-3.7.5/etcd
 	$(BIN)/python -m tests.conformance.v3.differential --seeds $(SEEDS) --requests $(REQUESTS)
@@ -212,7 +213,8 @@ conformance-record: .venv/ready-dev
 
 fuzz: .venv/ready-dev
 	$(BIN)/python -m tests.fuzz --seconds $(SECONDS)
-	EXAMPLES=$$(($(SECONDS) * 50)) $(BIN)/python -m pytest --timeout=0 tests/etcdpy/v2/api/test_properties.py
+	EXAMPLES=$$(($(SECONDS) * 50)) $(BIN)/python -m pytest --timeout=0 tests/etcdpy/v2/api/test_properties.py \
+		tests/etcdpy/http/test_framing.py
 
 jepsen: .venv/ready-dev
 	@$(BIN)/python -m tests.jepsen --seconds $(SECONDS) $(if $(SEED),--seed $(SEED)) $(if $(WORKLOAD),--workload $(WORKLOAD)) \
