@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 from collections.abc import Callable
 from functools import partial
 from typing import Final
@@ -268,8 +269,11 @@ class Checkpoints:
             return False
         return True
 
-    async def stop(self, *, with_checkpoint: bool) -> None:
-        """Call this when the node has ended. A checkpoint makes the next start quick, and the log dispensable."""
+    async def stop(
+        self, *, with_checkpoint: bool, end: float = math.inf, on_damage: Callable[[], object] = bool
+    ) -> None:
+        """Call this when the node has ended. A checkpoint makes the next start quick, and the log dispensable. It
+        is given up at `end`, a time of the runtime's clock, unless there is damage: then `on_damage` is called."""
         self._is_stopped = True
         if self._chore is not None:
             self._chore.cancel()
@@ -277,22 +281,26 @@ class Checkpoints:
                 await self._chore
         await self._snapshots.stop()
         if with_checkpoint and not self._applier.is_within_entry:
-            await self._make_last()
+            await self._make_last(end, on_damage)
         for done in self._asked:
             done(Stopped())
 
-    async def _make_last(self) -> None:
+    async def _make_last(self, end: float, on_damage: Callable[[], object]) -> None:
         """With damaged files, it takes as long as it needs: the memory has the only copy."""
+        end = min(end, self._runtime.monotonic() + LAST_SECONDS)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LAST_SECONDS) as limit:
+            async with asyncio.timeout(LAST_SECONDS) as limit:  # also after `end`, because it may find damage
                 await self._storage.look()
                 self._note_damage()
                 self._space = self._measure()
                 is_new = self._applier.applied_index > self._storage.last_snapshot.index
                 if self.damage:
+                    on_damage()
                     limit.reschedule(None)
                 elif self._must_fork or not (is_new and self._space.fits and self._space.next <= LAST_BYTES):
                     return
+                else:
+                    limit.reschedule(end)
                 ended = asyncio.Event()
                 self._asked.append(lambda _: ended.set())
                 self._begin("stop")

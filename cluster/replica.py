@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, Protocol
 
@@ -215,20 +216,26 @@ class Replica:
             if task.done():
                 task.result()
 
-    async def stop(self) -> None:
+    async def stop(self, seconds: float = math.inf, on_damage: Callable[[], object] = bool) -> None:
         """Transfers the leadership, answers all waiting requests, makes a checkpoint, and closes connections and
-        files."""
-        await self._hand_over()
+        files. It waits for `seconds` in all, unless a call to the disk hangs. But a member with damaged files calls
+        `on_damage` and takes as long as it needs, because its memory has the only copy."""
+        now = self._runtime.monotonic
+        end = now() + seconds
+        if self.checkpoints.damage:
+            on_damage()
+            end = math.inf
+        await self._hand_over(min(HAND_OVER_SECONDS, end - now()))
         self._ticking.cancel()
         self.node.stop()
         # The last save may wait for space on a full disk. Its content was not acknowledged, so it can be cancelled.
-        await asyncio.wait([self._work], timeout=LAST_SAVE_SECONDS)
+        await asyncio.wait([self._work], timeout=max(min(LAST_SAVE_SECONDS, end - now()), POLL_SECONDS))
         self._work.cancel()
         await asyncio.wait([self._work, self._ticking])
         await self._snapshots.stop()
         self._has_node_ended = True
         await self.transport.stop()
-        await self.checkpoints.stop(with_checkpoint=self._has_ended_well())
+        await self.checkpoints.stop(with_checkpoint=self._has_ended_well(), end=end, on_damage=on_damage)
         if self.storage.missing is None:  # otherwise, the directory may be another one
             self._save_clock()
             self._save_peers()
@@ -261,12 +268,12 @@ class Replica:
             raise results[0]
         return results[0]
 
-    async def _hand_over(self) -> None:
+    async def _hand_over(self, seconds: float) -> None:
         """Without this, the cluster would have no leader for an election timeout."""
         if self.removed or self.node.stopping or not self.node.transfer_leadership():
             return
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(HAND_OVER_SECONDS):
+            async with asyncio.timeout(seconds):
                 while self.node.is_leader and not self.node.stopping:  # noqa: ASYNC110  # polling is good enough here
                     await asyncio.sleep(POLL_SECONDS)
 

@@ -21,7 +21,7 @@ class Call(Stream):
 
     `on_cancel` is called once if the call ends in another way than by `finish`: the client has cancelled it or has
     disconnected, its deadline has passed, a request was invalid, or the server stops. `on_drained` is called when the
-    call was congested, and can send again. A call that `is_endless` doesn't delay the server's stop."""
+    call was congested, and can send again."""
 
     def __init__(self, outbox: Outbox, stream: int, method: Method, deadline: float, held_bytes: int) -> None:
         super().__init__(outbox, stream)

@@ -21,6 +21,7 @@ from etcdpy.http.link import Link
 from etcdpy.process import memory
 from etcdpy.process.record import MAX_AGENT_LENGTH, REFUSALS
 from etcdpy.process.scheduler import Share, Turn
+from etcdpy.process.work import Work
 from etcdpy.protocol.framing import TRAFFIC
 from etcdpy.protocol.status import DEADLINE_EXCEEDED, UNAVAILABLE, Headers, StatusError
 
@@ -29,6 +30,8 @@ log = logging.getLogger(__name__)
 PREFACE_SECONDS = 10.0
 LINGER_SECONDS: Final = 1.0
 """After the last frame, the client has this time to read it and to disconnect."""
+NOTICE_SECONDS = 0.5
+"""At a stop, a client that doesn't respond to the PING may begin calls for this time."""
 TICK_SECONDS: Final = 0.05
 """Most calls end sooner, and so never need a timer for their deadline."""
 READ_BYTES: Final = 8 << 10
@@ -65,7 +68,6 @@ class Shared:
         self.names_from_certificates = names_from_certificates
         self.flusher = Flusher()
         self.connections: set[Connection] = set()
-        self.is_stopping = False
         self._ticking: dict[Connection, None] = {}
         self._warned: set[tuple[str, str]] = set()
 
@@ -118,15 +120,15 @@ class Connection:
         self._call_bytes = 0
         self._has_narrow_windows = False
         self._needs_flush = True
-        self._has_ended = False
+        self._has_ended = self._is_stopping = False
+        self._on_their_way: Work | None = None  # stands for the calls that were sent before our GOAWAY arrived
         self._timer = asyncio.get_running_loop().call_later(PREFACE_SECONDS, self.abort)
         shared.connections.add(self)
 
     # What the event loop calls.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        if self._shared.is_stopping:
-            self.abort()
+        """The constructor has done it."""
 
     def data_received(self, data: bytes) -> None:
         if self._has_ended:
@@ -236,8 +238,8 @@ class Connection:
         elif kind is http2.WindowUpdated:
             self._outbox.window_opened(event.stream_id)
             self._needs_flush = self._needs_flush or self._outbox.is_waiting
-        elif kind is http2.PingAcknowledged and event.opaque_data == _STOP_PING and self._shared.is_stopping:
-            self.refuse_new_calls()
+        elif kind is http2.PingAcknowledged and event.opaque_data == _STOP_PING and self._is_stopping:
+            self._refuse_new_calls()
         elif kind is http2.TrailersReceived:
             self.body_received(event.stream_id, b"", True)
         elif kind is http2.SettingsReceived:  # they may change the windows of all streams
@@ -360,7 +362,7 @@ class Connection:
         self._end()
         self._outbox.flush_soon()
         self._timer.cancel()
-        if not self._shared.is_stopping:  # the stop has its own, longer time
+        if not self._is_stopping:  # the stop has its own, longer time
             self._timer = asyncio.get_running_loop().call_later(LINGER_SECONDS, self.abort)
 
     # Timers.
@@ -381,36 +383,49 @@ class Connection:
         self._http2.ping(payload)
         self._outbox.flush_soon()
 
-    # The end.
+    # The end. The first five methods are `etcdpy.http.stopping.Stoppable`.
 
-    @property
-    def is_finished(self) -> bool:
-        """Whether all output is with the kernel, and no more will come."""
-        return self._has_ended and (self.transport.is_closing() or not self.transport.get_write_buffer_size())
-
-    @property
-    def streams(self) -> list[PlainStream | Call]:
-        return [*self._plain.values(), *self._calls.values()]
+    def open_calls(self) -> list[Work]:
+        calls = [one.work for one in self._plain.values()] + [one.work for one in self._calls.values()]
+        return calls if self._on_their_way is None else [*calls, self._on_their_way]
 
     def announce_stop(self) -> None:
         """Sends GOAWAY. Calls that the client has begun before it knows this are served: they arrive before the
         response to the PING."""
+        self._is_stopping = True
+        self._timer.cancel()
+        if self._has_ended:
+            return
+        loop, self._on_their_way = asyncio.get_running_loop(), Work(self._share)
         self._http2.go_away(is_final=False)
         self._outbox.flush_soon()
-        asyncio.get_running_loop().call_soon(self._ping, _STOP_PING)  # the library would send a PING first
+        loop.call_soon(self._ping, _STOP_PING)  # the library would send a PING first
+        loop.call_later(NOTICE_SECONDS, self._refuse_new_calls)
 
-    def refuse_new_calls(self) -> None:
+    def stop_serving(self) -> None:
+        self._refuse_new_calls()
+        self._cancel_calls(only_endless=False)
+
+    def is_finished(self) -> bool:
+        return self._has_ended and (self.transport.is_closing() or not self.transport.get_write_buffer_size())
+
+    def close(self) -> None:
+        self.abort()
+
+    def _refuse_new_calls(self) -> None:
         """The connection ends with its last call. Clients open their endless streams again at another server."""
-        self._http2.go_away(is_final=True)
-        self._outbox.flush_soon()
-        self.cancel_calls(only_endless=True)
+        if self._on_their_way is not None:
+            self._on_their_way = None
+            self._http2.go_away(is_final=True)
+            self._outbox.flush_soon()
+            self._cancel_calls(only_endless=True)
 
-    def cancel_calls(self, only_endless: bool) -> None:
+    def _cancel_calls(self, only_endless: bool) -> None:
         for call in list(self._calls.values()):
-            if call.is_endless or not only_endless:
+            if call.work.is_endless or not only_endless:
                 call.cancel(StatusError(UNAVAILABLE, "the server is stopping"))
         for plain in list(self._plain.values()):
-            if plain.is_endless or not only_endless:
+            if plain.work.is_endless or not only_endless:
                 plain.abort()
 
     def _close_for_memory(self) -> None:
@@ -424,7 +439,7 @@ class Connection:
 
     def _end(self) -> None:
         self._has_ended = True
-        self._unread = b""
+        self._unread, self._on_their_way = b"", None
         self._keepalive.stop()
         self._share.memory.queued.update(self._share, 0)
         for stream in [*self._calls, *reversed(self._plain)]:

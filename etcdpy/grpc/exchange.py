@@ -42,7 +42,7 @@ class Exchange(Incoming):
                 stream.reply(answer)
             else:
                 assert not isinstance(answer, Upgrade)
-                stream.is_endless = True
+                self.work.make_endless()
                 stream.begin(200, answer.headers, True)
                 await answer.send(self, stream.framing)
                 stream.finish()
@@ -68,10 +68,6 @@ class Exchange(Incoming):
             self._changed.clear()
             await self._changed.wait()
         return piece
-
-    def stream_begins(self) -> None:
-        """A stopping member still answers a request that is complete, or has all its announced bytes."""
-        self._stream.is_endless = self.is_duplex and not self._stream.has_all_requests
 
     def abort(self) -> None:
         self._stream.abort()

@@ -25,7 +25,7 @@ def check(call: Call, request: bytes) -> None:
 
 def watch(call: Call, request: bytes) -> None:
     """The status never changes, so there is only one response."""
-    call.is_endless = True
+    call.work.make_endless()
     call.send(_SERVING if request in _NO_SERVICE_NAME else _SERVICE_UNKNOWN)
 
 

@@ -48,7 +48,7 @@ class Inbox(Job):
     def open(self, call: Call) -> None:
         """Begins a call with a stream of requests."""
         assert call.method.open is not None
-        call.is_endless = True
+        call.work.make_endless()
         try:
             self._requests[call.id] = _Requests(call, self._max_message_bytes, call.method.open(call))
         except Exception as error:

@@ -208,7 +208,7 @@ class Stream:
     def __init__(self, outbox: Outbox, stream: int) -> None:
         self.id = stream
         self.is_open = True
-        self.has_all_requests = self.is_endless = False
+        self.has_all_requests = False
         self.work = Work(outbox.share)
         self._outbox = outbox
         self._has_headers = False

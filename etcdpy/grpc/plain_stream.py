@@ -157,7 +157,8 @@ class PlainStream(Stream):
             self.finish()
         elif isinstance(answer, LongPoll) and self.is_open:
             self.begin(200, answer.headers, True)
-            self._poll, self.is_endless = answer, True
+            self._poll = answer
+            self.work.make_endless()
             answer.wait(self.framing, self._write_last)
         elif isinstance(answer, LongPoll):
             answer.close()
@@ -207,7 +208,7 @@ class PlainStream(Stream):
 
     def _wait(self) -> None:
         super()._wait()
-        self._stall = self._stall or StallTimer(self._outbox.link.transport, self.abort, self.work, self._progress)
+        self._stall = self._stall or StallTimer(self._outbox.link, self.abort, self.work, self._progress)
 
     def _progress(self) -> float:
         """While its window has room, a stream only waits for the others, or for the member."""

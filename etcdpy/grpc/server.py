@@ -12,6 +12,7 @@ from etcdpy.grpc.connection import Connection, Limits, Shared
 from etcdpy.grpc.plain_stream import Port
 from etcdpy.http.app import App
 from etcdpy.http.direct import DirectRoutes
+from etcdpy.http.stopping import Stoppable
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n"
 """The first line of every HTTP/2 client."""
@@ -22,6 +23,9 @@ class Server:
 
     def __init__(self, route: Route, limits: Limits, names_from_certificates: bool) -> None:
         self.shared = Shared(route, limits, names_from_certificates)
+
+    def connections(self) -> list[Stoppable]:
+        return list(self.shared.connections)
 
     def beside(
         self, http1: ProtocolFactory, app: App, direct: DirectRoutes | None = None, *, has_grpc: bool = True

@@ -137,7 +137,6 @@ class App:
             incoming.work.share.common_name if self._names_from_certificates else None,
             incoming.work.share.address,
             incoming.headers,
-            incoming.stream_begins,
             incoming.next_piece if incoming.is_duplex else None,
         )
 

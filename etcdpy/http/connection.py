@@ -54,9 +54,6 @@ class Port:
         self.whole = WholeRequests()
         self.other_server: Callable[[RequestParser], asyncio.Protocol | None] | None = None
         """May return a protocol that takes the connection for good, beginning with this request."""
-        self.is_stopping = False
-        self.spared: tuple[str, ...] = ()
-        """A connection whose last request has such a target stays open during the stop."""
 
 
 class Connection:
@@ -84,7 +81,7 @@ class Connection:
         self._timer: asyncio.TimerHandle | LingerTimer | None = None  # for input that is due
         self._is_answering = False  # the response is not complete yet
         self._is_running = False  # `_run` is on the stack
-        self._is_upgraded = self._is_spared = self._is_closing = self._is_refused = False
+        self._is_upgraded = self._is_stopping = self._is_closing = self._is_refused = False
 
     # What the event loop calls.
 
@@ -197,7 +194,7 @@ class Connection:
         if body is None:
             return self._collect_head()
         self._stop_timer()
-        self._buffer, self.framing, self._is_spared = buffer[end:], port.keeping[version], False
+        self._buffer, self.framing = buffer[end:], port.keeping[version]
         if headers.closes or not (version or headers.keeps_alive):
             self._buffer, self.framing = b"", port.closing[version]
         self._begin()
@@ -227,7 +224,6 @@ class Connection:
             return False
         self._request = None if request.is_complete else request
         self.framing = Framing(request.version, request.keeps_alive, request.method == "HEAD")
-        self._is_spared = request.method == "POST" and request.target.startswith(self._port.spared)
         self._begin()
         self._task = self._port.in_task(self, request)
         return True
@@ -251,7 +247,11 @@ class Connection:
     def _begin(self) -> None:
         self._is_answering = True
         self.share.count_request()
-        self.work = Work(self.share)
+        self._ensure_work()
+
+    def _ensure_work(self) -> None:
+        if self.work.has_ended:
+            self.work = Work(self.share)
 
     # The input of the request that has begun.
 
@@ -342,7 +342,7 @@ class Connection:
         self.output.write(encode_stream_head(200, headers, self._port.date(), self.framing))
 
     def _must_end(self) -> bool:
-        return self._port.is_stopping and not (self._is_spared and self._port.spared)
+        return self._is_stopping and not self.work.keeps_connection
 
     def _end_after_response(self) -> None:
         self.framing = self.framing._replace(keep_alive=False)
@@ -414,28 +414,34 @@ class Connection:
             self._port.batch.close_soon(self._poll)
             self._poll = None
 
-    # The end.
+    # The end. The first four methods and `close` are `etcdpy.http.stopping.Stoppable`.
 
-    @property
-    def is_open(self) -> bool:
-        return not self._is_closing
-
-    @property
-    def has_finite_request(self) -> bool:
-        """Whether a request has begun to arrive, or is being answered, and will end by itself."""
+    def open_calls(self) -> list[Work]:
+        """A request that still waits in the buffer, perhaps for its body, gets its work now."""
         if self._is_closing:
-            return False
-        if self._is_answering:
-            return not self.work.is_endless
-        return self.output.has_queue or (bool(self._buffer) and self._request is None)
+            return []
+        if not (self._is_answering or self.output.has_queue):
+            if not self._buffer or self._request is not None:
+                return []
+            self._ensure_work()
+        return [self.work]
 
-    def close_if_idle(self) -> None:
-        """For the stop. Any other connection closes after its response, unless that is endless, or it is spared."""
-        is_spared = not self._must_end()
-        if self._poll is not None or not (self._is_answering or self.has_finite_request or is_spared):
-            self.close()
-        elif not is_spared and (self._is_answering or self.output.has_queue):
+    def announce_stop(self) -> None:
+        """The next response gets `Connection: close`."""
+        self._is_stopping = True
+
+    def stop_serving(self) -> None:
+        """A request that is executed still gets its response, if only the error of a stopped member."""
+        self._is_stopping = True
+        if not self._must_end():
+            return
+        if self._poll is None and self._request is None and (self._is_answering or self.output.has_queue):
             self._end_after_response()
+        else:
+            self.close()
+
+    def is_finished(self) -> bool:
+        return not self.open_calls()
 
     def _end_or_linger(self) -> None:
         """The response is out. A client that still sends would lose it to a reset (`linger.py`). Without TLS, it can be

@@ -41,7 +41,7 @@ class Exchange(Incoming):
         self._connection = connection
         self._has_begun = False  # the head of the response is written
         self._waiting: list[asyncio.Future[None]] = []  # both sides of a websocket may wait
-        connection.on_change = self._wake
+        connection.on_change, self.work.on_endless = self._wake, connection.limit_endless_response
 
     async def serve(self, app: App) -> None:
         connection = self._connection
@@ -79,14 +79,14 @@ class Exchange(Incoming):
         connection = self._connection
         self._has_begun = True
         connection.begin_stream(stream.headers)
-        self.stream_begins()
+        self.work.make_endless()
         connection.finish(await stream.send(self, connection.framing))
 
     async def _upgrade(self, upgrade: Upgrade) -> None:
         self.write(upgrade.accept())
         self._has_begun = True
         self._connection.upgrade()
-        self.stream_begins()
+        self.work.make_endless()
         await upgrade.serve(self)
         self._connection.finish()
 
@@ -131,10 +131,6 @@ class Exchange(Incoming):
     async def drained(self) -> None:
         while self._connection.output.is_congested:
             await self._change()
-
-    def stream_begins(self) -> None:
-        self.work.is_endless = True
-        self._connection.limit_endless_response()
 
     def abort(self) -> None:
         self._connection.abort()

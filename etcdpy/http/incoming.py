@@ -74,9 +74,5 @@ class Incoming:
         """Empty at the end of the body. First sends status 100, if that is due."""
 
     @abstractmethod
-    def stream_begins(self) -> None:
-        """Marks the response as one that lasts until the client disconnects."""
-
-    @abstractmethod
     def abort(self) -> None:
         """Ends the request at once. Unsent data is lost."""

@@ -3,9 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import fcntl
+import socket
+import sys
+import termios
 from typing import Final
 
 NO_DESCRIPTOR: Final = -1
+
+_BYTES_ACKED: Final = slice(120, 128)
+"""In Linux's `struct tcp_info`."""
 
 
 class Link:
@@ -18,8 +25,8 @@ class Link:
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self.transport = transport
-        socket = None if transport.get_extra_info("sslcontext") else transport.get_extra_info("socket")
-        self.descriptor: int = NO_DESCRIPTOR if socket is None else socket.fileno()
+        raw = None if transport.get_extra_info("sslcontext") else transport.get_extra_info("socket")
+        self.descriptor: int = NO_DESCRIPTOR if raw is None else raw.fileno()
         self._is_paused = False
 
     def pause_reading(self, is_paused: bool) -> None:
@@ -31,6 +38,19 @@ class Link:
         """Does nothing on a closing connection. uvloop would raise an error, perhaps while an event is applied."""
         if not self.transport.is_closing():
             self.transport.write(data)
+
+    def progress(self) -> tuple[int, int]:
+        """The bytes in the kernel's buffer. If there are any, also those that the client has taken from it. The kernel
+        tells, because TLS hides one of our buffers, and these fill only when the kernel's is full."""
+        raw = self.transport.get_extra_info("socket")
+        try:
+            unsent = int.from_bytes(fcntl.ioctl(raw, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+            if not unsent or raw.family == socket.AF_UNIX:
+                return unsent, 0
+            info = raw.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.stop)
+        except (OSError, TypeError, ValueError):  # the socket is closed, or this is not Linux
+            return 0, 0
+        return unsent, int.from_bytes(info[_BYTES_ACKED], sys.byteorder)
 
     def abort(self) -> None:
         """Ends the connection at once. Unsent data is lost."""

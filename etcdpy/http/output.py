@@ -130,7 +130,7 @@ class Output(Job):
     def pause(self, work: Work) -> None:
         """The transport is full. A client that stops reading is disconnected."""
         self.is_writable = False
-        self._stall = self._stall or StallTimer(self._link.transport, self._link.abort, work)
+        self._stall = self._stall or StallTimer(self._link, self._link.abort, work)
 
     def resume(self) -> None:
         self.is_writable = True

@@ -44,8 +44,6 @@ class Request(NamedTuple):
     address: str = ""
     """The client's host."""
     headers: Mapping[str, str] = MappingProxyType({})
-    may_wait: Callable[[], None] = lambda: None
-    """Call this before a wait without a limit. A half-closed client then counts as gone, and no stop waits for it."""
     next_piece: Callable[[], Awaitable[bytes]] | None = None
     """Instead of `read`, if the body may go on during the response. It has no timeout, and ends with an empty piece."""
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from functools import partial
 from typing import cast
 
@@ -11,8 +10,7 @@ from etcdpy.http import exchange
 from etcdpy.http.app import App
 from etcdpy.http.connection import Connection, Port
 from etcdpy.http.direct import DirectRoutes
-
-POLL_SECONDS = 0.005
+from etcdpy.http.stopping import Stoppable, close_all
 
 
 class Server:
@@ -24,15 +22,9 @@ class Server:
     def __call__(self) -> asyncio.Protocol:
         return cast(asyncio.Protocol, Connection(self.port))
 
+    def connections(self) -> list[Stoppable]:
+        return list(self.port.connections)
+
     async def shutdown(self, seconds: float) -> None:
         """Closes the idle connections. The others have `seconds` to finish their responses."""
-        port = self.port
-        port.is_stopping, port.spared = True, ()
-        for connection in list(port.connections):
-            connection.close_if_idle()
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                while any(connection.is_open for connection in port.connections):  # noqa: ASYNC110
-                    await asyncio.sleep(POLL_SECONDS)
-        for connection in list(port.connections):
-            connection.close()
+        await close_all(self.connections, seconds)

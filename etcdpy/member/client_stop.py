@@ -1,98 +1,98 @@
 """The planned stop of the client port's connections, while the member still takes part in the cluster.
 
-A client can't tell whether a write that fails has happened. So every transport finishes the requests that it has, and
-tells the client that the connection ends. The next write then finds a closed port, and can go to another member.
+A client can't tell whether a write that fails has happened. So `drain` finishes the requests that the member has, and
+tells each client that its connection ends. The next write then finds a closed port, and can go to another member.
+
+But a client that knows only this member can't renew its lease meanwhile, and one stalled upload makes that last for
+seconds. So a member with leases first does `serve_on`: it waits for the requests under way while it serves everybody as
+usual. Then `drain` has only the requests that came later, and little time.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Sequence
-from time import monotonic
 from typing import Final
 
-from etcdpy.grpc.connection import Shared
-from etcdpy.http.connection import Connection
-from etcdpy.http.server import Server
-from etcdpy.http.stalls import kernel_progress
+from etcdpy.http.link import Link
+from etcdpy.http.stopping import Connections, Stoppable, until
+from etcdpy.member.stop_deadline import AFTER_LATE_REQUESTS, AFTER_REQUESTS, StopDeadline
+from etcdpy.process.work import Work
 
-NOTICE_SECONDS = 0.5
-"""A client of HTTP/2 that doesn't respond to the PING may begin calls for this time."""
-GRACE_SECONDS = 5.0
-"""Open calls have this time to finish, and their responses to arrive."""
+LATE_SECONDS = 1.0
+"""The time of `drain` after `serve_on`. No lease is renewed in it."""
 PAUSE_SECONDS = 1.0
 """The stop doesn't wait for a client that has taken nothing for this time."""
 SMALL_REST_BYTES: Final = 4096
 """The stop doesn't wait for less, because a client that has vanished acknowledges nothing, not even a GOAWAY."""
-_POLL_SECONDS: Final = 0.005
 
 
-def readers_of_responses(shared: Shared, servers: Sequence[Server]) -> list[asyncio.Transport]:
-    """The connections without an endless stream. The stop cuts a stream off anyway, and renews no lease meanwhile."""
-    http1 = [each.link.transport for each in _connections(servers) if not each.work.is_endless]
-    http2 = [each.transport for each in shared.connections if not any(one.is_endless for one in each.streams)]
-    return http1 + http2
+class ClientStop:
+    """`end_streams` tells the endless calls to end. `has_tasks` is for work that outlasts its call."""
 
+    def __init__(
+        self, connections: Connections, end_streams: Callable[[], object] = bool, has_tasks: Callable[[], bool] = bool
+    ) -> None:
+        self._connections, self._end_streams, self._has_tasks = connections, end_streams, has_tasks
+        self._has_served_on = False
+        self._given_up: set[Work | Link] = set()  # they have had their time
 
-async def stop_http2(shared: Shared, readers: Sequence[asyncio.Transport] = ()) -> None:
-    """Sends GOAWAY, waits for the open calls, and closes all connections."""
-    connections = shared.connections
-    shared.is_stopping = True
-    for each in list(connections):
-        each.announce_stop()
-    await _until(lambda: all(each.is_finished for each in connections), NOTICE_SECONDS)
-    for each in list(connections):
-        each.refuse_new_calls()
-    deadline = monotonic() + GRACE_SECONDS
-    await _until(lambda: all(one.is_endless for each in connections for one in each.streams), GRACE_SECONDS)
-    await _deliver(readers, deadline)
-    for each in list(connections):
-        each.cancel_calls(only_endless=False)
-    await _until(lambda: all(each.is_finished for each in connections), NOTICE_SECONDS)
-    for each in list(connections):
-        each.abort()
+    async def serve_on(self, deadline: StopDeadline) -> None:
+        """Call it with open ports. Returns when the calls that are under way now have their responses."""
+        self._has_served_on = True
+        waiting = {each: set(calls) for each in self._connections() if (calls := self._finite_calls(each))}
 
+        def is_done() -> bool:
+            for each in list(waiting):
+                waiting[each].intersection_update(self._finite_calls(each))
+                if not waiting[each]:
+                    del waiting[each]
+            return not waiting
 
-async def stop_http1(
-    servers: Sequence[Server], has_other_work: Callable[[], bool], readers: Sequence[asyncio.Transport]
-) -> None:
-    """Responses get `Connection: close`. Afterwards, only spared connections take another request."""
+        await until(is_done, deadline.seconds(AFTER_REQUESTS))
+        self._given_up.update(*waiting.values())
+        await self._deliver(self._readers(), deadline.seconds(AFTER_REQUESTS))
 
-    def is_done() -> bool:
-        return not (has_other_work() or any(each.has_finite_request for each in _connections(servers)))
+    async def drain(self, deadline: StopDeadline) -> None:
+        """Call it with closed ports."""
+        leaving, at_most = (AFTER_LATE_REQUESTS, LATE_SECONDS) if self._has_served_on else (AFTER_REQUESTS, math.inf)
+        now = asyncio.get_running_loop().time
+        end = now() + deadline.seconds(leaving, at_most)
+        readers = self._readers()  # before the streams end
+        self._end_streams()
+        for each in self._connections():
+            each.announce_stop()
+        await until(lambda: not (self._has_tasks() or any(map(self._finite_calls, self._connections()))), end - now())
+        for each in self._connections():
+            each.stop_serving()
+        await self._deliver(readers, end - now())
 
-    for server in servers:
-        server.port.is_stopping = True
-    deadline = monotonic() + GRACE_SECONDS
-    await _until(is_done, GRACE_SECONDS)
-    for each in _connections(servers):
-        each.close_if_idle()
-    await _deliver(readers, deadline)
+    def _finite_calls(self, connection: Stoppable) -> list[Work]:
+        return [work for work in connection.open_calls() if not (work.is_endless or work in self._given_up)]
 
+    def _readers(self) -> list[Link]:
+        """The stop cuts an endless stream off anyway, and the output of its connection may never end."""
+        without_streams = [each for each in self._connections() if not any(one.is_endless for one in each.open_calls())]
+        return [each.link for each in without_streams if each.link not in self._given_up]
 
-def _connections(servers: Sequence[Server]) -> list[Connection]:
-    return [each for server in servers for each in server.port.connections]
+    async def _deliver(self, readers: Sequence[Link], seconds: float) -> None:
+        """Waits until each client has caught up once. On a slow link, the end of a finished response is still in
+        buffers."""
+        now = asyncio.get_running_loop().time
+        behind = dict.fromkeys(readers, ((0, 0), 0.0))  # the last progress, and its time
 
+        def is_done() -> bool:
+            for reader, (before, since) in list(behind.items()):
+                progress = reader.progress()
+                if progress[0] <= SMALL_REST_BYTES:
+                    del behind[reader]
+                elif progress != before:
+                    behind[reader] = progress, now()
+                elif now() - since > PAUSE_SECONDS:
+                    del behind[reader]
+                    self._given_up.add(reader)
+            return not behind
 
-async def _deliver(readers: Sequence[asyncio.Transport], deadline: float) -> None:
-    """Waits until each client has caught up once. On a slow link, the end of a finished response is still in buffers.
-    The kernel's buffer tells, because TLS hides one of ours, and these fill only when the kernel's is full."""
-    behind = dict.fromkeys(readers, ((0, 0), 0.0))  # the last progress, and its time
-
-    def is_done() -> bool:
-        now = monotonic()
-        for reader, (before, since) in list(behind.items()):
-            progress = kernel_progress(reader)
-            if progress[0] <= SMALL_REST_BYTES or (progress == before and now - since > PAUSE_SECONDS):
-                del behind[reader]
-            elif progress != before:
-                behind[reader] = progress, now
-        return not behind
-
-    await _until(is_done, deadline - monotonic())
-
-
-async def _until(is_done: Callable[[], bool], seconds: float) -> None:
-    deadline = monotonic() + seconds
-    while monotonic() < deadline and not is_done():  # noqa: ASYNC110
-        await asyncio.sleep(_POLL_SECONDS)
+        await until(is_done, seconds)
+        self._given_up.update(behind)

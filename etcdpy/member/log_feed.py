@@ -35,8 +35,6 @@ from raft.messages import ConfState, Snapshot
 
 BASE_PATH: Final = "/snapshot/base"
 LOG_PATH: Final = "/snapshot/log"
-PATHS: Final = (BASE_PATH, LOG_PATH)
-"""`drain` needs the connections of these requests."""
 OTHER_HISTORY: Final = 409
 COMPACTED: Final = 410
 BATCH_ENTRIES: Final = 2000
@@ -73,9 +71,10 @@ class LogFeed:
             path: Route(("POST",), partial(self._handle, path), is_secret=True) for path in (BASE_PATH, LOG_PATH)
         }
 
-    async def drain(self) -> None:
+    async def drain(self, at_most: float) -> None:
         """Lets a client that has just polled fetch the last entries. The checkpoint of a clean stop drops them."""
-        deadline, last = self._sent_at + DRAIN_SECONDS, self._log.applier.applied_index
+        deadline = min(self._sent_at + DRAIN_SECONDS, time.monotonic() + at_most)
+        last = self._log.applier.applied_index
         while self._sent_index < last and (seconds := deadline - time.monotonic()) > 0:
             self._sent.clear()
             with suppress(TimeoutError):
@@ -83,7 +82,8 @@ class LogFeed:
 
     async def _handle(self, path: str, request: Request) -> Response | SnapshotStream:
         """With a cursor, a base is sent only if it belongs to the same history."""
-        request.may_wait()  # for a quorum, which must not delay a stop
+        request.work.keeps_connection = True  # for `drain`
+        request.work.make_endless()  # it waits for a quorum, which must not delay a stop
         match = _QUERY.fullmatch(request.query)
         if match is None and (request.query or path == LOG_PATH):
             return http_error(400, f"invalid query {request.query!r}: expected after=CLUSTER-INDEX-TERM-TIME")

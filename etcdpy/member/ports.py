@@ -19,14 +19,16 @@ from etcdpy.http.guard import Guard, own_host_names
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import Response, message_response
 from etcdpy.http.server import Server
+from etcdpy.http.stopping import POLL_SECONDS, Stoppable, close_all
 from etcdpy.login.policy import Policy, Users
 from etcdpy.member.client_metrics import ClientMetrics
-from etcdpy.member.client_stop import readers_of_responses, stop_http1, stop_http2
+from etcdpy.member.client_stop import ClientStop
 from etcdpy.member.held_metrics import HeldMetrics
-from etcdpy.member.log_feed import PATHS, LogFeed
+from etcdpy.member.log_feed import LogFeed
 from etcdpy.member.peer_port import AiohttpHandler, PeerPort
 from etcdpy.member.snapshot_download import SnapshotDownload
 from etcdpy.member.state_machine import StateMachine
+from etcdpy.member.stop_deadline import AFTER_LOG_FEED, AFTER_PORTS, StopDeadline
 from etcdpy.monitoring import probing
 from etcdpy.monitoring.clients import RecentClients
 from etcdpy.monitoring.health import Health
@@ -44,16 +46,20 @@ from etcdpy.web.figures import Figures, V3Figures
 from etcdpy.web.overview import Overview
 from etcdpy.web.web_ui import WebUi
 
-CLOSE_SECONDS = 1.0
+CLOSE_SECONDS = 0.5
+"""The last responses have at most this time to be written."""
+
+StopStep = Callable[[StopDeadline], Awaitable[None]]
 
 
 class Listener(NamedTuple):
-    """`protocol` is for `loop.create_server`. `close` closes all connections. Before that, `drain` lets open calls
-    finish, while the member still takes part in the cluster. If HTTP has URLs of its own, `http` is their protocol."""
+    """`protocol` is for `loop.create_server`. `close` closes all connections. Before that, `serve_on` and `drain` let
+    open calls finish (`client_stop.py`). If HTTP has URLs of its own, `http` is their protocol."""
 
     protocol: Callable[[], asyncio.BaseProtocol]
-    close: Callable[[], Awaitable[None]]
-    drain: Callable[[], Awaitable[None]] | None = None
+    close: StopStep
+    serve_on: StopStep | None = None
+    drain: StopStep | None = None
     http: Callable[[], asyncio.BaseProtocol] | None = None
 
 
@@ -167,7 +173,6 @@ def _client_port(
         DirectRoutes(prepare, config.max_request_bytes, guard, config.client_cert_auth) if config.fast_lane else None
     )
     server = Server(app, direct)
-    server.port.spared = PATHS
     grpc = grpc_server(config, v3.dispatch)
     without_data = {path: route for path, route in routes.items() if route.any_host or path == "/version"}
     probes_app = App({**without_data, **reports, "/": Route((), _only_grpc)}, guard, config.client_cert_auth)
@@ -175,21 +180,20 @@ def _client_port(
 
     catching_up = asyncio.create_task(policy.catch_up_after_start())
 
-    async def drain() -> None:
-        servers = (server, probes)
-        readers = readers_of_responses(grpc.shared, servers)  # before the streams end
-        v3.dispatch.stop()
-        await asyncio.gather(
-            stop_http2(grpc.shared, readers), stop_http1(servers, lambda: v3.dispatch.has_tasks, readers)
-        )
-        if feed:
-            await feed.drain()
+    def connections() -> list[Stoppable]:
+        return server.connections() + probes.connections() + grpc.connections()
 
-    async def close() -> None:
+    stop = ClientStop(connections, v3.dispatch.stop, lambda: v3.dispatch.has_tasks)
+
+    async def drain(deadline: StopDeadline) -> None:
+        await stop.drain(deadline)
+        if feed:
+            await feed.drain(deadline.seconds(AFTER_LOG_FEED))
+
+    async def close(deadline: StopDeadline) -> None:
         catching_up.cancel()
         clients.close()
-        await server.shutdown(CLOSE_SECONDS)
-        await probes.shutdown(CLOSE_SECONDS)
+        await _close(partial(close_all, connections), deadline)
         v2.close()
         v3.close()
         if audit:
@@ -197,8 +201,12 @@ def _client_port(
 
     http = partial(grpc.beside, server, app, direct)
     if config.listen_client_http_urls:
-        return Listener(grpc.beside(probes, probes_app), close, drain, http(has_grpc=False))
-    return Listener(http(), close, drain)
+        return Listener(grpc.beside(probes, probes_app), close, stop.serve_on, drain, http(has_grpc=False))
+    return Listener(http(), close, stop.serve_on, drain)
+
+
+async def _close(shutdown: Callable[[float], Awaitable[None]], deadline: StopDeadline) -> None:
+    await shutdown(max(deadline.seconds(AFTER_PORTS, CLOSE_SECONDS), POLL_SECONDS))  # for aiohttp, 0 means no limit
 
 
 async def _only_grpc(request: Request) -> Response:
@@ -230,11 +238,11 @@ def _peer_port(
         probing.PATH: Route(("GET",), probing.answer_probe),
     }
     server = PeerPort(App(pages), raft)
-    return Listener(server, partial(server.shutdown, CLOSE_SECONDS))
+    return Listener(server, partial(_close, server.shutdown))
 
 
 def _metrics_port(config: Config, routes: dict[str, Route]) -> Listener:
     """Serves programs that only watch the member. They need neither a certificate nor a password."""
     names = own_host_names(map(str, (*config.advertise_client_urls, *config.listen_metrics_urls)))
     server = Server(App(routes, Guard(config.host_whitelist, frozenset(), names)))
-    return Listener(server, partial(server.shutdown, CLOSE_SECONDS))
+    return Listener(server, partial(_close, server.shutdown))

@@ -1,7 +1,8 @@
 """Turns a configuration into a member: its files, its `Replica` and its ports.
 
 At the start, the member reads its files, connects to the other members, and then opens its ports. It stops in the
-opposite order: it accepts no new connections, transfers the leadership, and closes the connections and the files.
+opposite order: it finishes the clients' requests (`client_stop.py`), transfers the leadership, and closes the files and
+the connections. All that has one deadline (`stop_deadline.py`).
 """
 
 from __future__ import annotations
@@ -42,6 +43,7 @@ from etcdpy.member.events import Events
 from etcdpy.member.initial_check import DataDiffers
 from etcdpy.member.ports import Peers, Ports, open_ports
 from etcdpy.member.state_machine import StateMachine
+from etcdpy.member.stop_deadline import AFTER_REPLICA, StopDeadline
 from etcdpy.member.ticks import add_corruption_checks, add_regular_work
 from etcdpy.monitoring.health_socket import serve_health
 from etcdpy.monitoring.sources import Sources
@@ -159,6 +161,7 @@ class Server:
         self._ports: Ports | tuple[()] = ()
         self._acceptor = Acceptor(config.socket_reuse_port)
         self._watching: list[asyncio.Task[None]] = []
+        self._deadline: StopDeadline | None = None
 
     async def start(self) -> None:
         """Takes part in the cluster, and opens the ports. Raises OSError if an address is not available."""
@@ -230,6 +233,7 @@ class Server:
     def end(self, number: signal.Signals) -> None:
         """Handles SIGTERM and SIGINT."""
         log.info("member is stopping", extra={"fields": {"signal": number.name}})
+        self._begin_stop().enforce()
         self.replica.ended.set()
 
     async def run_until_stopped(self) -> int:
@@ -237,17 +241,27 @@ class Server:
         await self.replica.wait()
         return 0
 
+    def _begin_stop(self) -> StopDeadline:
+        self._deadline = self._deadline or StopDeadline()
+        return self._deadline
+
     async def stop(self) -> None:
+        is_planned = self._deadline is not None or not self.replica.ended.is_set()
+        deadline = self._begin_stop()
         for task in self._watching:
             task.cancel()
-        self._acceptor.close()
-        self._lease_expiry.has_open_ports = False
         if self.replica.removed:  # it gets no more entries, so its requests would wait in vain
             self.node.stop()
+        # Without leases to renew, a port that closes at once is better: the clients go elsewhere sooner.
+        if is_planned and len(self._state_machine.v3.store.keys.leases) and not self.node.stopping:
+            for listener in self._ports:
+                if listener.serve_on is not None:
+                    await listener.serve_on(deadline)
+        self._acceptor.close()
+        self._lease_expiry.has_open_ports = False
         for listener in self._ports:
             if listener.drain is not None:
-                await listener.drain()
-        await self.replica.stop()
+                await listener.drain(deadline)
+        await self.replica.stop(deadline.seconds(AFTER_REPLICA), deadline.lift)
         self._events.expiries.flush()
-        for listener in self._ports:
-            await listener.close()
+        await asyncio.gather(*[listener.close(deadline) for listener in self._ports])

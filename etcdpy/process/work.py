@@ -27,7 +27,9 @@ class Work:
     def __init__(self, share: Share) -> None:
         self.share, self.method = share, share.method
         self.has_ended = False
-        self.is_endless = False  # it may wait without a limit, as a watch or a lock does
+        self.is_endless = False  # it may wait without a limit, as a watch or a lock does; so no stop waits for it
+        self.on_endless: Callable[[], object] | None = None  # for the transport
+        self.keeps_connection = False  # the stop needs its client's next request
         self.may_pause = False  # its client may stop reading for minutes, unless it holds room
         self.holds_room = False  # in a pool for which other calls wait
         self._pending: Cancellable | None = None  # most calls have one, and so need no list
@@ -43,7 +45,7 @@ class Work:
 
     def end(self) -> None:
         """May be called twice."""
-        self.has_ended = True
+        self.has_ended, self.on_endless = True, None
         if self._reservations is not None:
             self._release_all()
         if self._pending is not None:
@@ -52,6 +54,12 @@ class Work:
             first.cancel()
             for one in more or ():
                 one.cancel()
+
+    def make_endless(self) -> None:
+        """Call this before a wait without a limit. A half-closed client then counts as gone."""
+        self.is_endless, on_endless, self.on_endless = True, self.on_endless, None
+        if on_endless is not None:
+            on_endless()
 
     @contextmanager
     def part(self) -> Iterator[Work]:

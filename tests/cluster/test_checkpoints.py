@@ -6,6 +6,7 @@ import errno
 import shutil
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -24,7 +25,7 @@ from etcdpy.cluster_service import awaited
 from raft.messages import ConfState, Entry, MessageType, Snapshot
 from tests.cluster.storage.storage_harness import METADATA, SNAP_DIR, VOTERS, WAL_DIR, finish
 from tests.cluster.storage.test_durable import grown, segments
-from tests.cluster.test_replica import Alone, Counter
+from tests.cluster.test_replica import Alone, Counter, at_once
 from tests.support.disk import PowerCut
 from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
@@ -153,6 +154,31 @@ def test_after_a_clean_stop_a_bad_bit_in_its_snapshot_loses_nothing():
         rot_the_snapshot(alone)
         async with alone.running() as replica:
             assert await add(replica, 0) == 3
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("damage", [None, "known", "found at the stop"])
+def test_a_slow_checkpoint_ends_with_the_time_of_the_stop_unless_it_saves_the_only_copy(damage):
+    async def slowly(work):
+        await asyncio.sleep(20)
+        work()
+
+    async def scenario():
+        alone, loop, on_damage = await with_two_snapshots(), asyncio.get_running_loop(), Mock()
+        alone.in_thread = slowly
+        (replica := alone.open()).start()
+        await add(replica, 4)
+        if damage:
+            alone.disk.unlink(f"{SNAP_DIR}/{SnapshotName.of(replica.storage.last_snapshot)}")
+        if damage == "known":
+            await until(lambda: replica.checkpoints.damage)
+        begun = loop.time()
+        await replica.stop(1.0, on_damage)
+        assert (loop.time() - begun > 1.1, on_damage.called, replica.checkpoints.made == 1) == (bool(damage),) * 3
+        alone.in_thread = at_once
+        async with alone.running() as replica:
+            assert await add(replica, 0) == 7
 
     in_simulated_time(scenario())
 

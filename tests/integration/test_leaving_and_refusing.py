@@ -231,7 +231,7 @@ def test_a_member_stops_if_its_ticks_fail(tmp_path: Path) -> None:
 def test_a_member_with_a_full_disk_can_be_stopped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It doesn't need to wait for free space, because unsaved writes were not acknowledged."""
     monkeypatch.setattr("cluster.replica.LAST_SAVE_SECONDS", 0.2)
-    monkeypatch.setattr("etcdpy.member.client_stop.GRACE_SECONDS", 0.2)
+    monkeypatch.setattr("etcdpy.member.stop_deadline.STOP_SECONDS", 4.2)
 
     def no_room(*_: object, **__: object) -> None:
         raise DiskFull("somewhere")

@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from etcdpy.member import client_stop
+from etcdpy.member import client_stop, stop_deadline
 from etcdpy.protocol.methods import RANGE_STREAM
 from etcdpy.v3.grpc import codec
 from tests.support import in_process
@@ -60,10 +60,10 @@ class Stop:
         replica, has_arrived, has_left = self.member.server.replica, asyncio.Event(), asyncio.Event()
         stop_replica = replica.stop
 
-        async def late_stop(_):
+        async def late_stop(_, *arguments):
             has_arrived.set()
             await has_left.wait()
-            await stop_replica()
+            await stop_replica(*arguments)
 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(type(replica), "stop", late_stop)
@@ -106,7 +106,8 @@ def on(*transports):
                         one.abort()
                 await stop.end
 
-            monkeypatch.setattr(client_stop, "GRACE_SECONDS", 600)
+            monkeypatch.setattr(stop_deadline, "STOP_SECONDS", 600)
+            monkeypatch.setattr(client_stop, "LATE_SECONDS", 600)
             # A slow disk would cause an election.
             in_process.run(tmp_path, main, fast_lane=transport != "aiohttp", unsafe_no_fsync=True)
 
@@ -135,7 +136,7 @@ async def narrow_link(stop):
     assert await link.status(link.v3("kv/range", {"key": "a"})) == 200
     for share in new_work().share.records.open:
         share.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 8192)
-    stop.patch(client_stop, "NOTICE_SECONDS", 0.01)
+    stop.patch("etcdpy.grpc.connection.NOTICE_SECONDS", 0.01)
     return link
 
 
@@ -215,7 +216,7 @@ async def test_an_unread_snapshot_does_not_delay_the_stop(stop):
 
 @on(*LINKS)
 async def test_unread_events_do_not_delay_the_stop(stop):
-    """A watcher gets them from another member. Meanwhile, this one would renew no lease."""
+    """A watcher gets them from another member."""
     stop.patch(client_stop, "PAUSE_SECONDS", 600)
     stop.patch("etcdpy.member.ports.CLOSE_SECONDS", 0.01)
     link = await narrow_link(stop)
@@ -263,6 +264,49 @@ async def test_a_body_may_arrive_after_the_signal(stop):
     await stop.begin()
     writer.write(PUT[-3:])
     assert parse_answer(await reader.read()).status == 201
+
+
+@on(*HTTP1)
+async def test_without_leases_the_port_closes_at_once(stop):
+    """So new clients go to another member."""
+    _, writer = await stop.send(PUT[:-3])
+    await stop.begin()
+    with pytest.raises(ConnectionRefusedError):
+        await stop.link()
+    writer.write(PUT[-3:])
+
+
+async def grant_lease(stop):
+    link = await stop.link()
+    assert await link.status(link.v3("lease/grant", {"ID": 7, "TTL": 600})) == 200
+
+
+@on(*LINKS)
+async def test_with_leases_new_clients_are_served_until_the_requests_under_way_have_ended(stop):
+    """But an upload that begins after the signal can't prolong that."""
+    stop.patch(client_stop, "LATE_SECONDS", 0.05)
+    await grant_lease(stop)
+    reader, writer = await stop.send(PUT[:-3])
+    await stop.begin()
+    link = await stop.link()
+    assert await link.status(link.v3("lease/keepalive", {"ID": 7})) == 200
+    await stop.send(PUT[:-3])
+    writer.write(PUT[-3:])
+    assert parse_answer(await reader.read()).status == 201
+
+
+@pytest.mark.plain
+@on(*LINKS)
+async def test_leases_are_renewed_while_a_slow_link_delays_the_stop(stop):
+    stop.patch(client_stop, "PAUSE_SECONDS", 600)
+    await grant_lease(stop)
+    slow, response = await unread_response(stop)
+    await stop.begin()
+    await asyncio.sleep(0.1)  # a stop that doesn't wait with open ports closes them meanwhile
+    link = await stop.link()
+    assert await link.status(link.v3("lease/keepalive", {"ID": 7})) == 200
+    slow.transport.resume_reading()
+    assert await slow.status(response) == 200
 
 
 @pytest.mark.plain
@@ -333,7 +377,7 @@ async def test_watches_do_not_delay_the_stop(stop):
 
 @on(*HTTP1)
 async def test_a_write_that_does_not_finish_in_time_gets_an_error(stop):
-    stop.patch(client_stop, "GRACE_SECONDS", 0.05)
+    stop.patch(stop_deadline, "STOP_SECONDS", stop_deadline.AFTER_REQUESTS + 0.05)
     release = stop.hold_work()
     reader, _ = await stop.send(PUT)
     await stop.begin()

@@ -21,6 +21,7 @@ from etcdpy.config.config import Config
 from etcdpy.login.policy import Policy, Users
 from etcdpy.member.ports import Peers, open_ports
 from etcdpy.member.state_machine import StateMachine
+from etcdpy.member.stop_deadline import StopDeadline
 from etcdpy.monitoring.sources import Sources
 from etcdpy.v2.store.store import Store
 from raft.messages import ConfChange, ConfChangeType, Role
@@ -270,8 +271,8 @@ async def running_api(
         for server, listener in zip(servers, listeners, strict=True):
             server.close()
             if listener.drain is not None:
-                await listener.drain()
-            await listener.close()
+                await listener.drain(StopDeadline())
+            await listener.close(StopDeadline())
             await server.wait_closed()
 
 

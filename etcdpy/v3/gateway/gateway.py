@@ -104,7 +104,7 @@ class Gateway:
             self._dispatch.refuse_early(method, call)
             seconds = _timeout_of(request)
             if method.streams_requests and request.next_piece is not None:
-                request.may_wait()
+                request.work.make_endless()
                 rest = OpenBody(method, request.next_piece, self._limits, call.work)
                 requests = await rest.next_requests()
                 return await self._stream(method, requests, call, rest)
@@ -115,7 +115,7 @@ class Gateway:
         except RequestError as refusal:
             return self._refuse(method, refusal)
         if _may_last(method):
-            request.may_wait()
+            request.work.make_endless()
         if method.streams_responses:
             return await self._stream(method, requests, call)
         try:

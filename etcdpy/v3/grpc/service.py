@@ -166,7 +166,7 @@ class _Endpoint:
 
     def serve_stream(self, call: Call, data: bytes) -> None:
         self._make_lasting(call, data)
-        call.is_endless = True  # a stop ends every unfinished stream
+        call.work.make_endless()  # a stop ends every unfinished stream
         stream = self.open(call)
         stream.receive(data)
         stream.end_of_requests()
@@ -294,7 +294,7 @@ class _Stream:
 
     def finish(self, error: RequestError | None) -> None:
         if error is None and not self._endpoint.method.streams_requests:
-            self._call.is_endless = False  # a stop waits for a complete result
+            self._call.work.is_endless = False  # a stop waits for a complete result
         self._call.finish(None if error is None else self._endpoint.status_of(error))
         self._close()
 

@@ -12,6 +12,7 @@ from typing import Any, TypeAlias
 
 from cluster.errors import without_frames
 from etcdpy.process.scheduler import TASK_SECONDS
+from etcdpy.process.work import Work
 from etcdpy.protocol import methods
 from etcdpy.protocol.kinds import Fields
 from etcdpy.protocol.methods import Method, Who
@@ -54,7 +55,7 @@ class Dispatch:
         self._openers = openers
         self._audit = audit
         self._streams = Streams(self._admission.has_leader, election_seconds)
-        self._tasks: dict[asyncio.Task[Any], bool] = {}  # and whether it waits
+        self._tasks: dict[asyncio.Task[Any], Work | None] = {}  # and its work, if it waits as a lock does
         self.counters = Counters()
 
     def header(self, revision: int = 0) -> Fields:
@@ -118,13 +119,14 @@ class Dispatch:
         """Ends all streams and all calls that wait, so that their clients go to another member."""
         self._admission.is_stopped = True
         self._streams.finish_all(RequestError(STOPPED))
-        for task, waits in list(self._tasks.items()):
-            if waits:
+        for task, work in list(self._tasks.items()):
+            if work is not None:
+                work.is_endless = False  # so the stop waits for its error
                 task.cancel()
 
     @property
     def has_tasks(self) -> bool:
-        """After `stop`, a call that has waited for a lock still takes its key out of the queue."""
+        """A task may outlast its call: that of a lock takes its key out of the queue after the client has left."""
         return bool(self._tasks)
 
     # Calls with a task
@@ -132,7 +134,9 @@ class Dispatch:
     def _start(self, coroutine: Any, call: Call, waits: bool) -> asyncio.Task[Any]:
         call.work.share.charge(TASK_SECONDS)
         task: asyncio.Task[Any] = asyncio.get_running_loop().create_task(coroutine)
-        self._tasks[task] = waits
+        self._tasks[task] = call.work if waits else None
+        if waits:
+            call.work.make_endless()
         task.add_done_callback(self._tasks.pop)
         return task
 
@@ -192,7 +196,7 @@ class _UnaryCall:
         self, method: Method, request: Fields, call: Call, done: Done, counters: Counters, admission: Admission
     ) -> None:
         self.task: asyncio.Task[Any] | None = None
-        self._method, self._request, self._share, self._done = method, request, call.work.share, done
+        self._method, self._request, self._work, self._done = method, request, call.work, done
         self._all, self._own, self._admission = counters, counters.methods[method], admission
         self._own.started += 1
         self._begun: float = perf_counter()
@@ -205,7 +209,9 @@ class _UnaryCall:
         result = RequestError(STOPPED) if task.cancelled() else task.result()
         self._own.finished(result.kind.code if isinstance(result, RequestError) else OK, seconds)
         if seconds > SLOW_SECONDS and not self._method.waits:
-            self._all.add_slow(seconds, self._method, self._request, result, self._share)
+            self._all.add_slow(seconds, self._method, self._request, result, self._work.share)
+        if self._method.waits:
+            self._work.is_endless = False  # a stop must not cut off the news that the client has the lock
         self._done(result)
 
     def cancel(self) -> None:

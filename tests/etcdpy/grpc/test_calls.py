@@ -9,7 +9,7 @@ import pytest
 
 from etcdpy.grpc.connection import Connection
 from etcdpy.grpc.pings import BANDWIDTH_PROBE
-from etcdpy.member import client_stop
+from etcdpy.member import stop_deadline
 from etcdpy.protocol.status import StatusError
 from tests.etcdpy.grpc.toy_server import PIECE, with_toy
 from tests.support.http2 import END_HEADERS, HEADERS, PING, PREFACE, SETTINGS, frame, head, literal, message
@@ -238,7 +238,7 @@ async def test_the_stop_finishes_open_calls_and_ends_streams(toy):
     client, idle = await toy.connect(), await toy.connect()
     slow, endless = client.open("/hold", message(b"")), client.open("/chat", is_last=False)
     await until(lambda: len(toy.held) == 2 and idle.payloads(SETTINGS))
-    stop = asyncio.create_task(client_stop.stop_http2(toy.server.shared))
+    stop = asyncio.create_task(toy.stop())
     on_its_way = client.open("/echo", message(b"late"))
     assert (await client.ended(endless)).status == (14, "the server is stopping")
     assert (await client.ended(on_its_way)).messages == [b"late"]
@@ -254,12 +254,12 @@ async def test_the_stop_finishes_open_calls_and_ends_streams(toy):
 
 @with_toy()
 async def test_the_stop_does_not_wait_for_ever(toy, monkeypatch):
-    monkeypatch.setattr(client_stop, "GRACE_SECONDS", 0.05)
-    monkeypatch.setattr(client_stop, "NOTICE_SECONDS", 0.2)
+    monkeypatch.setattr(stop_deadline, "STOP_SECONDS", stop_deadline.AFTER_REQUESTS + 0.25)
+    monkeypatch.setattr("etcdpy.grpc.connection.NOTICE_SECONDS", 0.2)
     client = await toy.connect()
     stream = client.open("/hold", message(b""))
     await until(lambda: toy.held)
-    await client_stop.stop_http2(toy.server.shared)
+    await toy.stop()
     assert (await client.ended(stream)).status[0] == 14
 
 

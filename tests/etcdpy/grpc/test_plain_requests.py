@@ -13,7 +13,7 @@ from etcdpy.http.app import App, Route
 from etcdpy.http.request import BodyTooLarge
 from etcdpy.http.responses import Response
 from etcdpy.http.stream import LargeResponse
-from etcdpy.member import client_stop
+from etcdpy.member import stop_deadline
 from etcdpy.process import memory
 from tests.etcdpy.grpc.toy_server import PIECE, with_toy
 from tests.support.certificates import Authority
@@ -175,7 +175,7 @@ class Pages:
         if request.path == "/large":
             return LargeResponse("", self.pieces(int(request.query)), request.work)
         if request.path == "/endless":
-            request.may_wait()
+            request.work.make_endless()
             await asyncio.Event().wait()
         if request.path == "/hold":
             await self.released.wait()
@@ -308,11 +308,11 @@ async def test_a_connection_with_plain_requests_may_ping_often(toy):
 
 @with_toy()
 async def test_the_stop_waits_for_requests_but_not_for_endless_ones(toy, monkeypatch):
-    monkeypatch.setattr(client_stop, "GRACE_SECONDS", 600)
+    monkeypatch.setattr(stop_deadline, "STOP_SECONDS", 600)
     pages, client = await Pages.of(toy)
     held, endless = begin(client, "GET", "/hold"), begin(client, "POST", "/endless", is_last=False)
     await until(lambda: len(pages.requests) == 2)
-    stopping = asyncio.create_task(client_stop.stop_http2(toy.server.shared))
+    stopping = asyncio.create_task(toy.stop())
     assert (await closed(client, endless)).reset == CANCEL
     pages.released.set()
     assert (await closed(client, held)).body == b"0"
@@ -333,12 +333,12 @@ async def test_the_stop_does_not_wait_for_a_stream_that_has_begun(toy, monkeypat
     async def endless(pages, request):
         return Endless()
 
-    monkeypatch.setattr(client_stop, "GRACE_SECONDS", 600)
+    monkeypatch.setattr(stop_deadline, "STOP_SECONDS", 600)
     monkeypatch.setattr(Pages, "handle", endless)
     _, client = await Pages.of(toy)
     stream = begin(client, "GET", "/endless")
     await until(lambda: client.responses[stream].body)
-    stopping = asyncio.create_task(client_stop.stop_http2(toy.server.shared))
+    stopping = asyncio.create_task(toy.stop())
     assert (await closed(client, stream)).reset == CANCEL
     await stopping
 

@@ -12,7 +12,9 @@ from etcdpy.grpc.call import ManyRequests
 from etcdpy.grpc.connection import Limits
 from etcdpy.grpc.server import Server
 from etcdpy.http.app import App
-from etcdpy.member import client_stop
+from etcdpy.http.stopping import close_all
+from etcdpy.member.client_stop import ClientStop
+from etcdpy.member.stop_deadline import StopDeadline
 from etcdpy.protocol.framing import prefix
 from etcdpy.protocol.status import UNIMPLEMENTED, StatusError
 from tests.support.http2 import Client, RawClient
@@ -67,6 +69,10 @@ class Toy:
         call.send_pieces(itertools.chain([prefix(count * len(PIECE))], pieces()), 0)
         call.finish()
 
+    async def stop(self):
+        await ClientStop(self.server.connections).drain(StopDeadline())
+        await close_all(self.server.connections, 0.5)
+
     async def connect(self, settings=None):
         self.clients.append(await Client.connect(self.port, settings))
         return self.clients[-1]
@@ -107,7 +113,7 @@ def with_toy(**limits):
                 listening.close()
                 for client in toy.clients:
                     client.transport.abort()
-                await client_stop.stop_http2(toy.server.shared)
+                await toy.stop()
             assert errors == []
 
         def wrapper(**arguments):

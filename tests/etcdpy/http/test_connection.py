@@ -434,7 +434,7 @@ def test_a_client_with_few_requests_ahead_need_not_wait() -> None:
 def test_a_client_that_sends_no_more_may_wait_for_a_response_but_not_without_a_limit() -> None:
     async def answer(request: Request) -> Response:
         if request.path == "/lock":
-            request.may_wait()
+            request.work.make_endless()
         return await asyncio.sleep(2, Response(200, ""))
 
     async def scenario(path: str) -> list[int]:
@@ -457,9 +457,9 @@ def test_a_connection_that_is_closing_has_no_request_to_wait_for() -> None:
         connection, transport = cast(Connection, server_of(read_body)()), open_transport()
         connection.connection_made(transport)
         connection.data_received(request_bytes("PUT", "/", "a"))
-        assert connection.has_finite_request
+        assert connection.open_calls()
         await asyncio.sleep(1)
-        assert (transport.close.called, connection.has_finite_request) == (True, False)
+        assert (transport.close.called, connection.open_calls()) == (True, [])
 
     in_simulated_time(scenario())
 
