@@ -89,8 +89,9 @@ class RequestParser:
         """Takes the result of `Head`. Raises BadRequest."""
         line = REQUEST_LINE.match(head)
         assert line is not None
-        if line[3] != b"1":
-            raise BadRequest("505 HTTP Version Not Supported")
+        version = line[3] + line[4]
+        if version not in (b"10", b"11"):
+            raise BadRequest("505 HTTP Version Not Supported" if version in (b"09", b"20") else "400 Bad Request")
         self.method: str = line[1].decode("ascii")
         self.target: str = _text(line[2])
         self.version = int(line[4] != b"0")
