@@ -97,8 +97,10 @@ class Connection(asyncio.Protocol):
         if self._process != os.getpid():  # a forked child shares the selector of its parent's loop
             return
         self._fail(ConnectionFailed("closed by the caller", sent=True))
-        if self._transport is not None and not self._loop.is_closed():
-            self._transport.abort()
+        # With TLS, a transport has 300 KB of buffers. An exception or the list of idle connections may keep `self`.
+        transport, self._transport = self._transport, None
+        if transport is not None and not self._loop.is_closed():
+            transport.abort()
 
     def _fail(self, failure: ConnectionFailed) -> None:
         self._failure = self._failure or failure
@@ -129,6 +131,7 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, error: Exception | None) -> None:
         failure = closed_early() if error is None else failure_of(error, sent=True)
         self._fail(failure if isinstance(failure, ConnectionFailed) else closed_early())
+        self._transport = None
 
 
 class AsyncSource:
