@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import socket
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from typing import Final, NamedTuple, Self
 
@@ -16,6 +18,10 @@ from etcdpy.registry.loading import Loader
 
 BACKLOG: Final = 4096
 """After a restart, all readers of the catalog connect at once."""
+
+KEEP_ALIVE_SECONDS: Final = 30
+"""Between TCP's probes of a silent reader, as at a member's ports. By default, the first one comes after two hours, and
+each reader whose host has vanished keeps a descriptor until aiohttp's timeout of an hour."""
 
 SHUTDOWN_SECONDS: Final = 0.1
 """Blocking queries would delay the end by minutes. Their clients ask again."""
@@ -80,15 +86,25 @@ async def serving(application: web.Application, addresses: Iterable[Listen]) -> 
     """Raises OSError with the address if it can't be used."""
     runner = web.AppRunner(application, access_log=None, handler_cancellation=True, shutdown_timeout=SHUTDOWN_SECONDS)
     await runner.setup()
-    try:
+    assert runner.server is not None
+    async with contextlib.AsyncExitStack() as stack:
+        stack.push_async_callback(runner.cleanup)
         for address in addresses:
-            try:
-                await web.TCPSite(runner, address.host or None, address.port, backlog=BACKLOG).start()
-            except (OSError, UnicodeError) as error:
-                raise OSError(f"can't listen on {address}: {getattr(error, 'strerror', error)}") from None
+            stack.callback((await _listen(runner.server, address)).close)
         yield
-    finally:
-        await runner.cleanup()
+
+
+async def _listen(server: web.Server, address: Listen) -> asyncio.Server:
+    loop = asyncio.get_running_loop()
+    try:
+        listener = await loop.create_server(server, address.host or None, address.port, backlog=BACKLOG)
+    except (OSError, UnicodeError) as error:
+        raise OSError(f"can't listen on {address}: {getattr(error, 'strerror', error)}") from None
+    if hasattr(socket, "TCP_KEEPIDLE"):  # Linux. Connections inherit the times, and aiohttp switches their probes on.
+        for listening in listener.sockets:
+            listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEP_ALIVE_SECONDS)
+            listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEP_ALIVE_SECONDS)
+    return listener
 
 
 class _Collector(Collector):
