@@ -22,7 +22,7 @@ from tests.soak.deployment import Deployment, deployed
 from tests.soak.drawing import draw
 from tests.soak.run import Run
 from tests.soak.traffic import CONNECTIONS, WATCHES
-from tests.soak.verdict import FIGURES, MEMORY, Record, judge, levels
+from tests.soak.verdict import FIGURES, MEMORY, Record, judge, trend
 from tests.support.named_hosts import why_impossible
 
 OUTPUT: Final = Path("build/soak")
@@ -30,7 +30,7 @@ STATUSES: Final = {"passed": 0, "failed": 1, "void": 2}
 NICENESS: Final = -5
 """All processes of a run inherit it, so that other work on the machine doesn't starve the loads."""
 LEAST_MINUTES: Final = 3
-"""The members' cache of entries and the archive need more than a minute to fill."""
+"""The archive, the snapshots and the history of v2's events need more than a minute to fill."""
 
 
 def main() -> int:
@@ -58,7 +58,7 @@ def main() -> int:
         if run.elapsed < run.record.seconds:
             verdict.gaps[:] = ["the run has ended early"]
         verdict.failures.extend(run.failures)
-        title = f"{build}, {options.minutes:g} minutes, {run.restarts} restarts: {verdict.word}"
+        title = f"{build}, {options.minutes:g} minutes, restarts: {run.restarts}. Verdict: {verdict.word}"
         lines = [
             *_loads(run.record, deployment),
             "",
@@ -111,9 +111,9 @@ def _loads(record: Record, deployment: Deployment) -> Iterator[str]:
 
 def _figures(record: Record) -> Iterator[str]:
     yield "The levels in the three parts of the second half:"
-    for process, figures in record.figures.items():
-        found = ((figure, levels(figures[figure], record.seconds)) for figure in FIGURES)
-        parts = (f"{one.title} {', '.join(map(one.show, steps))}" for one, steps in found if steps and any(steps))
+    for process in record.figures:
+        found = ((figure, one.levels) for figure in FIGURES if (one := trend(record, process, figure)))
+        parts = (f"{one.title} {', '.join(map(one.show, steps))}" for one, steps in found if any(steps))
         yield f"{process}: {'; '.join(parts)}"
     for member, peaks in record.peaks.items():
         sizes = map(MEMORY.show, (peaks.memory, peaks.limit, peaks.db_size))

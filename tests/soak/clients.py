@@ -15,7 +15,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from etcdpy.client import AsyncClient, Client, v3
+from cluster.storage.wal.entries import MEMORY_BYTES
+from etcdpy.client import AsyncClient, Client, EtcdError, v3
 from etcdpy.registry import AsyncDiscovery, AsyncRegistration
 from tests.soak import pacing
 from tests.soak.pacing import PASSWORD, TICK, Load, Settings
@@ -30,6 +31,7 @@ class Clients:
         self._settings = settings
         self._options = {"ca": settings.ca, "cert": settings.root[0], "key": settings.root[1], "timeout": 10}
         self.v3 = v3.AsyncClient(settings.endpoints, **self._options)
+        self._bulk = v3.AsyncClient(settings.endpoints, **self._options)  # a member serves a busy connection last
         self.v2 = AsyncClient(settings.endpoints, **self._options)
         self._blocking_v3 = v3.Client(settings.endpoints, **self._options)
         self._blocking_v2 = Client(settings.endpoints, **self._options)
@@ -40,7 +42,7 @@ class Clients:
         return [
             Load("v3 puts", 3, self.put),
             Load("v2 sets", 3, self.set),
-            Load("WAL ballast", 2, self.fill_log),
+            Load("WAL ballast", 1.5, self.fill_log),
             Load("compactions", 0.2, self.compact, 2),
             Load("v3 client watches", 1, self.watch),
             Load("v2 client watches", 0.5, self.watch_v2),
@@ -63,9 +65,11 @@ class Clients:
         await self.v2.set(TICK, str(number))
 
     async def fill_log(self, _):
-        """Goes into the WAL and the archive, but not into the store. So the members' cache of entries is full after a
-        minute, and WAL files come and go. With small entries alone, both would grow for hours."""
-        await self.v3.transaction(when=[v3.Key("/soak/ballast").version > 0], then=[v3.Put("/soak/ballast", BALLAST)])
+        """Goes into the WAL and the archive, but not into the store. So the members' cache of entries is full, and WAL
+        files come and go. With small entries alone, both would grow for hours."""
+        await self._bulk.transaction(
+            when=[v3.Key("/soak/ballast").version > 0], then=[v3.Put("/soak/ballast", BALLAST)]
+        )
 
     async def compact(self, _):
         revision = self._revision
@@ -173,7 +177,11 @@ async def _contend(take):
 
 
 async def main(settings: Settings, report: Path) -> None:
-    await pacing.run(Clients(settings).loads(), report)
+    clients = Clients(settings)
+    for number in range(MEMORY_BYTES // len(BALLAST) + 1):
+        with contextlib.suppress(EtcdError):
+            await clients.fill_log(number)
+    await pacing.run(clients.loads(), report)
 
 
 if __name__ == "__main__":

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from matplotlib.figure import Figure as Picture
 
-from tests.soak.verdict import FIGURES, MB, WINDOWS, Record, allowance, grows, levels
+from tests.soak.verdict import FIGURES, MB, WINDOWS, Record, trend
 
 
 def draw(record: Record, title: str, path: Path) -> None:
@@ -28,8 +28,11 @@ def draw(record: Record, title: str, path: Path) -> None:
             axes.axvspan(minutes / 2, minutes, color="0.93")
             axes.plot([at / 60 for at, _ in series], [value / figure.unit for _, value in series], linewidth=0.8)
             axes.set_xlim(0, minutes)
+            if not any(value for _, value in series):
+                axes.set_yticks([0])
+                continue
             axes.locator_params(axis="y", integer=figure.unit == 1, min_n_ticks=1)
-            if found := levels(series, record.seconds):
-                color = "red" if grows(found, allowance(figure, record.seconds)) else "green"
-                axes.hlines([level / figure.unit for level in found], bounds[:-1], bounds[1:], color, linewidth=2.5)
+            if found := trend(record, process, figure):
+                levels = [level / figure.unit for level in found.levels]
+                axes.hlines(levels, bounds[:-1], bounds[1:], "red" if found.grows else "green", linewidth=2.5)
     picture.savefig(path, dpi=90)

@@ -42,7 +42,9 @@ class Run:
     @property
     def record(self) -> Record:
         peaks = {name: Peaks(self._db_size, memory) for name, memory in self._peak_memory.items()}
-        return Record(self._seconds, self._figures, peaks, self._loads)
+        return Record(
+            self._seconds, self._figures, peaks, self._loads, [self._restarted.name] if self.restarts > 1 else []
+        )
 
     @property
     def elapsed(self) -> float:

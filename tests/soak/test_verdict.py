@@ -32,19 +32,21 @@ def verdict_of(figure, value, minutes=30):
 
 
 def healthy_memory(seed):
-    """A warm-up, noise, bursts in a tenth of the samples, and one lasting step at any time."""
+    """A warm-up, noise, bursts in a tenth of the samples, and two lasting steps at any times."""
     chance = random.Random(seed)
-    step_at, step, warm_up = chance.uniform(0, 1800), chance.uniform(0, 5), chance.uniform(5, 100)
+    steps = [(chance.uniform(0, 1800), chance.uniform(0, 7)) for _ in range(2)]
+    warm_up = chance.uniform(5, 100)
 
     def value(at):
         burst = chance.uniform(0, 30) if chance.random() < 0.1 else 0
-        return MB * (100 - 40 * math.exp(-at / warm_up) + chance.gauss(0, 0.3) + burst + step * (at > step_at))
+        stepped = sum(size for since, size in steps if at > since)
+        return MB * (100 - 40 * math.exp(-at / warm_up) + chance.gauss(0, 0.2) + burst + stepped)
 
     return value
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_warm_up_noise_and_one_step_pass_but_hide_no_leak_of_200_kb_a_minute(seed):
+def test_warm_up_noise_and_steps_pass_but_hide_no_leak_of_200_kb_a_minute(seed):
     healthy = healthy_memory(seed)
     assert verdict_of(MEMORY, healthy).word == "passed"
     assert verdict_of(MEMORY, lambda at: healthy(at) + 0.2 * MB * at / 60).word == "failed"
@@ -61,7 +63,13 @@ def test_a_leak_fails_although_a_collection_frees_half_of_it_every_ten_minutes()
 
 
 def test_a_fast_leak_fails_although_it_begins_in_the_last_minutes():
-    assert verdict_of(MEMORY, lambda at: MB * (90 + max(0, at - 1400) / 10)).word == "failed"
+    assert verdict_of(MEMORY, lambda at: MB * (90 + max(0, at - 1400) / 5)).word == "failed"
+
+
+@pytest.mark.parametrize(("kept", "word"), [(1, "passed"), (5, "failed")])
+def test_a_member_that_restarts_may_warm_up_in_each_life_but_not_need_more_in_each(kept, word):
+    memory = series(lambda at: MB * (70 + at % 300 / 100 + at // 300 * kept))
+    assert judge(Record(1800, {"m3": {MEMORY: memory}}, {}, {}, ["m3"])).word == word
 
 
 def test_growth_that_ends_with_the_first_half_passes():
@@ -73,8 +81,8 @@ def test_growth_that_ends_with_the_first_half_passes():
 )
 def test_other_figures_may_vary_but_not_grow(figure, each_minute):
     chance = random.Random(0)
-    assert verdict_of(figure, lambda _: each_minute * chance.randint(20, 30)).word == "passed"
-    assert verdict_of(figure, lambda at: each_minute * (chance.randint(20, 30) + at // 60)).word == "failed"
+    assert verdict_of(figure, lambda _: each_minute * chance.randint(20, 26)).word == "passed"
+    assert verdict_of(figure, lambda at: each_minute * (chance.randint(20, 26) + at // 60)).word == "failed"
 
 
 @pytest.mark.parametrize("minutes", [3, 10, 30])

@@ -1,8 +1,9 @@
 """Decides whether a figure still grows in the second half of a run. It has no I/O.
 
 The first half is the warm-up: caches, pools and the allocator fill. The second half has three windows, and the level of
-a window is its lower quartile, which bursts on a busy machine don't move. A leak raises the level from each window to
-the next. One step, as when a member becomes the leader, raises it only once, and a sawtooth comes down again.
+a window is its lower quartile, which bursts on a busy machine don't move. A figure grows if the third level is above
+the first by more than noise, and the rise is steady. A leak is steady. A sawtooth comes down again, and a step, as when
+a member becomes the leader, comes once.
 
 With an allowance of 2, the levels 90, 92, 94 grow. The levels 90, 90, 94 and 90, 94, 91 do not.
 """
@@ -11,14 +12,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
+from statistics import median
 from typing import Final, NamedTuple
 
 MB: Final = 1_000_000
 WINDOWS: Final = 6
 """Of the whole run."""
+SLICES: Final = 12
+"""Of the second half."""
 LEAST_SAMPLES: Final = 4
 """In a window."""
-LARGEST_STEP: Final = 4
+LARGEST_STEP: Final = 10
 """In allowances. A larger rise is growth even if it comes at once, or begins late."""
 LEAST_SHARE: Final = 1 / 3
 """Of its rate, a load must reach this much in the second half."""
@@ -49,26 +53,9 @@ OTHER_BYTES: Final = Figure("bytes in other files", 1 * MB, MB)
 FIGURES: Final = (MEMORY, DESCRIPTORS, THREADS, FILES, LOG_BYTES, OTHER_BYTES)
 
 WARM_SECONDS: Final = 600
-"""In a shorter run, the allocator still warms up in the second half. So the allowance for memory is larger there."""
-
-
-def allowance(figure: Figure, seconds: float) -> float:
-    return figure.allowance * (max(1, WARM_SECONDS / seconds) if figure is MEMORY else 1)
-
-
-def levels(series: Series, seconds: float) -> list[float] | None:
-    """Those of the second half's windows. None if one has too few samples."""
-    bounds = [seconds * number / WINDOWS for number in range(WINDOWS // 2, WINDOWS + 1)]
-    windows = [sorted(value for at, value in series if begin <= at < end) for begin, end in pairwise(bounds)]
-    if any(len(window) < LEAST_SAMPLES for window in windows):
-        return None
-    return [window[len(window) // 4] for window in windows]
-
-
-def grows(levels: Sequence[float], allowance: float) -> bool:
-    rise = levels[-1] - levels[0]
-    is_steady = all(after - before > allowance / 4 for before, after in pairwise(levels))
-    return rise > (allowance if is_steady else LARGEST_STEP * allowance)
+"""In a shorter run, the warm-up goes on in the second half. So the allowances are larger there."""
+RESTARTED_ALLOWANCES: Final = 4
+"""For the memory of a member that restarts: it depends on how much of its WAL the member has read at its start."""
 
 
 class Load(NamedTuple):
@@ -102,6 +89,49 @@ class Record(NamedTuple):
     figures: Mapping[str, Mapping[Figure, Series]]
     peaks: Mapping[str, Peaks]
     loads: Mapping[str, Load]
+    restarted: Sequence[str] = ()
+    """The members that have a new life in each window."""
+
+
+class Trend(NamedTuple):
+    levels: list[float]
+    allowance: float
+    grows: bool
+
+
+def trend(record: Record, process: str, figure: Figure) -> Trend | None:
+    """None if a window has too few samples."""
+    series = record.figures[process].get(figure, ())
+    windows = _parts(series, record.seconds, WINDOWS // 2)
+    if any(len(window) < LEAST_SAMPLES for window in windows):
+        return None
+    levels = [_quartile(window, 1) for window in windows]
+    allowance = figure.allowance * max(1, WARM_SECONDS / record.seconds)
+    if figure is MEMORY and process not in record.restarted:
+        # Each stall that is longer than those before raises the memory for good, so there may be several steps. But
+        # only a leak raises it most of the time.
+        slices = [_quartile(part, 1) for part in _parts(series, record.seconds, SLICES) if part]
+        is_steady = median(_rises(slices)) * SLICES > allowance
+    else:
+        # Descriptors vary with the latency. A leak varies in a window, too, but only by a quarter of its whole rise.
+        spread = median(_quartile(window, 3) - _quartile(window, 1) for window in windows)
+        allowance = max(allowance * (RESTARTED_ALLOWANCES if figure is MEMORY else 1), 2 * spread)
+        is_steady = min(_rises(levels)) > allowance / 4
+    return Trend(levels, allowance, levels[-1] - levels[0] > allowance * (1 if is_steady else LARGEST_STEP))
+
+
+def _parts(series: Series, seconds: float, count: int) -> list[list[float]]:
+    """The sorted values in equal parts of the second half."""
+    bounds = [seconds / 2 * (1 + number / count) for number in range(count + 1)]
+    return [sorted(value for at, value in series if begin <= at < end) for begin, end in pairwise(bounds)]
+
+
+def _quartile(values: Sequence[float], number: int) -> float:
+    return values[len(values) * number // 4]
+
+
+def _rises(levels: Sequence[float]) -> list[float]:
+    return [after - before for before, after in pairwise(levels)]
 
 
 class Verdict(NamedTuple):
@@ -118,15 +148,12 @@ class Verdict(NamedTuple):
 def judge(record: Record) -> Verdict:
     verdict = Verdict([], [])
     for process, figures in record.figures.items():
-        for figure, series in figures.items():
-            found, allowed = levels(series, record.seconds), allowance(figure, record.seconds)
-            if found is None:
+        for figure in figures:
+            if (found := trend(record, process, figure)) is None:
                 verdict.gaps.append(f"{process}: too few samples of {figure.title}")
-            elif grows(found, allowed):
-                steps = ", ".join(map(figure.show, found))
-                verdict.failures.append(
-                    f"{process}: growth of {figure.title}: {steps}; noise is {figure.show(allowed)}"
-                )
+            elif found.grows:
+                levels, noise = ", ".join(map(figure.show, found.levels)), figure.show(found.allowance)
+                verdict.failures.append(f"{process}: growth of {figure.title}: {levels}; noise is {noise}")
     for member, peaks in record.peaks.items():
         if peaks.memory > peaks.limit:
             used, limit = MEMORY.show(peaks.memory), MEMORY.show(peaks.limit)
