@@ -28,6 +28,10 @@ T = TypeVar("T")
 IDLE_CONNECTIONS: Final = 256
 """The number of idle connections that are kept for each member."""
 
+IDLE_SECONDS: Final = 60.0
+"""A connection that was idle for longer is closed when another one to its member is put back. Otherwise, one burst of
+requests would keep its descriptors, and with TLS up to 80 MB, for as long as the member allows."""
+
 REQUESTS_AT_ONCE: Final = 256
 """More requests wait, because a process can open only a limited number of connections, often 1024. As many
 again may be overdue."""
@@ -46,7 +50,7 @@ class Connection(asyncio.Protocol):
 
     def __init__(self, timeouts: Timeouts) -> None:
         self._timeouts = timeouts
-        self.opened_at = now()
+        self.opened_at = self.idle_since = now()
         self.is_reused = False
         self.is_fast = False
         self.is_stream = False
@@ -226,7 +230,10 @@ class HttpPool(Pool):
         if answer.keeps_connection and connection.is_usable and len(idle) < IDLE_CONNECTIONS:
             connection.is_reused = True
             connection.is_stream = False
+            connection.idle_since = now()
             idle.append(connection)
+            while idle[0].idle_since < connection.idle_since - IDLE_SECONDS:
+                idle.pop(0).close()
         else:
             connection.close()
 

@@ -296,6 +296,22 @@ def test_only_a_limited_number_of_connections_stays_open(client: Client, monkeyp
         eventually(lambda: member.ended == {1}, "end of the second connection")
 
 
+def test_asyncio_closes_the_connections_of_a_burst_after_a_minute(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        connections = Connections("", None)
+        await asyncio.gather(*(connections.run(outcomes(ask(member))) for _ in range(3)))
+        for seconds in (40, 80):
+            monkeypatch.setattr(aio_connections, "now", lambda seconds=seconds: time.monotonic() + seconds)
+            assert not member.ended
+            await connections.run(outcomes(ask(member)))
+        await until(lambda: len(member.ended) == 2, seconds=5)
+        assert len(member.connections) == 3
+        await connections.close()
+
+    with Listener(WHOLE) as member:
+        asyncio.run(scenario())
+
+
 @pytest.mark.parametrize(
     ("request_", "reply", "outcome", "used"),
     [
