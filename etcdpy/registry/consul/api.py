@@ -10,6 +10,7 @@ import re
 import socket
 from collections.abc import Collection
 from functools import cached_property, partial
+from time import monotonic
 from typing import Final, NamedTuple
 
 from aiohttp import hdrs, web
@@ -37,6 +38,9 @@ LONG_INDEX: Final = re.compile(r"[1-9][0-9]{14,19}|[1-9](\.[0-9]{1,19})?e[+ ]?1[
 """Version 0.3.0 sent indexes of 16 digits, which Lua writes as `1.7983063776917e+15`. They are older than ours."""
 
 CACHE_BYTES: Final = 64 << 20
+CACHE_SECONDS: Final = 60.0
+"""The cache of bodies is emptied this often. Otherwise, it would fill with services and filters of long ago."""
+
 TRUE: Final = ("", "1", "t", "T", "true", "True", "TRUE")
 FALSE: Final = ("0", "f", "F", "false", "False", "FALSE")
 HEADERS: Final = {"X-Consul-KnownLeader": "true", "X-Consul-LastContact": "0"}
@@ -66,6 +70,7 @@ class Api:
         self._loader = loader
         self._bodies: dict[tuple[Endpoint, Selection], Body] = {}
         self._cached_bytes = 0
+        self._emptied_at = monotonic()
 
     def application(self) -> web.Application:
         application = web.Application(middlewares=[self._admit])
@@ -123,8 +128,8 @@ class Api:
         index = self._state.index(service)
         body = self._bodies.get((endpoint, selection))
         if body is None or body.index != index:
-            if self._cached_bytes > CACHE_BYTES:
-                self._bodies, self._cached_bytes = {}, 0
+            if self._cached_bytes > CACHE_BYTES or monotonic() - self._emptied_at > CACHE_SECONDS:
+                self._bodies, self._cached_bytes, self._emptied_at = {}, 0, monotonic()
             body = Body(index, _encoded(endpoint, self._state.listings(service), selection))
             self._bodies[endpoint, selection] = body
             self._cached_bytes += len(body.plain) + len(repr(selection)) + GZIP_BYTES

@@ -1,6 +1,7 @@
 """The catalog responds as Consul does."""
 
 import asyncio
+import gc
 import json
 import re
 from dataclasses import replace
@@ -265,3 +266,16 @@ def test_many_readers_cost_one_encoding(catalog, monkeypatch):
 def test_without_a_copy_there_is_an_error_instead_of_an_empty_list(monkeypatch):
     monkeypatch.setattr(api, "FIRST_COPY_SECONDS", 0)
     assert Catalog().ask("catalog/services") == (503, 0, "the registry has not been read yet")
+
+
+def test_bodies_that_nobody_asks_for_again_are_freed(catalog, monkeypatch):
+    async def scenario():
+        for number in range(20):
+            await catalog.get(f"health/service/job-{number}")
+            clock.append(clock[-1] + 10)
+        return sum(type(one) is api.Body for one in gc.get_objects())
+
+    clock = [0]
+    monkeypatch.setattr(api, "monotonic", lambda: clock[-1])
+    gc.collect()
+    assert 1 <= catalog.run(scenario) <= 7
