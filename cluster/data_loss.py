@@ -128,7 +128,9 @@ class DataLossCheck:
         membership = self._node.membership
         peers = {*self._directory.peers, *(member.id for member in membership.members)}
         peers -= {self._node.status.member_id, *membership.removed}
-        self._directory = self._directory._replace(peers={peer: self._known(peer) for peer in sorted(peers)})
+        known = {peer: self._known(peer) for peer in sorted(peers)}
+        proofs = {peer: proof for peer, proof in self._directory.proofs.items() if peer in peers}
+        self._directory = self._directory._replace(peers=known, proofs=proofs)
         self._saved_at = self._monotonic()
         if self._directory != self._file.saved:
             self._file.save_soon(self._directory)

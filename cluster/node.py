@@ -413,6 +413,12 @@ class ClusterNode:
         """The time since the member's last message, as of the last tick."""
         return self._last_tick - self._heard_at.get(member_id, float("-inf"))
 
+    def forget_removed_members(self) -> None:
+        """Call this after a change of the membership."""
+        removed = self.membership.removed
+        self.peer_commits = {id_: commit for id_, commit in self.peer_commits.items() if id_ not in removed}
+        self._heard_at = {id_: at for id_, at in self._heard_at.items() if id_ not in removed}
+
     def transfer_leadership(self, to: int = 0) -> bool:
         """If this member leads, asks another voter to take over: `to`, or the connected, fit one with the newest log.
         Returns whether there is one."""

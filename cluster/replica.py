@@ -359,6 +359,7 @@ class Replica:
     def _sync_peers(self) -> None:
         self._synced_membership = self.membership.version
         sync_peers(self.transport, self.membership, self.id)
+        self.node.forget_removed_members()
 
     def _save_peers(self) -> None:
         if self._data_loss is not None:

@@ -42,7 +42,8 @@ class UnfitLeader:
     def tick(self, is_unfit: bool) -> None:
         node, patience = self._node, ELECTIONS * self._election_ticks
         self._ticks += 1
-        node.unfit = {member for member, at in self._told_at.items() if self._ticks - at <= self._election_ticks}
+        self._told_at = {id_: at for id_, at in self._told_at.items() if self._ticks - at <= self._election_ticks}
+        node.unfit = set(self._told_at)
         voters = node.membership.voters
         self.lacks_fit_majority = 2 * len(node.unfit.intersection(voters)) >= len(voters) > 0
         self._leaderless_ticks = 0 if node.lead else self._leaderless_ticks + 1

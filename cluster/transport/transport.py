@@ -12,6 +12,7 @@ import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
+from cluster.log_once import LogOnce
 from cluster.members.membership import Member, Membership
 from cluster.tls.certificate import Certificate
 from cluster.transport.dial import DialError, Dialler
@@ -82,7 +83,7 @@ class Transport:
         self._receiving: tuple[asyncio.Task[Any], ContestedBody] | None = None
         self._listener: TransportListener
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._refused: set[tuple[str | None, Refusal]] = set()
+        self._refusals = LogOnce(MAX_REFUSED_LOGGED)
         self._strangers = Strangers(dialler, self.ask_members)
 
     # Members
@@ -209,10 +210,9 @@ class Transport:
         return verdict
 
     def refused(self, refusal: Refusal, remote: str | None) -> Refusal:
-        """Logs a refusal once for each address, and returns it."""
-        if len(self._refused) < MAX_REFUSED_LOGGED and (remote, refusal) not in self._refused:
+        """Logs a refusal once an hour for each address, and returns it."""
+        if self._refusals.passes((remote, refusal)):
             log.warning("peer connection rejected", extra={"fields": {"remote": remote, "reason": refusal.reason}})
-            self._refused.add((remote, refusal))
         return refusal
 
     def _admit(

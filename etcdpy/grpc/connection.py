@@ -7,6 +7,7 @@ import logging
 import time
 from typing import Any, Final, NamedTuple
 
+from cluster.log_once import LogOnce
 from etcdpy.grpc import http2
 from etcdpy.grpc.call import Call, Method, Route
 from etcdpy.grpc.head import TIMEOUT, is_grpc, parse_head, parse_timeout
@@ -67,7 +68,7 @@ class Shared:
         self.connections: set[Connection] = set()
         self.is_stopping = False
         self._ticking: dict[Connection, None] = {}
-        self._warned: set[tuple[str, str]] = set()
+        self._warnings = LogOnce(MAX_WARNINGS)
 
     def tick_later(self, connection: Connection) -> None:
         if not self._ticking:
@@ -80,9 +81,8 @@ class Shared:
             connection.tick()
 
     def warn(self, message: str, address: str, reason: str, level: int = logging.WARNING) -> None:
-        """Logs each message once for a client's address."""
-        if (message, address) not in self._warned and len(self._warned) < MAX_WARNINGS:
-            self._warned.add((message, address))
+        """Logs each message once an hour for a client's address."""
+        if self._warnings.passes((message, address)):
             log.log(level, message, extra={"fields": {"remote": address, "reason": reason[:200]}})
 
 

@@ -33,6 +33,10 @@ class ClientMetrics(Collector):
         self._records.on_closed.append(self._add_closed)
         self._closed = dict.fromkeys(_TOTALS, 0.0)
 
+    def close(self) -> None:
+        if self._add_closed in self._records.on_closed:
+            self._records.on_closed.remove(self._add_closed)
+
     def _add_closed(self, record: Record) -> None:
         for field in _TOTALS:
             self._closed[field] += getattr(record, field)

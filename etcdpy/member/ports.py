@@ -110,7 +110,7 @@ def open_ports(
     v3_figures = V3Figures(v3.counters.reads, v3.counters.writes, lambda: machine.v3.store.watches.count)
     figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota, v3_figures)
     overview = Overview(cluster, figures, peers.ask)
-    clients = RecentClients()
+    clients, client_metrics = RecentClients(), ClientMetrics()
     page = WebUi(
         cluster,
         policy,
@@ -131,7 +131,7 @@ def open_ports(
         MemberMetrics(cluster, sources),
         connections,
         HeldMetrics(machine),
-        ClientMetrics(),
+        client_metrics,
     )
     feed = LogFeed(log, cluster.node, machine, policy, v2.gate, download.sender) if log else None
     routes = {
@@ -143,7 +143,7 @@ def open_ports(
         **_pages(cluster, download, v2.gate, metrics),
     }
     return Ports(
-        _client_port(config, policy, v2, v3, feed, routes, page.reports, clients, audit),
+        _client_port(config, policy, v2, v3, feed, routes, page.reports, clients, client_metrics, audit),
         _peer_port(cluster, page.peer_routes, peers.raft),
         _metrics_port(config, {**health.routes, "/metrics": Route((), metrics)}),
     )
@@ -158,6 +158,7 @@ def _client_port(
     routes: dict[str, Route],
     reports: dict[str, Route],
     clients: RecentClients,
+    client_metrics: ClientMetrics,
     audit: AuditLog | None,
 ) -> Listener:
     guard = Guard(config.host_whitelist, config.cors, own_host_names(map(str, config.advertise_client_urls)))
@@ -191,6 +192,7 @@ def _client_port(
     async def close() -> None:
         catching_up.cancel()
         clients.close()
+        client_metrics.close()
         lane.close()
         await server.shutdown(CLOSE_SECONDS)
         await probes.shutdown(CLOSE_SECONDS)

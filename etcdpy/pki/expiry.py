@@ -28,8 +28,9 @@ class CertificateExpiry:
             await asyncio.sleep(CHECK_SECONDS)
 
     def check(self) -> None:
-        now = self._wall()
-        for path, expiry in self._expiries().items():
+        now, certificates = self._wall(), self._expiries().items()
+        self._warned = {certificate: at for certificate, at in self._warned.items() if certificate in certificates}
+        for path, expiry in certificates:
             due = self._warned.get((path, expiry), now - REPEAT_SECONDS) + REPEAT_SECONDS
             if expiry - now >= WARN_SECONDS or now < due:
                 continue

@@ -12,6 +12,9 @@ from etcdpy.v3.store.store import Store
 COMPACTION_TICKS: Final = 100
 """After this many ticks, a member notes the revision, and checks whether a compaction is due."""
 
+MAX_NOTES: Final = 1000
+"""A retention of months would need a million notes. With fewer, versions stay a thousandth of the retention longer."""
+
 PERIODIC: Final = "periodic"
 
 
@@ -39,7 +42,8 @@ class Upkeep:
         now_ns, revision = self._node.now_ns(), self._store.revision
         target = revision - self._retention
         if self._mode == PERIODIC:
-            self._revisions.append((now_ns, revision))
+            if not self._revisions or now_ns - self._revisions[-1][0] >= self._retention // MAX_NOTES:
+                self._revisions.append((now_ns, revision))
             target = 0
             while self._revisions[0][0] <= now_ns - self._retention:
                 target = self._revisions.popleft()[1]

@@ -101,6 +101,11 @@ class SavedEntries:
         self.term_before, self.first_index = self.term(index), index + 1
         records = max(bisect_right(self._firsts, index) - 1, 0)
         del self._firsts[:records], self._segments[:records], self._offsets[:records], self._sums[:records]
+        terms = max(bisect_right(self._term_begins, index) - 1, 0)
+        del self._term_begins[:terms], self._terms[:terms]
+        unreadable = max(len(self._newest) - (self.last_index - index), 0)
+        self._newest_bytes -= sum([_ENTRY_BYTES + len(entry.data) for entry in self._newest[:unreadable]])
+        del self._newest[:unreadable]
 
     def first_within(self, last: int, max_bytes: int) -> int:
         """The lowest index from which the records up to this entry fit into `max_bytes`."""

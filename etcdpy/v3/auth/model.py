@@ -167,7 +167,9 @@ class AuthState:
             granted = [one for role in roles for one in self.roles.get(role, ())]
             read = [(one.key, one.end) for one in granted if one.kind in _READING]
             write = [(one.key, one.end) for one in granted if one.kind in _WRITING]
-            permissions = self._permissions[name] = Permissions(Ranges(read), Ranges(write))
+            permissions = Permissions(Ranges(read), Ranges(write))
+            if user is not None:  # the name in any valid certificate gets here, and these names have no bound
+                self._permissions[name] = permissions
         return permissions.read if kind == _READ else permissions.write
 
     # Snapshots

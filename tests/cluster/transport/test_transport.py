@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import logging
 import struct
+import time
 from collections.abc import AsyncIterator
 from unittest.mock import Mock
 
@@ -554,6 +555,19 @@ def test_refused_callers_with_many_addresses_do_not_fill_the_log(loop: str, capl
 
     run_on(loop, test)
     assert len(caplog.records) == MAX_REFUSED_LOGGED
+
+
+def test_the_refused_callers_of_the_past_do_not_silence_the_log(loop, caplog, monkeypatch) -> None:
+    async def test() -> None:
+        async with without_sockets() as one:
+            for number in range(MAX_REFUSED_LOGGED):
+                one.transport.check({}, str(number))
+            with monkeypatch.context() as patch:
+                patch.setattr(time, "monotonic", lambda now=time.monotonic(): now + 86_400)  # noqa: B008
+                one.transport.check({}, "new")
+
+    run_on(loop, test)
+    assert vars(caplog.records[-1])["fields"]["remote"] == "new"
 
 
 def test_an_upgraded_member_has_its_new_version_and_keeps_its_count_of_bytes(loop: str) -> None:

@@ -73,3 +73,15 @@ def test_a_busy_leader_does_not_compact_at_each_write() -> None:
     member.node.propose = propose = Mock(wraps=member.node.propose)  # type: ignore[method-assign]
     member.run(3 * COMPACTION_TICKS // TICKS_PER_SECOND)
     assert propose.call_count == 3
+
+
+def test_a_long_retention_needs_few_notes_and_is_kept() -> None:
+    retention = 30_000
+    member = Member("periodic", retention * SECOND)
+    for _ in range(retention // 10 + 100):
+        member.store.put(Put(b"a", b"1"))
+        member.node.time_ns += 10 * SECOND
+        for _ in range(COMPACTION_TICKS):
+            member.upkeep.check()
+    assert len(member.upkeep._revisions) <= 1001
+    assert retention <= 10 * (member.store.revision - member.store.keys.compacted) <= retention * 1.002

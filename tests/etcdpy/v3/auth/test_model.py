@@ -159,3 +159,14 @@ def test_a_permission_with_an_end_does_not_cover_a_range_without_one() -> None:
     state = state_with()
     with pytest.raises(RequestError, match="permission denied"):
         state.check(Caller("ann", state.revision), b"a", b"\0", READ)
+
+
+def test_callers_that_are_no_users_leave_nothing_behind() -> None:
+    """Each common name of a valid certificate is a caller."""
+    state = AuthState()
+    state.enabled = True
+    for number in range(10):
+        with pytest.raises(RequestError) as refusal:
+            state.check(Caller(f"service-{number}", state.revision), b"a", b"", PermissionKind.READ)
+        assert refusal.value.kind == errors.DENIED
+    assert not state._permissions
