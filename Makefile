@@ -137,6 +137,7 @@ test-debian:
 	.ci/debian $(SUITE) bash -c '.ci/ordinary-user test && .ci/packages && make test-compiled test'
 
 test-all: check test test-compiled test-programs test-etcd test-faults test-docker test-debian sim jepsen soak
+	DAYS=365 $(PYTEST) tests/faults/aging
 	.ci/debian $(SUITE) bash -c '.ci/packages && make test-faults test-docker'
 
 sim: SEEDS = 500
