@@ -1,9 +1,9 @@
 """The catalog responds as Consul does."""
 
 import asyncio
-import gc
 import json
 import re
+import weakref
 from dataclasses import replace
 
 import pytest
@@ -273,9 +273,13 @@ def test_bodies_that_nobody_asks_for_again_are_freed(catalog, monkeypatch):
         for number in range(20):
             await catalog.get(f"health/service/job-{number}")
             clock.append(clock[-1] + 10)
-        return sum(type(one) is api.Body for one in gc.get_objects())
+        return len(bodies)
 
-    clock = [0]
+    def noted(*arguments, make=api.Body):
+        bodies.add(body := make(*arguments))
+        return body
+
+    clock, bodies = [0], weakref.WeakSet()
+    monkeypatch.setattr(api, "Body", noted)
     monkeypatch.setattr(api, "monotonic", lambda: clock[-1])
-    gc.collect()
     assert 1 <= catalog.run(scenario) <= 7
