@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from etcdpy import compiled
+from etcdpy.compile import copy_sources
 from etcdpy.testing.process import Process
 from tests.soak.pacing import PASSWORD, TICK, USER, Settings
 from tests.support.certificates import CLIENT
@@ -143,14 +144,13 @@ def deployed(checkout: Path, *, plain: bool) -> Iterator[Deployment]:
         NamedCluster(network, tls=True, client_certificates=True, flags=MEMBER_FLAGS, start=False) as cluster,
     ):
         sources = network.directory / "sources"
-        _copy_sources(checkout, sources, plain=plain)
+        _copy_checkout(checkout, sources, plain=plain)
         yield Deployment(network, cluster, sources)
 
 
-def _copy_sources(checkout: Path, copy: Path, *, plain: bool) -> None:
+def _copy_checkout(checkout: Path, copy: Path, *, plain: bool) -> None:
     """An edit during the run must not reach the member that restarts. And without the compiled modules, the copy runs
     as plain Python, whatever the checkout has."""
-    for package in compiled.PACKAGES:
-        shutil.copytree(checkout / package, copy / package)
+    copy_sources(checkout, copy)
     if not plain and compiled.is_fresh(checkout):
         shutil.copytree(compiled.directory(checkout), compiled.directory(copy))

@@ -114,13 +114,17 @@ class Connection:
         self._writer.transport.abort()
 
 
+handshakes = asyncio.Semaphore(2)
+"""On a busy machine, new connections wait here. In the members, they would delay all other loads until these time out."""
+
 address_of = functools.cache(socket.gethostbyname)
 """The test's DNS server would need as much CPU for a look-up as a member for the connection."""
 
 
 @contextlib.asynccontextmanager
 async def connected(host, port, tls, end):
-    streams = await asyncio.open_connection(address_of(host), port, ssl=tls, server_hostname=tls and host)
+    async with handshakes if tls else contextlib.nullcontext():
+        streams = await asyncio.open_connection(address_of(host), port, ssl=tls, server_hostname=tls and host)
     connection = Connection(*streams, host)
     try:
         yield connection
