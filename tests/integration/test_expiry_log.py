@@ -25,22 +25,21 @@ def logged(caplog):
     return lambda: [vars(line)["fields"] for line in caplog.records if line.name == "etcdpy.member.expiry_log"]
 
 
-class Machine(VersionedStateMachine):
+class Machine:
     def __init__(self):
-        super().__init__()
-        self.log = ExpiryLog()
-        self.on_expiry = self.log.add
+        self.state, self.log = VersionedStateMachine(), ExpiryLog()
+        self.state.on_expiry = self.log.add
 
     def at(self, second, *commands):
         for command in commands:
-            self.apply_one(command, second * SECOND)
+            self.state.apply_one(command, second * SECOND)
 
     def expire(self, second, *ids):
         self.at(second, LeaseTime(second * SECOND, 0), LeaseExpire(ids))
 
     def restarted(self):
         machine = Machine()
-        machine.load_store(self.dump_store())
+        machine.state.load_store(self.state.dump_store())
         return machine
 
 
@@ -68,13 +67,13 @@ def test_elections_and_outages_are_no_renewals(logged):
     machine.at(101, LeaseRenew([1]))
     before_election = machine.restarted()
     for one in (machine, before_election):
-        one.term_began(COUNTS_TIME_SINCE)
+        one.state.term_began(COUNTS_TIME_SINCE)
         one.at(108, LeaseRenew([]))
     after_election = machine.restarted()
     for one in (machine, before_election, after_election):
         one.at(140, LeaseTime(140 * SECOND, 30 * SECOND))
         one.expire(147, 1)
-        assert len(one.store.keys.leases) == 1
+        assert len(one.state.store.keys.leases) == 1
         one.expire(148, 1)
     assert [(line["since_renewal"], "minimum" in line.get("note", "")) for line in logged()] == [
         ("47.000s", False),
@@ -86,7 +85,7 @@ def test_elections_and_outages_are_no_renewals(logged):
 def test_a_restored_lease_counts_the_time_before_its_backup(logged):
     machine = Machine()
     machine.at(100, LeaseGrant(1, 10))
-    machine.begin_again(104 * SECOND, 0)
+    machine.state.begin_again(104 * SECOND, 0)
     machine.at(5000, LeaseRenew([]))
     machine.expire(5006, 1)
     assert logged()[0]["since_renewal"] == "10.000s"
@@ -149,6 +148,7 @@ def test_each_running_member_logs_an_expiry_once(tmp_path, logged, caplog):
     in_process.run(tmp_path, scenario, unsafe_no_fsync=True)
 
 
+@pytest.mark.plain
 def test_a_leader_logs_before_it_is_ready_and_repeats_nothing_from_its_wal(tmp_path, logged, monkeypatch):
     async def never(*_):
         await asyncio.Future()
