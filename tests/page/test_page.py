@@ -208,6 +208,31 @@ def test_a_user_changes_keys_but_never_what_somebody_else_has_changed(
         assert root.get("/app/size", quorum=True).value == "10 %\n"
 
 
+def test_no_text_of_a_user_changes_the_direction_of_the_page(visit: Visit, users: None, cluster: Cluster) -> None:
+    raw, shown = "a\u202eb\u2067c\u200f", r"a\u202eb\u2067c\u200f"
+    value = f"{raw} {shown} שלום"
+    with cluster.client(username="root", password="r") as root:
+        root.set(f"/app/{raw}/{raw}", value)
+        root.roles.grant("app", f"/{raw}", read=True)
+        page = visit("#/users")
+        log_in(page, "root", "r")
+        expect(page.get_by_role("button", name="Log out")).to_be_visible()
+        page.get_by_role("link", name="Users").click()
+        expect(page.get_by_role("main")).to_contain_text(f"/{shown}")
+        page.evaluate("hash => location.hash = hash", f"#/keys/app/{raw}")
+        expect(page.get_by_role("heading", name=f"New key in /app/{shown}")).to_be_visible()
+        page.get_by_role("treeitem", name=f"{shown} {shown}").click()
+        expect(page.get_by_label("With escapes")).to_have_text(f"{shown} {shown} שלום")
+        assert not re.search("[\u202e\u2067\u200f]", page.locator("body").text_content())
+
+        page.get_by_label("Value").press("Control+End")
+        page.keyboard.type("!")
+        page.get_by_role("button", name="Save").click()
+        expect(page.get_by_role("alert")).to_contain_text("Saved")
+        assert root.get(f"/app/{raw}/{raw}", quorum=True).value == f"{value}!"
+        root.delete(f"/app/{raw}", recursive=True)
+
+
 def test_the_administrator_sees_all_users(visit: Visit, users: None) -> None:
     page = visit("#/users")
     expect(page.get_by_role("main")).to_contain_text("Authentication is on")

@@ -1,7 +1,7 @@
 // For a full store: what fills it, and what frees that.
 
-import { html } from "../libraries/htm/standalone.module.js";
 import { textOf } from "./hexkeys.js";
+import { html } from "./html.js";
 import { askSizes, isPrefix, storeHash, totalOf, usedOf, useReport } from "./reports.js";
 import { bytes, oneLine, percent } from "./text.js";
 import { hasNoSpaceAlarm, isAlmostFull } from "./verdict.js";

@@ -1,6 +1,7 @@
 // A live graph with a line for each member. The cursors of all graphs move together.
 
-import { html, useEffect, useRef } from "../libraries/htm/standalone.module.js";
+import { useEffect, useRef } from "../libraries/htm/standalone.module.js";
+import { html } from "./html.js";
 import { round } from "./text.js";
 
 const HEIGHT = 150;

@@ -1,7 +1,7 @@
 // The clients of all members over the last minute.
 
-import { html } from "../libraries/htm/standalone.module.js";
 import { ask } from "./api.js";
+import { html } from "./html.js";
 import { Missing, useReport } from "./reports.js";
 import { bytes, oneLine, plural } from "./text.js";
 

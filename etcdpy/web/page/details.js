@@ -1,8 +1,9 @@
 // The value of one key. Users with the permission can change it here, and create new keys.
 
-import { html, useEffect, useState } from "../libraries/htm/standalone.module.js";
+import { useEffect, useState } from "../libraries/htm/standalone.module.js";
 import { ask, pathOf } from "./api.js";
 import { DeleteDirectory, Editor, NewKey } from "./editing.js";
+import { html } from "./html.js";
 import { mayWrite } from "./permissions.js";
 import { duration, oneLine, parentOf } from "./text.js";
 import { Value, formatted, fromServer, fromText, isBinary } from "./value.js";

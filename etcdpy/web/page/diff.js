@@ -1,6 +1,6 @@
 // The lines in which two texts differ.
 
-import { html } from "../libraries/htm/standalone.module.js";
+import { html } from "./html.js";
 
 const CONTEXT_LINES = 2;
 const MOST_COMPARISONS = 4_000_000;

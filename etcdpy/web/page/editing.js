@@ -1,8 +1,9 @@
 // Changes of keys. Each one names the state that the user has seen, so it never replaces somebody else's change.
 
-import { html, useEffect, useState } from "../libraries/htm/standalone.module.js";
+import { useEffect, useState } from "../libraries/htm/standalone.module.js";
 import { ask, pathOf } from "./api.js";
-import { oneLine } from "./text.js";
+import { html } from "./html.js";
+import { oneLine, withEscapes } from "./text.js";
 
 const COMPARE_FAILED = 101;
 const KEY_EXISTS = 105;
@@ -32,6 +33,7 @@ export function Editor({ node, onSaved }) {
   const save = () => change("PUT", { value, prevIndex: basedOn, ...(ttl && { ttl }) }, "Saved.");
   return html`<form onSubmit=${submit(save)}>
     <label>Value<textarea rows="6" value=${value} onInput=${(event) => edit({ value: event.target.value })}></textarea></label>
+    <${Escapes} text=${value} />
     <label>Expires after seconds<input type="number" min="1" placeholder="never" value=${ttl} onInput=${(event) => edit({ ttl: event.target.value })} /></label>
     <p class="buttons"><button class="main">Save</button> <button type="button" onClick=${() => change("DELETE", undefined, "")}>Delete</button></p>
     <${Message} text=${message} />
@@ -56,7 +58,9 @@ export function NewKey({ directory }) {
   return html`<form onSubmit=${submit(create)}>
     <h3>New key in ${directory}</h3>
     <label>Name<input required value=${name} onInput=${(event) => setName(event.target.value)} /></label>
+    <${Escapes} text=${name} />
     <label>Value<textarea rows="3" value=${value} onInput=${(event) => setValue(event.target.value)}></textarea></label>
+    <${Escapes} text=${value} />
     <p class="buttons"><button class="main">Create</button></p>
     <${Message} text=${message} />
   </form>`;
@@ -70,6 +74,13 @@ export function DeleteDirectory({ directory }) {
       setMessage(error.code === NOT_EMPTY ? "The directory isn't empty. Delete its keys first." : error.message),
     );
   return html`<p class="buttons"><button onClick=${remove}>Delete directory</button></p><${Message} text=${message} />`;
+}
+
+/** A field keeps the real characters. With escapes in it, nobody could tell them from a typed `\u202e`. */
+function Escapes({ text }) {
+  if (withEscapes(text) === text) return null;
+  return html`<p class="note">This field has invisible characters that change the direction of text. It contains:</p>
+    <pre tabindex="0" aria-label="With escapes">${text}</pre>`;
 }
 
 function Message({ text }) {

@@ -1,7 +1,8 @@
 // The keys of v2: a tree to browse and search, which is always up to date, and the details of one key.
 
-import { html, useLayoutEffect, useState } from "../libraries/htm/standalone.module.js";
+import { useLayoutEffect, useState } from "../libraries/htm/standalone.module.js";
 import { Details } from "./details.js";
+import { html } from "./html.js";
 import { useKeys } from "./livekeys.js";
 import { SearchBox, foundNote, useSearch } from "./search.js";
 import { lastPart, oneLine, parentOf, plural } from "./text.js";

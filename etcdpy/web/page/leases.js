@@ -1,8 +1,9 @@
 // The leases of v3, with their keys and their remaining time.
 
-import { html, useState } from "../libraries/htm/standalone.module.js";
+import { useState } from "../libraries/htm/standalone.module.js";
 import { usePolled } from "./cluster.js";
 import { hashOf, textOf } from "./hexkeys.js";
+import { html } from "./html.js";
 import { V3Closed } from "./login.js";
 import { oneLine, plural } from "./text.js";
 

@@ -1,7 +1,8 @@
 // The login. Name and password stay in this page's memory, until it is closed or the user logs out.
 
-import { html, useState } from "../libraries/htm/standalone.module.js";
+import { useState } from "../libraries/htm/standalone.module.js";
 import { logIn, logOut } from "./api.js";
+import { html } from "./html.js";
 
 export function Login({ refresh }) {
   const [message, setMessage] = useState("");

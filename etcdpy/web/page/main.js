@@ -1,9 +1,10 @@
 // The page: its header, and the view that the address names.
 
-import { html, render, useEffect, useState } from "../libraries/htm/standalone.module.js";
+import { render, useEffect, useState } from "../libraries/htm/standalone.module.js";
 import { Clients } from "./clients.js";
 import { useCluster } from "./cluster.js";
 import { fromPath } from "./hexkeys.js";
+import { html } from "./html.js";
 import { Keys } from "./keys.js";
 import { Leases } from "./leases.js";
 import { Login, Session } from "./login.js";

@@ -1,8 +1,8 @@
 // The members: is the cluster well, who leads it, and how much do they work?
 
-import { html } from "../libraries/htm/standalone.module.js";
 import { Advice } from "./advice.js";
 import { Chart } from "./chart.js";
+import { html } from "./html.js";
 import { bytes, plural, round } from "./text.js";
 import { lacksSpace, verdict } from "./verdict.js";
 

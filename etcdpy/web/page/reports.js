@@ -1,9 +1,10 @@
 // Reports are only for root, and may cost the member seconds.
 
-import { html, useEffect, useState } from "../libraries/htm/standalone.module.js";
+import { useEffect, useState } from "../libraries/htm/standalone.module.js";
 import { ask } from "./api.js";
 import { repeat } from "./cluster.js";
 import { hashOf, textOf } from "./hexkeys.js";
+import { html } from "./html.js";
 
 const TIMEOUT_MS = 60_000;
 const REST_FACTOR = 20;

@@ -1,8 +1,9 @@
 // One key of v3: its value, its revisions, and what each of them changed.
 
-import { html, useMemo, useState } from "../libraries/htm/standalone.module.js";
+import { useMemo, useState } from "../libraries/htm/standalone.module.js";
 import { usePolled } from "./cluster.js";
 import { Diff } from "./diff.js";
+import { html } from "./html.js";
 import { bytes } from "./text.js";
 import { Value, formatted, fromServer } from "./value.js";
 

@@ -1,8 +1,9 @@
 // The search in keys and values, for both APIs.
 
-import { html, useEffect, useState } from "../libraries/htm/standalone.module.js";
+import { useEffect, useState } from "../libraries/htm/standalone.module.js";
 import { ask } from "./api.js";
 import { repeat } from "./cluster.js";
+import { html } from "./html.js";
 import { plural } from "./text.js";
 
 const TYPING_MS = 150;

@@ -1,7 +1,8 @@
 // The registered services, with their instances.
 
-import { html, useState } from "../libraries/htm/standalone.module.js";
+import { useState } from "../libraries/htm/standalone.module.js";
 import { usePolled } from "./cluster.js";
+import { html } from "./html.js";
 import { duration, plural } from "./text.js";
 
 const PAUSE_MS = 1000;

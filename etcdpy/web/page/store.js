@@ -1,8 +1,8 @@
 // What fills the store: the quota, and the largest prefixes of both APIs.
 
-import { html } from "../libraries/htm/standalone.module.js";
 import { Advice } from "./advice.js";
 import { directoriesOf, nameOf, textOf } from "./hexkeys.js";
+import { html } from "./html.js";
 import { askSizes, isPrefix, Missing, storeHash, totalOf, usedOf, useReport } from "./reports.js";
 import { bytes, oneLine, percent } from "./text.js";
 import { lacksSpace } from "./verdict.js";

@@ -1,6 +1,7 @@
 // Numbers and keys, as people read them.
 
 const BYTES = ["B", "kB", "MB", "GB", "TB"];
+const CHANGES_DIRECTION = /\p{Bidi_Control}/gu;
 
 export function bytes(number) {
   const power = Math.min(Math.floor(Math.log10(Math.max(number, 1)) / 3), BYTES.length - 1);
@@ -29,6 +30,11 @@ export function plural(number, singular, plural = `${singular}s`) {
 export function oneLine(text, length = 300) {
   const start = text.length > length ? `${text.slice(0, length)}…` : text;
   return start.replace(/[\u0000-\u001f]/g, (character) => String.fromCharCode(0x2400 + character.charCodeAt(0)));
+}
+
+/** The characters that change the direction of text appear as `\u202e`. Letters of Arabic or Hebrew stay. */
+export function withEscapes(text) {
+  return text.replace(CHANGES_DIRECTION, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
 export function lastPart(key) {

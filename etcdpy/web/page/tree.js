@@ -1,7 +1,8 @@
 // A tree for any number of keys. Of many rows, it draws only those near the visible part.
 // Keyboard: https://www.w3.org/WAI/ARIA/apg/patterns/treeview/
 
-import { html, useEffect, useLayoutEffect, useRef, useState } from "../libraries/htm/standalone.module.js";
+import { useEffect, useLayoutEffect, useRef, useState } from "../libraries/htm/standalone.module.js";
+import { html } from "./html.js";
 import { oneLine } from "./text.js";
 
 const ROW_PIXELS = 32;

@@ -1,8 +1,9 @@
 // Users and roles. Each API has its own.
 
-import { html, useEffect, useState } from "../libraries/htm/standalone.module.js";
+import { useEffect, useState } from "../libraries/htm/standalone.module.js";
 import { ask } from "./api.js";
 import { repeat } from "./cluster.js";
+import { html } from "./html.js";
 import { V3Users } from "./v3users.js";
 
 const PAUSE_MS = 1500;

@@ -1,8 +1,9 @@
 // The keys of v3: a tree by "/", which is always up to date, a search, and the revisions of one key.
 
-import { html, useState } from "../libraries/htm/standalone.module.js";
+import { useState } from "../libraries/htm/standalone.module.js";
 import { Panel } from "./details.js";
 import { directoriesOf, hashOf, nameOf, textOf } from "./hexkeys.js";
+import { html } from "./html.js";
 import { V3Closed } from "./login.js";
 import { asNode, usePagedTree } from "./pagedtree.js";
 import { Revisions } from "./revisions.js";

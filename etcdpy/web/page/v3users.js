@@ -1,8 +1,8 @@
 // The users and roles of v3.
 
-import { html } from "../libraries/htm/standalone.module.js";
 import { usePolled } from "./cluster.js";
 import { rangeOf } from "./hexkeys.js";
+import { html } from "./html.js";
 import { V3Closed } from "./login.js";
 import { oneLine } from "./text.js";
 

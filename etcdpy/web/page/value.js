@@ -1,6 +1,6 @@
 // A value as people read it: formatted JSON, a hex dump, or plain text. It always stays text in the page.
 
-import { html } from "../libraries/htm/standalone.module.js";
+import { html } from "./html.js";
 import { bytes as size } from "./text.js";
 
 const SHOWN_BYTES = 256 << 10;

@@ -62,3 +62,10 @@ def test_after_a_change_of_any_file_the_page_names_new_paths(tmp_path: Path, mon
     (tmp_path / files.START).write_text("{files}/page/main.js")
     monkeypatch.setattr(files, "FOLDER", tmp_path)
     assert page_with("old") == page_with("old") != page_with("new")
+
+
+def test_every_view_draws_with_the_html_that_escapes_changes_of_direction() -> None:
+    scripts = (files.FOLDER / "page").glob("*.js")
+    assert [one.name for one in scripts if re.search(r"import {[^}]*\bhtml\b.*libraries", one.read_text())] == [
+        "html.js"
+    ]
