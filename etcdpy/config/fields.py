@@ -201,7 +201,8 @@ class Config:
     host_whitelist: frozenset[str] = _api(
         "*",
         host_list,
-        "Allowed names in the Host header, separated by commas (*: all, but on loopback only local ones).",
+        "Allowed names in the Host header besides addresses, localhost and advertised names, separated by commas "
+        "(*: all, but on loopback only local ones).",
     )
     v2_quirks: bool = _api(
         "fixed", switch("fixed", "etcd"), "'fixed' corrects bugs of etcd's v2 API, 'etcd' reproduces them."

@@ -15,7 +15,7 @@ from aiohttp import web
 
 from etcdpy.golang.path import BadTarget, Target, clean_path, parse_target
 from etcdpy.http.connection import Exchange, Sent
-from etcdpy.http.guard import FOREIGN_ORIGIN, Guard
+from etcdpy.http.guard import FOREIGN_HOST, FOREIGN_ORIGIN, Guard
 from etcdpy.http.incoming import Incoming
 from etcdpy.http.request import BadRequest, Handler, Request
 from etcdpy.http.responses import (
@@ -136,10 +136,12 @@ class App:
             return None
         host = headers.get("Host", "")
         if not (route and route.any_host) and not guard.allows_host(host, incoming.work.share):
-            return http_error(403, "this host name is not allowed here (--host-whitelist)").closing()
+            guard.report("host", host, FOREIGN_HOST, incoming.work.share)
+            return http_error(403, FOREIGN_HOST).closing()
         if route and route.is_secret and ("Origin" in headers or "Sec-Fetch-Site" in headers):
             return http_error(403, "web pages may not use this").closing()
         if not guard.is_safe_origin(method, headers.get("Origin", ""), headers.get("Sec-Fetch-Site", ""), host):
+            guard.report("origin", headers.get("Origin", ""), FOREIGN_ORIGIN, incoming.work.share)
             return http_error(403, FOREIGN_ORIGIN).closing()
         return None
 

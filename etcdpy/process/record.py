@@ -11,7 +11,9 @@ EXACT_SECONDS: Final = 0.0005
 """Reading the CPU's clock is a system call. So shorter times are taken from the wall clock."""
 
 DELAYS: Final = dict.fromkeys(("cpu", "memory"), 0)
-REFUSALS: Final = dict.fromkeys(("memory", "size", "stalled", "silent", "files", "protocol", "watches"), 0)
+REFUSALS: Final = dict.fromkeys(
+    ("memory", "size", "stalled", "silent", "files", "protocol", "watches", "host", "origin"), 0
+)
 """How often this process has made a client wait, and has refused or ended a call or connection, by reason."""
 
 

@@ -89,8 +89,8 @@ def test_s25_addresses_and_local_names_are_accepted_on_loopback(member: Member, 
 
 
 def test_s25_only_listed_hosts_are_accepted() -> None:
-    with running("--host-whitelist=good.example,127.0.0.1") as member:
-        for host, expected in (("good.example:99", 200), ("GOOD.example", 200), ("127.0.0.1", 200), ("localhost", 403)):
+    with running("--host-whitelist=good.example") as member:
+        for host, expected in (("good.example:99", 200), ("GOOD.example", 200), ("127.0.0.1", 200), ("other", 403)):
             data = f"GET /v2/keys/ HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode()
             assert status_of(member.raw(data)) == expected, host
 

@@ -29,7 +29,8 @@ _DIFFERENCES = {
     "cors": "`*` lets other websites only read",
     "enable-v2": "the default is true",
     "feature-gates": "gates other than `InitialCorruptCheck` and `CompactHashCheck` are ignored with a warning",
-    "host-whitelist": "on loopback, `*` allows only local and advertised names. Health checks allow all",
+    "host-whitelist": "on loopback, `*` allows only local and advertised names. "
+    "A list also allows addresses, `localhost` and advertised names. Health checks allow all",
     "listen-client-http-urls": "the URLs for gRPC still answer health checks and `/version`",
     "listen-metrics-urls": "clients need no certificate there. `/metrics` on the client URLs does need one",
     "log-format": "the default is text",

@@ -61,7 +61,8 @@ def test_a_certificate_is_a_login_only_with_client_cert_auth(client_cert_auth: b
 
 @pytest.mark.parametrize(("connection", "status"), [({}, 403), ({"sslcontext": Mock()}, 200)])
 def test_the_list_of_hosts_applies_to_every_address_but_not_to_tls(connection: dict[str, Any], status: int) -> None:
-    request, connection = request_bytes("GET", "/v2/keys", closes=False), {"sockname": ("10.0.0.1", 1), **connection}
+    request = request_bytes("GET", "/v2/keys", closes=False).replace(b"localhost", b"other.example")
+    connection = {"sockname": ("10.0.0.1", 1), **connection}
     assert statuses(FakeNode(Store()), request, connection, host_whitelist=frozenset(["etcd.example"])) == {status}
 
 
