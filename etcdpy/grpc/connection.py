@@ -245,8 +245,7 @@ class Connection:
             self._needs_flush = True
             self._outbox.unblock_all()
         elif kind is http2.ConnectionClosed:
-            error_code = NO_ERROR if event.debug_data == http2.GO_CLIENT_CLOSES else event.error_code
-            self.connection_ended(error_code, event.debug_data.decode("ascii", "replace"))
+            self.connection_ended(event.error_code, event.debug_data.decode("ascii", "replace"))
 
     def request_received(self, stream: int, headers: Headers) -> None:
         self._share.count_request()

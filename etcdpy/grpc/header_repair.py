@@ -9,6 +9,10 @@
 The values are replaced in the compressed headers (HPACK). Later requests may refer to them in a table, from which both
 sides drop the oldest entries by size. So a replacement has the length of its value. Only `%` is longer than an empty
 one: then the library gets a larger table than the client's. That is harmless, because entries count from the newest.
+
+A client's GOAWAY without an error becomes a frame of an unknown type, which the library ignores. It only forbids the
+server to open streams, so grpc-go ignores it, too, and the client closes the connection when it has its responses. The
+library would drop all open calls if the frame names a stream of the client, as those of Go's clients do.
 """
 
 from __future__ import annotations
@@ -30,7 +34,11 @@ _HEAD_BYTES: Final = 9
 _MAX_FRAME_BYTES: Final = 16_384
 _MAX_BLOCK_FRAMES: Final = 9
 _HEADERS: Final = 1
+_GOAWAY: Final = 7
 _CONTINUATION: Final = 9
+_UNKNOWN_TYPE: Final = b"\xff"
+_GOAWAY_BYTES: Final = _HEAD_BYTES + 8
+"""Up to the end of its error code."""
 _END_STREAM: Final = 1
 _END_HEADERS: Final = 4
 _PADDED: Final = 8
@@ -63,8 +71,8 @@ class HeaderRepair:
         self._last_stream = 0
         self._edits: list[tuple[int, int, bytes]] = []  # of the present block: start, end and replacement
 
-    def repair(self, received: bytes) -> bytes:
-        """Holds back an incomplete block of headers."""
+    def repair(self, received: bytes) -> bytes:  # noqa: C901 - one loop over all frames, without a call for each
+        """Holds back an incomplete block of headers, and the beginning of a GOAWAY."""
         data = self._incomplete + received if self._incomplete else received
         repaired, done, at = b"", 0, self._passing
         while at + _HEAD_BYTES <= len(data):
@@ -79,11 +87,14 @@ class HeaderRepair:
                 end_of_block = _end_of_block(data, at)
                 if end_of_block == _INCOMPLETE:
                     break
-                if end_of_block != _INVALID:
-                    end = end_of_block
-                    frames = self._repair_frames(data, at, end)
-                    if frames is not None:
-                        repaired, done = repaired + data[done:at] + frames, end
+                frames = None if end_of_block == _INVALID else self._repair_frames(data, at, end_of_block)
+                end = max(end, end_of_block)
+                if frames is not None:
+                    repaired, done = repaired + data[done:at] + frames, end
+            elif data[at + 3] == _GOAWAY and end >= at + _GOAWAY_BYTES:
+                if at + _GOAWAY_BYTES > len(data):
+                    break
+                repaired, done = repaired + data[done : at + 3] + _type_of_goaway(data, at), at + 4
             at = end
         if at == len(data) and not done:
             self._passing, self._incomplete = 0, b""
@@ -172,6 +183,11 @@ def _with_ends(value: bytes, table: bytes) -> bytes:
     if len(value) <= 2:
         return value.translate(table)
     return value[:1].translate(table) + value[1:-1] + value[-1:].translate(table)
+
+
+def _type_of_goaway(data: bytes, at: int) -> bytes:
+    stream, error_code = data[at + 5 : at + 9], data[at + 13 : at + _GOAWAY_BYTES]
+    return data[at + 3 : at + 4] if any(stream + error_code) else _UNKNOWN_TYPE
 
 
 def _end_of_frame(data: bytes, at: int) -> int:

@@ -43,8 +43,6 @@ _CONFIGURATION: Final = ngh2.Configuration(
     max_inbound_header_count=MAX_HEADERS,
 )
 _GOAWAY: Final = 7
-GO_CLIENT_CLOSES: Final = b"GOAWAY: invalid last_stream_id"
-"""Before grpc-go closes a connection, it sends GOAWAY with its own last stream. The library calls that an error."""
 
 # The events. Compiled code finds these faster than the attributes of a module.
 RequestReceived: Final[Any] = ngh2.RequestReceived

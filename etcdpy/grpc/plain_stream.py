@@ -14,7 +14,7 @@ from etcdpy.grpc.outbox import PIECE_BYTES, SMALL_BYTES, Outbox, Stream
 from etcdpy.http.app import App
 from etcdpy.http.direct import MEANINGFUL, Answer, DirectPath, DirectRoutes
 from etcdpy.http.responses import Response, text_response
-from etcdpy.http.stalls import StallTimer
+from etcdpy.http.stalls import StreamStallTimer
 from etcdpy.http.stream import LargeResponse, LongPoll, pieces_of
 from etcdpy.http.wire import Framing, content_headers
 from etcdpy.login.credentials import NO_CREDENTIALS
@@ -61,7 +61,7 @@ class PlainStream(Stream):
         self._answer: Answer | None = None  # of a simple request
         self._credentials = NO_CREDENTIALS
         self._poll: LongPoll | None = None
-        self._stall: StallTimer | None = None
+        self._stall: StreamStallTimer | None = None
         self._shared = b""
 
     # The request
@@ -207,7 +207,17 @@ class PlainStream(Stream):
 
     def _wait(self) -> None:
         super()._wait()
-        self._stall = self._stall or StallTimer(self._outbox.output.transport, self.abort, self.work, self._progress)
+        if self._stall is None:
+            transport = self._outbox.output.transport
+            self._stall = StreamStallTimer(transport, self.abort, self.work, self._progress, self._earning_bytes)
+
+    def _earning_bytes(self) -> int:
+        """A client that pauses one stream has the time that it has earned on that stream. While the stream's window has
+        room, the client has paused the whole connection."""
+        http2 = self._outbox.http2
+        if http2.window(self.id) > 0:
+            return self.work.share.bytes_out
+        return self._queued_bytes - http2.queued_bytes(self.id)
 
     def _progress(self) -> float:
         """While its window has room, a stream only waits for the others, or for the member."""

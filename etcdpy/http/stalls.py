@@ -36,14 +36,39 @@ class StallTimer:
         unsent, taken = kernel_progress(self._transport)
         state = self._progress(), self._transport.get_write_buffer_size(), unsent, taken
         periods = periods + 1 if state == before else 0
-        if periods > MAX_PERIODS or (periods > taken // BYTES_PER_PERIOD and not self._may_pause):
+        if periods > (
+            MAX_PERIODS if self._may_pause else min(MAX_PERIODS, self._earning(unsent, taken) // BYTES_PER_PERIOD)
+        ):
             REFUSALS["stalled"] += 1
             self._end()
         else:
             self._timer = asyncio.get_running_loop().call_later(memory.STALL_SECONDS, self._tick, state, periods)
 
+    def _earning(self, unsent: int, taken: int) -> int:
+        """The bytes that earn the client more periods. The arguments are those of `kernel_progress`."""
+        return taken
+
     def cancel(self) -> None:
         self._timer.cancel()
+
+
+class StreamStallTimer(StallTimer):
+    """For a stream of HTTP/2. A client that pauses there withholds its window, and the socket looks idle. So the
+    bytes are counted here: those of the connection that have left its buffers, but at most `limit` of them."""
+
+    def __init__(
+        self,
+        transport: asyncio.Transport,
+        end: Callable[[], object],
+        work: Work,
+        progress: Callable[[], float],
+        limit: Callable[[], int],
+    ) -> None:
+        self._share, self._limit = work.share, limit
+        super().__init__(transport, end, work, progress)
+
+    def _earning(self, unsent: int, taken: int) -> int:
+        return max(0, min(self._limit(), self._share.bytes_out - self._transport.get_write_buffer_size() - unsent))
 
 
 def kernel_progress(transport: asyncio.Transport) -> tuple[int, int]:

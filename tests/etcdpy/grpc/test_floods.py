@@ -179,5 +179,7 @@ async def test_an_incomplete_preface_is_not_waited_for(toy, monkeypatch, sent):
 async def test_the_goaway_of_a_go_client_that_closes_is_not_logged(toy, caplog):
     client = await toy.connect_raw()
     client.begin(request_frames(1, "/echo", b"") + frame(GOAWAY, 0, 0, struct.pack(">II", 1, 0)))
-    await until(lambda: client.goaways)
+    await until(lambda: toy.served)
+    client.transport.write_eof()
+    await until(lambda: client.is_closed)
     assert "connection closed" not in caplog.text
