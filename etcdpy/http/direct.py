@@ -114,7 +114,7 @@ class DirectPath:
         self.headers, self._safe_host, share.agent = headers, headers.host, headers.agent
         if self.credentials is NO_CREDENTIALS or headers.authorization != self.credentials.authorization:
             common_name = share.common_name if routes.names_from_certificates else None
-            self.credentials = Credentials(headers.authorization, common_name, share.address)
+            self.credentials = Credentials(headers.authorization, common_name, share.address, share)
         if len(line) + len(headers.content_type or "") > MAX_REMEMBERED_BYTES:
             return routes.find(line, headers.content_type)
         return routes.remembered(line, headers.content_type)

@@ -52,7 +52,7 @@ class Request(NamedTuple):
     @property
     def credentials(self) -> Credentials:
         authorization = (self.authorization or "").encode("utf-8", "surrogateescape")
-        return Credentials(authorization, self.common_name, self.address)
+        return Credentials(authorization, self.common_name, self.address, self.work.share)
 
 
 Handler = Callable[[Request], Awaitable[Response | Stream]]

@@ -3,19 +3,41 @@
 from __future__ import annotations
 
 import binascii
-from typing import Final, NamedTuple
+from collections.abc import Callable
+from typing import Final, NamedTuple, Protocol
+
+
+class Client(Protocol):
+    """A part of `etcdpy.process.scheduler.Share`."""
+
+    def wake(self, resume: Callable[[], object]) -> None: ...
+
+
+def wake(client: Client | None, resume: Callable[[], object]) -> None:
+    """Ends a wait in the client's turn. Without a client, the member itself has waited."""
+    if client is None:
+        resume()
+    else:
+        client.wake(resume)
 
 
 class Credentials:
     """`authorization` is the header's value, or empty. `common_name` is that of the verified client certificate, if
-    certificates are used for logins. `address` is the client's host. `digest` belongs to the verifier."""
+    certificates are used for logins. `address` is the host of the `client`. `digest` belongs to the verifier."""
 
-    __slots__ = ("address", "authorization", "common_name", "digest")
+    __slots__ = ("address", "authorization", "client", "common_name", "digest")
 
-    def __init__(self, authorization: bytes = b"", common_name: str | None = None, address: str = "") -> None:
+    def __init__(
+        self,
+        authorization: bytes = b"",
+        common_name: str | None = None,
+        address: str = "",
+        client: Client | None = None,
+    ) -> None:
         self.authorization = authorization
         self.common_name = common_name
         self.address = address
+        self.client = client
         self.digest = b""
 
     def __repr__(self) -> str:

@@ -11,11 +11,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from enum import Enum, auto
+from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
 
 from cluster.errors import ClusterError
 from cluster.members.membership import Membership
-from etcdpy.login.credentials import Credentials
+from etcdpy.login.credentials import Client, Credentials, wake
 from etcdpy.protocol.freshness import SERIALIZABLE, Freshness, Patience, Progress
 
 BRIEF_SECONDS: Final = 1.0
@@ -119,11 +120,11 @@ class Policy:
             if guards == self.guards(scope):  # they may have changed while a password was checked
                 return v2_user
 
-    async def catch_up(self, freshness: Freshness) -> bool:
+    async def catch_up(self, freshness: Freshness, client: Client | None = None) -> bool:
         """Returns whether the member is `CURRENT` for this call. Raises ClusterError if it lacks what is needed."""
         if self._progress >= freshness.wanted:
             return False
-        failure = await self._read_index(freshness.patience)
+        failure = await self._read_index(freshness.patience, client)
         if failure is not None and self._progress < freshness.needed:
             try:
                 raise failure
@@ -146,23 +147,17 @@ class Policy:
         own = self._node.membership.get(self._node.status.member_id)
         return Progress.JOINED if own is None or own.is_learner or not own.name else Progress.STORED
 
-    async def _read_index(self, patience: Patience) -> Exception | None:
-        result: asyncio.Future[Exception | None] = self._loop.create_future()
-
-        def done(failure: Exception | None) -> None:
-            self.has_caught_up = self.has_caught_up or failure is None
-            if not result.done():
-                result.set_result(failure)
-
+    async def _read_index(self, patience: Patience, client: Client | None) -> Exception | None:
         begun = self._loop.time()
         if self._gives_up(patience, 0.0):
             return GaveUp()
-        self._node.read_index(done)
-        while patience is not Patience.TIMEOUT and not result.done():
+        answer = _Answer(self, client, self._loop.create_future())
+        self._node.read_index(answer.arrive)
+        while patience is not Patience.TIMEOUT and not answer.has_arrived:
             if self._gives_up(patience, self._loop.time() - begun):
                 return GaveUp()
-            await asyncio.wait([result], timeout=POLL_SECONDS)
-        return await result
+            await asyncio.wait([answer.in_turn], timeout=POLL_SECONDS)
+        return await answer.in_turn
 
     def _gives_up(self, patience: Patience, seconds: float) -> bool:
         if patience is Patience.BRIEF:
@@ -179,3 +174,20 @@ class Policy:
         connected = {member for member, version in self._node.member_versions().items() if version is not None}
         has_other_leader = status.lead != status.member_id and status.lead in connected
         return not has_other_leader and 2 * len(connected.intersection(voters)) <= len(voters)
+
+
+class _Answer:
+    """To one call's ReadIndex. After an election, thousands arrive together, so each call goes on `in_turn`."""
+
+    def __init__(self, policy: Policy, client: Client | None, in_turn: asyncio.Future[Exception | None]) -> None:
+        self._policy, self._client, self.in_turn = policy, client, in_turn
+        self.has_arrived = False
+
+    def arrive(self, failure: Exception | None) -> None:
+        self.has_arrived = True
+        self._policy.has_caught_up = self._policy.has_caught_up or failure is None
+        wake(self._client, partial(self._resume, failure))
+
+    def _resume(self, failure: Exception | None) -> None:
+        if not self.in_turn.done():
+            self.in_turn.set_result(failure)

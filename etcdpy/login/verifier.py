@@ -5,7 +5,8 @@ The key exists only in this process. When a user is changed, deleted or created 
 result no longer counts. Wrong credentials are remembered, too, so that repeating them needs no bcrypt and reveals
 nothing new.
 
-If the same credentials arrive again during a check, they wait for its result.
+If the same credentials arrive again during a check, they wait for its result. These may be thousands of requests, so
+each then goes on in its client's turn.
 """
 
 from __future__ import annotations
@@ -17,9 +18,10 @@ import math
 import secrets
 from collections.abc import Awaitable, Callable
 from enum import Enum
+from functools import partial
 from typing import Final, NamedTuple
 
-from etcdpy.login.credentials import Credentials, Login, parse_basic
+from etcdpy.login.credentials import Client, Credentials, Login, parse_basic, wake
 from etcdpy.login.passwords import LIMITED, Busy, Passwords
 from etcdpy.login.rate_limit import RateLimit
 from etcdpy.login.waiting_line import WaitingLine
@@ -67,7 +69,7 @@ class Verifier:
         self._silent_until = -math.inf
         self._key = secrets.token_bytes(32)
         self._results: dict[bytes, _Result] = {}
-        self._checking: dict[bytes, list[OnUser]] = {}
+        self._checking: dict[bytes, list[tuple[Client | None, OnUser]]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
     def known(self, credentials: Credentials) -> str | Unknown | None:
@@ -92,9 +94,9 @@ class Verifier:
         if login is None:
             on_user(None)
         elif digest in self._checking:
-            self._checking[digest].append(on_user)
+            self._checking[digest].append((credentials.client, on_user))
         else:
-            self._checking[digest] = [on_user]
+            self._checking[digest] = [(credentials.client, on_user)]
             task = asyncio.get_running_loop().create_task(self._check(digest, login, credentials.address))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
@@ -115,18 +117,25 @@ class Verifier:
         return future
 
     async def _check(self, digest: bytes, login: Login, address: str) -> None:
-        user: str | Unknown | None = UNKNOWN
+        result: _Result | None = None
         try:
             if await self._waiting_line.admit(login.user, address):
-                user = await self._compare(digest, login, address)
+                result = await self._compare(digest, login, address)
             else:
                 LIMITED["refused"] += 1
                 self._warn("login refused: too many wrong passwords", address)
         except Busy:
             self._warn("login refused: too many logins are waiting", address)
         finally:
-            for on_user in self._checking.pop(digest):
-                on_user(user)
+            for client, on_user in self._checking.pop(digest):
+                wake(client, partial(self._tell, on_user, result))
+
+    def _tell(self, on_user: OnUser, result: _Result | None) -> None:
+        """The password may have changed during the check, or since."""
+        if result is None:
+            on_user(UNKNOWN)
+        else:
+            on_user(result.user if result.is_right and result.password_hash == self._hash_of(result.user) else None)
 
     def _warn(self, message: str, address: str) -> None:
         now = self._rate_limit.clock()
@@ -134,12 +143,12 @@ class Verifier:
             self._silent_until = now + LOG_PAUSE_SECONDS
             log.warning(message, extra={"fields": {"address": address}})
 
-    async def _compare(self, digest: bytes, login: Login, address: str) -> str | None:
+    async def _compare(self, digest: bytes, login: Login, address: str) -> _Result:
         password_hash = self._hash_of(login.user)
         is_right = await self._passwords.is_right(login.password, password_hash, login.user, address)
         if len(self._results) >= MAX_REMEMBERED:
             del self._results[next(iter(self._results))]
-        self._results[digest] = _Result(login.user, password_hash, is_right)
+        result = self._results[digest] = _Result(login.user, password_hash, is_right)
         if is_right:
             self._rate_limit.give_back(login.user, address)
-        return login.user if is_right and password_hash == self._hash_of(login.user) else None
+        return result

@@ -88,7 +88,7 @@ class LogFeed:
         if match is None and (request.query or path == LOG_PATH):
             return http_error(400, f"invalid query {request.query!r}: expected after=CLUSTER-INDEX-TERM-TIME")
         try:
-            await self._policy.catch_up(LINEARIZABLE)
+            await self._policy.catch_up(LINEARIZABLE, request.work.share)
             if refusal := await self._gate.refusal_of_all_data(request.credentials):
                 return refusal
             if match is not None:

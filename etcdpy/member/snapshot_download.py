@@ -55,7 +55,7 @@ class SnapshotDownload:
         if encode is None:
             return http_error(400, f"invalid query {request.query!r}: expected format=etcdpy or format=etcd")
         try:
-            is_current = await self._policy.catch_up(RECOVERY)
+            is_current = await self._policy.catch_up(RECOVERY, request.work.share)
         except ClusterError as failure:
             return http_error(503, str(failure))
 

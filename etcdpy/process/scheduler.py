@@ -112,6 +112,17 @@ class Turn(Job):
         self._work = None
 
 
+class _Wakeup(Job):
+    def __init__(self, share: Share, resume: Callable[[], object]) -> None:
+        super().__init__(share, SMALL)
+        self._resume = resume
+
+    def step(self) -> bool:
+        self.share.charge(TASK_SECONDS)
+        self._resume()
+        return False
+
+
 class Share(Record):
     """A connection's record, with its part of the event loop and of memory. Create it in the running event loop."""
 
@@ -177,6 +188,11 @@ class Share(Record):
         if now >= scheduler.turn_ends:
             self.throttle("cpu")
         return now < scheduler.turn_ends
+
+    def wake(self, resume: Callable[[], object]) -> None:
+        """Calls `resume` in this client's turn, which may be now. It is for a call that has waited for the same thing
+        as thousands of others, such as a login. It counts as a task, because `resume` may only wake one."""
+        _Wakeup(self, resume).run()
 
     def charge(self, seconds: float) -> None:
         """Counts work that this step causes elsewhere, such as in a task that it wakes."""

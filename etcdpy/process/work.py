@@ -12,7 +12,7 @@ from typing import Any, Protocol, TypeVar
 from cluster.errors import without_frames
 from etcdpy.process.errors import WorkEnded
 from etcdpy.process.memory import UNCOUNTED_BYTES, Pool, Reservation
-from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
+from etcdpy.process.scheduler import LARGE, SMALL, TASK_SECONDS, Job, Share
 
 T = TypeVar("T")
 
@@ -85,6 +85,7 @@ class Work:
         results: list[Any] = []
         job = _Steps(self, steps, partial(_deliver, results, future), kind)
         job.run()
+        job.wakes_task = True  # unless it has ended already
         try:
             await future
         finally:
@@ -159,6 +160,7 @@ class _Steps(Job):
     def __init__(self, work: Work, steps: Iterator[object], done: Callable[[Any], object], kind: int) -> None:
         super().__init__(work.share, kind)
         self.is_wanted, self.method = True, work.method
+        self.wakes_task = False
         self._work = work
         self._steps = steps
         self._done = done
@@ -178,6 +180,8 @@ class _Steps(Job):
         except Exception as failure:
             failure.__notes__ = [f"raised in {_places(failure)}"]
             result = without_frames(failure)
+        if self.wakes_task:  # otherwise short steps wake thousands of tasks for the same iteration
+            self.share.charge(TASK_SECONDS)
         self._done(result)
         return False
 

@@ -18,7 +18,7 @@ from cluster.errors import ClusterError
 from etcdpy.golang.form import FormError, parse_query
 from etcdpy.http.request import Handler, Request
 from etcdpy.http.responses import JSON_TYPE, Response, message_response
-from etcdpy.login.credentials import parse_basic
+from etcdpy.login.credentials import Client, parse_basic
 from etcdpy.login.policy import Api, Policy, Scope
 from etcdpy.process.scheduler import SMALL
 from etcdpy.process.work import Work
@@ -30,7 +30,7 @@ from etcdpy.v3.auth.model import AuthState
 NOT_CAUGHT_UP: Final = "this member has not caught up with the cluster yet"
 ATTEMPTS: Final = 3
 
-IsRight: TypeAlias = Callable[[str, bytes, str], Awaitable[bool]]
+IsRight: TypeAlias = Callable[[str, bytes, str, Client | None], Awaitable[bool]]
 """Verifies the name and password of a v3 user, who has this address."""
 
 
@@ -96,7 +96,7 @@ class Access:
     def _after_catching_up(self, freshness: Freshness, view: View, identify: Identify) -> Handler:
         async def handle(request: Request) -> Response:
             try:
-                is_current = await self._policy.catch_up(freshness)
+                is_current = await self._policy.catch_up(freshness, request.work.share)
             except ClusterError:
                 return message_response(503, NOT_CAUGHT_UP)
             return await self._respond(view, identify, request, is_current)
@@ -123,7 +123,8 @@ class Access:
         async def handle(request: Request) -> Response:
             if self._v2.guest_is_open:
                 return await self._respond(view, self._identify, request, True)
-            return await self._respond(users_only, self._identify, request, await self._policy.catch_up(OPTIONAL))
+            is_current = await self._policy.catch_up(OPTIONAL, request.work.share)
+            return await self._respond(users_only, self._identify, request, is_current)
 
         return handle
 
@@ -151,7 +152,11 @@ class Access:
             v2 = await self._v2.user_of(credentials)
         if self._v3.enabled and "v3" in apis and credentials.authorization:
             login = parse_basic(credentials.authorization)
-            v3 = login.user if login and await self._is_right_in_v3(*login, credentials.address) else None
+            v3 = (
+                login.user
+                if login and await self._is_right_in_v3(*login, credentials.address, credentials.client)
+                else None
+            )
         if None in (v2, v3) and not (v2 or v3):
             raise Refusal
         return Viewer(v2 or "", v3 or "", is_current, request.work)

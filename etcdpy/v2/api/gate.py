@@ -30,7 +30,7 @@ class Gate:
     async def administrator(self, credentials: Credentials) -> str | None:
         """The name of the v2 user if the client may administrate the cluster, "" if it may without being one, and
         otherwise None. Raises ClusterError if this member can't catch up."""
-        await self._policy.catch_up(LINEARIZABLE)
+        await self._policy.catch_up(LINEARIZABLE, credentials.client)
         return await self.known_administrator(credentials)
 
     async def known_administrator(self, credentials: Credentials) -> str | None:
@@ -60,7 +60,7 @@ class Gate:
         async def checked(request: Request) -> Response | Stream:
             if self._own.guest_is_open:
                 return await handler(request)
-            if not self._own.state.enabled and (failure := await self._catch_up(STATISTICS)):
+            if not self._own.state.enabled and (failure := await self._catch_up(STATISTICS, request)):
                 return failure
             if self._own.state.enabled and not await self._own.user_of(request.credentials):
                 return DENIED
@@ -73,7 +73,7 @@ class Gate:
         may use these."""
 
         async def checked(request: Request) -> Response | Stream:
-            if failure := await self._catch_up(RECOVERY):
+            if failure := await self._catch_up(RECOVERY, request):
                 return failure
             return (
                 self.refusal if await self.known_administrator(request.credentials) is None else await handler(request)
@@ -81,9 +81,9 @@ class Gate:
 
         return checked
 
-    async def _catch_up(self, freshness: Freshness) -> Response | None:
+    async def _catch_up(self, freshness: Freshness, request: Request) -> Response | None:
         try:
-            await self._policy.catch_up(freshness)
+            await self._policy.catch_up(freshness, request.work.share)
         except ClusterError as failure:
             return message_response(503, str(failure))
         return None

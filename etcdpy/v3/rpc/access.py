@@ -52,10 +52,10 @@ class Access:
         self.policy = policy
         self.tokens = tokens
 
-    async def catch_up(self, freshness: Freshness) -> bool:
+    async def catch_up(self, freshness: Freshness, call: Call) -> bool:
         """Like `Policy.catch_up`, but raises RequestError."""
         try:
-            return await self.policy.catch_up(freshness)
+            return await self.policy.catch_up(freshness, call.work.share)
         except ClusterError as failure:
             raise as_request_error(failure) from None
 
@@ -196,4 +196,5 @@ class Access:
 
 def credentials_of(call: Call) -> Credentials:
     """For the v2 API. The token of its root is the header of HTTP Basic."""
-    return Credentials((call.token or "").encode("utf-8", "surrogateescape"), call.common_name, call.address)
+    authorization = (call.token or "").encode("utf-8", "surrogateescape")
+    return Credentials(authorization, call.common_name, call.address, call.work.share)

@@ -69,9 +69,9 @@ class Admission:
         if refusal is not None:
             raise refusal
         freshness = LINEARIZABLE if is_linearizable else method.freshness
-        await access.catch_up(freshness)
+        await access.catch_up(freshness, call)
         if freshness.wanted < LINEARIZABLE.wanted and call.token is not None and not access.name_of(call):
-            await access.catch_up(OPTIONAL)
+            await access.catch_up(OPTIONAL, call)
         if method.who is not Who.ANYONE:
             call = await access.verified(call)
         return access.lasting(call) if may_last else call

@@ -83,14 +83,14 @@ class Auth:
                 break
             await asyncio.sleep(POLL_SECONDS)
         try:
-            is_right = await self._logins.is_right(name, password.encode(), call.address)
+            is_right = await self._logins.is_right(name, password.encode(), call.address, call.work.share)
         except Busy:
             raise RequestError(TOO_MANY_LOGINS) from None
         token = None
         if is_right:
             token = await call.work.in_turn(partial(self._issue, name, self._state.users[name].password_hash))
         if not token:
-            raise await self._refusal(AUTH_FAILED)
+            raise await self._refusal(AUTH_FAILED, call)
         return {"header": self._service.header(), "token": token}
 
     def _issue(self, name: str, verified_hash: str) -> str | None:
@@ -101,13 +101,13 @@ class Auth:
     async def _token_of_v2_root(self, name: str, password: str, call: Call) -> str:
         """gRPC clients can't send HTTP Basic, but they send their token back. So the token is that header."""
         header = b"Basic " + base64.b64encode(f"{name}:{password}".encode())
-        if not await self._access.v2_administrator(Credentials(header, address=call.address)):
-            raise await self._refusal(ErrorKind(AUTH_FAILED.code, ONLY_V2_ROOT.message))
+        if not await self._access.v2_administrator(Credentials(header, None, call.address, call.work.share)):
+            raise await self._refusal(ErrorKind(AUTH_FAILED.code, ONLY_V2_ROOT.message), call)
         return header.decode()
 
-    async def _refusal(self, wrong_password: ErrorKind) -> RequestError:
+    async def _refusal(self, wrong_password: ErrorKind, call: Call) -> RequestError:
         """A member without a majority may not know the newest password, so the client should ask another one."""
-        return RequestError(wrong_password if await self._access.catch_up(RECOVERY) else NO_LEADER)
+        return RequestError(wrong_password if await self._access.catch_up(RECOVERY, call) else NO_LEADER)
 
     async def enable(self, request: Fields, call: Call) -> Fields:
         return await self._change(AuthEnable(new_secret()), call)

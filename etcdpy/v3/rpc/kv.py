@@ -18,6 +18,7 @@ from etcdpy.cluster_service import awaited
 from etcdpy.histogram import RANGE_BUCKETS, Histogram
 from etcdpy.process.memory import UNCOUNTED_BYTES
 from etcdpy.process.scheduler import LARGE, SMALL, Job, Share
+from etcdpy.protocol.freshness import LINEARIZABLE
 from etcdpy.protocol.kinds import Fields
 from etcdpy.v3.checks import check
 from etcdpy.v3.commands import Compact, DeleteRange, Operation, Put, Range, Txn
@@ -174,7 +175,7 @@ class Keys:
         """This member may have been behind, and not have known the login yet. Or it is v2's root, whose password must
         be verified first. A read has just waited for all earlier changes, and now waits for nothing else."""
         if not request.reads:
-            await self._service.confirm()
+            await self._access.catch_up(LINEARIZABLE, request.call)
         request.call = await self._access.verified(request.call)
         self._access.caller(request.call)
 

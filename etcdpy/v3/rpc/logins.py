@@ -6,7 +6,7 @@ import asyncio
 import base64
 from typing import Final
 
-from etcdpy.login.credentials import Credentials, parse_basic
+from etcdpy.login.credentials import Client, Credentials, parse_basic
 from etcdpy.login.passwords import Passwords
 from etcdpy.login.rate_limit import RateLimit
 from etcdpy.login.verifier import Verifier
@@ -24,12 +24,12 @@ class Logins:
         self._state = state
         self._verifier = Verifier(self._hash_of, passwords, RateLimit(asyncio.get_running_loop().time))
 
-    async def is_right(self, name: str, password: bytes, address: str) -> bool:
+    async def is_right(self, name: str, password: bytes, address: str, client: Client | None) -> bool:
         """Raises `Busy` if the password was not checked."""
         if len(password) > MAX_LOGIN_BYTES or (len(name) > MAX_LOGIN_BYTES and name not in self._state.users):
             return False
         header = b"Basic " + base64.b64encode(login_name(name).encode() + b":" + password)
-        user = await self._verifier.user_of(Credentials(header, address=address))
+        user = await self._verifier.user_of(Credentials(header, None, address, client))
         return user == login_name(name) and name in self._state.users
 
     async def administrator(self, credentials: Credentials) -> str | None:
@@ -40,7 +40,9 @@ class Logins:
         name = credentials.common_name or ""
         if credentials.authorization:
             login = parse_basic(credentials.authorization)
-            if login is None or not await self.is_right(login.user, login.password, credentials.address):
+            if login is None or not await self.is_right(
+                login.user, login.password, credentials.address, credentials.client
+            ):
                 return None
             name = login.user
         return name if self._state.is_administrator(name) else None
