@@ -162,8 +162,7 @@ class Server:
 
     async def start(self) -> None:
         """Takes part in the cluster, and opens the ports. Raises OSError if an address is not available."""
-        memory = Share().memory
-        garbage = GarbageCollection(time.monotonic, self._state_machine.used_bytes, lambda: memory.total)
+        garbage = GarbageCollection(time.monotonic, self._state_machine.used_bytes)
         self.replica.at_each_tick(garbage.check)
         self.replica.at_each_tick(self._sources.event_loop.check)
         self.replica.at_each_tick(self._events.expiries.tick)

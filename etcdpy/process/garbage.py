@@ -1,85 +1,122 @@
-"""Makes Python's garbage collector skip the store most of the time.
+"""Keeps Python's garbage collector away from the store, and runs it as a safety net when the process grows.
 
-The store has no reference cycles, so the collector finds nothing there. But a full collection visits all nodes, which
-takes about 50 ms for half a million of them, and by default, Python runs one each time the number of objects has grown
-by a quarter. Here, the young generations are collected as usual, and this finds nearly all cycles, for example of
-connections, tasks and exceptions. The old generation is collected after large calls, and when it has grown. A grown one
-is frozen (`gc.freeze`), so that no collection visits it again. So its size has a limit, however large the store is.
+The rule is that whatever ends is freed by reference counting (see DESIGN.md), so the collector should find nothing. But
+a full collection visits all objects, which takes about 50 ms for half a million keys, and Python would run one whenever
+their number has grown by a quarter. So only young objects are collected regularly, some 10,000 at a time in about 2 ms.
+Old ones are frozen (`gc.freeze`): no collection visits them, and reference counting still frees them.
 
-Reference counting still frees frozen objects. Only a cycle that was in use when it was frozen stays in memory. If the
-process has grown by much more than its data explains, one collection visits everything.
+A cycle that breaks the rule, in our code or in a library, then stays in memory. It may be three objects that keep a
+megabyte in OpenSSL, so the safety net watches the bytes of the whole process. For example, a member starts with 100 MB,
+and reaches 125 MB although its store has not grown:
 
-A young collection visits at most some 10,000 objects, which takes about 2 ms. With ten times as many, it took 25 ms for
-plain Python nodes, whenever 100,000 keys had been added.
-
-Python starts a young collection only when the number of objects has grown. While keys are overwritten, it doesn't grow,
-and the whole store would become young. So `check` starts young collections, too.
+1. It collects the objects that are not frozen, and returns free memory to the kernel. Both are quick.
+2. If it is still too large five seconds later, one collection visits everything.
+3. If that finds no garbage, the memory is in use. The next limit is a quarter higher, so such pauses stay rare.
 """
 
 from __future__ import annotations
 
+import ctypes
 import gc
 import itertools
+import logging
+import mmap
+import resource
 import sys
 from collections.abc import Callable
+from typing import Final
 
-FULL_COLLECTION_SECONDS = 600.0
-MAX_OLD_OBJECTS = 30_000
-MAX_COLLECTED_OBJECTS = 150_000
-"""An old generation above this size comes from a large write. It is frozen without a collection."""
-MAX_AGED_BYTES = 32 << 20  # of calls that got old: an exception, or a compiled closure, keeps their data in a cycle
+log = logging.getLogger(__name__)
 
-UNEXPLAINED_BLOCKS = 500_000
-_DATA_BYTES_PER_BLOCK = 40  # the stores need at most one block of Python's allocator for so many bytes
+MAX_OLD_OBJECTS: Final = 30_000
+BYTES_PER_DATA_BYTE: Final = 1.5
+"""The memory that the stores may need, as in the sizing table."""
+MIN_GROWTH_BYTES: Final = 16 << 20
+PATIENCE_SECONDS: Final = 5.0
+"""Memory that large requests need for a shorter time causes no full collection."""
+REST_FACTOR: Final = 200
+"""After a pause, the safety net rests for this many times as long."""
+MUCH_GARBAGE: Final = 1000
+"""In objects. Less doesn't explain the growth, unless the process shrinks by freeing it."""
+
 _YOUNG, _MIDDLE, _NEVER = 1_000, 10, 1 << 30
+_LIBC: Final = ctypes.CDLL(None)
 
 
 class GarbageCollection:
-    """Call `check` regularly. `monotonic` is in seconds. The stores have `data_bytes`, and open calls `held_bytes`."""
+    """Call `check` regularly. `monotonic` is in seconds. `data_bytes` is the size of the stores."""
 
-    def __init__(
-        self, monotonic: Callable[[], float], data_bytes: Callable[[], int] = int, held_bytes: Callable[[], int] = int
-    ) -> None:
+    def __init__(self, monotonic: Callable[[], float], data_bytes: Callable[[], int] = int) -> None:
         """Excludes all current objects from collections, because the loaded data stays in memory. Then enables the
         collector, which is off during the start."""
+        self._monotonic, self._data_bytes = monotonic, data_bytes
+        self._generations = itertools.cycle((0, 0, 0, 0, 1))
+        self._limit = 0.0  # for the bytes that the data doesn't explain
+        self._rests_until = 0.0
+        self._has_tried_quickly = False
         gc.collect()
         self.exclude_present_objects()
         gc.set_threshold(_YOUNG, _MIDDLE, _NEVER)
         gc.enable()
-        self._monotonic = monotonic
-        self._last = monotonic()
-        self._generations = itertools.cycle((0, 0, 0, 0, 1))
-        self._data_bytes, self._held_bytes, self._aged_bytes = data_bytes, held_bytes, 0
-        self._usual_blocks = self._blocks_without_data()
 
     def exclude_present_objects(self) -> None:
         """Call it again after loading much data. Unlike a collection, it takes no time."""
         gc.freeze()
+        self._limit = self._unexplained_bytes() + max(MIN_GROWTH_BYTES, resident_bytes() / 4)
 
     def check(self) -> None:
-        if self._monotonic() - self._last >= FULL_COLLECTION_SECONDS:
-            self._collect_all()
-            self._last = self._monotonic()
+        self._collect_young_objects()
+        begun = self._monotonic()
+        if begun < self._rests_until:
             return
+        if self._unexplained_bytes() <= self._limit:
+            self._has_tried_quickly = False
+            return
+        if self._has_tried_quickly:
+            self._collect_all()
+        else:
+            _collect()
+        self._has_tried_quickly = not self._has_tried_quickly
+        now = self._monotonic()
+        self._rests_until = now + max(PATIENCE_SECONDS, REST_FACTOR * (now - begun))
+
+    def _collect_young_objects(self) -> None:
+        """Python does so only when the number of objects has grown. While keys are overwritten, it doesn't grow, and
+        the whole store would become young."""
         generation = next(self._generations)
         gc.collect(generation)
-        if generation and (old := len(gc.get_objects(2))) > MAX_OLD_OBJECTS:
-            if old <= MAX_COLLECTED_OBJECTS:
-                gc.collect()
-            self.exclude_present_objects()
-        elif generation and self._aged_bytes >= MAX_AGED_BYTES:
-            gc.collect()
-            self._aged_bytes = 0
-        self._aged_bytes += self._held_bytes() if generation else 0
+        if generation and len(gc.get_objects(2)) > MAX_OLD_OBJECTS:
+            gc.freeze()
 
     def _collect_all(self) -> None:
-        if self._blocks_without_data() <= 2 * self._usual_blocks + UNEXPLAINED_BLOCKS:
-            gc.collect()
-            return
+        before, begun = resident_bytes(), self._monotonic()
         gc.unfreeze()
-        gc.collect()
-        self.exclude_present_objects()
-        self._usual_blocks = self._blocks_without_data()
+        found = _collect()
+        gc.freeze()
+        fields = {"garbage_objects": found, "bytes_before": before, "bytes_after": resident_bytes()}
+        fields["milliseconds"] = round(1000 * (self._monotonic() - begun))
+        log.info("memory has grown more than the data: ran a full garbage collection", extra={"fields": fields})
+        if found < MUCH_GARBAGE and before - resident_bytes() < MIN_GROWTH_BYTES / 2:
+            self.exclude_present_objects()
+        else:  # what the allocators have not returned, they use again before the process grows
+            self._limit = max(self._limit, self._unexplained_bytes())
 
-    def _blocks_without_data(self) -> int:
-        return max(0, sys.getallocatedblocks() - self._data_bytes() // _DATA_BYTES_PER_BLOCK)
+    def _unexplained_bytes(self) -> float:
+        return resident_bytes() - BYTES_PER_DATA_BYTE * self._data_bytes()
+
+
+def _collect() -> int:
+    """Returns the number of garbage objects. By itself, glibc returns only the top of its heap to the kernel."""
+    found = gc.collect()
+    if trim := getattr(_LIBC, "malloc_trim", None):
+        trim(ctypes.c_size_t(0))
+    return found
+
+
+def resident_bytes() -> int:
+    """Where the kernel doesn't tell the present size, the largest so far."""
+    try:
+        with open("/proc/self/statm", "rb", buffering=0) as file:
+            return int(file.read().split()[1]) * mmap.PAGESIZE
+    except OSError:
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)

@@ -1,14 +1,15 @@
 from __future__ import annotations
 
 import gc
-import sys
+import mmap
 import weakref
 from collections.abc import Iterator
 from unittest.mock import Mock
 
 import pytest
 
-from etcdpy.process.garbage import FULL_COLLECTION_SECONDS, MAX_AGED_BYTES, MAX_OLD_OBJECTS, GarbageCollection
+from etcdpy.process import garbage
+from etcdpy.process.garbage import MAX_OLD_OBJECTS, PATIENCE_SECONDS, REST_FACTOR, GarbageCollection, resident_bytes
 
 VISITED_AT_MOST = 15_000
 """Takes about 3 ms, in which the member answers no request."""
@@ -72,69 +73,14 @@ class Node:
         self.itself = self
 
 
-def test_an_old_cycle_is_freed_at_the_next_full_collection() -> None:
-    now = 0.0
-    collection = GarbageCollection(lambda: now)
-    node = Node()
-    gc.collect(1)  # the node is in use, and so gets old: young collections no longer visit it
-    freed = weakref.ref(node)
-    del node
-    gc.collect(1)
-    assert freed() is not None
-    now = FULL_COLLECTION_SECONDS
-    collection.check()
-    assert freed() is None
-
-
-def test_the_cycles_of_large_calls_do_not_pile_up() -> None:
-    """Each call lasts long enough to get old, and then leaves its request in a cycle."""
-    request_bytes, calls = MAX_AGED_BYTES // 4, []
-    collection = GarbageCollection(lambda: 0.0, held_bytes=lambda: request_bytes)
-    for _ in range(50):
-        node = Node()
-        calls.append(weakref.ref(node))
-        for _ in range(5):
-            collection.check()
-        assert sum(call() is not None for call in calls) <= 6
-
-
-def test_small_calls_cause_no_full_collection(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(gc, "collect", collect := Mock())
-    collection = GarbageCollection(lambda: 0.0, held_bytes=lambda: 100_000)
-    collect.reset_mock()
-    for _ in range(500):
-        collection.check()
-    assert {call.args for call in collect.call_args_list} == {(0,), (1,)}
-
-
-def test_one_large_call_causes_one_full_collection(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(gc, "collect", collect := Mock())
-    held = iter([MAX_AGED_BYTES])
-    collection = GarbageCollection(lambda: 0.0, held_bytes=lambda: next(held, 0))
-    collect.reset_mock()
-    for _ in range(50):
-        collection.check()
-    assert [call.args for call in collect.call_args_list].count(()) == 1
-
-
-def test_a_full_collection_is_not_repeated_at_the_next_check(monkeypatch: pytest.MonkeyPatch) -> None:
-    now = 0.0
-    monkeypatch.setattr(gc, "collect", collect := Mock())
-    collection = GarbageCollection(lambda: now)
-    now = FULL_COLLECTION_SECONDS
-    collection.check()
-    collection.check()
-    assert collect.call_args.args in ((0,), (1,))
-
-
 def test_the_loaded_data_is_left_out_of_all_collections_and_the_garbage_of_the_start_is_freed() -> None:
     gc.disable()
     data, cycle = [[1]], Mock()
     cycle.itself = cycle
-    garbage = weakref.ref(cycle)
+    freed = weakref.ref(cycle)
     del cycle
     GarbageCollection(lambda: 0.0)
-    assert (garbage(), gc.get_referrers(data[0])) == (None, [])
+    assert (freed(), gc.get_referrers(data[0])) == (None, [])
 
 
 @pytest.mark.parametrize("at_once", [2_000, 200_000])
@@ -148,15 +94,88 @@ def test_a_full_collection_does_not_visit_the_data(at_once: int) -> None:
     assert len(gc.get_objects()) <= MAX_OLD_OBJECTS + VISITED_AT_MOST
 
 
-@pytest.mark.parametrize(("data_bytes", "is_freed"), [(0, True), (10**10, False)])
-def test_frozen_cycles_are_freed_when_the_process_has_grown_without_its_data(
-    data_bytes: int, is_freed: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    now, size, node = 0.0, 0, Node()
-    collection = GarbageCollection(lambda: now, lambda: size)
+MB = 1 << 20
+
+
+class Process:
+    """A member of 100 MB, with a clock and a size that the test sets. A full collection takes `pause` seconds."""
+
+    def __init__(self, monkeypatch):
+        self.now, self.resident, self.data, self.pause = 0.0, 100 * MB, 0, 0.0
+        self.full_collections = []
+        monkeypatch.setattr(garbage, "resident_bytes", lambda: self.resident)
+        monkeypatch.setattr(gc, "unfreeze", self._unfreeze)
+        self._collection = GarbageCollection(lambda: self.now, lambda: self.data)
+
+    def _unfreeze(self):
+        self.full_collections.append(self.now)
+        self.now += self.pause
+
+    def run(self, seconds, grows=0, stores=0):
+        for _ in range(int(seconds)):
+            self.now, self.resident, self.data = self.now + 1, self.resident + grows, self.data + stores
+            self._collection.check()
+
+
+@pytest.fixture
+def process(monkeypatch):
+    return Process(monkeypatch)
+
+
+def test_a_frozen_cycle_with_memory_outside_of_pythons_allocator_is_freed_within_seconds():
+    now, node = 0.0, Node()
+    collection = GarbageCollection(lambda: now)
+    node.buffer = mmap.mmap(-1, resident_bytes() // 2 + 32 * MB, mmap.MAP_PRIVATE)
+    for at in range(0, len(node.buffer), mmap.PAGESIZE):
+        node.buffer[at] = 1
     freed = weakref.ref(node)
     del node
-    monkeypatch.setattr(sys, "getallocatedblocks", lambda: 10**8)
-    now, size = FULL_COLLECTION_SECONDS, data_bytes
     collection.check()
-    assert (freed() is None) == is_freed
+    assert freed() is not None
+    now += PATIENCE_SECONDS
+    collection.check()
+    assert freed() is None
+
+
+def test_a_store_that_grows_causes_no_full_collection(process):
+    process.run(300, grows=14 * MB, stores=10 * MB)
+    assert process.full_collections == []
+
+
+def test_a_short_peak_causes_no_full_collection(process):
+    for _ in range(10):
+        process.run(2, grows=100 * MB)
+        process.run(2, grows=-100 * MB)
+        process.run(20)
+    assert process.full_collections == []
+
+
+def test_memory_that_is_in_use_causes_one_full_collection(process):
+    process.run(1, grows=500 * MB)
+    process.run(300)
+    assert len(process.full_collections) == 1
+
+
+def test_full_collections_that_free_nothing_become_rare(process):
+    process.run(900, grows=MB)
+    assert 1 < len(process.full_collections) <= 10
+
+
+def test_a_long_pause_is_followed_by_a_long_rest(process):
+    process.pause = 2.0
+    process.run(1000, grows=100 * MB)
+    first, second, *_ = process.full_collections
+    assert second - first > REST_FACTOR * process.pause
+
+
+def test_garbage_that_keeps_coming_does_not_raise_the_limit(process, monkeypatch):
+    def collect():
+        if process.full_collections[-1:] != [process.now]:
+            return 0
+        process.resident = 110 * MB
+        return 100_000
+
+    monkeypatch.setattr(garbage, "_collect", collect)
+    for _ in range(600):
+        process.run(1, grows=MB)
+        assert process.resident < 135 * MB
