@@ -115,7 +115,7 @@ class Connection:
 
 
 handshakes = asyncio.Semaphore(2)
-"""On a busy machine, new connections wait here. In the members, they would delay all other loads until these time out."""
+"""On a busy machine, new connections wait here. In the members, they would make the other loads time out."""
 
 address_of = functools.cache(socket.gethostbyname)
 """The test's DNS server would need as much CPU for a look-up as a member for the connection."""
@@ -351,9 +351,10 @@ class RegistryTraffic:
             (self._settings.forwarded_name, A),
         )[number % 7]
         query = struct.pack(">6H", number % 65536, 0x100, 1, 0, 0, 0) + encode_name(name) + struct.pack(">2H", kind, 1)
-        prefix = b"" if number % 10 else struct.pack(">H", len(query))
+        uses_tcp = number % 10 == 0 and name.endswith(".internal")  # the server for other names has only UDP
+        prefix = struct.pack(">H", len(query)) if uses_tcp else b""
         loop = asyncio.get_running_loop()
-        with socket.socket(type=socket.SOCK_STREAM if prefix else socket.SOCK_DGRAM) as client:
+        with socket.socket(type=socket.SOCK_STREAM if uses_tcp else socket.SOCK_DGRAM) as client:
             client.setblocking(False)
             await loop.sock_connect(client, ("127.0.0.1", self._settings.dns_port))
             await loop.sock_sendall(client, prefix + query)
