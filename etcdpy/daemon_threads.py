@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import sys
 import threading
 from collections.abc import Callable
 
@@ -11,7 +12,11 @@ def start_thread(name: str, work: Callable[[], None]) -> threading.Thread:
     """Starts a daemon thread that leaves all signals to the program's threads.
 
     Under gevent and eventlet, the thread is a greenlet in the caller's thread. Its signal mask would be that of the
-    whole program, and of its child processes."""
+    whole program, and of its child processes.
+
+    Raises RuntimeError if the program can start no thread, as at its exit."""
+    if sys.is_finalizing():  # Python 3.11 would wait for the thread for ever
+        raise RuntimeError("can't create new thread at interpreter shutdown")
     caller = threading.get_native_id()
     is_ready = threading.Event()
 

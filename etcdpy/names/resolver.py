@@ -18,11 +18,13 @@ from __future__ import annotations
 import ipaddress
 import os
 import socket
+import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from etcdpy.daemon_threads import start_thread
 
@@ -40,6 +42,7 @@ class DnsError(OSError):
 
     def __init__(self, reason: str, *, is_pending: bool = False) -> None:
         super().__init__(reason)
+        self.strerror = reason  # aiohttp shows only this
         self.is_pending = is_pending
 
 
@@ -65,7 +68,9 @@ class Lookup:
         """Why the name's last finished look-up has failed, or ""."""
         self.listeners: set[Callable[[], object]] = set()
         """The look-up's thread calls them when it has finished."""
+        self.has_begun = False
         self._began = time.monotonic()
+        self._turn = threading.Lock()
         self._finished = threading.Event()
 
     @property
@@ -111,8 +116,12 @@ class Lookup:
         return f"DNS has not answered for {self.host}"
 
     def run(self) -> None:
+        """Only the first call has an effect."""
+        if not self._turn.acquire(blocking=False):
+            return
         try:
-            found = socket.getaddrinfo(self.host, None, type=socket.SOCK_STREAM)
+            self.has_begun = True
+            found = _getaddrinfo()(self.host, None, type=socket.SOCK_STREAM)
         except OSError as error:
             self.fail(error.strerror or str(error))
         else:
@@ -134,6 +143,14 @@ class Lookup:
             listener()
 
 
+def _getaddrinfo() -> Callable[..., list[Any]]:
+    """After `patch_all(thread=False)`, gevent's function would leave an event loop behind in each of our threads."""
+    gevent = sys.modules.get("gevent.monkey")
+    if gevent and gevent.is_module_patched("socket") and not gevent.is_module_patched("threading"):
+        return cast("Callable[..., list[Any]]", gevent.get_original("socket", "getaddrinfo"))
+    return socket.getaddrinfo
+
+
 def _address(family: socket.AddressFamily, place: tuple[Any, ...]) -> Address:
     zone = place[3] if len(place) == 4 else 0
     return Address(family, f"{place[0].partition('%')[0]}%{zone}" if zone else place[0], zone)
@@ -144,24 +161,25 @@ class _Names:
 
     def __init__(self) -> None:
         self._lookups: dict[str, Lookup] = {}
-        self._locks: dict[int, threading.Lock] = {}
+        self._locks: dict[int, threading.RLock] = {}
+        """Reentrant, because a signal handler may use a client, too."""
 
     def latest(self, name: str) -> Lookup | None:
         return self._lookups.get(name)
 
-    def share(self, name: str) -> tuple[Lookup, bool]:
-        """The name's look-up, and whether it is a new one that the caller must run."""
+    def share(self, name: str) -> Lookup:
+        """The name's unfinished look-up, or else a new one."""
         process = os.getpid()  # uWSGI forks without Python's hooks
-        with self._locks.get(process) or self._locks.setdefault(process, threading.Lock()):
+        with self._locks.get(process) or self._locks.setdefault(process, threading.RLock()):
             if len(self._locks) > 1:
                 self._adopt(process)
             previous = self._lookups.get(name)
             if previous is not None and not previous.is_finished:
-                return previous, False
+                return previous
             if self._lookups.pop(name, None) is None and len(self._lookups) >= MAX_NAMES:
                 self._forget_one()
             lookup = self._lookups[name] = Lookup(name, previous)
-            return lookup, True
+            return lookup
 
     def _adopt(self, process: int) -> None:
         """A forked child keeps its parent's addresses, but has none of the threads that would finish the look-ups."""
@@ -184,23 +202,50 @@ def look_up(host: str, *, may_block: bool = False) -> Lookup:
     """Returns the name's look-up at once, and begins one unless it is under way. That of an IP address is finished.
     Raises ValueError for a text that can't be a name.
 
-    From Python 3.12 on, a program that exits can start no thread. With `may_block`, the caller then does the work."""
+    A program that exits can start no thread. With `may_block`, the caller then does the work."""
     if _is_address(host):
         lookup = Lookup(host)
         lookup.run()
         return lookup
     host.encode("idna")
-    lookup, is_new = _NAMES.share(host.lower())
-    if is_new:
+    lookup = _NAMES.share(host.lower())
+    if not lookup.has_begun:  # not only a new one: Ctrl-C or an alarm may have kept its first caller from beginning it
         try:
             start_thread(f"look-up of {host}", lookup.run)
         except RuntimeError as error:
             if may_block and not lookup.addresses:
                 lookup.run()
             else:
-                lookup.fail(str(error))
+                lookup.failure = str(error)
                 lookup.finish()
     return lookup
+
+
+def look_up_all(hosts: Iterable[str]) -> list[Lookup]:
+    """The look-ups run at the same time. Texts that can't be names are left out."""
+    lookups = []
+    for host in hosts:
+        with suppress(ValueError):
+            lookups.append(look_up(host, may_block=True))
+    return lookups
+
+
+def wait_for_any(hosts: Iterable[str], seconds: float) -> None:
+    """Blocks until one of the hosts has an address. Raises DnsError when all have failed, or after `seconds`."""
+    lookups, changed, deadline = look_up_all(hosts), threading.Event(), time.monotonic() + seconds
+    try:
+        for lookup in lookups:
+            lookup.listeners.add(changed.set)
+        while lookups:
+            changed.clear()
+            is_pending = not all(lookup.is_finished for lookup in lookups)
+            if any(lookup.addresses for lookup in lookups):
+                return
+            if not is_pending or not changed.wait(max(deadline - time.monotonic(), 0)):
+                raise DnsError("; ".join(lookup.problem() for lookup in lookups), is_pending=is_pending)
+    finally:
+        for lookup in lookups:
+            lookup.listeners.discard(changed.set)
 
 
 def problem_with(host: str) -> str:

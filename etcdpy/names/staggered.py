@@ -36,6 +36,11 @@ def delay(addresses: Sequence[Address], seconds: float) -> float:
     return min(DELAY_SECONDS, seconds / (len(addresses) + 1))
 
 
+def error_of(number: int) -> OSError:
+    """For a race without a winner. 0 stands for its timeout."""
+    return OSError(number, os.strerror(number)) if number else TimeoutError("timed out")
+
+
 def connect(host: str, port: int, seconds: float, failed: Sequence[str] = ()) -> socket.socket:
     """Returns a socket whose timeout is `seconds`. The look-up and the connection together take no longer. Raises
     DnsError, another OSError, and ValueError for an invalid name."""
@@ -44,7 +49,7 @@ def connect(host: str, port: int, seconds: float, failed: Sequence[str] = ()) ->
     addresses = in_order(lookup.wait(seconds), failed)
     outcome = _race(addresses, port, deadline)
     if not isinstance(outcome, socket.socket):
-        raise lookup.blame(OSError(outcome, os.strerror(outcome)) if outcome else TimeoutError("timed out"))
+        raise lookup.blame(error_of(outcome))
     outcome.settimeout(seconds)
     return outcome
 

@@ -69,20 +69,35 @@ def matching(
 
 def patiently(question: Callable[[], T], seconds: float | None = None) -> T:
     """Repeats a question while it raises DnsError, for at most `seconds`, by default PATIENCE_SECONDS."""
-    seconds = PATIENCE_SECONDS if seconds is None else seconds
-    began, pause, has_told = time.monotonic(), FIRST_PAUSE_SECONDS, False
+    patience = Patience(seconds)
     while True:
         try:
             return question()
         except DnsError as error:
-            waited = time.monotonic() - began
-            if waited >= seconds:
+            if (pause := patience.pause_after(error)) is None:
                 raise
-            if waited >= QUIET_SECONDS and not has_told:
-                has_told = True
-                log.warning("waiting up to %g s for DNS: %s", seconds, error)
-        time.sleep(min(pause, seconds - waited))
-        pause = min(2 * pause, LONGEST_PAUSE_SECONDS)
+        time.sleep(pause)
+
+
+class Patience:
+    """The backoff of one wait for DNS. A wait that people would notice gets one line in the log."""
+
+    def __init__(self, seconds: float | None) -> None:
+        self._seconds = PATIENCE_SECONDS if seconds is None else seconds
+        self._began = time.monotonic()
+        self._pause = FIRST_PAUSE_SECONDS
+        self._has_told = False
+
+    def pause_after(self, error: DnsError) -> float | None:
+        """None when the time is over."""
+        waited = time.monotonic() - self._began
+        if waited >= self._seconds:
+            return None
+        if waited >= QUIET_SECONDS and not self._has_told:
+            self._has_told = True
+            log.warning("waiting up to %g s for DNS: %s", self._seconds, str(error))
+        pause, self._pause = self._pause, min(2 * self._pause, LONGEST_PAUSE_SECONDS)
+        return min(pause, self._seconds - waited)
 
 
 def _by_addresses(urls: Sequence[str], candidates: Sequence[Sequence[str]], resolve: Resolve) -> list[int]:

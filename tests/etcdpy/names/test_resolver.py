@@ -145,3 +145,45 @@ def test_a_look_up_is_freed_by_the_next_one(fake_dns):
         assert sum(type(one) is resolver.Lookup and one.host == "a" for one in gc.get_objects()) < 20
     finally:
         gc.enable()
+
+
+def test_a_caller_that_is_interrupted_does_not_block_the_name_for_ever(fake_dns, monkeypatch):
+    fake_dns.answers["a"] = ["10.0.0.1"]
+    with monkeypatch.context() as interrupted, pytest.raises(KeyboardInterrupt):
+        interrupted.setattr(resolver, "start_thread", Mock(side_effect=KeyboardInterrupt))
+        look_up("a")
+    assert look_up("a").wait(5)[0].host == "10.0.0.1"
+
+
+def test_a_destructor_can_resolve_while_python_exits():
+    program = """
+from etcdpy.names.resolver import look_up
+"".encode("idna")
+class Last:
+    def __del__(self, look_up=look_up):
+        print(len(look_up("localhost", may_block=True).wait(1)) > 0)
+last = Last()
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], text=True, timeout=20) == "True\n"
+
+
+def test_look_ups_leave_no_descriptors_under_gevent_with_real_threads():
+    program = """
+import gevent.monkey; gevent.monkey.patch_all(thread=False)
+import os
+from etcdpy.names.resolver import look_up
+for _ in range(30):
+    look_up("localhost").wait(20)
+print(len(os.listdir("/proc/self/fd")))
+"""
+    assert int(subprocess.check_output([sys.executable, "-c", program], timeout=60)) < 20
+
+
+def test_waiting_for_any_name_ends_with_the_first_address_or_the_last_failure(fake_dns):
+    fake_dns.answers = {"a": ["10.0.0.1"], "silent": SILENT}
+    resolver.wait_for_any(["silent", "unknown", "a" * 70, "a"], 600)
+    with pytest.raises(DnsError, match=r"of unknown failed.*of missing failed"):
+        resolver.wait_for_any(["unknown", "missing"], 600)
+    with pytest.raises(DnsError, match="DNS has not answered for silent"):
+        resolver.wait_for_any(["unknown", "silent"], 0.01)
+    assert not look_up("silent").listeners

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import socket
 
 import psutil
@@ -11,6 +12,7 @@ import uvloop
 from etcdpy.names import aio, staggered
 from etcdpy.names.resolver import Address, DnsError
 from tests.support.fake_dns import SILENT, black_hole
+from tests.support.waiting import until
 
 
 async def connect_in_a_loop(host, port, seconds, failed=()):
@@ -81,3 +83,29 @@ def test_the_families_take_turns_and_every_address_gets_time():
     assert staggered.in_order([*six, four]) == [six[0], four, *six[1:]]
     assert staggered.delay(six, 2) == 0.25
     assert staggered.delay(six * 10, 2) * 30 < 2
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
+@pytest.mark.parametrize("last_numbers", [[2], [2, 4], [3, 2], [2, 3, 1]], ids=str)
+def test_attempts_that_fail_or_lose_leave_no_garbage(run, last_numbers, port, fake_dns):
+    async def scenario():
+        lookup = await aio.resolve("a", 20)
+        gc.collect(1)
+        with contextlib.suppress(OSError):
+            (await aio.connect(lookup, port, 0.05)).close()
+        await until(lambda: len(asyncio.all_tasks()) == 1)
+        return gc.collect(0)
+
+    fake_dns.answers["a"] = [f"127.0.0.{number}" for number in last_numbers]
+    gc.disable()
+    try:
+        with black_hole("127.0.0.3", port):
+            assert run(scenario()) == 0
+    finally:
+        gc.enable()
+
+
+def test_a_refusal_has_the_systems_words(reach, port, fake_dns):
+    fake_dns.answers["a"] = ["127.0.0.2", "127.0.0.3"]
+    with pytest.raises(ConnectionRefusedError, match=r"\] Connection refused$"):
+        reach("a", port, 600)
