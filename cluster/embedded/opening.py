@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager, closing, suppress
+from contextlib import asynccontextmanager, closing
 
 from cluster.assembly import Assembly
 from cluster.bootstrap import InitialCluster
@@ -19,11 +18,9 @@ from cluster.storage.durable import StorageConfig
 from cluster.storage.syncer import WorkerThread
 from cluster.tls.contexts import Tls, TlsConfig
 from cluster.transport.dial import Dialler
+from etcdpy.names.aio import patiently
 from etcdpy.names.resolver import DnsError
 from etcdpy.names.urls import matching
-
-DNS_POLLS = 40
-POLL_SECONDS = 0.05
 
 
 @asynccontextmanager
@@ -75,12 +72,11 @@ async def open_member(
 
 
 async def _differ(stored: Sequence[str], urls: Sequence[str]) -> bool:
-    """A member may have joined under another name of its host. It restarts even if DNS can't confirm that now."""
-    for _ in range(DNS_POLLS):
-        with suppress(DnsError):
-            return not matching(urls, [stored], seconds=0)
-        await asyncio.sleep(POLL_SECONDS)
-    return False
+    """A member may have joined under another name of its host. Raises DnsError: a guess may take wrong data."""
+    try:
+        return not await patiently(lambda: matching(urls, [stored], seconds=0))
+    except DnsError as error:
+        raise DnsError(f"cannot tell whether {', '.join(urls)} is {', '.join(stored)} of data_dir: {error}") from None
 
 
 def _valid_peers(name: str, peers: Mapping[str, str | Sequence[str]], *, has_tls: bool) -> dict[str, tuple[str, ...]]:

@@ -15,6 +15,8 @@ from cluster.members.membership import Membership
 from cluster.tls.contexts import HANDSHAKE_SECONDS, Tls
 from cluster.transport.handler import peer_handler
 from cluster.transport.transport import Transport
+from etcdpy.names.aio import patiently
+from etcdpy.names.urls import known_addresses
 
 CLOSE_SECONDS: Final = 1.0
 
@@ -49,7 +51,7 @@ class PeerPort:
         parts, tls = urlsplit(url), self.tls
         listener = await asyncio.get_running_loop().create_server(
             tls.guard(self._http) if tls else self._http,
-            parts.hostname,
+            await patiently(lambda: known_addresses(parts.hostname or "")),
             parts.port or 0,
             ssl=tls.listening if tls else None,
             ssl_handshake_timeout=HANDSHAKE_SECONDS if tls else None,

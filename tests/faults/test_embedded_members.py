@@ -15,8 +15,10 @@ from cluster.errors import Stopped
 from cluster.storage.failures import DataLost
 from cluster.tls.contexts import Tls
 from cluster.transport.dial import DialError
+from etcdpy.names import resolver
 from etcdpy.testing.certificates import issue_certificates
 from tests.support import documentation
+from tests.support.fake_dns import SILENT
 from tests.support.ports import free_port
 from tests.support.waiting import until
 
@@ -224,3 +226,37 @@ def test_bad_arguments_create_no_files(tmp_path, options, text):
     with pytest.raises((TypeError, ValueError), match=text):
         asyncio.run(Members(tmp_path, "a").open("a", **options))
     assert not list(tmp_path.iterdir())
+
+
+def test_a_member_waits_for_its_own_name_and_restarts_while_dns_is_silent(tmp_path, fake_dns):
+    async def scenario():
+        members = Members(tmp_path, "")
+        members.peers = {"a": f"http://a.test:{free_port()}"}
+        async with members:
+            asyncio.get_running_loop().call_later(0.05, fake_dns.answers.update, {"a.test": ["127.0.0.1"]})
+            assert await (await members.open("a")).propose(1) == 1
+        fake_dns.answers["a.test"] = SILENT
+        async with members:
+            assert await (await members.open("a")).propose(1) == 2
+
+    asyncio.run(scenario())
+
+
+def test_a_directory_is_used_at_another_url_only_if_dns_confirms_that_it_is_the_same(tmp_path, fake_dns, monkeypatch):
+    async def run_at(host):
+        async with Members(tmp_path, "") as members:
+            await members.open("a", peers={"a": f"http://{host}:{port}"})
+
+    port = free_port()
+    monkeypatch.setattr("etcdpy.names.urls.PATIENCE_SECONDS", 0.5)
+    fake_dns.answers = {"a.test": ["127.0.0.1"], "alias.test": ["127.0.0.1"]}
+    asyncio.run(run_at("127.0.0.1"))
+    asyncio.run(run_at("alias.test"))
+    with pytest.raises(ValueError, match="belongs to 'a'"):
+        asyncio.run(run_at("127.0.0.2"))
+    shutil.rmtree(tmp_path / "a")
+    asyncio.run(run_at("a.test"))
+    del fake_dns.answers["a.test"]
+    monkeypatch.setattr(resolver, "_NAMES", resolver._Names())  # as in a new process
+    with pytest.raises(OSError, match=r"cannot tell whether .* the DNS look-up of a\.test failed"):
+        asyncio.run(run_at("127.0.0.2"))
