@@ -27,6 +27,7 @@ def with_connector(url: str) -> tuple[str, TCPConnector | None]:
         return url, TCPConnector(resolver=_Resolver(), use_dns_cache=False)
     folder = Path(os.environ.get("DOCKER_CERT_PATH") or Path.home() / ".docker")
     tls = make_context(folder / "ca.pem", folder / "cert.pem", folder / "key.pem")
+    tls.load_default_certs()  # as aiodocker does: a proxy may have a public certificate
     return f"https://{address}", TCPConnector(resolver=_Resolver(), use_dns_cache=False, ssl=tls)
 
 
