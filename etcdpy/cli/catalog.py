@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from functools import partial
 
 import click
 
@@ -35,7 +36,7 @@ from etcdpy.registry.monitoring import Listen, Metric, copy_metrics
 @prefix
 @domain
 @metrics_listen
-@connects
+@partial(connects, serves=True)
 def catalog(target: Target, listen: Sequence[Listen], prefix: str, domain: str, metrics_listen: Listen | None) -> None:
     """Serve the registered services, read-only, as Consul's catalog and health API.
 

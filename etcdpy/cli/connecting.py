@@ -31,14 +31,17 @@ def with_connection_flags(command: Callable[..., None], *, taken: Sequence[str] 
     return run
 
 
-def connects(command: Callable[..., None], *, taken: Sequence[str] = ()) -> Callable[..., None]:
+def connects(command: Callable[..., None], *, taken: Sequence[str] = (), serves: bool = False) -> Callable[..., None]:
     """The command gets a `Target` as its first argument, from these flags and the `ETCDCTL_*` variables. Errors of the
-    cluster are printed as one line."""
+    cluster are printed as one line. A command that `serves` retries by itself, and begins without waiting for DNS."""
 
     @functools.wraps(command)
     def run(flags: Options, *args: Any, **values: Any) -> None:
         try:
-            command(program.target_of(flags, os.environ, in_checkout=True), *args, **values)
+            target = program.target_of(flags, os.environ, in_checkout=True)
+            if not serves:
+                target.wait_for_dns()
+            command(target, *args, **values)
         except NoV2Api as error:
             raise click.ClickException(f"{error}. {WITHOUT_V2}") from None
         except (EtcdError, ValueError) as error:

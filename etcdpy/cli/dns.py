@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 import click
@@ -15,7 +16,7 @@ from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.serving import collect_garbage, metrics_listen, monitored, until_stopped
 from etcdpy.client import AsyncClient
 from etcdpy.process import descriptors
-from etcdpy.registry.addresses import own_address
+from etcdpy.registry.addresses import own_address, own_address_async
 from etcdpy.registry.dns.address import Address
 from etcdpy.registry.dns.client_limit import ClientLimit
 from etcdpy.registry.dns.entries import Encoder
@@ -99,7 +100,7 @@ class Settings(NamedTuple):
 )
 @click.option("--all", is_flag=True, help="Also answer with critical instances.")
 @metrics_listen
-@connects
+@partial(connects, serves=True)
 def dns(target: Target, **options: Any) -> None:
     """Answer DNS queries with the registered services.
 
@@ -123,8 +124,17 @@ async def _run(target: Target, settings: Settings) -> None:
 
 async def _serve(etcd: AsyncClient, settings: Settings) -> None:
     domain, ttl = settings.domain, settings.ttl
-    hosts = [own_address(etcd.session) if address.is_any else address.host for address in settings.listen]
-    zone = Zone(domain, serial=int(time.time()), ttl=ttl, addresses=hosts)
+
+    def hosts(own: str) -> list[str]:
+        return [own if address.is_any else address.host for address in settings.listen]
+
+    async def correct_own_address() -> None:
+        """The start doesn't wait for the members' names: this server may be the one that resolves them."""
+        if any(address.is_any for address in settings.listen):
+            await loader.completed.wait()
+            zone.set_addresses(hosts(await own_address_async(etcd.session)))
+
+    zone = Zone(domain, serial=int(time.time()), ttl=ttl, addresses=hosts(own_address(etcd.session, 0)))
     forwarder = Forwarder(settings.forward) if settings.forward else None
     limit = ClientLimit(settings.client_limit) if settings.client_limit else None
     encoder = Encoder(domain, ttl, all=settings.all)
@@ -149,4 +159,4 @@ async def _serve(etcd: AsyncClient, settings: Settings) -> None:
 
     async with monitored(settings.metrics_listen, metrics, loader.why_not_ready):
         click.echo(f"etcdpyctl: answering queries for {domain} at {', '.join(map(str, settings.listen))}", err=True)
-        await asyncio.gather(collect_garbage(loader), loader.follow(etcd))
+        await asyncio.gather(collect_garbage(loader), loader.follow(etcd), correct_own_address())

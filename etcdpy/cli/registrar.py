@@ -7,6 +7,7 @@ import logging
 import os
 import re
 import socket
+from functools import partial
 from typing import Any, Final, NamedTuple
 from urllib.parse import unquote
 
@@ -152,7 +153,7 @@ def _plain_text(_: click.Context, __: click.Parameter, tags: str) -> str:
 )
 @click.option("--retry-interval", type=click.IntRange(1), metavar="MS", default=2000, help="Time between attempts.")
 @metrics_listen
-@connects
+@partial(connects, serves=True)
 def registrar(
     target: Target,
     registry: Registry,

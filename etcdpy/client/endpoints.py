@@ -143,6 +143,11 @@ class Endpoints:
     def known(self) -> list[Endpoint]:
         return self.given + self._learned
 
+    @property
+    def hosts(self) -> list[str]:
+        """Of all known URLs. A Unix socket is on this host."""
+        return ["127.0.0.1" if one.path else one.host for one in self.known]
+
     def choose(self, excluded: Collection[Endpoint] = ()) -> Endpoint | None:
         """Returns the member that answered last, unless it has failed since. Then it returns the one whose last failure
         is the longest ago."""

@@ -7,12 +7,14 @@ import socket
 import struct
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from ipaddress import ip_address
 from typing import Final
 
-from etcdpy.client.flow import now
 from etcdpy.client.search import BaseSession
-from etcdpy.names.resolver import FRESH_SECONDS, Lookup, look_up
+from etcdpy.names import aio
+from etcdpy.names.resolver import DnsError, Lookup, look_up_all
+from etcdpy.names.urls import patiently
 
 ELSEWHERE: Final = ("192.0.2.1", "2001:db8::1")
 """Addresses for documentation (RFC 5737, RFC 3849). No network contains them, so their route is the default route."""
@@ -24,44 +26,54 @@ SIOCGIFADDR: Final = 0x8915
 """Linux returns the IPv4 address of a network interface for this number."""
 
 
-def own_address(session: BaseSession) -> str:
-    """The address from which this host reaches the cluster. If the cluster is on the same host, the address of the
-    default route, or else of any network interface. 127.0.0.1 on a host without a network."""
-    found = (address for address in _candidates(session) if address and not ip_address(address).is_loopback)
-    return next(found, "127.0.0.1")
+def own_address(session: BaseSession, seconds: float = SLOW_DNS_SECONDS) -> str:
+    """The address from which this host reaches the cluster. If the cluster is on the same host, or DNS has no address
+    for it within `seconds`, the address of the default route, or else of any network interface. 127.0.0.1 on a host
+    without a network."""
+    lookups = look_up_all(session.endpoints.hosts)
+    with suppress(DnsError):
+        return patiently(partial(_choose, lookups), seconds)
+    return _fallback()
 
 
-def _candidates(session: BaseSession) -> Iterator[str | None]:
-    lookups = []
-    for endpoint in session.endpoints.known:
-        with suppress(ValueError):
-            lookups += [] if endpoint.path else [look_up(endpoint.host, may_block=True)]
-    # A name for which DNS is silent must not hide the others. But the default route may be the wrong one, so the
-    # second round waits for slow names.
-    for seconds in (FRESH_SECONDS, SLOW_DNS_SECONDS):
-        deadline = now() + seconds
-        yield from (_source(lookup, deadline - now()) for lookup in lookups)
-    yield from (_source(look_up(address), 0) for address in ELSEWHERE)
+async def own_address_async(session: BaseSession) -> str:
+    """Like `own_address`. Its wait for DNS delays neither other tasks nor a stop."""
+    lookups = look_up_all(session.endpoints.hosts)
+    with suppress(DnsError):
+        return await aio.patiently(partial(_choose, lookups), SLOW_DNS_SECONDS)
+    return _fallback()
+
+
+def _choose(lookups: list[Lookup]) -> str:
+    """Any name's address will do, so a silent name hides no other. But the default route may be the wrong one, so
+    this raises DnsError while a look-up may still tell better."""
+    pending = [lookup for lookup in lookups if not lookup.is_finished and not lookup.addresses]
+    if found := _first_outside(_sources(lookups)):
+        return found
+    if pending:
+        raise DnsError("; ".join(lookup.problem() for lookup in pending), is_pending=True)
+    return _fallback()
+
+
+def _fallback() -> str:
+    return _first_outside(_sources(look_up_all(ELSEWHERE))) or _first_outside(_interfaces()) or "127.0.0.1"
+
+
+def _first_outside(addresses: Iterator[str]) -> str:
+    return next((address for address in addresses if not ip_address(address).is_loopback), "")
+
+
+def _sources(lookups: list[Lookup]) -> Iterator[str]:
+    """The addresses from which this host would send to the other ones. Connecting a UDP socket sends nothing, so it
+    can't show that a firewall drops IPv6. If a name has both, and both have a route, IPv4 is the safer choice."""
+    for lookup in lookups:
+        for target in sorted(lookup.addresses, key=lambda address: address.family != socket.AF_INET):
+            with suppress(OSError), socket.socket(target.family, socket.SOCK_DGRAM) as probe:
+                probe.connect(target.with_port(9))
+                yield probe.getsockname()[0]
+
+
+def _interfaces() -> Iterator[str]:
     for _, interface in socket.if_nameindex():
-        yield _address_of(interface)
-
-
-def _source(lookup: Lookup, seconds: float) -> str | None:
-    """The address from which this host would send to the other one. Connecting a UDP socket sends nothing, so it
-    can't show that a firewall drops IPv6. If the name has both, IPv4 is the safer choice."""
-    try:
-        target = min(lookup.wait(seconds), key=lambda address: address.family != socket.AF_INET)
-        with socket.socket(target.family, socket.SOCK_DGRAM) as probe:
-            probe.connect(target.with_port(9))
-            return str(probe.getsockname()[0])
-    except OSError:
-        return None
-
-
-def _address_of(interface: str) -> str | None:
-    try:
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-            answer = fcntl.ioctl(probe, SIOCGIFADDR, struct.pack("256s", interface.encode()))
-    except OSError:  # it has none
-        return None
-    return socket.inet_ntoa(answer[20:24])
+        with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:  # it may have no address
+            yield socket.inet_ntoa(fcntl.ioctl(probe, SIOCGIFADDR, struct.pack("256s", interface.encode()))[20:24])

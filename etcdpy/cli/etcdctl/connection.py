@@ -6,18 +6,20 @@ import os
 import sys
 from codecs import BOM_UTF8
 from collections.abc import Mapping
+from contextlib import suppress
 from getpass import getpass
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlencode
 
 from etcdpy.client.blocking.connections import Connections
-from etcdpy.client.endpoints import UNIX_URL, split_urls
+from etcdpy.client.endpoints import UNIX_URL, Endpoints, split_urls
 from etcdpy.client.errors import EtcdError, from_body
 from etcdpy.client.flow import Flow
 from etcdpy.client.http import FORM, Answer, Request
 from etcdpy.client.keys import path_of
 from etcdpy.client.session import Session
 from etcdpy.client.tls import make_context
+from etcdpy.names.resolver import DnsError, wait_for_any
 
 WITH_CLUSTER_ID: Final = ("/v2/keys", "/v2/members")
 """etcd's answers to these requests have a cluster id."""
@@ -36,6 +38,15 @@ class Target(NamedTuple):
     debug: bool = False
     learns: bool = True
     """Whether the command may also use other members."""
+    dns_seconds: float = 0.0
+    """For `wait_for_dns`. It is 0 if the user has chosen a timeout."""
+
+    def wait_for_dns(self) -> None:
+        """A command is a new process, which knows no addresses. If the first name server is down, each look-up takes
+        5 s, so no command could ever succeed within the default timeout. The command itself reports a failure."""
+        if self.dns_seconds:
+            with suppress(DnsError, ValueError):
+                wait_for_any(Endpoints(self.endpoints).hosts, self.dns_seconds)
 
     def at(self, endpoints: str) -> Target:
         """The same settings for a list of endpoints as people type it. One without a scheme has TLS if there are

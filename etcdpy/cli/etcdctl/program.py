@@ -109,6 +109,7 @@ def target_of(flags: Options, environment: Mapping[str, str], *, in_checkout: bo
         if file and not Path(file).is_file():
             raise ValueError(f"open {file}: no such file or directory")
     user, colon, password = setting("username").partition(":")
+    seconds = flags["total-timeout"] or _seconds_in(environment)
     return Target(
         (),
         ca or None,
@@ -116,9 +117,10 @@ def target_of(flags: Options, environment: Mapping[str, str], *, in_checkout: bo
         setting("key-file") or None,
         user or None,
         password if colon or not user else setting("password") or ask_password("Password: "),
-        flags["total-timeout"] or _seconds_in(environment) or DEFAULT_SECONDS,
+        seconds or DEFAULT_SECONDS,
         flags["debug"],
         not flags["no-sync"],
+        0.0 if seconds else DEFAULT_SECONDS,
     ).at(endpoints or DEFAULT_ENDPOINTS)
 
 
@@ -176,6 +178,8 @@ def perform(command: Command, etcd: Connection, options: Options, name: str) -> 
     """Runs the command, and closes the connection. Prints errors in etcdctl's format."""
     is_about_keys = name in MODULES
     try:
+        if name.split()[0] not in ("backup", "snapshot"):  # they read files, or have time enough
+            etcd.target.wait_for_dns()
         command.run(etcd, options)
     except Failure as failure:
         if str(failure):

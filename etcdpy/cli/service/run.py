@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final
 
 import click
@@ -21,6 +21,8 @@ from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.service.flags import Port, describes_entry, domain, formats, read_address, read_port
 from etcdpy.cli.service.output import address_of
 from etcdpy.client import EtcdError
+from etcdpy.names.resolver import DnsError, wait_for_any
+from etcdpy.names.urls import patiently
 from etcdpy.registry import Registration
 from etcdpy.registry.formats import Format
 from etcdpy.registry.listening import Listener, Names, listeners, name_of
@@ -65,7 +67,7 @@ SILENT_SECONDS: Final = 10.0
 @describes_entry
 @formats(Format.JSON)
 @domain
-@partial(connects, taken=["--timeout"])
+@partial(connects, taken=["--timeout"], serves=True)
 def run(
     target: Target, name: str, command: tuple[str, ...], ports: tuple[Port, ...], address: str | None, **settings: Any
 ) -> None:
@@ -94,7 +96,19 @@ def run(
 
     child = Child(command)
     search = _Search(name, child, settings["check"])
-    with _Entries(register, lambda: names or search.look(), child.leaves):
+
+    @cache
+    def wait_for_dns() -> None:
+        """This host's address depends on the route to the members, and DNS may learn their names late."""
+        with contextlib.suppress(DnsError):
+            patiently(lambda: None if child.leaves.is_set() else wait_for_any(etcd.session.endpoints.hosts, 0))
+
+    def look() -> Mapping[Listener, str]:
+        if not address:
+            wait_for_dns()
+        return {} if child.leaves.is_set() else names or search.look()
+
+    with _Entries(register, look, child.leaves):
         code = child.wait()
     sys.exit(code)
 

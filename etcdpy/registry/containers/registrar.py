@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final, NoReturn
@@ -16,7 +17,9 @@ from aiodocker import DockerError
 from aiohttp import ClientError
 
 from etcdpy.client import AsyncClient, EtcdError, InvalidRequest, NotADirectory, NotAFile
-from etcdpy.registry.addresses import own_address
+from etcdpy.names.aio import patiently
+from etcdpy.names.resolver import DnsError, wait_for_any
+from etcdpy.registry.addresses import own_address_async
 from etcdpy.registry.containers.checked import Checks
 from etcdpy.registry.containers.container import Container, Summary
 from etcdpy.registry.containers.daemon import Daemon, connect
@@ -64,6 +67,8 @@ class Registrar:
         last error. It raises StaleSocket at any time."""
         if resync:
             self._entries.check_within(resync)
+        with suppress(DnsError):  # DNS that is slow, or learns the members' names late, uses up no attempt
+            await patiently(partial(wait_for_any, self._etcd.session.endpoints.hosts, 0))
         reason = ""
         while True:
             try:
@@ -188,7 +193,7 @@ class Registrar:
 
     async def _find_address(self) -> None:
         if not self._rules.is_forced:
-            address = await asyncio.to_thread(own_address, self._etcd.session)
+            address = await own_address_async(self._etcd.session)
             self._rules = replace(self._rules, address=address)
 
     def _services(self) -> Collection[Instance]:

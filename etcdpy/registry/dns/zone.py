@@ -130,9 +130,15 @@ class Zone:
         numbers = struct.pack(">5I", serial, 3600, 600, 86400, negative)
         authority = record(SOA, negative, server + encode_name(f"hostmaster.{domain}") + numbers)
         self._no_records = (self._domain + authority,)
-        hosts = [address_record(ip_address(one), ttl) for one in dict.fromkeys(addresses)]
+        self._server, self._ttl = server, ttl
+        self._apex_records = {SOA: [authority], NS: [record(NS, ttl, server)]}
+        self.set_addresses(addresses)
+
+    def set_addresses(self, addresses: Iterable[str]) -> None:
+        """Replaces those of this DNS server."""
+        hosts = [address_record(ip_address(one), self._ttl) for one in dict.fromkeys(addresses)]
         by_kind = {kind: [one for one in hosts if kind_of(one) == kind] for kind in (A, AAAA)}
-        self.put(OWN, {self._domain: {SOA: [authority], NS: [record(NS, ttl, server)]}, server: by_kind})
+        self.put(OWN, {self._domain: self._apex_records, self._server: by_kind})
 
     def put(self, key: str, entry: Entry | None) -> None:
         """Replaces the entry of the key. None or an empty one removes it."""

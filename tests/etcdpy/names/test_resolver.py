@@ -149,9 +149,10 @@ def test_a_look_up_is_freed_by_the_next_one(fake_dns):
 
 def test_a_caller_that_is_interrupted_does_not_block_the_name_for_ever(fake_dns, monkeypatch):
     fake_dns.answers["a"] = ["10.0.0.1"]
-    with monkeypatch.context() as interrupted, pytest.raises(KeyboardInterrupt):
+    with monkeypatch.context() as interrupted:
         interrupted.setattr(resolver, "start_thread", Mock(side_effect=KeyboardInterrupt))
-        look_up("a")
+        with pytest.raises(KeyboardInterrupt):
+            look_up("a")
     assert look_up("a").wait(5)[0].host == "10.0.0.1"
 
 

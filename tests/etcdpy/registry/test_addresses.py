@@ -11,8 +11,13 @@ import pytest
 
 PROGRAM = """
 import sys
+import socket
 from etcdpy.client.session import Session
 from etcdpy.registry.addresses import own_address
+from tests.support.fake_dns import SILENT, FakeDns
+dns = FakeDns()
+dns.answers = {"both": ["fd00::1", "10.2.0.1"], "only-six-has-a-route": ["10.9.0.1", "fd00::1"], "silent": SILENT}
+socket.getaddrinfo = dns.getaddrinfo
 print(own_address(Session(sys.argv[1], None, None, 5.0)))
 """
 
@@ -43,6 +48,8 @@ def in_own_network(commands: str) -> str:
         (NETWORKS, f"{HERE},http://10.2.0.1:2379", "10.2.0.7"),
         (NETWORKS + "ip route add default via 10.2.0.1", HERE, "10.2.0.7"),
         (NETWORKS + "ip -6 route add default via fd00::1", HERE, "fd00::7"),
+        (NETWORKS, "http://silent:2379,http://both:2379", "10.2.0.7"),
+        (NETWORKS, "http://only-six-has-a-route:2379", "fd00::7"),
         (NETWORKS, HERE, "10.1.0.7"),
         ("ip link set lo up", HERE, "127.0.0.1"),
         ("", "http://no-such-host.invalid:2379", "127.0.0.1"),
