@@ -32,7 +32,7 @@ import asyncio, signal, sys
 from etcdpy.client import AsyncClient, Client, EtcdError, v3
 
 async def read(name, kind):
-    etcd = kind(sys.argv[1], ca=sys.argv[2], timeout=1)
+    etcd = kind(sys.argv[1], ca=sys.argv[2], timeout=3)
     while True:
         try:
             found = await (etcd.get("/round") if "Async" in name else asyncio.to_thread(etcd.get, "/round"))
@@ -120,7 +120,7 @@ class Site:
     def all_work(self):
         """Each program handles something that is new."""
         name, moment = next(self._rounds), now()
-        with self._cluster.client() as etcd, self._cluster.client_v3() as etcd_v3:
+        with self._cluster.client(timeout=SECONDS) as etcd, self._cluster.client_v3(timeout=SECONDS) as etcd_v3:
             etcd.set("/round", name)
             etcd_v3.put("/round", name)
             published = {"Ports": {"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": f"80{name[-1]}"}]}}

@@ -143,7 +143,9 @@ class Host:
         monkeypatch.setattr("etcdpy.registry.containers.registrar.connect", self._connect)
         monkeypatch.setattr("etcdpy.registry.containers.registrar.Entries", lambda *_: self.entries)
         rules = Rules("host", "192.0.2.1", is_forced=is_forced, tags="mine")
-        self.registrar = Registrar(Mock(), rules, Layout("/services"), **options)
+        self.registrar = Registrar(
+            Mock(**{"session.endpoints.hosts": ["127.0.0.1"]}), rules, Layout("/services"), **options
+        )
 
     async def has(self, *containers: Container) -> None:
         self.changes.put_nowait([*containers])
@@ -295,7 +297,9 @@ def test_leftovers_of_registrator_are_removed_at_the_start_and_at_each_resync(
 def test_the_entries_follow_the_address_of_the_host_unless_it_is_forced(
     monkeypatch: pytest.MonkeyPatch, is_forced: bool, addresses: list[str]
 ) -> None:
-    monkeypatch.setattr(asyncio, "to_thread", AsyncMock(side_effect=["10.0.0.1", "10.0.0.2"]))
+    monkeypatch.setattr(
+        "etcdpy.registry.containers.registrar.own_address_async", AsyncMock(side_effect=["10.0.0.1", "10.0.0.2"])
+    )
 
     async def scenario() -> None:
         host = Host(monkeypatch, is_forced)
