@@ -297,10 +297,10 @@ class Tls:
 
     def _check_session(self, connection: ssl.SSLObject, certificate: Certificate) -> str | None:
         """Repeats the checks that OpenSSL skips for a resumed session."""
-        session = connection.session
-        if not connection.session_reused or session is None:
+        if not connection.session_reused:
             return None
-        if session.time <= self._trusted_since:
+        # In Python 3.11, each read of `session` leaks a copy of it, with the client's certificate: 5 KB or more.
+        if self._trusted_since and (session := connection.session) and session.time <= self._trusted_since:
             return "session from before the authorities changed"
         return "certificate expired" if expires_at(certificate) < self._wall() else None
 

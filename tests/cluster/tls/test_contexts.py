@@ -612,6 +612,22 @@ def test_a_session_with_an_expired_certificate_is_rejected(loop: str, tmp_path: 
     run(loop, tls, test)
 
 
+@on_both_loops
+def test_a_handshake_reads_no_session_because_python_leaks_each_one(
+    loop: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    authority, read, getter = Authority(tmp_path), [], ssl.SSLObject.session.fget
+    monkeypatch.setattr(ssl.SSLObject, "session", property(lambda one: read.append(one.server_side) or getter(one)))
+
+    async def test(listener: Listener) -> None:
+        resuming = Resuming(listener.port, client(authority, authority.issue("user")))
+        assert await resuming.admitted()
+        assert await resuming.admitted()
+
+    run(loop, Tls(authority.tls_config(authority.issue("server"))), test)
+    assert not any(read)
+
+
 # Invalid files at the start
 
 
@@ -743,8 +759,10 @@ def test_a_missing_file_is_reported_in_plain_words(tmp_path: Path) -> None:
 
 def test_only_a_resumed_session_from_the_second_of_a_change_of_authorities_is_rejected(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
-    tls = Tls(authority.tls_config(authority.issue("server")))
-    connection = Mock(session=Mock(time=0), **{"getpeercert.return_value": {"subject": ()}})
+    tls = Tls(authority.tls_config(authority.issue("server")), wall=lambda: 7.0)
+    authority.path.write_bytes(authority.pem + Authority(tmp_path, "new").pem)
+    tls.refresh()
+    connection = Mock(session=Mock(time=7), **{"getpeercert.return_value": {"subject": ()}})
     for connection.session_reused, reason in ((False, None), (True, "session from before the authorities changed")):
         assert tls.check_client(connection) == reason
 
