@@ -210,7 +210,7 @@ class Simulated:
         self.now = 0.0
         self.looks = 0
         self.changes: list[tuple[str, str, Instance]] = []
-        self.leaves = SimpleNamespace(wait=self._pass)
+        self.leaves = SimpleNamespace(wait=self._pass, is_set=lambda: self._ended.is_set())
         self.may_remove = threading.Event()
         self.may_remove.set()
         self._ended = threading.Event()
