@@ -26,6 +26,7 @@ import ngh2
 import uvloop
 
 from etcdpy.client.v3 import codec
+from etcdpy.http.direct import MAX_REMEMBERED
 from etcdpy.protocol.methods import METHODS
 from etcdpy.registry.dns.wire import encode_name
 from tests.soak import pacing
@@ -214,6 +215,15 @@ class MemberTraffic:
         member = self._members[number % len(self._members)]
         return connected(member.hostname, member.port, tls, end or (End.RESET if number % 2 else End.CLEAN))
 
+    async def fill_request_cache(self, member):
+        """A member remembers its last request lines. The loads alone would fill this cache for most of a run."""
+        async with self._connected(member, self._v2, End.CLEAN) as connection:
+            for first in range(0, MAX_REMEMBERED, 64):
+                for number in range(first, first + 64):
+                    connection.request("GET", f"/v2/keys/soak/missing/at-first-{number}")
+                for _ in range(64):
+                    await connection.body(404)
+
     async def watch_grpc(self, number):
         async with self._connected(number, self._grpc, end := end_of(number)) as connection:
             call = GrpcCall(connection, "Watch")
@@ -287,7 +297,9 @@ class MemberTraffic:
         async with self._connected(number, self._v2) as connection:
             login = {"Authorization": "Basic " + _base64(f"{USER}:{PASSWORD}")} if number % 7 < 3 else {}
             key = TICK if number % 5 else f"/soak/missing/{number}"
-            connection.request("GET", f"/v2/keys{key}?quorum=true", headers=login | {"User-Agent": f"soak/{number}"})
+            connection.request(
+                "GET", f"/v2/keys{key}?quorum=true", headers=login | {"User-Agent": f"soak/{number % 50}"}
+            )
             await connection.head(200 if number % 5 else 404)
 
     async def monitor(self, number):
@@ -405,6 +417,7 @@ async def main(settings: Settings, report: Path) -> None:
         stack.push_async_callback((await docker.serve(Path(settings.docker))).cleanup)
         stack.callback((await asyncio.start_server(lambda _, writer: writer.close(), "0.0.0.0", CHECKED_PORT)).close)
         await members.log_in(1)
+        await asyncio.gather(*map(members.fill_request_cache, range(len(settings.endpoints))))
         await pacing.run([*members.loads(), *RegistryTraffic(settings, docker).loads()], report)
 
 
