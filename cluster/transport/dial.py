@@ -17,6 +17,7 @@ from urllib.parse import unquote, urlsplit
 
 import httptools
 
+from cluster.errors import without_frames
 from cluster.tls.certificate import Certificate, names_one_of
 from cluster.tls.contexts import Tls
 from etcdpy.names import aio
@@ -52,6 +53,8 @@ class Connection(NamedTuple):
 
     def abort(self) -> None:
         self.writer.transport.abort()
+        if (error := self.reader.exception()) is not None:
+            without_frames(error)
 
     async def close(self, seconds: float) -> None:
         """Closes the connection. Waits at most `seconds` until all data is sent."""

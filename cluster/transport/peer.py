@@ -12,6 +12,7 @@ import logging
 import random
 from collections.abc import Callable, Sequence
 
+from cluster.errors import without_frames
 from cluster.transport.dial import Connection, DialError, Dialler, describe
 from cluster.transport.handshake import (
     CONFLICT,
@@ -197,9 +198,9 @@ class Peer:
         try:
             reason = await self._until_lost(connection)
             seconds = clock() - self.active_since
-        except asyncio.CancelledError:
+        except asyncio.CancelledError as cancellation:
             await connection.close(FLUSH_SECONDS)
-            raise
+            raise without_frames(cancellation) from None  # a timeout in its frames refers to this task
         finally:
             self.active_since = None
             self.outbound.lost()

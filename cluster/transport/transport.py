@@ -12,6 +12,7 @@ import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
+from cluster.errors import without_frames
 from cluster.log_once import LogOnce
 from cluster.members.membership import Member, Membership
 from cluster.tls.certificate import Certificate
@@ -188,6 +189,8 @@ class Transport:
             log.info("snapshot sent", extra={"fields": fields})
         else:
             log.warning("snapshot not sent", extra={"fields": {**fields, "reason": str(failure)}})
+        if isinstance(failure, BaseException):
+            without_frames(failure)
         self._soon(self._listener.report_snapshot, member_id, failure is None)
 
     # Receiving (called by handler.py)
