@@ -12,6 +12,8 @@ import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
+from cluster.errors import without_frames
+from cluster.log_once import LogOnce
 from cluster.members.membership import Member, Membership
 from cluster.tls.certificate import Certificate
 from cluster.transport.dial import DialError, Dialler
@@ -82,7 +84,7 @@ class Transport:
         self._receiving: tuple[asyncio.Task[Any], ContestedBody] | None = None
         self._listener: TransportListener
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._refused: set[tuple[str | None, Refusal]] = set()
+        self._refusals = LogOnce(MAX_REFUSED_LOGGED)
         self._strangers = Strangers(dialler, self.ask_members)
 
     # Members
@@ -187,6 +189,8 @@ class Transport:
             log.info("snapshot sent", extra={"fields": fields})
         else:
             log.warning("snapshot not sent", extra={"fields": {**fields, "reason": str(failure)}})
+        if isinstance(failure, BaseException):
+            without_frames(failure)
         self._soon(self._listener.report_snapshot, member_id, failure is None)
 
     # Receiving (called by handler.py)
@@ -209,10 +213,9 @@ class Transport:
         return verdict
 
     def refused(self, refusal: Refusal, remote: str | None) -> Refusal:
-        """Logs a refusal once for each address, and returns it."""
-        if len(self._refused) < MAX_REFUSED_LOGGED and (remote, refusal) not in self._refused:
+        """Logs a refusal once an hour for each address, and returns it."""
+        if self._refusals.passes((remote, refusal)):
             log.warning("peer connection rejected", extra={"fields": {"remote": remote, "reason": refusal.reason}})
-            self._refused.add((remote, refusal))
         return refusal
 
     def _admit(

@@ -26,6 +26,7 @@ import ngh2
 import uvloop
 
 from etcdpy.client.v3 import codec
+from etcdpy.http.direct import MAX_REMEMBERED
 from etcdpy.protocol.methods import METHODS
 from etcdpy.registry.dns.wire import encode_name
 from tests.soak import pacing
@@ -114,13 +115,17 @@ class Connection:
         self._writer.transport.abort()
 
 
+handshakes = asyncio.Semaphore(2)
+"""On a busy machine, new connections wait here. In the members, they would make the other loads time out."""
+
 address_of = functools.cache(socket.gethostbyname)
 """The test's DNS server would need as much CPU for a look-up as a member for the connection."""
 
 
 @contextlib.asynccontextmanager
 async def connected(host, port, tls, end):
-    streams = await asyncio.open_connection(address_of(host), port, ssl=tls, server_hostname=tls and host)
+    async with handshakes if tls else contextlib.nullcontext():
+        streams = await asyncio.open_connection(address_of(host), port, ssl=tls, server_hostname=tls and host)
     connection = Connection(*streams, host)
     try:
         yield connection
@@ -210,6 +215,15 @@ class MemberTraffic:
         member = self._members[number % len(self._members)]
         return connected(member.hostname, member.port, tls, end or (End.RESET if number % 2 else End.CLEAN))
 
+    async def fill_request_cache(self, member):
+        """A member remembers its last request lines. The loads alone would fill this cache for most of a run."""
+        async with self._connected(member, self._v2, End.CLEAN) as connection:
+            for first in range(0, MAX_REMEMBERED, 64):
+                for number in range(first, first + 64):
+                    connection.request("GET", f"/v2/keys/soak/missing/at-first-{number}")
+                for _ in range(64):
+                    await connection.body(404)
+
     async def watch_grpc(self, number):
         async with self._connected(number, self._grpc, end := end_of(number)) as connection:
             call = GrpcCall(connection, "Watch")
@@ -283,7 +297,9 @@ class MemberTraffic:
         async with self._connected(number, self._v2) as connection:
             login = {"Authorization": "Basic " + _base64(f"{USER}:{PASSWORD}")} if number % 7 < 3 else {}
             key = TICK if number % 5 else f"/soak/missing/{number}"
-            connection.request("GET", f"/v2/keys{key}?quorum=true", headers=login | {"User-Agent": f"soak/{number}"})
+            connection.request(
+                "GET", f"/v2/keys{key}?quorum=true", headers=login | {"User-Agent": f"soak/{number % 50}"}
+            )
             await connection.head(200 if number % 5 else 404)
 
     async def monitor(self, number):
@@ -347,9 +363,10 @@ class RegistryTraffic:
             (self._settings.forwarded_name, A),
         )[number % 7]
         query = struct.pack(">6H", number % 65536, 0x100, 1, 0, 0, 0) + encode_name(name) + struct.pack(">2H", kind, 1)
-        prefix = b"" if number % 10 else struct.pack(">H", len(query))
+        uses_tcp = number % 10 == 0 and name.endswith(".internal")  # the server for other names has only UDP
+        prefix = struct.pack(">H", len(query)) if uses_tcp else b""
         loop = asyncio.get_running_loop()
-        with socket.socket(type=socket.SOCK_STREAM if prefix else socket.SOCK_DGRAM) as client:
+        with socket.socket(type=socket.SOCK_STREAM if uses_tcp else socket.SOCK_DGRAM) as client:
             client.setblocking(False)
             await loop.sock_connect(client, ("127.0.0.1", self._settings.dns_port))
             await loop.sock_sendall(client, prefix + query)
@@ -400,6 +417,7 @@ async def main(settings: Settings, report: Path) -> None:
         stack.push_async_callback((await docker.serve(Path(settings.docker))).cleanup)
         stack.callback((await asyncio.start_server(lambda _, writer: writer.close(), "0.0.0.0", CHECKED_PORT)).close)
         await members.log_in(1)
+        await asyncio.gather(*map(members.fill_request_cache, range(len(settings.endpoints))))
         await pacing.run([*members.loads(), *RegistryTraffic(settings, docker).loads()], report)
 
 

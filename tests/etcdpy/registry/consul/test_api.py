@@ -3,6 +3,7 @@
 import asyncio
 import json
 import re
+import weakref
 from dataclasses import replace
 
 import pytest
@@ -265,3 +266,20 @@ def test_many_readers_cost_one_encoding(catalog, monkeypatch):
 def test_without_a_copy_there_is_an_error_instead_of_an_empty_list(monkeypatch):
     monkeypatch.setattr(api, "FIRST_COPY_SECONDS", 0)
     assert Catalog().ask("catalog/services") == (503, 0, "the registry has not been read yet")
+
+
+def test_bodies_that_nobody_asks_for_again_are_freed(catalog, monkeypatch):
+    async def scenario():
+        for number in range(20):
+            await catalog.get(f"health/service/job-{number}")
+            clock.append(clock[-1] + 10)
+        return len(bodies)
+
+    def noted(*arguments, make=api.Body):
+        bodies.add(body := make(*arguments))
+        return body
+
+    clock, bodies = [0], weakref.WeakSet()
+    monkeypatch.setattr(api, "Body", noted)
+    monkeypatch.setattr(api, "monotonic", lambda: clock[-1])
+    assert 1 <= catalog.run(scenario) <= 7
