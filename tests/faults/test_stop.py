@@ -58,7 +58,7 @@ def leases_of(member):
 def test_leases_are_renewed_and_expire_while_an_upload_delays_the_stop(role):
     with ThreadPoolExecutor() as pool, Cluster(3) as cluster, contextlib.ExitStack() as stack:
         member, other = cluster.leader if role == "leader" else cluster.followers[0], cluster.followers[1]
-        client = v3.Client(member.endpoint, timeout=1)
+        client = v3.Client(member.endpoint, timeout=1, discover=False)
         stack.enter_context(contextlib.suppress(v3.Unavailable, v3.LeaseLost))  # at the end, its member is gone
         of_python = stack.enter_context(stack.enter_context(client).lease(ttl=TTL)).id
         for lease in (OF_STREAM, OF_GATEWAY, ABANDONED):
