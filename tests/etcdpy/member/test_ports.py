@@ -17,6 +17,7 @@ from etcdpy.cluster_service import ClusterService
 from etcdpy.config.config import Config
 from etcdpy.http.app import App
 from etcdpy.member.ports import Peers, open_ports
+from etcdpy.member.stop_deadline import StopDeadline
 from etcdpy.monitoring.sources import Sources
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Put
@@ -43,7 +44,7 @@ def statuses(node: FakeNode, request: bytes, connection: dict[str, Any], **optio
         protocols[0].data_received(request)
         await asyncio.sleep(1)
         protocols[-1].connection_lost(None)
-        await port.close()
+        await port.close(StopDeadline())
 
     for fast_lane in (True, False):
         in_simulated_time(ask(Config(fast_lane=fast_lane, **options)))
@@ -133,7 +134,7 @@ def test_the_fast_lane_answers_the_usual_requests_of_both_apis_itself(request_: 
         protocol.data_received(request_)
         assert transport.write.call_args.args[0].startswith(b"HTTP/1.1 20")
         assert [type(call.args[0]).__name__ for call in transport.set_protocol.call_args_list] == ["Connection"]
-        await port.close()
+        await port.close(StopDeadline())
 
     in_simulated_time(scenario())
 
