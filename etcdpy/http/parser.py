@@ -36,6 +36,8 @@ STEP_SLICES: Final = 512
 """One step parses at most so much of a chunked body, because each chunk and each slice costs a call."""
 
 _UPGRADE: Final = re.compile(rb"\r\nupgrade:([\t -~\x80-\xff]*)(?=\r\n)", re.IGNORECASE)
+_PADDED: Final = re.compile(rb"(\r\n(?i:content-length|transfer-encoding):[ \t]*+\w++)[ \t]++(?=\r\n)")
+"""Tabs after a value are valid, but httptools refuses them in these two headers."""
 _CHUNK_SIZE: Final = re.compile(rb"[0-9A-Fa-f]{1,%d}(?=[;\r])" % MAX_SIZE_DIGITS)
 _OPTION: Final = re.compile(r"[^, \t]+")
 _NO_TRAILERS: Final = frozenset(("content-length", "transfer-encoding", "trailer"))
@@ -119,6 +121,8 @@ class RequestParser:
         """`lines` has a line end before each header."""
         if lines.count(b"\n") > MAX_HEADERS + 2:
             raise BadRequest
+        if b"\t" in lines:
+            lines = _PADDED.sub(rb"\1", lines)
         upgrades = [(b"Upgrade", value) for value in _UPGRADE.findall(lines)]
         events, start = self._events, b"POST / HTTP/1.%d" % self.version
         if not _parses(self._parser, start + (_UPGRADE.sub(b"", lines) if upgrades else lines)):

@@ -26,7 +26,7 @@ ODD_HEADERS = [
     *(b"Transfer-Encoding: identity\r\n", b"Trailer: X-Sum, content-length\r\n"),
 ]
 USUAL_LENGTHS = [b"Content-Length: %d"] * 4 + [
-    b"content-length:%d  ",
+    b"content-length:%d \t",
     b"Content-Length: %019d",
     b"Content-Length: %040d",
 ]
@@ -35,7 +35,7 @@ ODD_LENGTHS = [
     *(b"Content-Length: %d 0", b"Content-Length : %d", b" Content-Length: %d", b"Content-Length: \x0b%d"),
     *(b"Content-Length: 1%019d", b"Content-Length: 1%020d", b"Content-Length: %d.0"),
 ]
-USUAL_ENCODINGS = [b"Transfer-Encoding: chunked"] * 3 + [b"transfer-encoding:\tCHUNKED "]
+USUAL_ENCODINGS = [b"Transfer-Encoding: chunked"] * 3 + [b"transfer-encoding:\tCHUNKED \t"]
 ODD_ENCODINGS = [
     *(b"Transfer-Encoding : chunked", b"Transfer-Encoding: xchunked", b'Transfer-Encoding: "chunked"'),
     *(b"Transfer-Encoding: gzip, chunked", b"Transfer-Encoding: chunked, identity", b"Transfer-Encoding: ,chunked"),

@@ -27,6 +27,8 @@ REQUESTS = [
     (b"CONNECT a:1 HTTP/1.1\r\nContent-Length: %d\r\n\r\n%b" % (len(HIDDEN), HIDDEN), HIDDEN),
     (CHUNKED.replace(b"Transfer", H2C + b"Transfer") + b"1\r\na\r\n0\r\n\r\n", b"a"),
     (CHUNKED + b"0\r\n\r\n", b""),
+    (CHUNKED.replace(b"chunked", b"chunked \t") + b"0\r\n\r\n", b""),
+    (b"PUT / HTTP/1.1\r\nContent-Length:\t1\t\r\n\r\na", b"a"),
     (CHUNKED.replace(b"chunked", b"Chunked") + b"0\r\n\r\n", b""),
     (CHUNKED + b"3\r\nabc\r\nA;b=c\r\n0\r\n\r\n56789\r\n000\r\n\r\n", b"abc0\r\n\r\n56789"),
     (CHUNKED + b"1\r\n0\r\n0\r\nTrailer: x\r\nB: y\r\n\r\n", b"0"),
