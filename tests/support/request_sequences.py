@@ -109,7 +109,7 @@ def cut(dice, data, max_pieces):
 
 _TOKEN = rb"[-!#$%&'*+.^_`|~0-9A-Za-z]+"
 _FIELDS = rb"((?:%b:[\t -~\x80-\xff]*\r\n)*)\r\n" % _TOKEN
-_HEAD = re.compile(rb"[\r\n]*(%b) ([!-~\x80-\xff]+) HTTP/1\.(\d)\r\n%b" % (_TOKEN, _FIELDS))
+_HEAD = re.compile(rb"[\r\n]*(%b) ([!-~\x80-\xff]+) HTTP/1\.([01])\r\n%b" % (_TOKEN, _FIELDS))
 _SIZE = re.compile(rb"([0-9A-Fa-f]{1,16})(;[\t -~\x80-\xff]{0,4000})?\r\n")
 _TRAILERS = re.compile(_FIELDS)
 
