@@ -40,6 +40,7 @@ from cluster.tls.ciphers import openssl_ciphers
 from cluster.tls.loader import Loader
 from cluster.tls.refusals import AlertingConnection, RefusalLog
 from cluster.tls.revocations import Revocations
+from cluster.tls.session_cache import disable_session_cache
 
 HANDSHAKE_SECONDS = 10.0
 SHUTDOWN_SECONDS = 5.0
@@ -120,6 +121,7 @@ def load(config: TlsConfig) -> Loaded:
     server = _context(config, ssl.PROTOCOL_TLS_SERVER, config.verify_clients)
     client = _context(config, ssl.PROTOCOL_TLS_CLIENT, config.verify_servers)
     server.sslobject_class = _ServerConnection
+    disable_session_cache(server)
     if config.alpn:
         server.set_alpn_protocols(config.alpn)
     if config.verify_clients:
@@ -296,7 +298,7 @@ class Tls:
         return "certificate revoked" if is_revoked else None
 
     def _check_session(self, connection: ssl.SSLObject, certificate: Certificate) -> str | None:
-        """Repeats the checks that OpenSSL skips for a resumed session."""
+        """Repeats the checks that OpenSSL skips for a resumed session, in case its cache could not be disabled."""
         if not connection.session_reused:
             return None
         # In Python 3.11, each read of `session` leaks a copy of it, with the client's certificate: 5 KB or more.

@@ -564,6 +564,28 @@ class Resuming:
             return False
 
 
+@pytest.mark.parametrize("verify_clients", [True, False])
+def test_an_ended_connection_leaves_no_session_in_openssl(loop: str, verify_clients: bool, tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    tls = Tls(authority.tls_config(authority.issue("server"), verify_clients=verify_clients))
+    context = client(authority, authority.issue("user"))
+    context.options |= ssl.OP_NO_TICKET  # as the clients in Go
+
+    async def test(listener: Listener) -> None:
+        for _ in range(3):
+            assert await Resuming(listener.port, context).admitted()
+
+    run(loop, tls, test)
+    assert tls.listening.session_stats()["number"] == 0
+
+
+@pytest.fixture
+def session_cache(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As in a Python that can't disable it."""
+    monkeypatch.setattr("cluster.tls.contexts.disable_session_cache", bool)
+
+
+@pytest.mark.usefixtures("session_cache")
 @pytest.mark.parametrize(
     "change",
     ["nothing", "revoked", "shown authority revoked", "authority gone", "authority revoked", "certificate renewed"],
@@ -596,6 +618,7 @@ def test_old_sessions_are_rejected_after_a_change_of_authorities(loop: str, chan
     run(loop, Tls(config), test)
 
 
+@pytest.mark.usefixtures("session_cache")
 @on_both_loops
 def test_a_session_with_an_expired_certificate_is_rejected(loop: str, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
@@ -612,6 +635,7 @@ def test_a_session_with_an_expired_certificate_is_rejected(loop: str, tmp_path: 
     run(loop, tls, test)
 
 
+@pytest.mark.usefixtures("session_cache")
 @on_both_loops
 def test_a_handshake_reads_no_session_because_python_leaks_each_one(
     loop: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
