@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import signal
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
@@ -50,10 +51,12 @@ async def until_stopped(work: Coroutine[None, None, None]) -> None:
 
 
 async def collect_garbage(loader: Loader) -> None:
-    """Excludes the copy of the registry from garbage collections, which would stop the server for 0.1 s."""
+    """Excludes the copy of the registry from garbage collections, which would stop the server for 0.1 s. All other
+    objects are collected, because asyncio leaves a cycle for each connection, and a reader's connection gets old."""
     garbage = GarbageCollection(time.monotonic)
     await loader.completed.wait()
     garbage.exclude_present_objects()
     while True:
         await asyncio.sleep(GARBAGE_SECONDS)
+        gc.collect()
         garbage.check()
