@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import signal
 import subprocess
 import time
@@ -14,13 +13,12 @@ from typing import Final
 from etcdpy.client import EtcdError, v3
 from tests.soak.deployment import START_SECONDS, Deployment
 from tests.soak.sampling import peak_memory, sample
-from tests.soak.verdict import WINDOWS, Load, Peaks, Record
+from tests.soak.verdict import WINDOWS, Load, Peaks, Record, judge_log
 from tests.support.named_hosts import NamedMember
 
 SAMPLE_SECONDS: Final = 2.0
 SHORTEST_LIFE_SECONDS: Final = 60.0
 """With shorter windows, the member restarts only once: on a busy machine, it would be away for most of the time."""
-TRACEBACK: Final = re.compile(r"Traceback \(most recent call last\)")
 
 
 class Run:
@@ -71,8 +69,7 @@ class Run:
                 self._sample(absent=self._restarted if restart else None)
                 time.sleep(SAMPLE_SECONDS)
         for process in self._deployment.processes:
-            if TRACEBACK.search(process.log_text):
-                self.failures.append(f"{process.name} has logged a traceback")
+            self.failures += judge_log(process.name, process.log_text)
 
     def _sample(self, absent: NamedMember | None) -> None:
         at = self.elapsed

@@ -1,10 +1,14 @@
 """The verdict of `make soak` finds slow leaks, and accepts what a healthy process shows."""
 
+import logging
 import math
 import random
 
 import pytest
 
+from etcdpy.process import garbage
+from etcdpy.process.logs import TextFormatter
+from tests.etcdpy.process.test_garbage import Process, collector  # noqa: F401
 from tests.soak.verdict import (
     DESCRIPTORS,
     FILES,
@@ -17,6 +21,7 @@ from tests.soak.verdict import (
     Peaks,
     Record,
     judge,
+    judge_log,
 )
 
 SEEDS = range(20)
@@ -66,6 +71,10 @@ def test_a_fast_leak_fails_although_it_begins_in_the_last_minutes():
     assert verdict_of(MEMORY, lambda at: MB * (90 + max(0, at - 1400) / 5)).word == "failed"
 
 
+def test_a_leak_at_each_restart_of_another_member_fails():
+    assert verdict_of(MEMORY, lambda at: MB * (90 + at // 300 * 3)).word == "failed"
+
+
 @pytest.mark.parametrize(("kept", "word"), [(1, "passed"), (5, "failed")])
 def test_a_member_that_restarts_may_warm_up_in_each_life_but_not_need_more_in_each(kept, word):
     memory = series(lambda at: MB * (70 + at % 300 / 100 + at // 300 * kept))
@@ -113,3 +122,12 @@ def test_a_run_is_void_if_a_load_did_too_little_in_the_second_half(ends_at, word
 def test_a_run_is_void_if_samples_are_missing():
     memory = series(lambda _: 100 * MB, minutes=24)
     assert judge(Record(1800, {"dns": {MEMORY: memory}}, {}, {})).gaps == ["dns: too few samples of resident memory"]
+
+
+@pytest.mark.parametrize(("found", "failures"), [(20, 0), (50_000, 1)])
+def test_cycles_fail_although_the_safety_net_keeps_the_memory_level(found, failures, monkeypatch, caplog):
+    caplog.set_level(logging.INFO)
+    monkeypatch.setattr(garbage, "_collect", lambda: found)
+    Process(monkeypatch).run(10, grows=10 * MB)
+    [line] = caplog.records
+    assert len(judge_log("m1", TextFormatter().format(line))) == failures

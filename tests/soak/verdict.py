@@ -10,10 +10,13 @@ With an allowance of 2, the levels 90, 92, 94 grow. The levels 90, 90, 94 and 90
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from statistics import median
 from typing import Final, NamedTuple
+
+from etcdpy.process.garbage import MUCH_GARBAGE
 
 MB: Final = 1_000_000
 WINDOWS: Final = 6
@@ -111,7 +114,7 @@ def trend(record: Record, process: str, figure: Figure) -> Trend | None:
         # Each stall that is longer than those before raises the memory for good, so there may be several steps. But
         # only a leak raises it most of the time.
         slices = [_quartile(part, 1) for part in _parts(series, record.seconds, SLICES) if part]
-        is_steady = median(_rises(slices)) * SLICES > allowance
+        is_steady = median(_rises(slices)) * SLICES > allowance or _climbs(series, record.seconds, allowance)
     else:
         # Descriptors vary with the latency. A leak varies in a window, too, but only by a quarter of its whole rise.
         spread = median(_quartile(window, 3) - _quartile(window, 1) for window in windows)
@@ -120,9 +123,16 @@ def trend(record: Record, process: str, figure: Figure) -> Trend | None:
     return Trend(levels, allowance, levels[-1] - levels[0] > allowance * (1 if is_steady else LARGEST_STEP))
 
 
-def _parts(series: Series, seconds: float, count: int) -> list[list[float]]:
-    """The sorted values in equal parts of the second half."""
-    bounds = [seconds / 2 * (1 + number / count) for number in range(count + 1)]
+def _climbs(series: Series, seconds: float, allowance: float) -> bool:
+    """Whether each window of the whole run is above the one before. A leak at each restart of a peer is such a stair,
+    and the second half alone has too few of its steps to tell them from chance."""
+    levels = [_quartile(part, 1) for part in _parts(series, seconds, WINDOWS, since=0) if part]
+    return min(_rises(levels)) > allowance
+
+
+def _parts(series: Series, seconds: float, count: int, since: float = 1 / 2) -> list[list[float]]:
+    """The sorted values in equal parts of the run, by default of its second half."""
+    bounds = [seconds * (since + (1 - since) * number / count) for number in range(count + 1)]
     return [sorted(value for at, value in series if begin <= at < end) for begin, end in pairwise(bounds)]
 
 
@@ -162,3 +172,13 @@ def judge(record: Record) -> Verdict:
         if (reached := load.reached(record.seconds)) < LEAST_SHARE * load.rate:
             verdict.gaps.append(f"the load `{name}` reached {reached:.2g} of {load.rate:.2g} a second")
     return verdict
+
+
+def judge_log(process: str, text: str) -> list[str]:
+    """The failures that a log shows. The safety net of `garbage.py` turns a leak of cycles into a level line, so only
+    its log line tells of that leak."""
+    failures = [f"{process} has logged a traceback"] if "Traceback (most recent call last)" in text else []
+    garbage = max(map(int, re.findall(r"garbage_objects=(\d+)", text)), default=0)
+    if garbage >= MUCH_GARBAGE:
+        failures.append(f"{process} leaks reference cycles: a full garbage collection has found {garbage} objects")
+    return failures
