@@ -118,10 +118,7 @@ class Gateway:
             request.work.make_endless()
         if method.streams_responses:
             return await self._stream(method, requests, call)
-        try:
-            result = await asyncio.wait_for(self._unary(method, requests[0], call), seconds)
-        except TimeoutError:
-            result = RequestError(DEADLINE_EXCEEDED)
+        result = await self._unary(method, requests[0], call, seconds)
         if isinstance(result, RequestError):
             return responses.error(result.kind)
         return await call.work.in_turn(partial(responses.sliced, self._parts(method, result), call.work))
@@ -133,9 +130,14 @@ class Gateway:
             raise RequestError(TOO_MANY_REQUESTS)
         return requests
 
-    async def _unary(self, method: Method, request: Fields, call: Call) -> Any:
-        """The response, or a RequestError."""
-        finished: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+    async def _unary(self, method: Method, request: Fields, call: Call, seconds: float | None = None) -> Any:
+        """The response, or a RequestError. The end of the work, which follows, cancels a call that is too late."""
+        if seconds == 0:
+            return RequestError(DEADLINE_EXCEEDED)
+        loop = asyncio.get_running_loop()
+        finished: asyncio.Future[Any] = loop.create_future()
+        if seconds is not None:
+            call.work.cancel_at_end(loop.call_later(seconds, resolve, finished, RequestError(DEADLINE_EXCEEDED)))
         await call.work.in_turn(partial(self._dispatch.unary, method, request, call, partial(resolve, finished)))
         return await finished
 
