@@ -33,6 +33,8 @@ from tests.support.ports import free_port
 from tests.support.waiting import until
 from tests.support.wire_clients import Connection, Grpc, Http1, Http2, OpenBody, WebSocket
 
+pytestmark = pytest.mark.long  # `make test-compiled` runs it twice: compiled, and as plain Python
+
 UNUSUAL = {"grpc-timeout": "1H"}
 """With this header, a request doesn't take the fast lane."""
 HTTP = {
@@ -429,7 +431,7 @@ def short_timeouts(monkeypatch):
         "process.silent.SILENT_SECONDS",
         "process.acceptor.HANDSHAKE_SECONDS",
         "grpc.connection.PREFACE_SECONDS",
-        "http.connection.HEAD_SECONDS",
+        "http.head.HEAD_SECONDS",
         "http.fast_lane.BODY_SECONDS",
         "http.incoming.BODY_GRACE_SECONDS",
     ):

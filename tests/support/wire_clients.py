@@ -164,6 +164,7 @@ class Http2(Gateway, Connection):
 
     def _read_events(self):
         self._engine.receive_data(self.receive())
+        self.send(self._engine.data_to_send())  # first, because the end of a long request can close its stream
         for event in self._engine.events():
             match event:
                 case ngh2.ResponseReceived(self._stream, headers) | ngh2.TrailersReceived(self._stream, headers):
@@ -172,7 +173,6 @@ class Http2(Gateway, Connection):
                     self.body += data
                 case ngh2.StreamClosed(self._stream):
                     self._has_ended = True
-        self.send(self._engine.data_to_send())
 
     def first(self):
         while not self.head and not self._has_ended:
