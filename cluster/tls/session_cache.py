@@ -19,14 +19,15 @@ from typing import Final
 NEWEST_KNOWN_PYTHON: Final = (3, 14)
 _SET_SESS_CACHE_MODE: Final = 44
 _SESS_CACHE_OFF: Final = 0
+_OPENSSL: Final = ctypes.CDLL(getattr(_ssl, "__file__", None))
+"""Through the module, because the process may have loaded a second OpenSSL. A built-in module has no file."""
 
 
 def disable_session_cache(context: ssl.SSLContext) -> None:
     """Does nothing in an unknown Python, or in one that hides OpenSSL's functions."""
     if sys.implementation.name != "cpython" or sys.version_info[:2] > NEWEST_KNOWN_PYTHON:
         return
-    # Through the module, because the process may have loaded a second OpenSSL. A built-in module has no file.
-    control = getattr(ctypes.CDLL(getattr(_ssl, "__file__", None)), "SSL_CTX_ctrl", None)
+    control = getattr(_OPENSSL, "SSL_CTX_ctrl", None)
     if control is not None:
         pointer = ctypes.c_void_p.from_address(id(context) + object.__basicsize__)
         control(pointer, _SET_SESS_CACHE_MODE, ctypes.c_long(_SESS_CACHE_OFF), None)
