@@ -111,10 +111,12 @@ class Request:
 class Answer:
     """An answer that arrives in pieces. Pass received data to `feed`."""
 
-    __slots__ = ("_parser", "_parts", "has_head", "headers", "is_complete", "keeps_connection")
+    __slots__ = ("_parser", "_parts", "has_head", "headers", "is_complete", "keeps_connection", "status")
 
     def __init__(self) -> None:
-        self._parser = HttpResponseParser(self)
+        self._parser: HttpResponseParser | None = None
+        """It refers back to the answer, so it is dropped at the end. Else the body would wait for the collector."""
+        self.status = 0
         self.headers: dict[bytes, bytes] = {}
         self._parts: list[bytes] = []
         self.has_head = False
@@ -123,18 +125,19 @@ class Answer:
 
     def feed(self, data: bytes) -> None:
         """Raises ConnectionFailed if the data isn't valid HTTP."""
+        if self.is_complete:
+            return
+        self._parser = parser = self._parser or HttpResponseParser(self)
         try:
-            self._parser.feed_data(data)
+            parser.feed_data(data)
         except HttpParserCallbackError as error:  # Ctrl-C or another signal came while the parser called a method here
             raise error.__context__ or error from None
         except HttpParserError as error:
             if not self.has_head and data.startswith(TLS_RECORDS):
                 raise WrongScheme(port_has_tls=True) from None
             raise ConnectionFailed(f"the answer is no HTTP: {error}", sent=True, refused=True) from None
-
-    @property
-    def status(self) -> int:
-        return int(self._parser.get_status_code())
+        if self.is_complete:
+            self._parser = None
 
     @property
     def store_index(self) -> int:
@@ -175,7 +178,8 @@ class Answer:
         self.headers[name.lower()] = value
 
     def on_headers_complete(self) -> None:
-        self.has_head = True
+        assert self._parser is not None
+        self.status, self.has_head = int(self._parser.get_status_code()), True
 
     def on_body(self, body: bytes) -> None:
         if not self._parts and self.status == 400 and not self.cluster_id and NEEDS_TLS.search(body):
@@ -183,5 +187,6 @@ class Answer:
         self._parts.append(body)
 
     def on_message_complete(self) -> None:
+        assert self._parser is not None
         self.keeps_connection = bool(self._parser.should_keep_alive())
         self.is_complete = True

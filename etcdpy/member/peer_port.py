@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
@@ -33,26 +34,35 @@ _aiohttp_log = logging.getLogger("aiohttp.server.raft")
 _aiohttp_log.addFilter(_has_no_input)
 
 
+class _RaftConnection(web.RequestHandler):
+    async def start(self) -> None:
+        """The task of the connection. If it ended as cancelled, it would keep aiohttp's frame, which refers to it."""
+        with suppress(asyncio.CancelledError):
+            await super().start()
+
+
 class PeerPort:
     """A protocol factory. `raft` adds raft's endpoints to a handler for all other requests."""
 
     def __init__(self, pages: App, raft: Callable[[AiohttpHandler], AiohttpHandler]) -> None:
         self.pages = Server(pages, clients=False)
         self.pages.port.other_server = self._server_of
-        self.raft = web.Server(
-            raft(_not_found),
-            handler_cancellation=True,
-            logger=_aiohttp_log,
-            access_log=None,
-            auto_decompress=False,
-            lingering_time=LINGER_SECONDS,
-        )
+        self.raft = web.Server(raft(_not_found), handler_cancellation=True)
 
     def __call__(self) -> asyncio.Protocol:
         return self.pages()
 
     def _server_of(self, request: RequestParser) -> asyncio.Protocol | None:
-        return self.raft() if is_endpoint(request.target.partition("?")[0]) else None
+        if not is_endpoint(request.target.partition("?")[0]):
+            return None
+        return _RaftConnection(
+            self.raft,
+            loop=asyncio.get_running_loop(),
+            logger=_aiohttp_log,
+            access_log=None,
+            auto_decompress=False,
+            lingering_time=LINGER_SECONDS,
+        )
 
     async def shutdown(self, seconds: float) -> None:
         self.raft.pre_shutdown()

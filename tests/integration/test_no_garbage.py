@@ -432,7 +432,8 @@ def short_timeouts(monkeypatch):
         "process.acceptor.HANDSHAKE_SECONDS",
         "grpc.connection.PREFACE_SECONDS",
         "http.head.HEAD_SECONDS",
-        "http.fast_lane.BODY_SECONDS",
+        "http.connection.BODY_SECONDS",
+        "http.linger.IDLE_SECONDS",
         "http.incoming.BODY_GRACE_SECONDS",
     ):
         monkeypatch.setattr(f"etcdpy.{name}", SHORT_SECONDS)

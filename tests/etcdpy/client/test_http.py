@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import gc
+import inspect
+
 import pytest
 
 from etcdpy.client.http import FORM, Answer, ConnectionFailed, Request
@@ -84,3 +87,10 @@ def test_the_exception_of_a_signal_handler_is_not_mistaken_for_a_bad_answer(inte
 
 def test_a_write_that_found_its_connection_closed_had_no_effect() -> None:
     assert ConnectionFailed("closed", sent=False).had_no_effect(Request("PUT", "/a"))
+
+
+def test_a_complete_answer_is_freed_without_the_garbage_collector() -> None:
+    answer = Answer()
+    answer.feed(b"HTTP/1.1 201 Created\r\nContent-Length: 1\r\n\r\na")
+    assert (answer.status, answer.text()) == (201, "a")
+    assert not [one for one in gc.get_referrers(answer) if inspect.ismethod(one)]
