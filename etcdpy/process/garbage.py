@@ -62,10 +62,12 @@ class GarbageCollection:
     def exclude_present_objects(self) -> None:
         """Call it again after loading much data. Unlike a collection, it takes no time."""
         gc.freeze()
+        self._most_data_bytes = self._data_bytes()
         self._limit = self._unexplained_bytes() + max(MIN_GROWTH_BYTES, resident_bytes() / 4)
 
     def check(self) -> None:
         self._collect_young_objects()
+        self._most_data_bytes = max(self._most_data_bytes, self._data_bytes())
         begun = self._monotonic()
         if begun < self._rests_until:
             return
@@ -102,7 +104,9 @@ class GarbageCollection:
             self._limit = max(self._limit, self._unexplained_bytes())
 
     def _unexplained_bytes(self) -> float:
-        return resident_bytes() - BYTES_PER_DATA_BYTE * self._data_bytes()
+        """The memory of deleted keys lies between that of the others, so the process keeps it. That is no growth, and
+        a full collection after each large compaction would stop all members at once."""
+        return resident_bytes() - BYTES_PER_DATA_BYTE * self._most_data_bytes
 
 
 def _collect() -> int:

@@ -142,6 +142,15 @@ def test_a_store_that_grows_causes_no_full_collection(process):
     assert process.full_collections == []
 
 
+def test_a_store_that_shrinks_causes_no_full_collection_although_the_process_keeps_its_size(process):
+    process.run(200, grows=14 * MB, stores=10 * MB)
+    process.run(10, stores=-100 * MB)
+    process.run(300)
+    assert process.full_collections == []
+    process.run(100, grows=10 * MB)
+    assert process.full_collections
+
+
 def test_a_short_peak_causes_no_full_collection(process):
     for _ in range(10):
         process.run(2, grows=100 * MB)
