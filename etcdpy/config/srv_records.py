@@ -39,7 +39,13 @@ def find_members(
     if not urls:
         raise ConfigError(f"--discovery-srv: there are no SRV records for {' or '.join(names.values())}")
     records = [_address(url) for url in urls]
-    own = next((urls[position] for position in matching(_address(own_url), records, resolve)), None)
+    try:
+        own = next((urls[position] for position in matching(_address(own_url), records, resolve)), None)
+    except DnsError as error:
+        raise DnsError(
+            f"--discovery-srv: --initial-advertise-peer-urls is {own_url}, and no SRV record is known to have this"
+            f" address: {error}"
+        ) from None
     for position, url in enumerate(urls):
         with suppress(DnsError):
             for twin in matching(records[position], records[:position], resolve, TWINS_SECONDS):

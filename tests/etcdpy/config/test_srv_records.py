@@ -88,3 +88,15 @@ def test_a_member_waits_for_its_own_name_and_not_for_the_others(monkeypatch: pyt
     flags = ["--name=infra2", "--discovery-srv=example.com", "--initial-advertise-peer-urls=http://10.0.0.2:2380"]
     config = parse(flags, {}, Machine(srv_records=lambda name: RECORDS * (name == PLAIN), resolve=resolve))
     assert (config.initial_cluster["infra2"], len(config.initial_cluster)) == (("http://b.example.com:2380",), 3)
+
+
+def test_a_stale_record_does_not_hide_that_the_own_record_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+    def resolve(host: str) -> list[str]:
+        if host == "c.example.com":
+            raise DnsError(f"DNS has not answered for {host}")
+        return [ADDRESSES.get(host, host)]
+
+    monkeypatch.setattr("etcdpy.names.urls.PATIENCE_SECONDS", 0)
+    flags = ["--discovery-srv=example.com", "--initial-advertise-peer-urls=http://10.0.0.9:2380"]
+    with pytest.raises(DnsError, match=r"--initial-advertise-peer-urls is http://10\.0\.0\.9:2380.*c\.example\.com"):
+        parse(flags, {}, Machine(srv_records=lambda name: RECORDS * (name == PLAIN), resolve=resolve))
