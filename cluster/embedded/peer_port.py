@@ -16,6 +16,7 @@ from cluster.tls.contexts import HANDSHAKE_SECONDS, Tls
 from cluster.transport.handler import peer_handler
 from cluster.transport.transport import Transport
 from etcdpy.names.aio import patiently
+from etcdpy.names.spelling import host_of
 from etcdpy.names.urls import known_addresses
 
 CLOSE_SECONDS: Final = 1.0
@@ -51,7 +52,7 @@ class PeerPort:
         parts, tls = urlsplit(url), self.tls
         listener = await asyncio.get_running_loop().create_server(
             tls.guard(self._http) if tls else self._http,
-            await patiently(lambda: known_addresses(parts.hostname or "")),
+            await patiently(lambda: known_addresses(host_of(parts))),
             parts.port or 0,
             ssl=tls.listening if tls else None,
             ssl_handshake_timeout=HANDSHAKE_SECONDS if tls else None,

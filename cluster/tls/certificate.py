@@ -69,7 +69,7 @@ def host_names(certificate: Certificate) -> list[str]:
 def names_host(certificate: Certificate, host: str) -> bool:
     """Whether the certificate is valid for this address or host name."""
     names: Iterable[tuple[str, str]] = certificate.get("subjectAltName", ())
-    address = _address(host.strip("[]"))
+    address = _address(host.strip("[]").partition("%")[0])  # no certificate has the zone of a link-local address
     if address is not None:
         return any(kind == "IP Address" and _address(value) == address for kind, value in names)
     return any(kind == "DNS" and _matches(value, host) for kind, value in names)

@@ -22,7 +22,7 @@ from cluster.tls.certificate import Certificate, names_one_of
 from cluster.tls.contexts import Tls
 from etcdpy.names import aio
 from etcdpy.names.resolver import DnsError
-from etcdpy.names.spelling import normal_host
+from etcdpy.names.spelling import certified_host, host_of
 
 MAX_HEAD_BYTES = 16 << 10
 MAX_ANSWER_BYTES = 1 << 20
@@ -132,9 +132,9 @@ class Dialler:
             if is_tls and tls is None:
                 raise DialError("https peer URL, but no TLS configured")
             options: dict[str, Any] = {"limit": MAX_HEAD_BYTES}
-            host = parts.hostname or "localhost"
+            host = host_of(parts) or "localhost"
             if tls and is_tls:
-                options |= {"ssl": tls.dialling(), "server_hostname": normal_host(host)}
+                options |= {"ssl": tls.dialling(), "server_hostname": certified_host(host)}
             async with asyncio.timeout(OPEN_SECONDS):
                 if parts.scheme in ("unix", "unixs"):
                     path = unquote(parts.netloc + parts.path)

@@ -11,7 +11,7 @@ from math import inf
 from typing import Final
 from urllib.parse import urlsplit
 
-from etcdpy.names.spelling import normal_host
+from etcdpy.names.spelling import certified_host, host_of
 
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 UNIX_URL: Final = re.compile(r"(?P<scheme>unixs?):(?://(?P<path>[^\0]+)|(?P<short>(?!//|\d+$)[^\0]+))")
@@ -63,7 +63,7 @@ class Endpoint:
     def tls_names(self) -> tuple[str, ...]:
         """The member's certificate must have one of these. For a socket, etcd's clients expect the name of its file."""
         if not self.path:
-            return (normal_host(self.host),)
+            return (certified_host(self.host),)
         return (self.host, "localhost") if self.host != "localhost" else (self.host,)
 
     @property
@@ -110,7 +110,7 @@ def _parse(url: str) -> tuple[str, str, int]:
         parts = urlsplit(url)
         default_port = DEFAULT_PORTS[parts.scheme]
         if parts.hostname and "@" not in parts.netloc and parts.path in ("", "/"):
-            return f"{parts.scheme}://{parts.netloc}", parts.hostname, parts.port or default_port
+            return f"{parts.scheme}://{parts.netloc}", host_of(parts), parts.port or default_port
     except (ValueError, KeyError):
         pass
     raise ValueError(f"endpoint {url!r}: expected a URL such as https://127.0.0.1:2379")

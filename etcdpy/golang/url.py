@@ -50,7 +50,7 @@ class Url(NamedTuple):
     def __str__(self) -> str:
         if self.is_unix:
             return f"{self.scheme}://{quote_path(self.host, safe=_PLAIN_IN_PATH)}"
-        host = f"[{self.host}]" if ":" in self.host else self.host
+        host = f"[{self.host.replace('%', '%25')}]" if ":" in self.host else self.host
         return f"{self.scheme}://{host}:{self.port}"
 
 

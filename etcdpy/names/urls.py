@@ -18,7 +18,7 @@ from typing import Final, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 from etcdpy.names.resolver import DnsError, look_up
-from etcdpy.names.spelling import normal_host
+from etcdpy.names.spelling import host_of, normal_host
 
 T = TypeVar("T")
 Resolve = Callable[[str], Collection[str]]
@@ -157,7 +157,7 @@ def _split(url: str) -> Place:
     try:
         parts = urlsplit(url)
         if parts.scheme in ("http", "https") and parts.port:
-            return Place(parts.scheme, parts.hostname or "", parts.port)
+            return Place(parts.scheme, host_of(parts), parts.port)
     except ValueError:
         pass
     return Place(scheme, rest, None)

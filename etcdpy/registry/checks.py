@@ -20,6 +20,7 @@ from etcdpy.client.flow import Flow, Open, Stream, now
 from etcdpy.client.http import Answer, ConnectionFailed, Request
 from etcdpy.client.tls import make_context
 from etcdpy.names import staggered
+from etcdpy.names.spelling import host_of
 from etcdpy.registry.instance import Instance, with_port
 
 Check: TypeAlias = Callable[[float, Callable[[], bool]], None]
@@ -127,7 +128,7 @@ def _redirected(endpoint: Endpoint, url: str, location: str) -> tuple[Endpoint, 
     with contextlib.suppress(ValueError):
         new = urlsplit(urljoin(url, location))
         port = DEFAULT_PORTS.get(new.scheme) if new.port is None else new.port
-        if new.scheme in DEFAULT_PORTS and (new.hostname, port) == (endpoint.host, endpoint.port):
+        if new.scheme in DEFAULT_PORTS and (host_of(new), port) == (endpoint.host, endpoint.port):
             target = (new.path or "/") + (new.query and f"?{new.query}")
             return Endpoint(f"{new.scheme}://{endpoint.name}"), target
     raise CheckFailed(f"{url}: the redirect to {location[:200]} is not followed: it leaves this address and port")

@@ -2,11 +2,12 @@
 
 import ipaddress
 import signal
+import sys
 
 import pytest
 
 from tests.support.cluster import eventually
-from tests.support.named_hosts import DOMAIN, PEER_PORT, NamedCluster, NamedNetwork, why_impossible
+from tests.support.named_hosts import CLIENT_PORT, DOMAIN, PEER_PORT, NamedCluster, NamedNetwork, why_impossible
 from tests.support.v3 import call
 
 pytestmark = pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
@@ -104,6 +105,27 @@ def test_a_member_joins_although_its_ipv6_address_was_added_with_leading_zeros(n
         new.command += new.flags_among(cluster.members)
         cluster.start()
         assert {one["name"] for one in call(first, "cluster/member/list", {})["members"]} == {"m1", "m2"}
+
+
+def test_members_and_clients_use_link_local_addresses_with_their_zone(network):
+    with NamedCluster(network, 1, tls=True, ipv6=True, start=False) as cluster:
+        [first], new = cluster.members, cluster.add_member()
+        for member, address in ((first, "fe80::a"), (new, "fe80::b")):
+            member.host.execute("ip", "address", "add", f"{address}/64", "dev", "eth0", "nodad")
+            cluster.authority.issue(f"{member.name}-peer", (address,))
+            cluster.authority.issue(member.name, (address, member.host.fixed_address))
+            member.peer_url = f"https://[{address}%25eth0]:{PEER_PORT}"
+            member.client_url = f"https://[{address}%25eth0]:{CLIENT_PORT}"
+        first.command += first.flags_among([first])
+        first.start()
+        first.wait_until_healthy()
+        listed = call(first, "cluster/member/add", {"peerURLs": [new.peer_url]})["members"]
+        assert {url for member in listed for url in member["peerURLs"]} == {first.peer_url, new.peer_url}
+        new.command += new.flags_among(cluster.members)
+        cluster.start()
+        put = "import sys, etcdpy.client as etcd; etcd.Client(sys.argv[1], ca=sys.argv[2]).set('a', '1')"
+        new.host.execute(sys.executable, "-c", put, first.client_url, str(cluster.ca))
+        assert new.get("/a", quorum="true").node["value"] == "1"
 
 
 def test_peers_use_the_last_good_addresses_while_dns_fails_or_is_silent(network):

@@ -26,7 +26,15 @@ CERTIFICATE = {
 
 @pytest.mark.parametrize(
     "host",
-    ["infra1.example", "INFRA1.EXAMPLE", "infra1.example.", "a.cluster.example", "10.0.0.1", "2001:db8::1"],
+    [
+        "infra1.example",
+        "INFRA1.EXAMPLE",
+        "infra1.example.",
+        "a.cluster.example",
+        "10.0.0.1",
+        "2001:db8::1",
+        "2001:db8::1%eth0",
+    ],
 )
 def test_hosts_for_which_a_certificate_is_valid(host: str) -> None:
     assert names_host(CERTIFICATE, host)

@@ -17,6 +17,7 @@ ADDRESSES = {"a": ["2001:db8::1", "10.0.0.1"], "alias": ["10.0.0.1"], "b": ["10.
     [
         ("http://[2001:0DB8:0000::0001]:1", "http://[2001:db8::1]:1", True),
         ("http://[::ffff:10.0.0.1]:1", "http://10.0.0.1:01", True),
+        ("http://[fe80::01%25eth0]:1", "http://[fe80::1%eth0]:1", True),
         ("https://Infra1.Example.com.:1", "https://infra1.example.com:1", True),
         ("http://a:1,http://b:2", "http://b:2,http://a:1", True),
         ("unix://a:1", "unix://a:1", True),
