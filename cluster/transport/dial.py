@@ -83,6 +83,11 @@ class Dialler:
         """Whether a peer must show a certificate."""
         return self._tls is not None and self._tls.config.verify_clients
 
+    def at(self, address: str) -> Dialler:
+        """A dialler that connects to this address instead of a URL's host. TLS still verifies that host."""
+        connect = self._connect
+        return Dialler(self._tls, lambda _, port, **options: connect(address, port, **options))
+
     def identifies(self, certificate: Certificate, urls: Iterable[str], remote: str) -> bool:
         """Whether a caller from `remote` with this verified certificate may be the member with these URLs."""
         return self._tls.identifies(certificate, urls, remote) if self._tls else names_one_of(certificate, urls)

@@ -75,6 +75,9 @@ class Peer:
         self.outbound = Outbound(member_id, stats, on_unreachable)
         self._identity = identity
         self._dialler = dialler
+        self.route = dialler
+        """The dialler that has opened the latest connection. Snapshots take the same way."""
+        self._caller_address = ""
         self._random = random
         self._on_unreachable = on_unreachable
         self._on_refused = on_refused
@@ -86,6 +89,10 @@ class Peer:
     def urls(self) -> tuple[str, ...]:
         """The URLs in the membership, and then those to which the member may have moved."""
         return (*self._known_urls, *self._stated_urls)
+
+    def has_called(self, address: str) -> None:
+        """The member has passed the checks of a caller, from this address."""
+        self._caller_address = address
 
     def called_from(self, urls: Sequence[str]) -> None:
         """The member states these URLs. If it has moved, it needs our messages there to change its URLs in the
@@ -132,17 +139,27 @@ class Peer:
                 return await self._hold(connection, url)
         return 0.0
 
-    async def _dial(self, url: str) -> Connection | None:
+    async def _open(self, url: str, dialler: Dialler) -> Connection | None:
+        """None if the two data directories don't belong together. Raises DialError, TimeoutError."""
         headers = {
             "Connection": "Upgrade",
             "Upgrade": UPGRADE,
             **request_headers(self._identity, self.member_id),
             **(as_header(self._data_check.introduce(self.member_id)) if self._data_check else {}),
         }
+        async with asyncio.timeout(HANDSHAKE_SECONDS):
+            connection, response = await dialler.exchange_heads(url, "GET", STREAM_PATH, headers, expect=101)
+        if not await self._meet(connection, from_headers(response), url):
+            return None
+        self.route = dialler
+        return connection
+
+    async def _dial(self, url: str) -> Connection | None:
+        lacks_dns = False
         try:
-            async with asyncio.timeout(HANDSHAKE_SECONDS):
-                connection, response = await self._dialler.exchange_heads(url, "GET", STREAM_PATH, headers, expect=101)
+            return await self._open(url, self._dialler)
         except DialError as error:
+            lacks_dns = error.is_dns
             reason = IS_ETCD if error.status in ETCDS_STATUSES else str(error)
             self._warn_once(url, error.status, reason, is_dns=error.is_dns)
             if error.status in (GONE, MISMATCH):
@@ -151,9 +168,17 @@ class Peer:
                 self._on_refused(error.status)
         except TimeoutError:
             self._warn_once(url, 0, "no answer in time")
-        else:
-            if await self._meet(connection, from_headers(response), url):
-                return connection
+        return await self._call_back(url) if lacks_dns and self._caller_address else None
+
+    async def _call_back(self, url: str) -> Connection | None:
+        """Kubernetes may publish a pod's name only when the pod is ready, and for that the member needs our messages.
+        So while DNS fails, we try the address from which it has called. Behind NAT or a proxy, somebody else may be
+        there, so a refusal says nothing about our membership."""
+        address = self._caller_address
+        try:
+            return await self._open(url, self._dialler.at(address))
+        except (DialError, TimeoutError) as error:
+            self._warn_once(url, 0, f"at {address}, from which it has called: {describe(error)}")
         return None
 
     async def _meet(self, connection: Connection, theirs: Introduction | None, url: str) -> bool:

@@ -177,7 +177,7 @@ class Transport:
         peer = self._peers.get(message.to)
         if peer is None or message.to in self._sending:
             return
-        task = loop.create_task(send_snapshot(message, peer.urls, self.identity, self._snapshots, self._dialler))
+        task = loop.create_task(send_snapshot(message, peer.urls, self.identity, self._snapshots, peer.route))
         self._sending[message.to] = task
         task.add_done_callback(lambda task: self._end_snapshot(message.to, task))
 
@@ -239,6 +239,7 @@ class Transport:
             return Refusal(403, "certificate is not valid for the member's host")
         if self.data_check is not None and not self.data_check.accepts(member_id, theirs):
             return Refusal(CONFLICT, "the data directories don't belong together")
+        known.has_called(remote)
         if stated:
             known.called_from(stated)
         return member_id

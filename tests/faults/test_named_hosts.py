@@ -148,6 +148,34 @@ def test_peers_follow_a_name_to_its_new_address(network):
         call(moved, "kv/put", {"key": "a"})
 
 
+def test_a_member_gets_ready_at_a_new_address_before_dns_has_its_name(network):
+    """A headless service of Kubernetes publishes a pod's name only when it is ready. A new member needs a snapshot."""
+    with NamedCluster(network, 1, tls=True) as cluster:
+        [first], pod = cluster.members, cluster.add_member()
+        network.dns.remove(pod.host.name)
+        call(first, "cluster/member/add", {"peerURLs": [pod.peer_url]})
+        cluster.start()
+        pod.kill()
+        pod.host.move(publish=False)
+        cluster.start()
+        call(pod, "kv/put", {"key": "a"})
+        assert "DNS" in "".join(warnings_about(first, pod))
+
+
+def test_tls_verifies_the_name_at_the_address_from_which_a_peer_has_called(network):
+    with NamedCluster(network, 2, tls=True, start=False) as cluster:
+        m1, m2 = cluster.members
+        own, other = (cluster.authority.issue(name, (name,)) for name in (m2.host.name, f"other.{DOMAIN}"))
+        m2.command += [f"--peer-cert-file={other.cert_file}", f"--peer-key-file={other.key_file}"]
+        m2.command += [f"--peer-client-cert-file={own.cert_file}", f"--peer-client-key-file={own.key_file}"]
+        network.dns.remove(m2.host.name)
+        m1.start()
+        m2.start()
+        [line] = eventually(lambda: [line for line in warnings_about(m1, m2) if m2.host.address in line], "call back")
+        assert "certificate" in line
+        assert "peer connected" not in m1.log_text
+
+
 def test_tls_verifies_the_name_when_dns_gives_the_address_of_another_member(network):
     with NamedCluster(network, 2, tls=True, start=False) as cluster:
         m1, m2 = cluster.members
