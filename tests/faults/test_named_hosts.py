@@ -104,7 +104,10 @@ def test_a_member_joins_although_its_ipv6_address_was_added_with_leading_zeros(n
         new.peer_url = f"http://[{address.compressed}]:{PEER_PORT}"
         new.command += new.flags_among(cluster.members)
         cluster.start()
-        assert {one["name"] for one in call(first, "cluster/member/list", {})["members"]} == {"m1", "m2"}
+        eventually(
+            lambda: {one.get("name") for one in call(first, "cluster/member/list", {})["members"]} == {"m1", "m2"},
+            "both names in the list of members",
+        )
 
 
 def test_members_and_clients_use_link_local_addresses_with_their_zone(network):
