@@ -28,7 +28,10 @@ SIGNATURE_CHARACTERS: Final = 43
 SECRET_BYTES: Final = 32
 
 REMEMBERED_NS: Final = 10_000_000_000
-"""Without a TTL, a member remembers a verified token this long after its last use, or up to twice as long."""
+"""A member remembers a verified token this long after its last use, or up to twice as long."""
+EARLY_USE_DIVISOR: Final = 1000
+"""A use within this fraction of the TTL after the login is forgotten with the token, and the login counts instead.
+Clients that log in for each call would otherwise fill the memory if the TTL is long."""
 
 JWT_VERSION: Final = Version(0, 4)
 
@@ -85,6 +88,9 @@ class Tokens:
         self._sessions: dict[str, _Session] = {}
         self._older: dict[str, _Session] = {}  # those that were last used before the present period
         self._period_ends_ns = 0
+        self._uses: dict[str, int] = {}  # the time of the last use, which must be known for a whole TTL
+        self._older_uses: dict[str, int] = {}
+        self._uses_end_ns = 0
         self._signer = signer
         self._cluster_version = cluster_version
         self._claims: dict[str, Claims] = {}  # of the JWTs that were used in the present period
@@ -104,7 +110,10 @@ class Tokens:
         token, now_ns = token.removeprefix(_PREFIX), self._now_ns()
         if now_ns >= self._period_ends_ns:
             self._older, self._sessions, self._claims = self._sessions, {}, {}
-            self._period_ends_ns = now_ns + (self._ttl_ns or REMEMBERED_NS)
+            self._period_ends_ns = now_ns + REMEMBERED_NS
+            if now_ns >= self._uses_end_ns:
+                self._older_uses, self._uses = self._uses, {}
+                self._uses_end_ns = now_ns + (self._ttl_ns or 0)
         if self._signer is not None:
             try:
                 return self._caller_of_jwt(self._signer, token)
@@ -114,12 +123,14 @@ class Tokens:
         session = self._sessions.get(token) or self._older.get(token)
         if session is None or session.caller.auth_revision != state.revision or session.secret is not state.secret:
             name, issued_ns = _verified(state, token)
-            used_ns = issued_ns if session is None else session.used_ns
+            used_ns = session.used_ns if session else self._uses.get(token) or self._older_uses.get(token, issued_ns)
             session = _Session(Caller(name, state.revision), state.secret, issued_ns, used_ns)
         if state.secret_number and self._has_ended(session, now_ns):
             raise RequestError(INVALID_TOKEN)
         session.used_ns = now_ns
         self._sessions[token] = session
+        if self._ttl_ns is not None and now_ns - session.issued_ns > self._ttl_ns // EARLY_USE_DIVISOR:
+            self._uses[token] = now_ns
         return session.caller
 
     def _is_upgrading(self) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 import re
+import tracemalloc
 from base64 import urlsafe_b64encode
 from typing import Any
 
@@ -84,6 +85,28 @@ def test_a_token_ends_for_good_when_it_was_not_used_for_its_ttl() -> None:
     assert not member.accepts(unused)
     assert not any(member.accepts(used, after) for after in (11, 0, 1, 100))
     assert member.accepts(member.tokens.issue("bob"))
+
+
+def test_logins_for_single_calls_take_no_lasting_memory_under_a_long_ttl() -> None:
+    member = Member(ttl=315_360_000)
+    first = member.tokens.issue("bob")
+    assert member.accepts(first)
+    tracemalloc.start()
+    try:
+        assert all(member.accepts(member.tokens.issue("bob"), after=1) for _ in range(2000))
+        kept, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert kept < 100_000
+    assert member.accepts(first)
+
+
+def test_a_use_counts_for_the_whole_ttl_while_other_tokens_come_and_go() -> None:
+    member = Member(ttl=300)
+    token = member.tokens.issue("bob")
+    for pause, is_valid in ((290, True), (290, True), (290, True), (310, False)):
+        assert all(member.accepts(member.tokens.issue("bob"), after=10) for _ in range(pause // 10))
+        assert member.accepts(token) == is_valid
 
 
 def test_a_member_that_has_seen_no_use_of_a_token_counts_from_the_login() -> None:
