@@ -2,11 +2,12 @@
 
 import ipaddress
 import signal
+import sys
 
 import pytest
 
 from tests.support.cluster import eventually
-from tests.support.named_hosts import DOMAIN, PEER_PORT, NamedCluster, NamedNetwork, why_impossible
+from tests.support.named_hosts import CLIENT_PORT, DOMAIN, PEER_PORT, NamedCluster, NamedNetwork, why_impossible
 from tests.support.v3 import call
 
 pytestmark = pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
@@ -103,7 +104,31 @@ def test_a_member_joins_although_its_ipv6_address_was_added_with_leading_zeros(n
         new.peer_url = f"http://[{address.compressed}]:{PEER_PORT}"
         new.command += new.flags_among(cluster.members)
         cluster.start()
-        assert {one["name"] for one in call(first, "cluster/member/list", {})["members"]} == {"m1", "m2"}
+        eventually(
+            lambda: {one.get("name") for one in call(first, "cluster/member/list", {})["members"]} == {"m1", "m2"},
+            "both names in the list of members",
+        )
+
+
+def test_members_and_clients_use_link_local_addresses_with_their_zone(network):
+    with NamedCluster(network, 1, tls=True, ipv6=True, start=False) as cluster:
+        [first], new = cluster.members, cluster.add_member()
+        for member, address in ((first, "fe80::a"), (new, "fe80::b")):
+            member.host.execute("ip", "address", "add", f"{address}/64", "dev", "eth0", "nodad")
+            cluster.authority.issue(f"{member.name}-peer", (address,))
+            cluster.authority.issue(member.name, (address, member.host.fixed_address))
+            member.peer_url = f"https://[{address}%25eth0]:{PEER_PORT}"
+            member.client_url = f"https://[{address}%25eth0]:{CLIENT_PORT}"
+        first.command += first.flags_among([first])
+        first.start()
+        first.wait_until_healthy()
+        listed = call(first, "cluster/member/add", {"peerURLs": [new.peer_url]})["members"]
+        assert {url for member in listed for url in member["peerURLs"]} == {first.peer_url, new.peer_url}
+        new.command += new.flags_among(cluster.members)
+        cluster.start()
+        put = "import sys, etcdpy.client as etcd; etcd.Client(sys.argv[1], ca=sys.argv[2]).set('a', '1')"
+        new.host.execute(sys.executable, "-c", put, first.client_url, str(cluster.ca))
+        assert new.get("/a", quorum="true").node["value"] == "1"
 
 
 def test_peers_use_the_last_good_addresses_while_dns_fails_or_is_silent(network):
@@ -124,6 +149,34 @@ def test_peers_follow_a_name_to_its_new_address(network):
         other.kill()  # so the quorum needs the moved member
         moved.wait_until_healthy()
         call(moved, "kv/put", {"key": "a"})
+
+
+def test_a_member_gets_ready_at_a_new_address_before_dns_has_its_name(network):
+    """A headless service of Kubernetes publishes a pod's name only when it is ready. A new member needs a snapshot."""
+    with NamedCluster(network, 1, tls=True) as cluster:
+        [first], pod = cluster.members, cluster.add_member()
+        network.dns.remove(pod.host.name)
+        call(first, "cluster/member/add", {"peerURLs": [pod.peer_url]})
+        cluster.start()
+        pod.kill()
+        pod.host.move(publish=False)
+        cluster.start()
+        call(pod, "kv/put", {"key": "a"})
+        assert "DNS" in "".join(warnings_about(first, pod))
+
+
+def test_tls_verifies_the_name_at_the_address_from_which_a_peer_has_called(network):
+    with NamedCluster(network, 2, tls=True, start=False) as cluster:
+        m1, m2 = cluster.members
+        own, other = (cluster.authority.issue(name, (name,)) for name in (m2.host.name, f"other.{DOMAIN}"))
+        m2.command += [f"--peer-cert-file={other.cert_file}", f"--peer-key-file={other.key_file}"]
+        m2.command += [f"--peer-client-cert-file={own.cert_file}", f"--peer-client-key-file={own.key_file}"]
+        network.dns.remove(m2.host.name)
+        m1.start()
+        m2.start()
+        [line] = eventually(lambda: [line for line in warnings_about(m1, m2) if m2.host.address in line], "call back")
+        assert "certificate" in line
+        assert "peer connected" not in m1.log_text
 
 
 def test_tls_verifies_the_name_when_dns_gives_the_address_of_another_member(network):
