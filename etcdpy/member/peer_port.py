@@ -59,7 +59,7 @@ class PeerPort:
             self.raft,
             loop=asyncio.get_running_loop(),
             logger=_aiohttp_log,
-            access_log=None,
+            access_log=None,  # type: ignore[arg-type]  # documented, but not in the annotation
             auto_decompress=False,
             lingering_time=LINGER_SECONDS,
         )
