@@ -58,7 +58,7 @@ def test_called_as_etcdctl_the_checkout_does_not_count() -> None:
 
 def test_in_another_directory_it_is_the_usual_cluster_of_etcd(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir("pki")
-    assert target() == Target(("http://127.0.0.1:2379", "http://127.0.0.1:4001"), password="")
+    assert target() == Target(("http://127.0.0.1:2379", "http://127.0.0.1:4001"), password="", dns_seconds=5.0)
 
 
 def test_as_in_etcdctl_newer_names_have_priority_over_older_ones() -> None:
