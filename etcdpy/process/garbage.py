@@ -16,7 +16,6 @@ and reaches 125 MB although its store has not grown:
 
 from __future__ import annotations
 
-import ctypes
 import gc
 import itertools
 import logging
@@ -25,6 +24,8 @@ import resource
 import sys
 from collections.abc import Callable
 from typing import Final
+
+from etcdpy.process.free_memory import FreeMemory, trim
 
 log = logging.getLogger(__name__)
 
@@ -40,7 +41,6 @@ MUCH_GARBAGE: Final = 1000
 """In objects. Less doesn't explain the growth, unless the process shrinks by freeing it."""
 
 _YOUNG, _MIDDLE, _NEVER = 1_000, 10, 1 << 30
-_LIBC: Final = ctypes.CDLL(None)
 
 
 class GarbageCollection:
@@ -53,6 +53,7 @@ class GarbageCollection:
         self._generations = itertools.cycle((0, 0, 0, 0, 1))
         self._limit = 0.0  # for the bytes that the data doesn't explain
         self._rests_until = 0.0
+        self._free_memory = FreeMemory(monotonic)
         self._has_tried_quickly = False
         gc.collect()
         self.exclude_present_objects()
@@ -68,6 +69,7 @@ class GarbageCollection:
     def check(self) -> None:
         self._collect_young_objects()
         self._most_data_bytes = max(self._most_data_bytes, self._data_bytes())
+        self._free_memory.check(self._unexplained_bytes)
         begun = self._monotonic()
         if begun < self._rests_until:
             return
@@ -110,10 +112,9 @@ class GarbageCollection:
 
 
 def _collect() -> int:
-    """Returns the number of garbage objects. By itself, glibc returns only the top of its heap to the kernel."""
+    """Returns the number of garbage objects."""
     found = gc.collect()
-    if trim := getattr(_LIBC, "malloc_trim", None):
-        trim(ctypes.c_size_t(0))
+    trim()
     return found
 
 
