@@ -236,7 +236,9 @@ async def test_keepalive_closes_only_a_connection_that_does_not_respond(toy):
 @with_toy()
 async def test_the_stop_finishes_open_calls_and_ends_streams(toy):
     client, idle = await toy.connect(), await toy.connect()
-    slow, endless = client.open("/hold", message(b"")), client.open("/chat", is_last=False)
+    slow = client.open("/hold", message(b""))
+    await until(lambda: toy.held)  # if it had to wait for its turn, the stream would overtake it
+    endless = client.open("/chat", is_last=False)
     await until(lambda: len(toy.held) == 2 and idle.payloads(SETTINGS))
     stop = asyncio.create_task(toy.stop())
     on_its_way = client.open("/echo", message(b"late"))
