@@ -67,9 +67,9 @@ def test_ten_thousand_reads_at_once(kind, three):
 
 
 def test_twenty_watches_share_one_backoff(any_client, three, monkeypatch):
-    def attempt(endpoint, *_):
+    def attempt(*_, **__):
         attempts.append(time.monotonic())
-        return []
+        raise ConnectionRefusedError
 
     attempts = []
     with ThreadPoolExecutor(20) as pool, ExitStack() as stack, Relay(three.endpoints[0]) as relay:
@@ -77,8 +77,8 @@ def test_twenty_watches_share_one_backoff(any_client, three, monkeypatch):
         watches = [stack.enter_context(etcd.watch("/outage")) for _ in range(20)]
         changes = [pool.submit(next, watch) for watch in watches]
         eventually(lambda: all(watch._watching.stream for watch in watches), "streams")
-        for module in ("sockets", "aio.sockets"):
-            monkeypatch.setattr(f"etcdpy.client.{module}.addresses", attempt)
+        for module in ("staggered", "aio"):
+            monkeypatch.setattr(f"etcdpy.names.{module}.look_up", attempt)
         relay.cut()
         eventually(lambda: attempts and attempts[-1] - attempts[0] > 1, "second of attempts")
         assert len(attempts) < 30
