@@ -45,6 +45,8 @@ class SilentConnections:
     def close_all(self) -> None:
         """Also those that are added later: the event loop may have accepted them already."""
         self._has_ended = True
+        if self._timer is not None:
+            self._timer.cancel()
         while self._waiting:
             self.close_oldest()
 
