@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Hashable, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from cluster.errors import LeaderChanged, RequestTimeout, Stopped, TooManyRequests
@@ -214,33 +215,26 @@ class Renewals:
         """The log has renewals without their users. So these are checked here, on a state that is current."""
         if not all(type(id) is int for _, id in request):
             raise TypeError("the id of a lease must be a number")
-        node, as_leader = self._node, self._node.can_call
-
-        def execute(failure: Exception | None) -> None:
-            revision = self._store.revision
-            refusals = [_row(failure) if failure else self._refusal(login, id) for login, id in request]
-            ids = list({id: None for (_, id), refusal in zip(request, refusals, strict=True) if refusal is None})
-
-            def finish(result: Any) -> None:
-                if as_leader and isinstance(result, (LeaderChanged, Stopped)):
-                    respond(None)
-                    return
-                found = dict(
-                    zip(ids, [_row(result)] * len(ids) if isinstance(result, Exception) else result, strict=True)
-                )
-                respond([revision, [refusal or found[id] for (_, id), refusal in zip(request, refusals, strict=True)]])
-
-            if not ids:
-                finish(failure or [])
-            elif as_leader:
-                node.propose_as_leader(LeaseRenew(ids), finish)
-            else:
-                node.propose(LeaseRenew(ids), finish, self)
-
+        as_leader = self._node.can_call
+        execute = partial(self._execute, request, respond, as_leader)  # compiled, a closure would be a reference cycle
         if as_leader:
-            node.as_leader(execute)
+            self._node.as_leader(execute)
         else:
-            node.read_index(execute)
+            self._node.read_index(execute)
+
+    def _execute(
+        self, request: Sequence[Any], respond: Callable[[Any], None], as_leader: bool, failure: Exception | None
+    ) -> None:
+        revision = self._store.revision
+        refusals = [_row(failure) if failure else self._refusal(login, id) for login, id in request]
+        ids = list({id: None for (_, id), refusal in zip(request, refusals, strict=True) if refusal is None})
+        finish = partial(_respond, request, respond, as_leader, revision, refusals, ids)
+        if not ids:
+            finish(failure or [])
+        elif as_leader:
+            self._node.propose_as_leader(LeaseRenew(ids), finish)
+        else:
+            self._node.propose(LeaseRenew(ids), finish, self)
 
     def _refusal(self, login: Any, id: int) -> tuple[int, str] | None:
         try:
@@ -248,6 +242,22 @@ class Renewals:
         except RequestError as refusal:
             return _row(refusal)
         return None
+
+
+def _respond(
+    request: Sequence[Any],
+    respond: Callable[[Any], None],
+    as_leader: bool,
+    revision: int,
+    refusals: list[Any],
+    ids: list[Any],
+    result: Any,
+) -> None:
+    if as_leader and isinstance(result, (LeaderChanged, Stopped)):
+        respond(None)
+        return
+    found = dict(zip(ids, [_row(result)] * len(ids) if isinstance(result, Exception) else result, strict=True))
+    respond([revision, [refusal or found[id] for (_, id), refusal in zip(request, refusals, strict=True)]])
 
 
 def _row(failure: Exception) -> tuple[int, str]:
