@@ -25,6 +25,7 @@ from etcdpy.http.app import App
 from etcdpy.process.record import REFUSALS
 from etcdpy.protocol import methods as rpc
 from etcdpy.protocol.methods import METHODS, Who
+from etcdpy.v3.grpc import codec
 from tests.support import https_cluster
 from tests.support.certificates import Authority
 from tests.support.in_process import Cluster
@@ -135,6 +136,8 @@ def members(tmp_path_factory):
         ):  # pytest would keep the records of the log, with their exceptions
             patch.setattr(logging.getLogger(package), "propagate", False)
             patch.setattr(logging.getLogger(package), "handlers", [logging.StreamHandler(sys.__stderr__)])
+        for method in METHODS:  # the package `protobuf` builds each class once, at its first use
+            codec.class_of(method.request), codec.class_of(method.response)
         with members.running():
             client = Client(members, Grpc)
             assert client.call(rpc.LEASE_GRANT, {"ID": 1, "TTL": 3600})
