@@ -22,6 +22,8 @@ SHORT_LIVED = (Record, Work, Job, asyncio.Task, uvloop.loop.UVBaseTransport, ssl
 
 SECONDS = 15.0
 MAX_PRINTED = 8
+ONE_CLASS = Counter(["Descriptor -> MessageMeta (DESCRIPTOR)"])
+"""A single dropped class of the package `protobuf` is tolerated. One for each call would make several."""
 
 
 @contextlib.contextmanager
@@ -55,7 +57,7 @@ class Census:
         kept = {type(one): one for one in _short_lived() if type(one) in grown and id(one) not in self._known}
         holders = [f"{grown[kind]} more, such as {_holders_of(kept[kind])}" for kind in list(kept)[:MAX_PRINTED]]
         kept.clear()
-        cycles = _collect_cycles()
+        cycles = _collect_cycles() - ONE_CLASS
         assert not cycles, "garbage:\n" + "\n".join(
             f"{count} times: {cycle}" for cycle, count in cycles.most_common(30)
         )
