@@ -130,9 +130,9 @@ V3_EDITS = [
     Edit(
         "v3_renewals_are_confirmed_early",
         "a leader confirms a renewal before it is committed, so a deposed one does, too (etcd 15247)",
-        "etcdpy.v3.renewals:Renewals._serve",
-        "node.propose_as_leader(LeaseRenew(ids), finish)",
-        "node.propose_as_leader(LeaseRenew(ids), bool); finish([1] * len(ids))",
+        "etcdpy.v3.renewals:Renewals._execute",
+        "self._node.propose_as_leader(LeaseRenew(ids), finish)",
+        "self._node.propose_as_leader(LeaseRenew(ids), bool); finish([1] * len(ids))",
     ),
     Edit(
         "v3_expiry_asks_no_follower",
