@@ -30,6 +30,10 @@ from etcdpy.v3.rpc.call import Call, LastingLogin
 from etcdpy.v3.service import Service, as_request_error, result_of
 
 ADMITTED_SINCE: Final = Version(0, 3)
+NEVER_OLD: Final = 1 << 60
+"""The revision of users and roles in a write whose user a certificate names. A change that overtakes a write in the log
+may have revoked its token, so the write is refused, and the client logs in again. But no change revokes a certificate,
+and its client would fail for as long as somebody adds users. The permissions are checked in either case."""
 
 _ADMITTED: Final = int(Op.ADMITTED)
 _ON_BEHALF: Final = int(Op.ON_BEHALF)
@@ -99,8 +103,8 @@ class Access:
             if self.policy.guards(V3_API) and self.shuts_out(call):
                 raise RequestError(ONLY_V2_ROOT)
             return None
-        if call.token is None and call.common_name and not call.is_gateway:
-            caller: Caller | None = Caller(call.common_name, self._auth.revision)
+        if name := _certified_name(call):
+            caller: Caller | None = Caller(name, self._auth.revision)
         elif call.login is not None:
             caller = self._lasting_caller(call.token, call.login)
         else:
@@ -140,6 +144,8 @@ class Access:
         of version 0.2 don't know it: while the cluster has some, this member first catches up, and decides itself.
         """
         caller = self.caller(call)
+        if caller is not None and _certified_name(call):
+            caller = Caller(caller.user, NEVER_OLD)
         full: Command = command if caller is None else from_row(OnBehalf, (caller, command, _ON_BEHALF))
         work = call.work
         if self._has_admitted or self._knows_admitted():
@@ -192,6 +198,10 @@ class Access:
             self._auth.check_administrator(caller)
         elif caller is None and self._auth.enabled:
             raise RequestError(EMPTY_USER)
+
+
+def _certified_name(call: Call) -> str | None:
+    return call.common_name if call.token is None and not call.is_gateway else None
 
 
 def credentials_of(call: Call) -> Credentials:

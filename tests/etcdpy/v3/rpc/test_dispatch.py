@@ -19,7 +19,7 @@ from etcdpy.protocol import methods
 from etcdpy.protocol.freshness import LINEARIZABLE
 from etcdpy.protocol.methods import METHODS, Who
 from etcdpy.quota import Quota
-from etcdpy.v3.commands import Compare, Put, Range, Txn, UserChangePassword, UserRevokeRole
+from etcdpy.v3.commands import Caller, Compare, OnBehalf, Put, Range, RoleAdd, Txn, UserChangePassword, UserRevokeRole
 from etcdpy.v3.errors import RequestError
 from etcdpy.v3.rpc.call import Call
 from etcdpy.v3.v3_api import V3Api
@@ -182,6 +182,27 @@ def test_reads_of_several_keys_that_arrive_together_are_spread_over_iterations_o
         assert {one.records[0].key for one in ranges} == {b"a"}
 
     run(scenario, GRPC)
+
+
+def test_a_write_with_a_certificate_is_judged_by_the_permissions_at_its_place_in_the_log():
+    async def scenario(api):
+        root, _ = await enable_users(api)
+        await result(api, "auth/user/grant", {"user": "ann", "role": "root"}, root)
+        dispatch, propose = api_of(api.node).dispatch, api.node.propose
+
+        async def put_behind(changes):
+            def overtaken(*arguments):
+                propose(OnBehalf(Caller("root", api.node.state.v3.auth.revision), next(changes)), bool)
+                return propose(*arguments)
+
+            api.node.propose = overtaken
+            return await awaited(lambda done: dispatch.kv(methods.PUT, Put(b"a"), False, Call(None, "ann"), done))
+
+        assert (await put_behind(RoleAdd(f"role-{number}") for number in itertools.count())).revision == 2
+        with pytest.raises(RequestError, match="permission denied"):
+            await put_behind(iter([UserRevokeRole("ann", "root")]))
+
+    run(scenario, ALL[:1])
 
 
 def test_a_common_name_is_the_user_only_in_grpc_and_only_without_a_token():
