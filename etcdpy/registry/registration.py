@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack, ExitStack
 from dataclasses import replace
 from functools import partial
 from queue import Empty, SimpleQueue
-from typing import TYPE_CHECKING, Final, Generic, Self, TypeVar, cast
+from typing import TYPE_CHECKING, ClassVar, Final, Generic, Self, TypeVar, cast
 
 from etcdpy.client.aio.client import AsyncClient
 from etcdpy.client.blocking.client import Client
@@ -21,7 +21,7 @@ from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.errors import ClientClosed, InvalidRequest, NotADirectory, NotAFile, PermissionDenied
 from etcdpy.client.flow import Flow, now
 from etcdpy.client.session import Session
-from etcdpy.registry.addresses import own_address
+from etcdpy.registry.addresses import SLOW_DNS_SECONDS, own_address, own_address_async
 from etcdpy.registry.checks import make_check
 from etcdpy.registry.entry import REMOVE_SECONDS, Entry
 from etcdpy.registry.formats import Format, Formats, checked_part, default_prefix, entry_value, key_of
@@ -41,6 +41,9 @@ AnyClient = TypeVar("AnyClient", Client, AsyncClient)
 
 
 class _Registered(Generic[AnyClient]):
+    _DNS_SECONDS: ClassVar[float] = SLOW_DNS_SECONDS
+    """How long the constructor may wait for the members' names, which decide this host's address."""
+
     def __init__(
         self,
         etcd: AnyClient | v3.Client | v3.AsyncClient,
@@ -71,13 +74,13 @@ class _Registered(Generic[AnyClient]):
         `format` is a list, or names with commas: at most one of `json`, `registrator` and `skydns` for a v2 key, and
         `coredns` and `grpc` for v3 keys. With only these, `etcd` may be a client of either API. `domain` is for
         `coredns`."""
-        address = address or own_address(etcd.session)
+        self._given_address, self._given_id, self._given_host, self._given_check = address, id, host, check
         protocol = protocol or ("udp" if check == "udp" else "tcp")
         self._etcd: AnyClient = cast(AnyClient, etcd)  # without a v2 format, no flow of v2 runs on it
         self._described = Instance(
             checked_part("name", name),
-            checked_part("id", id or f"{host or address}:{name}:{port}{':udp' if protocol == 'udp' else ''}"),
-            address,
+            "",  # the id and the address come from `_place_at`
+            "",
             _port(port),
             _choice("protocol", protocol, ("tcp", "udp")),
             [*tags],
@@ -89,18 +92,25 @@ class _Registered(Generic[AnyClient]):
         self._format = formats.v2
         if self._format and not isinstance(etcd.session, Session):
             raise ValueError(f"format '{self._format}' needs a client of v2. Those for v3 are coredns and grpc.")
-        prefix = prefix or default_prefix(self._format)
-        self._key = key_of(prefix, name, self._described.id)
+        self._prefix = prefix or default_prefix(self._format)
         self._ttl = ttl
-        self._v3 = v3_settings(formats, prefix, domain, ttl)
-        self._check = make_check(check, self._described)
+        self._v3 = v3_settings(formats, self._prefix, domain, ttl)
         self._policy = Policy(interval, timeout, passes, failures, remove_after)
+        self._place_at(address or own_address(etcd.session, self._DNS_SECONDS))
         self._begin()
 
     @property
     def instance(self) -> Instance:
         """What is registered, with its present health."""
         return self._checking.instance or self._described
+
+    def _place_at(self, address: str) -> None:
+        """Sets all that depends on the address."""
+        one = self._described
+        id = f"{self._given_host or address}:{one.name}:{one.port}{':udp' if one.protocol == 'udp' else ''}"
+        self._described = replace(one, id=checked_part("id", self._given_id or id), address=address)
+        self._key = key_of(self._prefix, one.name, self._described.id)
+        self._check = make_check(self._given_check, self._described)
 
     def _begin(self) -> None:
         """For each block, there is a new entry. It belongs to the process that begins the block."""
@@ -202,7 +212,11 @@ class Registration(_Registered[Client]):
 class AsyncRegistration(_Registered[AsyncClient]):
     """`Registration` for asyncio: `async with AsyncRegistration(…)`. A task refreshes the entry."""
 
+    _DNS_SECONDS = 0.0  # `async with` waits instead, and so other tasks go on
+
     async def __aenter__(self) -> Self:
+        if not self._given_address:
+            self._place_at(await own_address_async(self._etcd.session))
         self._begin()
         async with AsyncExitStack() as stack:
             self._begin_v3(stack)

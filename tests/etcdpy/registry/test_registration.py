@@ -14,13 +14,14 @@ from typing import Any
 
 import pytest
 
-from etcdpy.client import Client, EtcdError, KeyNotFound, NotADirectory
+from etcdpy.client import AsyncClient, Client, EtcdError, KeyNotFound, NotADirectory
 from etcdpy.registry import AsyncRegistration, Registration, entry
 from etcdpy.registry.health import Policy
 from etcdpy.testing import Cluster
 from tests.etcdpy.registry.library import ADDRESS, Library, libraries, listening
 from tests.support.canned import Reply, canned
 from tests.support.cluster import eventually
+from tests.support.fake_dns import SILENT
 from tests.support.ports import free_port
 
 KEY = "/services/web/1"
@@ -269,5 +270,22 @@ def test_a_forked_child_of_an_asyncio_program_leaves_the_entry_too(
                 child.setattr(os, "getpid", lambda: 0)
                 await registration.__aexit__()
             assert value(etcd)
+
+    asyncio.run(scenario())
+
+
+def test_the_wait_for_dns_delays_no_other_task(etcd, member, fake_dns, monkeypatch):
+    fake_dns.answers = {"localhost": SILENT}
+    monkeypatch.setattr("etcdpy.registry.addresses._first_outside", lambda found: next(found, ""))
+    monkeypatch.setattr("etcdpy.registry.addresses._fallback", lambda: "10.0.0.9")
+
+    async def scenario():
+        asyncio.get_running_loop().call_soon(lambda: fake_dns.speak(localhost=["127.0.0.1"]))
+        async with (
+            AsyncClient(member.endpoints[0].replace("127.0.0.1", "localhost"), ca=member.ca) as client,
+            AsyncRegistration(client, "web", port=80, host="here") as registration,
+        ):
+            assert registration.instance.address == "127.0.0.1"
+            assert '"127.0.0.1"' in etcd.get("/services/web/here:web:80").value
 
     asyncio.run(scenario())
