@@ -31,6 +31,8 @@ BODY_SECONDS = 1.0
 """A simple request whose body takes longer gets a task, which has the limits for slow bodies."""
 MAX_SIMPLE_HEAD_BYTES: Final = 8 << 10
 MAX_BUFFERED_BYTES: Final = 128 << 10
+LINE_ENDS_AFTER_POST: Final = 4
+"""Old clients send an empty line after a POST. Go skips so many bytes of CR and LF there, and none anywhere else."""
 
 
 class Port:
@@ -74,6 +76,7 @@ class Connection:
         self._path = None if port.direct is None else DirectPath(port.direct, self.share)
         self._turn = Turn(self.share, self._take_turn)
         self._buffer = b""
+        self._line_ends = 0  # how many may still come before the next head
         self._head: Head | None = None  # an incomplete one
         self._request: RequestParser | None = None  # one whose body is incomplete
         self._task: asyncio.Task[None] | None = None
@@ -174,7 +177,7 @@ class Connection:
                     line_end = buffer.find(b"\r\n")
                     answer = self._path.find(buffer[:line_end], buffer[line_end:blank_line])
                     if answer is not None:
-                        return self._begin_simple(self._path, answer, int(buffer[line_end - 1] != 48), blank_line + 4)
+                        return self._begin_simple(self._path, answer, buffer[line_end - 1] - 48, blank_line + 4)
             return self._collect_head()
         except BadRequest as refusal:
             REFUSALS["protocol"] += 1
@@ -197,6 +200,7 @@ class Connection:
         self._buffer, self.framing = buffer[end:], port.keeping[version]
         if headers.closes or not (version or headers.keeps_alive):
             self._buffer, self.framing = b"", port.closing[version]
+        self._line_ends = LINE_ENDS_AFTER_POST if buffer[1] == 79 else 0  # no other simple method has this "O"
         self._begin()
         answer(body, path.credentials, self.work, self.reply)
         return True
@@ -208,6 +212,9 @@ class Connection:
     def _collect_head(self) -> bool:
         head = self._head
         if head is None:
+            if self._line_ends and self._buffer.startswith((b"\r", b"\n")):
+                self._buffer, self._line_ends = self._buffer[1:], self._line_ends - 1
+                return True
             head = self._head = Head()
             self._stop_timer()
         rest = head.add(self._buffer)
@@ -224,6 +231,7 @@ class Connection:
             return False
         self._request = None if request.is_complete else request
         self.framing = Framing(request.version, request.keeps_alive, request.method == "HEAD")
+        self._line_ends = LINE_ENDS_AFTER_POST if request.method == "POST" else 0
         self._begin()
         self._task = self._port.in_task(self, request)
         return True

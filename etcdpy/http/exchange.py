@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import suppress
 
 from multidict import CIMultiDict
 
@@ -11,7 +12,7 @@ from etcdpy.http.app import App
 from etcdpy.http.connection import Connection
 from etcdpy.http.incoming import Incoming
 from etcdpy.http.parser import RequestParser
-from etcdpy.http.request import BadRequest
+from etcdpy.http.request import BadRequest, BodyTooLarge
 from etcdpy.http.responses import Response
 from etcdpy.http.stream import LargeResponse, LongPoll, TaskStream
 from etcdpy.http.websocket import Upgrade
@@ -22,6 +23,10 @@ log = logging.getLogger(__name__)
 
 UNRESERVED_CHUNKED_BYTES = 64 << 10
 """Most chunked bodies are small. Only a larger one waits for the memory that the largest possible body needs."""
+MAX_UNREAD_BYTES = 256 << 10
+"""Go closes the connection rather than drop more of a body that nobody reads (net/http: maxPostHandlerReadBytes)."""
+DROP_SECONDS = 1.0
+"""A response waits at most so long for the end of a body that is dropped."""
 
 
 def start(app: App, connection: Connection, request: RequestParser) -> asyncio.Task[None]:
@@ -40,6 +45,7 @@ class Exchange(Incoming):
         self.can_upgrade = not request.has_body
         self._connection = connection
         self._has_begun = False  # the head of the response is written
+        self._is_too_large = False  # the handler wanted the body, but not so much
         self._waiting: list[asyncio.Future[None]] = []  # both sides of a websocket may wait
         connection.on_change, self.work.on_endless = self._wake, connection.limit_endless_response
 
@@ -48,8 +54,8 @@ class Exchange(Incoming):
         try:
             self.validate_head()
             answer, cors = await app.answer(self)
-            # A client that waits for `100 Continue` may send the body or not, so its next request has no known begin.
-            keep_alive = connection.framing.keep_alive and (connection.has_whole_body or not self.continue_is_due)
+            may_go_on = connection.has_whole_body or await self._outlasts_unread_body(answer)
+            keep_alive = may_go_on and connection.framing.keep_alive
             connection.framing = connection.framing._replace(cors=cors, keep_alive=keep_alive)
             if isinstance(answer, (Response, LargeResponse, LongPoll)):
                 connection.reply(answer)
@@ -91,6 +97,34 @@ class Exchange(Incoming):
         self._connection.finish()
 
     # The request
+
+    async def read(self, limit: int) -> bytes:
+        try:
+            return await super().read(limit)
+        except BodyTooLarge:
+            self._is_too_large = True
+            raise
+
+    async def _outlasts_unread_body(self, answer: object) -> bool:
+        """Whether the connection may go on. The response must say so, or the client would send its next request into a
+        closed connection. So chunks, whose size is unknown, are dropped first.
+
+        So is a body that is too large, which etcd reads to its end. If the response came earlier, nginx would close its
+        own client's connection without a warning."""
+        if self.continue_is_due or not self._connection.framing.keep_alive:
+            return False  # a client that waits for `100 Continue` may send the body or not
+        if self.content_length is not None and not self._is_too_large:
+            return self.content_length < MAX_UNREAD_BYTES
+        if not isinstance(answer, Response) or answer.close:
+            return False  # a stream is open already, and would leak if the task were cancelled here
+        dropped = 0
+        with suppress(TimeoutError, BadRequest, ConnectionError):
+            async with asyncio.timeout(DROP_SECONDS):
+                while self._is_too_large or dropped <= MAX_UNREAD_BYTES:
+                    if self._connection.has_whole_body:
+                        return True
+                    dropped += len(await self.next_piece())
+        return False
 
     async def make_room(self, size: int, limit: int) -> int:
         if not self.content_length and not size:

@@ -34,8 +34,6 @@ class Head:
         """Returns None while the head is incomplete. Otherwise `data` has the head, and the result is what follows it.
         Raises BadRequest."""
         data, seen = self.data, len(self.data)
-        if not seen:
-            piece = piece.lstrip(b"\r\n")  # some clients send an empty line after a body
         last_bytes = bytes(data[-2:])
         blank = _BLANK_LINE.search(last_bytes + piece)
         size = blank.end() - len(last_bytes) if blank else len(piece)

@@ -24,7 +24,7 @@ class BadRequest(Exception):
 
 
 class BodyTooLarge(Exception):
-    """The body is too large. It was not read completely, so the connection must be closed."""
+    """The body is too large. It was not read completely."""
 
 
 class Request(NamedTuple):

@@ -10,7 +10,7 @@ import binascii
 import hashlib
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple, Protocol
 
@@ -147,7 +147,7 @@ class Upgrade(NamedTuple):
         """The response with status 101. Raises BadRequest."""
         headers = self.request.headers
         key = headers.get("Sec-WebSocket-Key", "").encode("utf-8", "surrogateescape")
-        is_upgrade = "upgrade" in headers.get("Connection", "").lower()
+        is_upgrade = _lists(headers, "connection", "upgrade")
         if not (is_upgrade and headers.get("Sec-WebSocket-Version") in _VERSIONS and _is_key(key)):
             raise BadRequest(INVALID_HANDSHAKE)
         proof = base64.b64encode(hashlib.sha1(key + _KEY_SUFFIX, usedforsecurity=False).digest()).decode()
@@ -167,7 +167,15 @@ class Upgrade(NamedTuple):
 
 
 def wants_websocket(incoming: Incoming) -> bool:
-    return incoming.method == "GET" and incoming.headers.get("Upgrade", "").lower() == "websocket"
+    return (
+        incoming.method == "GET" and "Upgrade" in incoming.headers and _lists(incoming.headers, "upgrade", "websocket")
+    )
+
+
+def _lists(headers: Mapping[str, str], name: str, token: str) -> bool:
+    """A list may be spread over several lines, for example if a proxy adds its own."""
+    values = ",".join(value for key, value in headers.items() if key.lower() == name)
+    return token in [one.strip(" \t") for one in values.lower().split(",")]
 
 
 def _is_key(key: bytes) -> bool:

@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import random
+import re
 import socket
 
 import pytest
@@ -12,7 +13,7 @@ import pytest
 from tests.support.cluster import HOST, Cluster
 from tests.support.http1_proxies import proxy
 from tests.support.programs import program
-from tests.support.request_sequences import Write, cut, sequence
+from tests.support.request_sequences import LAST, UNREAD_BYTES, Write, cut, sequence
 
 from .servers import FLAGS
 
@@ -72,15 +73,17 @@ def members(api):
 
 
 def send(port, pieces):
-    """Returns when the server has closed the connection, or is silent."""
+    """Returns the responses when the server has closed the connection, or is silent."""
+    responses = b""
     with socket.create_connection((HOST, port), SILENT_SECONDS) as client:
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         with contextlib.suppress(ConnectionError):
             for piece in pieces:
                 client.sendall(piece)
         with contextlib.suppress(ConnectionError, TimeoutError):
-            while client.recv(1 << 16):
-                pass
+            while piece := client.recv(1 << 16):
+                responses += piece
+    return responses
 
 
 @pytest.mark.parametrize("way", ["direct", "haproxy", "nginx"])
@@ -92,7 +95,8 @@ def test_no_write_is_executed_that_etcd_does_not_see(api, members, way, tmp_path
         in_etcd = in_etcdpy = 0
         for seed in range(EXAMPLES):
             dice, prefix = random.Random(f"{way} {seed}"), f"/{way}-{seed}"
-            data = sequence(dice, lambda number, prefix=prefix: api.write(f"{prefix}/{number}"))
+            large = way == "direct"  # after an early response, a proxy keeps its client or not, by chance
+            data = sequence(dice, lambda number, prefix=prefix: api.write(f"{prefix}/{number}"), large)
             pieces = cut(dice, data, 4)
             for port in ports:
                 send(port, pieces)
@@ -101,3 +105,19 @@ def test_no_write_is_executed_that_etcd_does_not_see(api, members, way, tmp_path
                 assert found == [pair for pair in allowed if pair in found], f"seed {seed}: {data!r}"
             in_etcd, in_etcdpy = in_etcd + len(allowed), in_etcdpy + min(map(len, lanes))
     assert in_etcdpy > in_etcd / 2 > 0, "a server that executes nothing would pass, too"
+
+
+def test_empty_lines_and_unread_bodies_end_a_connection_where_they_do_in_etcd(api, members):
+    def request(method, target, content_type, body, is_chunked=False):
+        framing = b"Transfer-Encoding: chunked" if is_chunked else b"Content-Length: %d" % len(body)
+        head = b"%b %b HTTP/1.1\r\nHost: localhost\r\nContent-Type: %b\r\n" % (method, target, content_type)
+        return b"%b%b\r\n\r\n%b" % (head, framing, b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body) if is_chunked else body)
+
+    version = (b"GET", b"/version", b"text/plain")
+    writes = [request(*api.write("/lines")), request(b"POST", *api.write("/lines")[1:]), request(*version, b"")]
+    cases = [one + lines for one in writes for lines in (b"\r\n", b"\n\r\r\n", b"\r\n\r\n\n")]
+    cases += [request(*version, bytes(UNREAD_BYTES + more), chunks) for more in (-1, 0, 1) for chunks in (False, True)]
+    for case in cases:
+        responses = [send(member.port, [case + LAST]) for member in members]
+        expected, *lanes = [re.findall(rb"HTTP/1.1 \d|Connection: close", one) for one in responses]
+        assert lanes == [expected] * 2, (case[:150], len(case), case[-8:])

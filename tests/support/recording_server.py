@@ -8,6 +8,7 @@ from etcdpy.http.guard import Guard
 from etcdpy.http.linger import TOTAL_SECONDS
 from etcdpy.http.responses import Response
 from etcdpy.http.server import Server
+from tests.support.request_sequences import UNREAD_BYTES
 
 MAX_BODY_BYTES = 1 << 20
 READING = ("PUT", "POST")
@@ -17,12 +18,14 @@ READING = ("PUT", "POST")
 def executed_by_model(seen):
     """What `executed` must return for these results of `request_sequences.requests_of`."""
     found = []
-    for method, target, body, expects_continue in seen:
+    for method, target, body, expects_continue, is_chunked in seen:
         reads = method.decode() in READING
         if body is not None or not reads:
             found.append((method, target.partition(b"?")[2], body if reads else b""))
         if expects_continue and not reads and body != b"":
             break  # its client was never asked for the body, so it may leave it out
+        if not reads and len(body or b"") >= UNREAD_BYTES + is_chunked:
+            break  # Go drops one more byte of chunks than of a body with a length
     return found
 
 

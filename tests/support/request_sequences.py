@@ -58,7 +58,10 @@ ODD_ENDS = [
     *(b"0" * 17 + b"\r\n\r\n", b"0\r\nA: " + b"b" * 5000 + b"\r\n\r\n"),
 ]
 ODD_LINES = [b"%b %b HTTP/1.0", b"%b %b HTTP/1.2", b"%b %b HTTP/2.0", b"%b  %b HTTP/1.1", b"%b %b HTTP/1.1 ", b"%b %b"]
+EMPTY_LINES = [b"\r\n", b"\r\n", b"\n", b"\r", b"\r\n\r\n", b"\n\r\r\n", b"\r\n\r\n\n", b"\r\n" * 3]
 ODD_RATE = 0.04
+UNREAD_BYTES = 256 << 10
+"""Go's limit for a body that no handler reads."""
 
 
 class Write(NamedTuple):
@@ -70,9 +73,9 @@ class Write(NamedTuple):
     body: bytes
 
 
-def sequence(dice, write):
+def sequence(dice, write, large_bodies=False):
     """The bytes of one connection. `write(number)` gives a `Write`; the numbers rise. Some writes are hidden in the
-    body of a request whose handler doesn't read it."""
+    body of a request whose handler doesn't read it. With `large_bodies`, some of these have about `UNREAD_BYTES`."""
 
     def pick(usual, odd):
         return dice.choice(odd if dice.random() < ODD_RATE else usual)
@@ -94,8 +97,11 @@ def sequence(dice, write):
     for number in range(dice.randint(1, 6)):
         one = request(*write(number))
         if dice.random() < 0.3:
-            one = request(b"GET", b"/version", b"text/plain", dice.choice([b"", b"", b"0\r\n\r\n"]) + one)
-        requests.append(one)
+            body = dice.choice([b"", b"", b"0\r\n\r\n"]) + one
+            if large_bodies and dice.random() < 0.3:
+                body = body.rjust(UNREAD_BYTES + dice.choice([-1, 0, 1, 70_000]), b"x")
+            one = request(b"GET", b"/version", b"text/plain", body)
+        requests.append(one + (dice.choice(EMPTY_LINES) if dice.random() < 0.1 else b""))
     return b"".join(requests) + LAST
 
 
@@ -109,9 +115,10 @@ def cut(dice, data, max_pieces):
 
 _TOKEN = rb"[-!#$%&'*+.^_`|~0-9A-Za-z]+"
 _FIELDS = rb"((?:%b:[\t -~\x80-\xff]*\r\n)*)\r\n" % _TOKEN
-_HEAD = re.compile(rb"[\r\n]*(%b) ([!-~\x80-\xff]+) HTTP/1\.([01])\r\n%b" % (_TOKEN, _FIELDS))
+_HEAD = re.compile(rb"(%b) ([!-~\x80-\xff]+) HTTP/1\.([01])\r\n%b" % (_TOKEN, _FIELDS))
 _SIZE = re.compile(rb"([0-9A-Fa-f]{1,16})(;[\t -~\x80-\xff]{0,4000})?\r\n")
 _TRAILERS = re.compile(_FIELDS)
+_AFTER_POST = re.compile(rb"[\r\n]{0,4}")
 
 
 class Seen(NamedTuple):
@@ -121,6 +128,7 @@ class Seen(NamedTuple):
     target: bytes
     body: bytes | None
     expects_continue: bool
+    is_chunked: bool
 
 
 def requests_of(data):
@@ -144,10 +152,12 @@ def requests_of(data):
                 return
             at = head.end() + length
             body = data[head.end() : at] if at <= len(data) else None
-        yield Seen(head[1], head[2], body, b"100-continue" in _options(fields, b"expect"))
+        yield Seen(head[1], head[2], body, b"100-continue" in _options(fields, b"expect"), bool(encodings))
         options = _options(fields, b"connection")
         if body is None or b"close" in options or (is_old and b"keep-alive" not in options):
             return
+        if head[1] == b"POST":
+            at = _AFTER_POST.match(data, at).end()
 
 
 def _fields(lines):

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from typing import Any
 from unittest.mock import Mock
 
@@ -326,9 +327,10 @@ def test_unusual_request_lines_between_normal_ones() -> None:
     run(scenario)
 
 
-def test_an_empty_line_after_a_body_is_ignored() -> None:
+def test_an_empty_line_is_ignored_only_after_a_post() -> None:
     async def scenario(api: Api) -> None:
-        assert await exchange(api, WITH_BODY + b"\r\n", PLAIN) == [b"201", b"200"]
+        assert await exchange(api, CHUNKED + b"\r\n", PLAIN) == [b"201", b"200"]
+        assert re.findall(rb"HTTP/1.1 (\d+)", await api.raw(WITH_BODY + b"\r\n" + PLAIN)) == [b"201", b"400"]
 
     run(scenario)
 

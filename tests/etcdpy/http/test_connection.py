@@ -15,6 +15,7 @@ import pytest
 
 from etcdpy.http.app import App, Route
 from etcdpy.http.connection import MAX_BUFFERED_BYTES, Connection
+from etcdpy.http.exchange import DROP_SECONDS, MAX_UNREAD_BYTES
 from etcdpy.http.head import HEAD_SECONDS, MAX_HEADERS
 from etcdpy.http.incoming import BODY_BYTES_PER_SECOND, BODY_GRACE_SECONDS
 from etcdpy.http.linger import IDLE_SECONDS, TOTAL_SECONDS
@@ -545,5 +546,83 @@ def test_a_half_closed_long_poll_gets_its_large_event() -> None:
         api.store.set("/a", "x" * 300_000, False, None, False, 0)
         responses = await asyncio.gather(*(poll(api) for _ in range(80)))
         assert [len(one) > 300_000 and one.endswith(b"\r\n0\r\n\r\n") for one in responses] == [True] * 80
+
+    run(scenario)
+
+
+def test_an_empty_line_after_a_post_is_not_the_beginning_of_a_head() -> None:
+    """An idle connection stays open."""
+
+    async def scenario() -> None:
+        with connected() as (send, transport):
+            send(request_bytes("POST", "/", "a", closes=False) + b"\r\n")
+            await asyncio.sleep(2 * HEAD_SECONDS)
+            send(request_bytes("GET", "/"))
+            await asyncio.sleep(1)
+            assert statuses(transport) == [200, 200]
+
+    in_simulated_time(scenario())
+
+
+def in_one_chunk(size: int) -> bytes:
+    return b"Transfer-Encoding: chunked\r\n\r\n%x\r\n%b\r\n0\r\n\r\n" % (size, bytes(size))
+
+
+def with_length(size: int) -> bytes:
+    return b"Content-Length: %d\r\n\r\n%b" % (size, bytes(size))
+
+
+@pytest.mark.parametrize(
+    ("path", "framed", "size", "pause", "waits", "goes_on"),
+    [
+        (b"/unread", with_length, MAX_UNREAD_BYTES - 1, 0.5, False, True),
+        (b"/unread", with_length, MAX_UNREAD_BYTES, 0.5, False, False),
+        (b"/unread", in_one_chunk, MAX_UNREAD_BYTES, 0.5, True, True),
+        (b"/unread", in_one_chunk, MAX_UNREAD_BYTES + 1, 0.5, True, False),
+        (b"/unread", in_one_chunk, 1000, DROP_SECONDS + 1, False, False),
+        (b"/too-large", with_length, 4 * MAX_UNREAD_BYTES, 0.5, True, True),
+        (b"/too-large", in_one_chunk, 4 * MAX_UNREAD_BYTES, 0.5, True, True),
+        (b"/too-large", with_length, 4 * MAX_UNREAD_BYTES, DROP_SECONDS + 1, False, False),
+    ],
+)
+def test_a_response_says_whether_the_connection_outlasts_its_unread_body(path, framed, size, pause, waits, goes_on):
+    """The client pauses in the middle of the body."""
+
+    async def answer(request: Request) -> Response:
+        if request.path == "/too-large":
+            with pytest.raises(BodyTooLarge):
+                await request.read(100)
+        return Response(200, "")
+
+    async def scenario() -> None:
+        connection, transport = server_of(answer)(), open_transport()
+        connection.connection_made(transport)
+        data = b"PUT %b HTTP/1.1\r\nHost: x\r\n%b%b" % (path, framed(size), request_bytes("GET", "/"))
+        connection.data_received(data[:500])
+        await asyncio.sleep(pause)
+        assert transport.write.called != waits
+        connection.data_received(data[500:])
+        await asyncio.sleep(1)
+        assert (b"Connection: close" in transport.write.call_args_list[0].args[0]) != goes_on
+        assert (statuses(transport), transport.close.called) == ([200] * (1 + goes_on), True)
+        connection.connection_lost(None)
+
+    in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize(
+    ("headers", "status"),
+    [
+        ("Connection: keep-alive, Upgrade\r\nUpgrade: websocket", 101),
+        ("Connection: keep-alive\r\nConnection: Upgrade\r\nUpgrade: WebSocket", 101),
+        ("Connection: Upgrade\r\nUpgrade: websocket, h2c", 101),
+        ("Connection: Upgrade\r\nUpgrade: h2c\r\nUpgrade: websocket", 101),
+        ("Connection: noupgrade\r\nUpgrade: websocket", 400),
+    ],
+)
+def test_the_headers_that_ask_for_a_websocket_are_lists(headers: str, status: int) -> None:
+    async def scenario(api: Api) -> None:
+        key = "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Version: 13\r\n"
+        assert (await api.ask("GET", "/v3/watch", headers=f"{key}{headers}\r\n")).status == status
 
     run(scenario)

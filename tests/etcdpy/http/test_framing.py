@@ -24,7 +24,7 @@ def test_the_requests_of_the_model_are_executed_in_their_order_and_no_others(fas
     counts = set()
     for seed in range(EXAMPLES):
         dice = random.Random(seed)
-        data = sequence(dice, write)
+        data = sequence(dice, write, large_bodies=True)
         pieces = cut(dice, data, dice.choice([1, 3, 10, 200]))
         pauses = [dice.choice([0, 0, 1, 2, 10]) for _ in pieces]
         found = in_simulated_time(executed(pieces, pauses, fast_lane))

@@ -18,7 +18,7 @@ HIDDEN = b"PUT /hidden HTTP/1.1\r\n\r\n"
 H2C = b"Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAEAAEAA\r\n"
 REQUESTS = [
     (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", b""),
-    (b"\r\n\r\nGET / HTTP/1.0\r\n\r\n", b""),
+    (b"GET / HTTP/1.0\r\n\r\n", b""),
     (b"FOO /\xff HTTP/1.1\r\nHost: x\r\n\r\n", b""),
     (b"PUT / HTTP/1.1\r\ncontent-length:  9 \r\n\r\nab\r\n\r\ncde", b"ab\r\n\r\ncde"),
     (b"GET / HTTP/1.1\r\nContent-Length: %019d\r\n\r\n%b" % (len(HIDDEN), HIDDEN), HIDDEN),
@@ -55,7 +55,7 @@ def test_a_request_ends_with_its_last_byte_wherever_it_is_cut(sent: bytes, body:
     "data",
     [
         *(b"\x16\x03\x01", b"GET /a b HTTP/1.1\r\n", b"GET /a\r\n", b"G(T / HTTP/1.1\r\n", b"GET  /a HTTP/1.1\r\n"),
-        *(b"GET /a HTTP/1.1\n", b"GET /\xff\x01 HTTP/1.1\r\n", b"GET / HTTP/2\r\n"),
+        *(b"GET /a HTTP/1.1\n", b"GET /\xff\x01 HTTP/1.1\r\n", b"GET / HTTP/2\r\n", b"\r\n", b"\r"),
     ],
 )
 def test_an_invalid_beginning_of_a_request_is_refused_immediately(data: bytes) -> None:
