@@ -152,7 +152,8 @@ class Connection:
             self.share.records.switch(before)
         if (self.has_all_input or not self.framing.keep_alive or self._request is not None) and self._may_go_on():
             self._end_or_linger()
-        self._limit_input()
+        if self._buffer or self._head is not None or self.share.held_bytes or self.link.is_paused:
+            self._limit_input()
 
     def _may_go_on(self) -> bool:
         """A client that doesn't read gets no new responses. But a request that has begun has a deadline."""
@@ -196,7 +197,8 @@ class Connection:
         body = port.whole.body(buffer[:end], end - body_begin if headers.is_chunked else 0)
         if body is None:
             return self._collect_head()
-        self._stop_timer()
+        if self._timer is not None:
+            self._stop_timer()
         self._buffer, self.framing = buffer[end:], port.keeping[version]
         if headers.closes or not (version or headers.keeps_alive):
             self._buffer, self.framing = b"", port.closing[version]
@@ -255,9 +257,6 @@ class Connection:
     def _begin(self) -> None:
         self._is_answering = True
         self.share.count_request()
-        self._ensure_work()
-
-    def _ensure_work(self) -> None:
         if self.work.has_ended:
             self.work = Work(self.share)
 
@@ -329,7 +328,8 @@ class Connection:
             return
         self._task, self.on_change = None, bool
         if type(answer) is Response:
-            if answer.close or self._must_end() or ends_with_connection(len(answer.body), self.framing):
+            is_last = answer.close or (self._is_stopping and self._must_end())
+            if is_last or ends_with_connection(len(answer.body), self.framing):
                 self._end_after_response()
             self.output.write(encode(answer, self._port.date(), self.framing))
             self.finish()
@@ -431,7 +431,8 @@ class Connection:
         if not (self._is_answering or self.output.has_queue):
             if not self._buffer or self._request is not None:
                 return []
-            self._ensure_work()
+            if self.work.has_ended:
+                self.work = Work(self.share)
         return [self.work]
 
     def announce_stop(self) -> None:

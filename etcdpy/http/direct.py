@@ -90,8 +90,14 @@ class DirectRoutes:
         return self._prepare(parts[1].decode("ascii"), path, query, content_type) if clean_path(path) == path else None
 
 
+_NO_HEADERS: Final[dict[bytes, _Headers]] = {}
+"""It stays empty. Thousands of watches wait, and most of their connections need no table of their own."""
+
+
 class DirectPath:
     """One connection. `headers` and `credentials` are those of its last simple request."""
+
+    __slots__ = ("_own", "_routes", "_safe_host", "_share", "credentials", "headers", "max_body_bytes")
 
     def __init__(self, routes: DirectRoutes, share: Share) -> None:
         self.headers: _Headers
@@ -99,7 +105,7 @@ class DirectPath:
         self.max_body_bytes = routes.max_body_bytes
         self._routes = routes
         self._share = share
-        self._own: dict[bytes, _Headers] = {}  # headers with credentials end with their connection
+        self._own = _NO_HEADERS  # headers with credentials end with their connection
         self._safe_host = b""
 
     def find(self, line: bytes, lines: bytes) -> Answer | None:
@@ -125,6 +131,8 @@ class DirectPath:
         headers = common.get(lines) or self._own.get(lines)
         if headers is None:
             headers = _Headers(lines, self._routes.max_body_bytes)
+            if headers.authorization and self._own is _NO_HEADERS:
+                self._own = {}
             known, limit = (self._own, MAX_REMEMBERED_OWN) if headers.authorization else (common, MAX_REMEMBERED)
             if len(known) >= limit:
                 known.clear()

@@ -21,17 +21,17 @@ class Link:
 
     `descriptor` is for `two_threads.py`. With TLS there is none, because only the transport may write."""
 
-    __slots__ = ("_is_paused", "descriptor", "transport")
+    __slots__ = ("descriptor", "is_paused", "transport")
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self.transport = transport
         raw = None if transport.get_extra_info("sslcontext") else transport.get_extra_info("socket")
         self.descriptor: int = NO_DESCRIPTOR if raw is None else raw.fileno()
-        self._is_paused = False
+        self.is_paused = False
 
     def pause_reading(self, is_paused: bool) -> None:
-        if is_paused != self._is_paused and not self.transport.is_closing():
-            self._is_paused = is_paused
+        if is_paused != self.is_paused and not self.transport.is_closing():
+            self.is_paused = is_paused
             (self.transport.pause_reading if is_paused else self.transport.resume_reading)()
 
     def write(self, data: bytes) -> None:

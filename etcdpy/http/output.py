@@ -75,6 +75,7 @@ class Output(Job):
     def __init__(self, share: Share, link: Link, batch: Batch, on_progress: Callable[[], object]) -> None:
         super().__init__(share, LARGE, True)
         self.is_writable = True
+        self.has_queue = False  # not a property, because each request asks twice
         self._link = link
         self._batch = batch
         self._on_progress = on_progress
@@ -84,10 +85,6 @@ class Output(Job):
     @property
     def is_congested(self) -> bool:
         return self._queue is not None or not self.is_writable
-
-    @property
-    def has_queue(self) -> bool:
-        return self._queue is not None
 
     def write(self, data: bytes) -> None:
         """This is safe in the middle of a change."""
@@ -102,7 +99,7 @@ class Output(Job):
         if self._link.transport.is_closing():
             return
         if self._queue is None:
-            self._queue = deque()
+            self._queue, self.has_queue = deque(), True
         self._queue.append(pieces)
         self.schedule()
 
@@ -123,7 +120,7 @@ class Output(Job):
         queue.popleft()
         if queue:
             return True
-        self._queue = None
+        self._queue, self.has_queue = None, False
         self._on_progress()
         return False
 
@@ -143,7 +140,7 @@ class Output(Job):
     def close(self) -> None:
         """Drops the callback, which refers back to the connection."""
         self._stop_timer()
-        self._queue, self._on_progress = None, bool
+        self._queue, self.has_queue, self._on_progress = None, False, bool
 
     def _stop_timer(self) -> None:
         if self._stall is not None:

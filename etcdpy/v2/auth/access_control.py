@@ -24,7 +24,7 @@ class AccessControl:
         self.known = verifier.known
         self.identify = verifier.identify
         self.user_of = verifier.user_of
-        self._lasting: dict[object, tuple[Access, str | None, Callable[[], object]]] = {}
+        self._lasting: dict[_Lasting, None] = {}
         state.on_change.append(self._review)
 
     async def administrator(self, credentials: Credentials) -> str | None:
@@ -41,22 +41,36 @@ class AccessControl:
     def watch_over(self, access: Access, on_revoked: Callable[[], object]) -> Callable[[], None]:
         """Calls `on_revoked` as soon as `access` is no longer allowed, or its user has a new password: this member may
         have been behind, and have accepted the old one. Returns a function that ends this."""
-        ticket = object()
-        self._lasting[ticket] = access, self.state.password_hash(access.user), on_revoked
-
-        def stop() -> None:
-            self._lasting.pop(ticket, None)
-
-        return stop
+        lasting = _Lasting(self._lasting, access, self.state.password_hash(access.user), on_revoked)
+        self._lasting[lasting] = None
+        return lasting.stop
 
     def _review(self) -> None:
         revoked = [
-            ticket
-            for ticket, (access, password_hash, _) in self._lasting.items()
-            if not self.allows(access) or password_hash != self.state.password_hash(access.user)
+            one
+            for one in self._lasting
+            if not self.allows(one.access) or one.password_hash != self.state.password_hash(one.access.user)
         ]
-        for ticket in revoked:
-            self._lasting.pop(ticket)[2]()
+        for one in revoked:
+            on_revoked = one.on_revoked
+            one.stop()
+            on_revoked()
+
+
+class _Lasting:
+    """The access of a watch. It is small, because thousands of watches wait."""
+
+    __slots__ = ("_all", "access", "on_revoked", "password_hash")
+
+    def __init__(
+        self, all: dict[_Lasting, None], access: Access, password_hash: str | None, on_revoked: Callable[[], object]
+    ) -> None:
+        self._all, self.access, self.password_hash, self.on_revoked = all, access, password_hash, on_revoked
+
+    def stop(self) -> None:
+        """Drops the callback, which refers back to the watch."""
+        self._all.pop(self, None)
+        self.on_revoked = bool
 
 
 def make_access_control(
