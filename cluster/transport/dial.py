@@ -21,7 +21,7 @@ from cluster.errors import without_frames
 from cluster.tls.certificate import Certificate, names_one_of
 from cluster.tls.contexts import Tls
 from etcdpy.names import aio
-from etcdpy.names.resolver import DnsError
+from etcdpy.names.resolver import DnsError, problem_with
 from etcdpy.names.spelling import certified_host, host_of
 
 MAX_HEAD_BYTES = 16 << 10
@@ -159,6 +159,14 @@ class Dialler:
         if self._tls is not None and isinstance(error, ssl.SSLError):
             return DialError(self._tls.config.loader.describe(error))
         return DialError(describe(error), is_dns=isinstance(error, DnsError))
+
+
+def dns_problem(url: str) -> str:
+    """Why the addresses of the URL's host may be out of date, or ""."""
+    try:
+        return problem_with(host_of(urlsplit(url)))
+    except ValueError:
+        return ""
 
 
 def _head(url: str, method: str, path: str, headers: Mapping[str, str]) -> bytes:

@@ -13,7 +13,7 @@ import random
 from collections.abc import Callable, Sequence
 
 from cluster.errors import without_frames
-from cluster.transport.dial import Connection, DialError, Dialler, describe
+from cluster.transport.dial import Connection, DialError, Dialler, describe, dns_problem
 from cluster.transport.handshake import (
     CONFLICT,
     ETCDS_STATUSES,
@@ -83,7 +83,7 @@ class Peer:
         self._on_refused = on_refused
         self._data_check = data_check
         self._wakeup = asyncio.Event()
-        self._logged: set[tuple[str, int | str]] = set()
+        self._logged: set[tuple[str, int, bool]] = set()
 
     @property
     def urls(self) -> tuple[str, ...]:
@@ -155,20 +155,27 @@ class Peer:
         return connection
 
     async def _dial(self, url: str) -> Connection | None:
-        lacks_dns = False
         try:
             return await self._open(url, self._dialler)
         except DialError as error:
-            lacks_dns = error.is_dns
-            reason = IS_ETCD if error.status in ETCDS_STATUSES else str(error)
-            self._warn_once(url, error.status, reason, is_dns=error.is_dns)
+            lacks_dns = self._report_failure(url, error)
             if error.status in (GONE, MISMATCH):
                 await self._compare_members(url, is_refused=True, has_other_token=OTHER_TOKEN in str(error))
             if error.status:
                 self._on_refused(error.status)
         except TimeoutError:
-            self._warn_once(url, 0, "no answer in time")
+            lacks_dns = self._report_failure(url, DialError("no answer in time"))
         return await self._call_back(url) if lacks_dns and self._caller_address else None
+
+    def _report_failure(self, url: str, error: DialError) -> bool:
+        """Returns whether DNS may be the cause. That holds for any failure at a name's last good address, because
+        another host may have it by now, as after a restart of several containers."""
+        reason = IS_ETCD if error.status in ETCDS_STATUSES else str(error)
+        problem = "" if error.is_dns else dns_problem(url)
+        lacks_dns = error.is_dns or bool(problem)
+        reason = f"{problem}, and at its last address: {reason}" if problem else reason
+        self._warn_once(url, error.status, reason, is_dns=lacks_dns)
+        return lacks_dns
 
     async def _call_back(self, url: str) -> Connection | None:
         """Kubernetes may publish a pod's name only when the pod is ready, and for that the member needs our messages.
@@ -249,7 +256,7 @@ class Peer:
 
     def _warn_once(self, url: str, status: int, reason: str, *, is_dns: bool = False) -> None:
         """Logs each kind of failure once until the next success, not at every attempt."""
-        kind = url, "DNS" if is_dns else status
+        kind = url, status, is_dns
         if kind not in self._logged:
             self._logged.add(kind)
             log.warning(

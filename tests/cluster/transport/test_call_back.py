@@ -1,0 +1,56 @@
+"""While DNS fails, a peer is called at the address from which it has called."""
+
+import asyncio
+import contextlib
+
+import pytest
+
+from cluster.transport.dial import open_connection
+from etcdpy.names.resolver import look_up
+from tests.cluster.transport.transport_harness import Member, run_on, snap, snapshot_at
+from tests.support.waiting import until
+
+OLD_ADDRESS = "127.0.0.2"
+SUCCESSORS = {
+    "nobody": None,
+    "another member": b"HTTP/1.1 412 to field mismatch\r\n\r\n",
+    "another program": b"SSH-2.0\r\n\r\n",
+    "a silent program": b"",
+}
+
+
+@pytest.mark.parametrize("successor", SUCCESSORS)
+def test_a_peer_without_a_name_is_reached_whoever_has_its_old_address(successor, fake_dns, monkeypatch, caplog):
+    """Restarted containers often get each other's addresses."""
+    monkeypatch.setattr("cluster.transport.peer.HANDSHAKE_SECONDS", 0.3)
+    name, said = f"{successor.replace(' ', '-')}.call-back.test", SUCCESSORS[successor]
+    fake_dns.answers[name] = [OLD_ADDRESS]
+    look_up(name).wait(5)
+    del fake_dns.answers[name]
+
+    async def respond(reader, writer):
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            writer.write(said)
+            await reader.read()
+
+    async def test():
+        async with contextlib.AsyncExitStack() as stack:
+            one, two = Member(1, connect=open_connection), Member(2)
+            for member in (one, two):
+                await member.listen()
+                stack.push_async_callback(member.stop)
+            if said is not None:
+                stack.callback((await asyncio.start_server(respond, OLD_ADDRESS, two.port)).close)
+            one.transport.add_peer(2, [f"http://{name}:{two.port}"])
+            two.transport.add_peer(1, [one.url])
+            for member in (one, two):
+                member.transport.start(member)
+            await until(lambda: one.sends_to(two), "the call back", 5)
+            one.files.files[snapshot_at()] = b"state"
+            one.transport.send([snap(1, 2)])
+            await until(lambda: one.snapshots_sent, "the snapshot")
+            assert one.snapshots_sent == [(2, True)]
+
+    run_on("uvloop", test)
+    [first, *_] = (line.fields["reason"] for line in caplog.records if line.name == "cluster.transport.peer")
+    assert first.count(f"the DNS look-up of {name} failed") == 1
