@@ -4,6 +4,9 @@ By itself, glibc returns only the top of its heap. Buffers that come and go move
 a steady load slowly touches megabytes that it doesn't need. To an operator, and to a cgroup, that looks like a leak. So
 when the process has grown, `malloc_trim` returns all free pages. It takes about a millisecond on a small heap, but
 visits each free block. So the longer it takes, the rarer it runs.
+
+Nothing can interrupt it. Where half of a store's values were deleted, it blocks the event loop for some tenths of a
+second for each GB, and would cause elections. So a member with a large store keeps these megabytes instead.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ PERIOD_SECONDS: Final = 10.0
 REST_FACTOR: Final = 2000
 """A trim that needs 50 ms of CPU time is followed by 100 s without one."""
 MIN_GROWTH_BYTES: Final = 1 << 20
+MAX_DATA_BYTES: Final = 256 << 20
 
 _LIBC: Final = ctypes.CDLL(None)
 
@@ -29,8 +33,9 @@ class FreeMemory:
         self._due_at = monotonic() + PERIOD_SECONDS
         self._lowest = 0.0  # of the sizes since the last trim
 
-    def check(self, size: Callable[[], float]) -> None:
-        if self._monotonic() < self._due_at:
+    def check(self, size: Callable[[], float], most_data_bytes: int = 0) -> None:
+        """`most_data_bytes` is the largest size that the stores have had."""
+        if self._monotonic() < self._due_at or most_data_bytes > MAX_DATA_BYTES:
             return
         now, seconds = size(), 0.0
         if now >= self._lowest + MIN_GROWTH_BYTES:

@@ -69,7 +69,7 @@ class GarbageCollection:
     def check(self) -> None:
         self._collect_young_objects()
         self._most_data_bytes = max(self._most_data_bytes, self._data_bytes())
-        self._free_memory.check(self._unexplained_bytes)
+        self._free_memory.check(self._unexplained_bytes, self._most_data_bytes)
         begun = self._monotonic()
         if begun < self._rests_until:
             return

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from etcdpy.process import free_memory
-from etcdpy.process.free_memory import PERIOD_SECONDS, REST_FACTOR, FreeMemory
+from etcdpy.process.free_memory import MAX_DATA_BYTES, PERIOD_SECONDS, REST_FACTOR, FreeMemory
 from etcdpy.process.garbage import resident_bytes
 
 
@@ -30,3 +30,13 @@ def test_only_growth_causes_a_trim_and_a_slow_one_is_rare(monkeypatch):
         memory.check(size)
     assert trims[0] == PERIOD_SECONDS
     assert [trims[1] >= 700, trims[2] - trims[1]] == [True, 0.0625 * REST_FACTOR]
+
+
+def test_a_member_with_a_large_store_is_not_paused_for_a_trim(monkeypatch):
+    monkeypatch.setattr(free_memory, "trim", trim := Mock())
+    clock, size = Mock(return_value=0.0), Mock(return_value=100e6)
+    memory, clock.return_value = FreeMemory(clock), PERIOD_SECONDS
+    memory.check(size, MAX_DATA_BYTES + 1)
+    assert not trim.called
+    memory.check(size, MAX_DATA_BYTES)
+    assert trim.called
