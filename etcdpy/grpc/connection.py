@@ -420,11 +420,12 @@ class Connection:
             self._cancel_calls(only_endless=True)
 
     def _cancel_calls(self, only_endless: bool) -> None:
+        """With `only_endless`, renewals go on: their client may know no other member."""
         for call in list(self._calls.values()):
-            if call.work.is_endless or not only_endless:
+            if not only_endless or (call.work.is_endless and not call.work.renews_leases):
                 call.cancel(StatusError(UNAVAILABLE, "the server is stopping"))
         for plain in list(self._plain.values()):
-            if plain.work.is_endless or not only_endless:
+            if not only_endless or (plain.work.is_endless and not plain.work.renews_leases):
                 plain.abort()
 
     def _close_for_memory(self) -> None:

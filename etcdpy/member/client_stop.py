@@ -5,15 +5,15 @@ tells each client that its connection ends. The next write then finds a closed p
 
 But a client that knows only this member can't renew its lease meanwhile, and one stalled upload makes that last for
 seconds. So a member with leases first does `serve_on`: it waits for the requests under way while it serves everybody as
-usual. Then `drain` has only the requests that came later, and little time.
+usual. Then `drain` has only the requests that came later, and little time. Open keep-alive streams last until its end.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Sequence
-from typing import Final
+from collections.abc import Sequence
+from typing import Final, Protocol
 
 from etcdpy.http.link import Link
 from etcdpy.http.stopping import Connections, Stoppable, until
@@ -21,27 +21,33 @@ from etcdpy.member.stop_deadline import AFTER_LATE_REQUESTS, AFTER_REQUESTS, Sto
 from etcdpy.process.work import Work
 
 LATE_SECONDS = 1.0
-"""The time of `drain` after `serve_on`. No lease is renewed in it."""
+"""The time of `drain` after `serve_on`. Only open streams renew leases in it."""
 PAUSE_SECONDS = 1.0
 """The stop doesn't wait for a client that has taken nothing for this time."""
 SMALL_REST_BYTES: Final = 4096
 """The stop doesn't wait for less, because a client that has vanished acknowledges nothing, not even a GOAWAY."""
 
 
-class ClientStop:
-    """`end_streams` tells the endless calls to end. `has_tasks` is for work that outlasts its call."""
+class Api(Protocol):
+    """What executes the calls behind the connections."""
 
-    def __init__(
-        self, connections: Connections, end_streams: Callable[[], object] = bool, has_tasks: Callable[[], bool] = bool
-    ) -> None:
-        self._connections, self._end_streams, self._has_tasks = connections, end_streams, has_tasks
+    def open_calls(self) -> list[Work]:
+        """Also those that go on after their client has left."""
+
+    def stop(self, keeps_renewals: bool) -> None:
+        """Tells the endless calls to end."""
+
+
+class ClientStop:
+    def __init__(self, connections: Connections, *apis: Api) -> None:
+        self._connections, self._apis = connections, apis
         self._has_served_on = False
         self._given_up: set[Work | Link] = set()  # they have had their time
 
     async def serve_on(self, deadline: StopDeadline) -> None:
         """Call it with open ports. Returns when the calls that are under way now have their responses."""
         self._has_served_on = True
-        waiting = {each: set(calls) for each in self._connections() if (calls := self._finite_calls(each))}
+        waiting = {each: set(calls) for each in self._holders() if (calls := self._finite_calls(each))}
 
         def is_done() -> bool:
             for each in list(waiting):
@@ -60,16 +66,26 @@ class ClientStop:
         now = asyncio.get_running_loop().time
         end = now() + deadline.seconds(leaving, at_most)
         readers = self._readers()  # before the streams end
-        self._end_streams()
+        for api in self._apis:
+            api.stop(keeps_renewals=True)
         for each in self._connections():
             each.announce_stop()
-        await until(lambda: not (self._has_tasks() or any(map(self._finite_calls, self._connections()))), end - now())
+        await until(lambda: not any(map(self._finite_calls, self._holders())), end - now())
+        renewing = {each for each in self._connections() if any(one.renews_leases for one in each.open_calls())}
         for each in self._connections():
-            each.stop_serving()
+            if each not in renewing:
+                each.stop_serving()
         await self._deliver(readers, end - now())
+        for api in self._apis:
+            api.stop(keeps_renewals=False)
+        for each in renewing.intersection(self._connections()):
+            each.stop_serving()
 
-    def _finite_calls(self, connection: Stoppable) -> list[Work]:
-        return [work for work in connection.open_calls() if not (work.is_endless or work in self._given_up)]
+    def _holders(self) -> list[Api | Stoppable]:
+        return [*self._apis, *self._connections()]
+
+    def _finite_calls(self, holder: Api | Stoppable) -> list[Work]:
+        return [work for work in holder.open_calls() if not (work.is_endless or work in self._given_up)]
 
     def _readers(self) -> list[Link]:
         """The stop cuts an endless stream off anyway, and the output of its connection may never end."""

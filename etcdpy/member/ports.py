@@ -184,7 +184,7 @@ def _client_port(
     def connections() -> list[Stoppable]:
         return server.connections() + probes.connections() + grpc.connections()
 
-    stop = ClientStop(connections, v3.dispatch.stop, lambda: v3.dispatch.has_tasks)
+    stop = ClientStop(connections, v3.dispatch)
 
     async def drain(deadline: StopDeadline) -> None:
         await stop.drain(deadline)

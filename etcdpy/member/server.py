@@ -12,6 +12,7 @@ import contextlib
 import gc
 import logging
 import signal
+import sys
 import time
 from functools import partial
 
@@ -53,6 +54,7 @@ from etcdpy.process.acceptor import Acceptor
 from etcdpy.process.descriptors import limit_for_clients, limit_for_peers
 from etcdpy.process.garbage import GarbageCollection
 from etcdpy.process.scheduler import Share
+from etcdpy.process.stop_signals import on_stop_signals
 from etcdpy.process.systemd import notify, notify_when_ready
 from etcdpy.process.work import Work
 from etcdpy.snapshot_rows import SnapshotFormatError
@@ -77,14 +79,14 @@ async def serve(config: Config, connect: Connect = open_connection) -> int:
         return 1
     try:
         server = await open_server(config, directory, connect)
-        for number in (signal.SIGTERM, signal.SIGINT):
-            asyncio.get_running_loop().add_signal_handler(number, server.end, number)
-        try:
-            await server.start()
-            return await server.run_until_stopped()
-        finally:
-            notify("STOPPING=1")
-            await server.stop()
+        with on_stop_signals(server.end):
+            try:
+                await server.start()
+                return await server.run_until_stopped()
+            finally:
+                server.enforce_deadline(str(sys.exception() or "removal"))
+                notify("STOPPING=1")
+                await server.stop()
     except (CannotJoin, NoPeerAnswers) as reason:
         log.error("cannot join the cluster", extra={"fields": {"reason": str(reason)}})
         return 1
@@ -162,6 +164,7 @@ class Server:
         self._acceptor = Acceptor(config.socket_reuse_port)
         self._watching: list[asyncio.Task[None]] = []
         self._deadline: StopDeadline | None = None
+        self._is_signalled = False
 
     async def start(self) -> None:
         """Takes part in the cluster, and opens the ports. Raises OSError if an address is not available."""
@@ -230,10 +233,18 @@ class Server:
         await self._acceptor.start()
 
     def end(self, number: signal.Signals) -> None:
-        """Handles SIGTERM and SIGINT."""
+        """Handles SIGTERM and SIGINT, in the middle of whatever the event loop does."""
+        self._is_signalled = True
         log.info("member is stopping", extra={"fields": {"signal": number.name}})
-        self._begin_stop().enforce()
-        self.replica.ended.set()
+        self.enforce_deadline(number.name)
+        asyncio.get_running_loop().call_soon_threadsafe(self.replica.ended.set)
+
+    def enforce_deadline(self, cause: str) -> None:
+        """Ends the whole process if the stop takes too long. The first `cause` is logged then. A damaged member is
+        never ended, however long its event loop is blocked: its memory may have the only copy."""
+        deadline = self._begin_stop()
+        if not self.replica.checkpoints.damage:
+            deadline.enforce(cause)
 
     async def run_until_stopped(self) -> int:
         """Returns the exit code after SIGTERM, SIGINT or removal. Raises the error that ended the replica's work."""
@@ -245,7 +256,7 @@ class Server:
         return self._deadline
 
     async def stop(self) -> None:
-        is_planned = self._deadline is not None or not self.replica.ended.is_set()
+        is_planned = self._is_signalled or not self.replica.ended.is_set()
         deadline = self._begin_stop()
         for task in self._watching:
             task.cancel()

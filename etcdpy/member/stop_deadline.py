@@ -38,10 +38,10 @@ class StopDeadline:
         """The time of a step that begins now."""
         return max(0.0, min(at_most, self._end - leaving - self._now()))
 
-    def enforce(self) -> None:
+    def enforce(self, cause: str) -> None:
         """Ends the process at the deadline, because no timeout can interrupt a call to a hanging disk."""
         if self._exit is None and self._end < math.inf:
-            self._exit = ForcedExit(self.seconds(AFTER_EXIT))
+            self._exit = ForcedExit(self.seconds(AFTER_EXIT), cause)
 
     def lift(self) -> None:
         """For a damaged member, whose memory may have the only copy of its data."""

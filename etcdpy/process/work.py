@@ -30,6 +30,7 @@ class Work:
         self.is_endless = False  # it may wait without a limit, as a watch or a lock does; so no stop waits for it
         self.on_endless: Callable[[], object] | None = None  # for the transport
         self.keeps_connection = False  # the stop needs its client's next request
+        self.renews_leases = False  # the stop ends it last
         self.may_pause = False  # its client may stop reading for minutes, unless it holds room
         self.holds_room = False  # in a pool for which other calls wait
         self._pending: Cancellable | None = None  # most calls have one, and so need no list

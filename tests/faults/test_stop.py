@@ -2,8 +2,10 @@
 
 import contextlib
 import http.client
+import os
 import signal
 import socket
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
@@ -21,6 +23,13 @@ DOCKERS_SECONDS = 10
 TTL = 3
 """Less than the delay of the stop."""
 OF_STREAM, OF_GATEWAY, ABANDONED = 1, 2, 3
+WITH_SHORT_DEADLINE = """
+import runpy
+from etcdpy.member import stop_deadline
+
+stop_deadline.STOP_SECONDS = 1
+runpy.run_module("etcdpy", run_name="__main__")
+"""
 
 
 @contextlib.contextmanager
@@ -86,3 +95,32 @@ def test_a_member_whose_disk_hangs_exits_at_the_deadline():
         assert "the stop has reached its deadline" in member.log_text
         cluster.start()
         assert eventually(lambda: member.get("/a").node, "the key")["value"] == "1"
+
+
+def test_a_signal_ends_a_member_whose_event_loop_is_blocked(tmp_path):
+    """Its audit log is a pipe whose reader has stopped."""
+    os.mkfifo(pipe := tmp_path / "audit")
+    program = [sys.executable, "-c", WITH_SHORT_DEADLINE]
+    with open(pipe, "r+b", buffering=0) as full, Cluster(1, program=program, flags=[f"--audit-log={pipe}"]) as cluster:
+        (member,) = cluster.members
+        os.set_blocking(full.fileno(), False)
+        while full.write(bytes(4096)):
+            pass
+        with pytest.raises(TimeoutError):
+            member.request("PUT", "/v2/keys/a", "value=1", seconds=0.5)
+        member.send(signal.SIGTERM)
+        assert member.wait(DOCKERS_SECONDS) == 1
+        assert "check the disk cause=SIGTERM" in member.log_text
+
+
+def test_a_removed_member_whose_disk_hangs_exits_without_a_signal():
+    """Otherwise it would stay for ever, with closed ports."""
+    with Cluster(3, flags=["--strict-reconfig-check=false"], start=False) as cluster:
+        hanging_disk.prepare(cluster)
+        cluster.start()
+        leader, member = cluster.leader, cluster.followers[0]
+        own_id = call(member, "maintenance/status", {})["header"]["member_id"]
+        with hanging_disk.hanging(cluster, member):
+            call(leader, "cluster/member/remove", {"ID": own_id})
+            assert member.wait() == 1
+        assert "check the disk cause=removal" in member.log_text

@@ -8,7 +8,7 @@ import socket
 import pytest
 
 from etcdpy.member import client_stop, stop_deadline
-from etcdpy.protocol.methods import RANGE_STREAM
+from etcdpy.protocol.methods import LEASE_KEEP_ALIVE, RANGE_STREAM, WATCH
 from etcdpy.v3.grpc import codec
 from tests.support import in_process
 from tests.support.http2 import message
@@ -229,19 +229,51 @@ async def test_unread_events_do_not_delay_the_stop(stop):
     await until(stop.end.done, "the end of the stop")
 
 
-@on(*LINKS)
-async def test_a_waiting_lock_leaves_the_queue(stop):
+async def waiting_lock(stop):
     holder, waiter = await stop.link(), await stop.link()
     assert await holder.status(holder.v3("lock/lock", {"name": "bA=="})) == 200
     response = waiter.v3("lock/lock", {"name": "bA=="})
     while len(await stop.v3_keys()) < 2:
         assert not response.is_closed
     await stop.cluster.settle()
+    return waiter, response
+
+
+@on(*LINKS)
+async def test_a_waiting_lock_leaves_the_queue(stop):
+    waiter, response = await waiting_lock(stop)
     release = stop.hold_work()
     await stop.begin()
     await asyncio.sleep(0.1)  # a stop that doesn't wait for the deletion ends the node meanwhile
     release()
     assert await waiter.status(response) in (14, 503)
+    assert len(await stop.v3_keys()) == 1
+
+
+@on("grpc")
+async def test_a_lock_leaves_the_queue_if_its_client_leaves_just_before_the_stop(stop):
+    await cancel_a_lock_twice(stop, leaves_first=True)
+
+
+@on("grpc")
+async def test_a_lock_leaves_the_queue_if_its_client_leaves_during_the_stop(stop):
+    await cancel_a_lock_twice(stop, leaves_first=False)
+
+
+async def cancel_a_lock_twice(stop, *, leaves_first):
+    """Left in the queue, its key would hold the lock for as long as its lease lives."""
+    waiter, _ = await waiting_lock(stop)
+    release = stop.hold_work()
+    if not leaves_first:
+        await stop.begin()
+        await asyncio.sleep(0.05)  # the stop cancels the call meanwhile
+    waiter.transport.abort()
+    await asyncio.sleep(0.05)  # the member cancels the call meanwhile
+    if leaves_first:
+        await stop.begin()
+    await asyncio.sleep(0.1)
+    release()
+    await stop.end
     assert len(await stop.v3_keys()) == 1
 
 
@@ -293,6 +325,42 @@ async def test_with_leases_new_clients_are_served_until_the_requests_under_way_h
     await stop.send(PUT[:-3])
     writer.write(PUT[-3:])
     assert parse_answer(await reader.read()).status == 201
+
+
+@on("grpc")
+async def test_a_keep_alive_stream_lasts_while_a_late_upload_delays_the_stop(stop):
+    """The port is closed by then, so its client can't open another one."""
+    await grant_lease(stop)
+    link = await stop.link()
+    renewal = message(codec.encode(LEASE_KEEP_ALIVE.request, {"ID": 7}))
+    stream = link.open(LEASE_KEEP_ALIVE.path, renewal, is_last=False)
+    renewed, watch = link.responses[stream], link.open(WATCH.path, b"", is_last=False)
+    await until(lambda: renewed.body, "the first renewal")
+    _, early = await stop.send(PUT[:-3])
+    await stop.begin()
+    _, late = await stop.send(PUT[:-3])
+    early.write(PUT[-3:])
+    assert await link.status(link.responses[watch]) == 14
+    for _ in range(3):  # the final GOAWAY takes a round trip
+        renewed.body.clear()
+        assert not renewed.status
+        link.send(stream, renewal)
+        await until(lambda: renewed.body or renewed.status, "a renewal")
+    late.write(PUT[-3:])
+    assert await link.status(renewed) == 14
+
+
+@on("grpc")
+async def test_a_call_that_has_had_its_time_is_not_awaited_again_with_closed_ports(stop):
+    stop.patch(client_stop, "AFTER_REQUESTS", stop_deadline.STOP_SECONDS - 0.05)
+    await grant_lease(stop)
+    link, release = await stop.link(), stop.hold_work()
+    await arrival(lambda: link.v3("lease/grant", {"TTL": 600}))
+    await stop.begin()
+    try:
+        await until(lambda: stop.node.stopping, "the end of the node", 5)
+    finally:
+        release()
 
 
 @pytest.mark.plain

@@ -55,7 +55,8 @@ class Dispatch:
         self._openers = openers
         self._audit = audit
         self._streams = Streams(self._admission.has_leader, election_seconds)
-        self._tasks: dict[asyncio.Task[Any], Work | None] = {}  # and its work, if it waits as a lock does
+        self._tasks: dict[asyncio.Task[Any], Work] = {}
+        self._waiting: dict[asyncio.Task[Any], _UnaryCall] = {}  # those that wait as a lock does
         self.counters = Counters()
 
     def header(self, revision: int = 0) -> Fields:
@@ -65,7 +66,7 @@ class Dispatch:
         """Executes a request for keys. Calls `done` once, now or later, with the store's result or a RequestError."""
         request = _KeyCall(self._keys, command, serializable, call, done, self.counters, method)
         if not self._service.is_capable or (self._audit is not None and not request.reads):
-            self._start(self._kv_in_task(method, command, serializable, call, request.end), call, False)
+            self._start(self._kv_in_task(method, command, serializable, call, request.end), call)
             return
         refusal = self._admission.refusal(call, serializable and method is methods.RANGE)
         if refusal is None:
@@ -87,14 +88,19 @@ class Dispatch:
                 self.kv(method, command, serializable, call, done)
             return
         unary = _UnaryCall(method, request, call, done, self.counters, self._admission)
-        task = unary.task = self._start(self._unary_in_task(method, request, call, unary), call, method.waits)
+        task = unary.task = self._start(self._unary_in_task(method, request, call, unary), call)
+        if method.waits:
+            self._waiting[task] = unary
+            task.add_done_callback(self._waiting.pop)
+            call.work.make_endless()
         task.add_done_callback(unary.finish)
         call.work.cancel_at_end(unary)
 
     def open(self, method: Method, call: Call, sink: Sink) -> Session:
         """Begins a stream. The transport must close the session in the end. The gateway passes all requests of a body
         at once, so it needs the task that delivers them in steps."""
-        stream = self._streams.open(call.requires_leader, sink, self.counters.methods[method])
+        call.work.renews_leases = method is methods.LEASE_KEEP_ALIVE
+        stream = self._streams.open(call, sink, self.counters.methods[method])
         admitted = None if call.is_gateway else self._admission.admit_at_once(method, call)
         if admitted is not None:
             stream.begin(admitted, self._openers[method])
@@ -115,28 +121,25 @@ class Dispatch:
         if is_anonymous and method.who is not Who.ANYONE and self._audit is None and self._access.is_restricted():
             raise RequestError(ONLY_V2_ROOT)
 
-    def stop(self) -> None:
+    def stop(self, keeps_renewals: bool = False) -> None:
         """Ends all streams and all calls that wait, so that their clients go to another member."""
         self._admission.is_stopped = True
-        self._streams.finish_all(RequestError(STOPPED))
-        for task, work in list(self._tasks.items()):
-            if work is not None:
-                work.is_endless = False  # so the stop waits for its error
-                task.cancel()
+        self._streams.finish_all(RequestError(STOPPED), keeps_renewals)
+        for unary in list(self._waiting.values()):
+            unary.work.is_endless = False  # so the stop waits for its error
+            unary.cancel()
 
-    @property
-    def has_tasks(self) -> bool:
-        """A task may outlast its call: that of a lock takes its key out of the queue after the client has left."""
-        return bool(self._tasks)
+    def open_calls(self) -> list[Work]:
+        """Those with a task, which may outlast its connection: that of a lock takes its key out of the queue after the
+        client has left."""
+        return list(self._tasks.values())
 
     # Calls with a task
 
-    def _start(self, coroutine: Any, call: Call, waits: bool) -> asyncio.Task[Any]:
+    def _start(self, coroutine: Any, call: Call) -> asyncio.Task[Any]:
         call.work.share.charge(TASK_SECONDS)
         task: asyncio.Task[Any] = asyncio.get_running_loop().create_task(coroutine)
-        self._tasks[task] = call.work if waits else None
-        if waits:
-            call.work.make_endless()
+        self._tasks[task] = call.work
         task.add_done_callback(self._tasks.pop)
         return task
 
@@ -196,7 +199,7 @@ class _UnaryCall:
         self, method: Method, request: Fields, call: Call, done: Done, counters: Counters, admission: Admission
     ) -> None:
         self.task: asyncio.Task[Any] | None = None
-        self._method, self._request, self._work, self._done = method, request, call.work, done
+        self._method, self._request, self.work, self._done = method, request, call.work, done
         self._all, self._own, self._admission = counters, counters.methods[method], admission
         self._own.started += 1
         self._begun: float = perf_counter()
@@ -209,12 +212,13 @@ class _UnaryCall:
         result = RequestError(STOPPED) if task.cancelled() else task.result()
         self._own.finished(result.kind.code if isinstance(result, RequestError) else OK, seconds)
         if seconds > SLOW_SECONDS and not self._method.waits:
-            self._all.add_slow(seconds, self._method, self._request, result, self._work.share)
+            self._all.add_slow(seconds, self._method, self._request, result, self.work.share)
         if self._method.waits:
-            self._work.is_endless = False  # a stop must not cut off the news that the client has the lock
+            self.work.is_endless = False  # a stop must not cut off the news that the client has the lock
         self._done(result)
 
     def cancel(self) -> None:
+        """Only the first call has an effect: a second cancellation would keep a lock from deleting its key."""
         task, self.task = self.task, None
         if task is not None:
             task.cancel()

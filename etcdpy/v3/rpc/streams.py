@@ -37,18 +37,20 @@ class Streams:
         self._timer: asyncio.TimerHandle | None = None
         self._without_leader = 0
 
-    def open(self, requires_leader: bool, sink: Sink, counters: MethodCounters) -> _Stream:
+    def open(self, call: Call, sink: Sink, counters: MethodCounters) -> _Stream:
         """The caller must begin it."""
         stream = _Stream(sink, counters, self._open.pop)
-        self._open[stream] = requires_leader
-        if requires_leader and self._timer is None:
+        stream.renews_leases = call.work.renews_leases
+        self._open[stream] = call.requires_leader
+        if call.requires_leader and self._timer is None:
             self._without_leader = 0
             self._timer = asyncio.get_running_loop().call_later(self._election_seconds, self._tick)
         return stream
 
-    def finish_all(self, error: RequestError) -> None:
+    def finish_all(self, error: RequestError, keeps_renewals: bool) -> None:
         for stream in list(self._open):
-            stream.finish(error)
+            if not (keeps_renewals and stream.renews_leases):
+                stream.finish(error)
 
     def _tick(self) -> None:
         self._without_leader = 0 if self._has_leader() else self._without_leader + 1
@@ -64,6 +66,7 @@ class _Stream:
 
     def __init__(self, sink: Sink, counters: MethodCounters, on_end: Callable[[_Stream], object]) -> None:
         counters.started += 1
+        self.renews_leases = False
         self._sink = sink
         self._counters = counters
         self._on_end = on_end

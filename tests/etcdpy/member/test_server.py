@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import logging
 import re
+import signal
 import sys
 from pathlib import Path
 from typing import Any
@@ -48,6 +49,21 @@ runpy.run_module("etcdpy", run_name="__main__")
 """
 
 
+@pytest.fixture
+def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Config:
+    """For `serve`, whose forced exit must not end the tests' process."""
+    monkeypatch.setattr("faulthandler.dump_traceback_later", Mock())
+    monkeypatch.setattr("threading.Timer.start", Mock())
+    client, peer = (Url("http", "127.0.0.1", free_port()) for _ in range(2))
+    return Config(
+        data_dir=str(tmp_path),
+        listen_client_urls=(client,),
+        listen_peer_urls=(peer,),
+        initial_advertise_peer_urls=(peer,),
+        initial_cluster={"default": (str(peer),)},
+    )
+
+
 def test_a_member_with_an_open_port_stops_in_order() -> None:
     with Cluster(1, program=[sys.executable, "-c", SIGNAL_AT_THE_FIRST_PORT], start=False) as cluster:
         [member] = cluster.members
@@ -56,18 +72,42 @@ def test_a_member_with_an_open_port_stops_in_order() -> None:
 
 
 @pytest.mark.plain
+def test_a_member_that_can_start_no_more_threads_obeys_a_signal(
+    config: Config, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As at a container's limit of processes."""
+    run_until_stopped = Server.run_until_stopped
+
+    async def signalled(server: Server) -> int:
+        with pytest.MonkeyPatch.context() as patch:
+            for starter in ("threading.Timer.start", "faulthandler.dump_traceback_later"):
+                patch.setattr(starter, Mock(side_effect=RuntimeError("can't start new thread")))
+            signal.raise_signal(signal.SIGTERM)
+            return await asyncio.wait_for(run_until_stopped(server), 5)
+
+    monkeypatch.setattr(Server, "run_until_stopped", signalled)
+    assert asyncio.run(serve(config)) == 0
+
+
+@pytest.mark.plain
+def test_a_signal_arms_no_forced_exit_for_a_damaged_member(config: Config, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def signalled(server: Server) -> int:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(server, "replica", Mock())  # it has damage, as it has everything
+            patch.setattr("faulthandler.dump_traceback_later", timer := Mock())
+            signal.raise_signal(signal.SIGTERM)
+        assert not timer.called
+        return 0
+
+    monkeypatch.setattr(Server, "run_until_stopped", signalled)
+    assert asyncio.run(serve(config)) == 0
+
+
+@pytest.mark.plain
 def test_a_member_that_has_ended_has_released_its_port_and_its_directory(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    config: Config, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Server, "run_until_stopped", AsyncMock(return_value=0))
-    client, peer = (Url("http", "127.0.0.1", free_port()) for _ in range(2))
-    config = Config(
-        data_dir=str(tmp_path),
-        listen_client_urls=(client,),
-        listen_peer_urls=(peer,),
-        initial_advertise_peer_urls=(peer,),
-        initial_cluster={"default": (str(peer),)},
-    )
 
     async def twice() -> list[int]:
         return [await serve(config) for _ in range(2)]

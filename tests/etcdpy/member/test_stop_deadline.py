@@ -17,7 +17,7 @@ async def main():
     stop_deadline.STOP_SECONDS = 1
     deadline = stop_deadline.StopDeadline()
     for step in sys.argv[2:]:
-        getattr(deadline, step)()
+        deadline.lift() if step == "lift" else deadline.enforce("SIGTERM")
     time.sleep(float(sys.argv[1]))
 
 asyncio.run(main())
