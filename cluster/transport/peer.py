@@ -83,7 +83,7 @@ class Peer:
         self._on_refused = on_refused
         self._data_check = data_check
         self._wakeup = asyncio.Event()
-        self._logged: set[tuple[str, int, bool]] = set()
+        self._logged: set[tuple[str, int | str]] = set()
 
     @property
     def urls(self) -> tuple[str, ...]:
@@ -256,7 +256,7 @@ class Peer:
 
     def _warn_once(self, url: str, status: int, reason: str, *, is_dns: bool = False) -> None:
         """Logs each kind of failure once until the next success, not at every attempt."""
-        kind = url, status, is_dns
+        kind = url, "DNS" if is_dns else status
         if kind not in self._logged:
             self._logged.add(kind)
             log.warning(
