@@ -113,7 +113,7 @@ def _run(config: Config, connect: Connect | None) -> int:
         from etcdpy.member.server import serve
 
     try:
-        return uvloop.run(serve(config, connect or open_connection))
+        return uvloop.run(serve(config, connect or open_connection, ends_process=True))
     except (OSError, StorageFailed, DiskFull, DataCorrupt, ProgramTooOld) as error:
         is_damage = isinstance(error, DataCorrupt) and not isinstance(error, DataLost)
         reason = f"{error}. {_recovery_advice(config, error.__cause__)}" if is_damage else str(error)

@@ -68,10 +68,12 @@ PUBLISH_POLLS = 100
 POLL_SECONDS = 0.01
 
 
-async def serve(config: Config, connect: Connect = open_connection) -> int:
+async def serve(config: Config, connect: Connect = open_connection, *, ends_process: bool = False) -> int:
     """Runs one member until SIGTERM, SIGINT or its removal from the cluster. Returns the exit code. `connect` opens all
     connections to other members. Raises errors that prevent the start or stop the member: DataDirInUse, OSError, and
-    the storage's errors."""
+    the storage's errors.
+
+    With `ends_process`, the process exits at the stop's deadline at the latest, also if this function has returned."""
     try:
         directory = open_data_dir(config)
     except CannotImport as reason:
@@ -79,12 +81,13 @@ async def serve(config: Config, connect: Connect = open_connection) -> int:
         return 1
     try:
         server = await open_server(config, directory, connect)
-        with on_stop_signals(server.end):
+        with on_stop_signals(partial(server.end, ends_process=ends_process)):
             try:
                 await server.start()
                 return await server.run_until_stopped()
             finally:
-                server.enforce_deadline(str(sys.exception() or "removal"))
+                if ends_process:
+                    server.enforce_deadline(str(sys.exception() or "removal"))
                 notify("STOPPING=1")
                 await server.stop()
     except (CannotJoin, NoPeerAnswers) as reason:
@@ -232,11 +235,13 @@ class Server:
             log.info("listening for metrics", extra={"fields": {"url": str(url)}})
         await self._acceptor.start()
 
-    def end(self, number: signal.Signals) -> None:
+    def end(self, number: signal.Signals, ends_process: bool = False) -> None:
         """Handles SIGTERM and SIGINT, in the middle of whatever the event loop does."""
         self._is_signalled = True
         log.info("member is stopping", extra={"fields": {"signal": number.name}})
-        self.enforce_deadline(number.name)
+        self._begin_stop()
+        if ends_process:
+            self.enforce_deadline(number.name)
         asyncio.get_running_loop().call_soon_threadsafe(self.replica.ended.set)
 
     def enforce_deadline(self, cause: str) -> None:

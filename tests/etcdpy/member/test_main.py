@@ -61,7 +61,7 @@ def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterat
 def serve_instead(monkeypatch: pytest.MonkeyPatch, outcome: int | BaseException) -> list[Config]:
     served: list[Config] = []
 
-    async def serve(config: Config, connect: object) -> int:
+    async def serve(config: Config, connect: object, **_: object) -> int:
         served.append(config)
         if isinstance(outcome, BaseException):
             raise outcome

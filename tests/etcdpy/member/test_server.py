@@ -86,7 +86,7 @@ def test_a_member_that_can_start_no_more_threads_obeys_a_signal(
             return await asyncio.wait_for(run_until_stopped(server), 5)
 
     monkeypatch.setattr(Server, "run_until_stopped", signalled)
-    assert asyncio.run(serve(config)) == 0
+    assert asyncio.run(serve(config, ends_process=True)) == 0
 
 
 @pytest.mark.plain
@@ -100,7 +100,7 @@ def test_a_signal_arms_no_forced_exit_for_a_damaged_member(config: Config, monke
         return 0
 
     monkeypatch.setattr(Server, "run_until_stopped", signalled)
-    assert asyncio.run(serve(config)) == 0
+    assert asyncio.run(serve(config, ends_process=True)) == 0
 
 
 @pytest.mark.plain
@@ -112,7 +112,9 @@ def test_a_member_that_has_ended_has_released_its_port_and_its_directory(
     async def twice() -> list[int]:
         return [await serve(config) for _ in range(2)]
 
+    monkeypatch.setattr("faulthandler.dump_traceback_later", forced_exit := Mock())
     assert asyncio.run(twice()) == [0, 0]
+    assert not forced_exit.called, "the program that has called `serve` goes on"
 
 
 @pytest.mark.plain
