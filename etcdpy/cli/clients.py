@@ -33,6 +33,15 @@ def v3_client_of(target: Target, *, for_long: bool = False) -> v3.Client:
     return client
 
 
+def async_v3_client_of(target: Target, *, waits: bool) -> v3.AsyncClient:
+    """It learns the other members. Unless it `waits`, it fails at once if all ports are closed."""
+    from etcdpy.client import v3
+
+    client = v3.AsyncClient(target.endpoints, **_settings(target))
+    client.session.waits = waits
+    return client
+
+
 def _settings(target: Target) -> dict[str, Any]:
     return {
         "ca": target.ca,

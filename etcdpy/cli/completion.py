@@ -21,7 +21,7 @@ from etcdpy.client import EtcdError
 
 MOST_KEYS: Final = 500
 WAIT_SECONDS: Final = 1.0
-WITH_V3_KEYS: Final = ("v3 get", "v3 put", "v3 del", "v3 watch", "v3 tree", "v3 lock")
+WITH_V3_KEYS: Final = ("v3 get", "v3 put", "v3 del", "v3 watch", "v3 tree", "v3 revert", "v3 lock")
 
 BASH = r"""
 _etcdpyctl() {

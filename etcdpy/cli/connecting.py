@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from etcdpy.cli.etcdctl import program
-from etcdpy.cli.etcdctl.command import Options, read_options
+from etcdpy.cli.etcdctl.command import Options, Seconds, read_options
 from etcdpy.cli.flags import CONNECTION_FLAGS, connection_options, parameter_of
 from etcdpy.cli.other_api import WITHOUT_V2
 from etcdpy.client import EtcdError, NoV2Api
@@ -24,11 +24,27 @@ def with_connection_flags(command: Callable[..., None], *, taken: Sequence[str] 
     @click.pass_obj
     @functools.wraps(command)
     def run(earlier: Options | None, *args: Any, **values: Any) -> None:
-        given = {name: values.pop(parameter_of(flag)) for name, flag in CONNECTION_FLAGS.items()}
-        command((earlier or read_options(program.GLOBAL_FLAGS, [])).replaced(given), *args, **values)
+        command(_take_connection_flags(earlier, values), *args, **values)
 
     run.__click_params__ = connection_options(taken)[::-1]  # type: ignore[attr-defined]
     return run
+
+
+def _take_connection_flags(earlier: Options | None, values: dict[str, Any]) -> Options:
+    given = {name: values.pop(parameter_of(flag)) for name, flag in CONNECTION_FLAGS.items()}
+    return (earlier or read_options(program.GLOBAL_FLAGS, [])).replaced(given)
+
+
+def given_connection_flags() -> list[str]:
+    """Those of the running command, as words for another command line. They lack the password, so that one asks."""
+    context = click.get_current_context()
+    flags, words = _take_connection_flags(context.obj, dict(context.params)), []
+    for name, flag in CONNECTION_FLAGS.items():
+        value = flags[name].partition(":")[0] if name == "username" else flags[name]
+        if value and name not in ("password", "debug"):
+            text = f"{value:g}s" if flag.kind is Seconds else value
+            words.append(f"--{name}" if flag.kind is bool else f"--{name}={text}")
+    return words
 
 
 def connects(command: Callable[..., None], *, taken: Sequence[str] = (), serves: bool = False) -> Callable[..., None]:

@@ -18,6 +18,7 @@ MODULES: Final = {
     "clients": "client_load",
     "export": "transfer",
     "import": "transfer",
+    "revert": "revert",
     "mirror": "mirror",
     "lock": "lock",
     "dns": "dns",

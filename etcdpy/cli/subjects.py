@@ -7,12 +7,14 @@ from typing import Final
 from etcdpy.cli.etcdctl import program
 
 SUBJECTS: Final = {
-    "Keys of v3": "v3 get, v3 put, v3 del, v3 watch, v3 tree, v3 du, v3 lock, v3 compact, v3 alarm, v3 status",
+    "Keys of v3": (
+        "v3 get, v3 put, v3 del, v3 watch, v3 tree, v3 du, v3 revert, v3 lock, v3 compact, v3 alarm, v3 status"
+    ),
     "Keys of v2": "get, set, mk, update, rm, ls, tree, mkdir, setdir, updatedir, rmdir, watch, exec-watch, lock",
     "Users of v2": "user, role, auth",
     "Cluster": "dev, member, cluster-health, top, clients, pki",
     "Backups of both APIs": "snapshot, backup",
-    "Copies of v2 keys": "export, import, mirror",
+    "Copies of v2 keys": "export, import, revert, mirror",
     "Service registry, on v2 keys": "service, registrar, dns, catalog",
     "Shell": "completion",
 }
@@ -34,6 +36,7 @@ OWN_COMMANDS: Final = {
     "v3 watch": "print each change of a key or a range of keys",
     "v3 tree": "show keys as a tree",
     "v3 du": "show which prefixes fill the store",
+    "v3 revert": "make a prefix as it was at an earlier revision, or in a backup",
     "v3 lock": "run a command while holding a lock",
     "v3 compact": "discard the history before a revision",
     "v3 alarm list": "print the alarms",
@@ -51,6 +54,7 @@ OWN_COMMANDS: Final = {
     "pki show": "show the purpose and the expiry of certificates",
     "export": "write keys to a file, one JSON object per line",
     "import": "write the keys from an exported file to the cluster",
+    "revert": "make a directory as it was in a backup",
     "mirror": "copy a live cluster to another one, and follow its changes",
     "service run": "run a program, and register it as long as it runs",
     "service list": "show the instances of all services",

@@ -3,6 +3,7 @@
 import itertools
 import json
 import re
+import subprocess
 from urllib.error import HTTPError
 from urllib.parse import quote
 
@@ -10,7 +11,9 @@ import pytest
 
 from tests.support.cluster import eventually
 from tests.support.documentation import ROOT
+from tests.support.forking import ETCDPYCTL
 from tests.support.kubernetes import kubeadm_client_flags, kubeadm_cluster, kubernetes
+from tests.support.page import Page
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -92,6 +95,42 @@ def test_events_expire(api, namespace):
     path = f"/api/v1/namespaces/{namespace}/events"
     api.ask(path, {"metadata": {"name": "n1"}, "involvedObject": {"namespace": namespace}})
     eventually(lambda: names(api.ask(path)) == [], "end of the Event")
+
+
+def test_a_deleted_namespace_comes_back_with_the_command_of_the_manual(api, cluster, directory):
+    def objects():
+        paths = ["/apis/apps/v1/namespaces/shop/deployments"]
+        paths += [f"/api/v1/namespaces/shop/{kind}" for kind in ("configmaps", "secrets")]
+        items = [item for path in paths for item in api.ask(path)["items"]]
+        return {item["metadata"]["uid"]: (item["metadata"]["name"], item.get("data")) for item in items}
+
+    def has_pods(number):
+        return len(api.ask("/api/v1/namespaces/shop/pods")["items"]) == number
+
+    api.ask("/api/v1/namespaces", {"metadata": {"name": "shop"}})
+    api.ask("/api/v1/namespaces/shop/configmaps", {"metadata": {"name": "prices"}, "data": {"tea": "3"}})
+    api.ask("/api/v1/namespaces/shop/secrets", {"metadata": {"name": "login"}, "stringData": {"password": "p"}})
+    api.kubectl("-n", "shop", "create", "deployment", "web", "--image=none", "--replicas=2")
+    eventually(lambda: has_pods(2) and len(objects()) == 4, "two Pods, and kube-root-ca.crt", 90)
+    before, revision = objects(), create(api, "/api/v1/namespaces/default/configmaps", "earlier")["resourceVersion"]
+    api.kubectl("delete", "namespace", "shop")
+    assert objects() == {}
+    later = create(api, "/api/v1/namespaces/default/configmaps", "later")
+
+    command = Page("docs/operations.md", "Undo a mistake").example("/registry/").strip().replace("4710", revision)
+    flags = [flag.replace("etcd-", "", 1).replace("file=", "-file=") for flag in kubeadm_client_flags(directory)]
+    line = (
+        f"{command.replace('etcdpyctl', ETCDPYCTL)} --yes --endpoints={','.join(cluster.endpoints)} {' '.join(flags)}"
+    )
+    with api.open(f"/api/v1/namespaces/shop/secrets?watch=true&resourceVersion={later['resourceVersion']}") as watch:
+        subprocess.run(["bash", "-c", line], check=True)
+        event = json.loads(watch.readline())
+    assert (event["type"], event["object"]["metadata"]["name"]) == ("ADDED", "login")
+    eventually(lambda: objects() == before and has_pods(2), "objects with their UIDs")
+    assert api.ask("/api/v1/namespaces/shop")["status"]["phase"] == "Active"
+    assert api.ask("/api/v1/namespaces/default/configmaps/later")["metadata"] == later
+    api.kubectl("-n", "shop", "scale", "deployment", "web", "--replicas=3")
+    eventually(lambda: has_pods(3), "third Pod", 90)
 
 
 @pytest.mark.parametrize("resource", ["secrets", "configmaps"])

@@ -13,6 +13,7 @@ v3 = Commands(
         "watch": "v3.watch",
         "tree": "v3.tree",
         "du": "v3.du",
+        "revert": "v3.revert",
         "lock": "v3.lock",
         "compact": "v3.maintenance",
         "alarm": "v3.maintenance",

@@ -1,0 +1,114 @@
+"""`etcdpyctl revert`, for a directory of v2."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+import click
+
+from etcdpy.cli import reverting
+from etcdpy.cli.clients import async_client_of
+from etcdpy.cli.connecting import connects
+from etcdpy.cli.etcdctl.command import canonical
+from etcdpy.cli.etcdctl.connection import Target
+from etcdpy.cli.reverting import Request
+from etcdpy.mirror.tree import is_within
+from etcdpy.revert import undo_file, v2
+from etcdpy.revert.outcome import Outcome
+from etcdpy.revert.plan import Entry, plan_v2
+
+
+class _Past(NamedTuple):
+    """None is a key that didn't exist. A backup `is_whole`, but an undo file says nothing about other keys."""
+
+    nodes: Mapping[str, Entry | None]
+    is_whole: bool
+    members: set[int]
+    expiry_above: float | None = None
+
+
+@click.command()
+@click.argument("directory")
+@reverting.flags
+@connects
+def revert(
+    target: Target,
+    directory: str,
+    source: Path | None,
+    until: tuple[str, int] | None,
+    keep_new: bool,
+    dry_run: bool,
+    yes: bool,
+) -> None:
+    """Make a DIRECTORY of v2 as it was in a backup, while the cluster runs.
+
+    Changed and deleted keys get their old values, and newer keys are deleted. Keys whose TTL has run out are left out.
+    The command prints the changes, and asks. A key that somebody changes meanwhile stays, and makes the exit code 1.
+    The last line is the command that takes the revert back. For the keys of v3, use `etcdpyctl v3 revert`.
+
+    \b
+    etcdpyctl revert /app --until '10m ago' --from /backup
+    etcdpyctl revert /app --from monday.db
+    """
+    if not directory:
+        raise click.UsageError("DIRECTORY is empty: write / for all keys")
+    if source is None:
+        raise click.UsageError("v2 has no history: give --from with a snapshot file or a folder of `snapshot follow`")
+    reverting.require_terminal(dry_run=dry_run, yes=yes)
+    root = canonical(directory).rstrip("/") or "/"
+    request = Request("revert", [root], source, until[1] if until else None, keep_new=keep_new)
+    past = _from_undo_file(request, source, root) if undo_file.is_undo_file(source) else _from_backup(request, root)
+    present = asyncio.run(_read(target, root, past))
+    plan = plan_v2(_wanted(past, present, root), present, time.time(), keep_new=keep_new)
+    if not reverting.confirm(plan, dry_run=dry_run, yes=yes):
+        return
+    keys = [change.key for change in plan.changes]
+    saved = undo_file.save(keys, present)
+
+    async def write(outcome: Outcome) -> None:
+        async with async_client_of(target) as etcd:
+            await v2.Writer(etcd, present, outcome).write(plan.changes)
+
+    def write_and_record(outcome: Outcome) -> None:
+        try:
+            asyncio.run(write(outcome))
+        finally:
+            if outcome.failed:  # the way back must keep what others have written
+                undo_file.save((key for key in keys if key not in outcome.failed), present, replacing=saved)
+
+    reverting.apply(request, len(keys), write_and_record, Request("revert", [root], saved))
+
+
+def _from_undo_file(request: Request, file: Path, root: str) -> _Past:
+    if request.until is not None:
+        raise click.UsageError(f"--until needs a folder of `snapshot follow`, but {file} is a file")
+    nodes = {key: entry for key, entry in undo_file.load(file).items() if is_within(key, root)}
+    return _Past(nodes, False, set())
+
+
+def _from_backup(request: Request, root: str) -> _Past:
+    backup = reverting.load_backup(request)
+    if backup.lacks_v2:
+        raise click.ClickException(f"{request.source} can't revert a directory of v2: {backup.lacks_v2}")
+    if not (nodes := backup.v2_nodes(root)):
+        reverting.tell(f"Warning: v2 had no key at {reverting.shown_key(root)} then.")
+    return _Past(nodes, True, backup.members, backup.v2_expiry_above(root))
+
+
+async def _read(target: Target, root: str, past: _Past) -> dict[str, Entry]:
+    async with async_client_of(target) as etcd:
+        present = await v2.read(etcd, root, past.nodes)
+        await reverting.warn_of_other_cluster(past.members, etcd.members)
+    return present if past.is_whole else {key: entry for key, entry in present.items() if key in past.nodes}
+
+
+def _wanted(past: _Past, present: Mapping[str, Entry], root: str) -> dict[str, Entry]:
+    """If the root is gone, it may have expired with a directory above it. So it inherits that TTL."""
+    nodes = {key: entry for key, entry in past.nodes.items() if entry is not None}
+    if past.expiry_above and root not in present:
+        nodes[root] = nodes[root]._replace(expires=min(past.expiry_above, nodes[root].expires or past.expiry_above))
+    return nodes

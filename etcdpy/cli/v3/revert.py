@@ -1,0 +1,126 @@
+"""`etcdpyctl v3 revert`."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import click
+
+from etcdpy import moments
+from etcdpy.cli import reverting
+from etcdpy.cli.clients import async_v3_client_of
+from etcdpy.cli.etcdctl.connection import Target
+from etcdpy.cli.reverting import Request
+from etcdpy.cli.v3.flags import NUMBER, GoCommand, connects_v3
+from etcdpy.client import HistoryCleared, InvalidRequest
+from etcdpy.client.v3 import AsyncClient, Item
+from etcdpy.revert import v3
+from etcdpy.revert.outcome import Outcome
+from etcdpy.revert.plan import Plan, needed_leases, plan_v3
+
+
+class _Past(NamedTuple):
+    """Only a backup knows the TTLs of its leases, and its members."""
+
+    items: dict[str, Item]
+    granted_ttls: dict[int, int]
+    members: set[int]
+
+
+@click.command(cls=GoCommand)
+@click.argument("prefixes", nargs=-1, required=True, metavar="PREFIX...")
+@click.option("--until-revision", type=NUMBER, help="A revision in the store's history, or in the folder.")
+@reverting.flags
+@connects_v3
+def revert(
+    target: Target,
+    prefixes: Sequence[str],
+    until_revision: int | None,
+    source: Path | None,
+    until: tuple[str, int] | None,
+    keep_new: bool,
+    dry_run: bool,
+    yes: bool,
+) -> None:
+    """Make the keys that begin with a PREFIX as they once were, while the cluster runs.
+
+    Changed and deleted keys get their old values, and newer keys are deleted. Keys whose lease is gone are left out.
+    The command prints the changes, and asks. A key that somebody changes meanwhile stays, and makes the exit code 1.
+    The last line is the command that takes the revert back.
+
+    \b
+    etcdpyctl v3 revert /app/ --until-revision 4710
+    etcdpyctl v3 revert /app/ --until '10m ago' --from /backup
+    etcdpyctl v3 revert /app/ --from monday.db
+    """
+    request = Request("v3 revert", prefixes, source, until[1] if until else None, until_revision, keep_new)
+    _validate(request, until[0] if until else "")
+    reverting.require_terminal(dry_run=dry_run, yes=yes)
+    plan, granted_ttls = asyncio.run(_plan(target, request, _from_backup(request) if source else None))
+    if not reverting.confirm(plan, dry_run=dry_run, yes=yes):
+        return
+
+    async def write(outcome: Outcome) -> None:
+        async with async_v3_client_of(target, waits=True) as etcd:
+            await v3.Writer(etcd, granted_ttls, outcome).write(plan.changes)
+
+    way_back = Request("v3 revert", prefixes, until_revision=asyncio.run(_revision(target, prefixes[0])))
+    reverting.apply(request, len(plan.changes), lambda outcome: asyncio.run(write(outcome)), way_back)
+
+
+def _validate(request: Request, until_text: str) -> None:
+    if request.until_revision == 0:
+        raise click.UsageError("--until-revision 0: expected a revision, which is at least 1")
+    if until_text and request.until_revision:
+        raise click.UsageError("choose one of --until and --until-revision")
+    if not request.source and until_text:
+        raise click.UsageError(
+            "--until needs --from with a folder of `snapshot follow`: the store's history has no times"
+        )
+    if not (request.source or request.until_revision):
+        raise click.UsageError("give --until-revision for the store's own history, or --from for a backup")
+    for word in request.prefixes if until_text and len(request.prefixes) > 1 else ():
+        with suppress(ValueError):  # without quotes, `--until 2026-12-27 15:03` would mean midnight
+            moments.parse(f"{until_text} {word or '?'}", moments.now())
+            raise click.UsageError(f"{word!r} looks like a part of the time: write --until '{until_text} {word}'")
+
+
+def _from_backup(request: Request) -> _Past:
+    backup = reverting.load_backup(request)
+    items = backup.v3_keys(map(os.fsencode, request.prefixes))
+    return _Past(items, backup.granted_ttls(items.values()), backup.members)
+
+
+async def _from_history(etcd: AsyncClient, request: Request) -> _Past:
+    revision = request.until_revision
+    try:
+        return _Past(await v3.read(etcd, map(os.fsencode, request.prefixes), revision), {}, set())
+    except HistoryCleared:
+        raise click.ClickException(
+            f"revision {revision} has been compacted. Give a backup with --from: a folder of `snapshot follow`, or a"
+            " snapshot file in place of --until-revision"
+        ) from None
+    except InvalidRequest as error:
+        raise click.ClickException(f"--until-revision {revision}: {error.message}") from None
+
+
+async def _plan(target: Target, request: Request, past: _Past | None) -> tuple[Plan[Item], dict[int, int]]:
+    async with async_v3_client_of(target, waits=False) as etcd:
+        past = past or await _from_history(etcd, request)
+        present = await v3.read(etcd, map(os.fsencode, request.prefixes))
+        await reverting.warn_of_other_cluster(past.members, etcd.members)
+        live = await v3.live_leases(etcd, needed_leases(past.items, present), past.granted_ttls)
+    if not past.items:
+        reverting.tell("Warning: no key had this prefix then.")
+    return plan_v3(past.items, present, live, keep_new=request.keep_new), past.granted_ttls
+
+
+async def _revision(target: Target, prefix: str) -> int:
+    """After the question, so that the way back keeps what others have written while the user was thinking."""
+    async with async_v3_client_of(target, waits=True) as etcd:
+        return await v3.present_revision(etcd, os.fsencode(prefix))

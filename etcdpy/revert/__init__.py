@@ -1,0 +1,1 @@
+"""Makes a prefix as it once was, by ordinary writes to a running cluster. DESIGN.md describes it."""

@@ -1,0 +1,52 @@
+"""v2 has no history from which a revert could be taken back. So the keys that it changes are saved in a file before.
+
+The file has JSON lines: a header, and then each key with its state. A key that didn't exist has no state."""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+from etcdpy.mirror.tree import parents
+from etcdpy.revert.plan import Entry
+
+HEADER: Final = b'{"etcdpy_revert": 1}\n'
+
+
+def save(keys: Iterable[str], present: Mapping[str, Entry], replacing: Path | None = None) -> Path:
+    """Returns a file in the temporary directory that only this user can read. It also has the directories above the
+    keys, because a key must not return after their TTL. Raises OSError."""
+    states = {key: present.get(key) for key in keys}
+    states |= {parent: present[parent] for key in states for parent in parents(key) if parent in present}
+    descriptor, name = tempfile.mkstemp(prefix="etcdpy-revert-", suffix=".ndjson")
+    with open(descriptor, "wb") as file:
+        file.write(HEADER)
+        for key, entry in states.items():
+            file.write(json.dumps({"key": key, **(entry._asdict() if entry else {})}).encode() + b"\n")
+        file.flush()
+        os.fsync(descriptor)
+    return Path(name).replace(replacing) if replacing else Path(name)
+
+
+def is_undo_file(path: Path) -> bool:
+    if not path.is_file():
+        return False
+    with path.open("rb") as file:
+        return file.read(len(HEADER)) == HEADER
+
+
+def load(path: Path) -> dict[str, Entry | None]:
+    """Raises ValueError and OSError."""
+    states = {}
+    for number, line in enumerate(path.read_bytes().splitlines()[1:], 2):
+        try:
+            fields = json.loads(line)
+            key = fields.pop("key")
+            states[key] = Entry(**fields) if fields else None
+        except (ValueError, TypeError, LookupError, AttributeError):
+            raise ValueError(f"{path}: line {number} is damaged") from None
+    return states

@@ -1,0 +1,250 @@
+"""`etcdpyctl v3 revert` and `etcdpyctl revert` on real members."""
+
+import shlex
+import sys
+import time
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+
+from etcdpy.client import UnknownOutcome, v3
+from etcdpy.mirror.tree import walk
+from etcdpy.moments import show
+from etcdpy.revert.outcome import Outcome
+from tests.support.cluster import Cluster, eventually
+from tests.support.etcdctl import etcdpyctl
+from tests.support.follow import Follow
+from tests.support.forking import ETCDPYCTL
+from tests.support.revert import LOW_LIMITS, OnAnyServer, after_preview, contents, fill, run_last_line
+from tests.support.terminal import Terminal
+
+
+@pytest.fixture
+def limited():
+    with Cluster(1, flags=["--bcrypt-cost=4", *LOW_LIMITS]) as cluster:
+        yield cluster
+
+
+@pytest.fixture(autouse=True)
+def _own_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+
+
+def after_first_write(act):
+    succeed, acts = Outcome.succeed, [act]
+
+    def succeed_and_act(*arguments):
+        succeed(*arguments)
+        if acts:
+            acts.pop()()
+
+    return patch.object(Outcome, "succeed", succeed_and_act)
+
+
+class TestV3(OnAnyServer):
+    @pytest.mark.parametrize("prefix", ["", "-x", "it's $(a) `b` *", "\udcff\x1b[2J%\\", "a\n"])
+    def test_any_prefix_stays_text_in_the_terminal_and_in_the_way_back(self, etcd, prefix):
+        then = etcd.put(f"{prefix}\udcfe\a", "old")
+        etcd.put(f"{prefix}\udcfe\a", "new")
+        done = etcdpyctl(f"v3 revert --until-revision {then} --yes -- {shlex.quote(prefix)}")
+        assert ("\\xfe\\x07\n" in done.output, done.output.replace("\n", "").isprintable()) == (True, True)
+        assert [item.text for item in etcd.get_prefix(prefix)] == ["old"]
+        run_last_line(done.output)
+        assert [item.text for item in etcd.get_prefix(prefix)] == ["new"]
+
+    def test_on_a_terminal_it_asks_and_the_history_needs_no_package_of_the_server(self, etcd):
+        then = etcd.put("/app/a", "old")
+        etcd.delete("/app/a")
+        code = "import sys; sys.modules['msgpack'] = None; from etcdpy.cli.main import main; main()"
+        words = ["v3", "revert", "/app/", f"--until-revision={then}"]
+        for program, answer, count in (([ETCDPYCTL], "\n", 0), ([sys.executable, "-c", code], "y\n", 1)):
+            with Terminal([*program, *words]) as terminal:
+                terminal.wait_for("Make 1 change?")
+                terminal.press(answer)
+                assert (terminal.wait(), etcd.count("/app/")) == (1 - count, count)
+
+    def test_after_an_interruption_the_printed_command_does_the_rest(self, etcd):
+        def interrupt():
+            raise KeyboardInterrupt
+
+        then, expected = fill(etcd, 300), contents(etcd)
+        etcd.delete_prefix("/app/")
+        with after_first_write(interrupt):
+            done = etcdpyctl(f"v3 revert /app/0 /app/ --until-revision {then} --yes")
+        assert (done.code, etcd.count(""), "and 100 more" in done.output) == (1, 128, True)
+        assert "172 to create" in run_last_line(done.errors).output
+        assert contents(etcd) == expected
+        run_last_line(done.output)
+        assert contents(etcd) == {}
+
+    def test_a_write_whose_response_was_lost_is_no_conflict_and_happens_once(self, etcd):
+        then = etcd.put("/app/a", "old")
+        etcd.delete("/app/a")
+        with losing_first_response(v3.AsyncClient, "transaction"):
+            assert etcdpyctl(f"v3 revert /app/ --until-revision {then} --yes").code == 0
+        assert etcd.get("/app/a").mod_revision == then + 2
+
+
+def losing_first_response(owner, name):
+    real, errors = getattr(owner, name), [UnknownOutcome("lost")]
+
+    async def call(*arguments, **options):
+        result = await real(*arguments, **options)
+        if errors:
+            raise errors.pop()
+        return result
+
+    return patch.object(owner, name, call)
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "text"),
+    [
+        ("v3 revert /a --until-revision 1", 2, "--dry-run"),
+        ("revert /a --from .", 2, "--yes"),
+        ("v3 revert /a --yes", 2, "--until-revision"),
+        ("v3 revert /a --yes --until-revision 0", 2, "--until-revision 0"),
+        ("v3 revert /a --yes --until-revision=", 2, "''"),
+        ("v3 revert /a --yes --until '1m ago'", 2, "--from"),
+        ("v3 revert /a --yes --until '1m ago' --until-revision 1 --from .", 2, "choose one"),
+        ("v3 revert /a --yes --until soon --from .", 2, "'soon'"),
+        ("v3 revert /a --yes --until 2026-12-27 15:03 --from .", 2, "'2026-12-27 15:03'"),
+        ("v3 revert /a --yes --until-revision 1 --from ''", 2, "'--from'"),
+        ("v3 revert /a --yes --from .", 1, "neither a snapshot file nor"),
+        ("revert /a --yes --from text", 1, "not a snapshot"),
+        ("revert /a --yes --until '1m ago'", 2, "--from"),
+        ("revert '' --yes --from .", 2, "empty"),
+    ],
+)
+def test_a_wrong_command_line_is_explained(etcd, line, code, text):
+    Path("text").write_text("text")
+    done = etcdpyctl(line)
+    assert (done.code, text in done.errors) == (code, True), done
+
+
+def tree(etcd, key="/app"):
+    return {node.key: (node.value, node.ttl is not None) for node in walk(etcd.get(key, recursive=True))}
+
+
+def save(*flags):
+    assert etcdpyctl(" ".join(["snapshot save db", *flags])).code == 0
+
+
+def test_v2_gets_files_directories_hidden_keys_and_queues_back_and_can_take_that_back(etcd):
+    for key in (
+        "changed",
+        "equal",
+        "was-file",
+        "was-directory/a",
+        "gone/deep/a b%ü",
+        "_hidden/_more/a",
+        "_h",
+        "ttl-later",
+    ):
+        etcd.set(f"/app/{key}", "old")
+    etcd.mkdir("/app/empty")
+    etcd.mkdir("/app/expires", ttl=600)
+    etcd.set("/app/expires/a", "", ttl=300)
+    queue = [etcd.create_in_order("/app/queue", str(number)).node.key for number in range(30)]
+    then, equal = tree(etcd), etcd.get("/app/equal").modified_index
+    save()
+    for key in ("was-file", "was-directory", "gone", "_hidden", "empty", "expires", "queue"):
+        etcd.delete(f"/app/{key}", recursive=True)
+    for key in ("/app/changed", "/app/was-file/a/b", "/app/was-directory", "/app/new/a", "/app/_h", "/apple"):
+        etcd.set(key, "new")
+    etcd.set("/app/ttl-later", "old", ttl=600)
+    before = tree(etcd)
+    done = etcdpyctl("revert app/ --from db --yes")
+    assert (done.code, tree(etcd), "Warning" in done.errors) == (0, then, False)
+    assert [etcd.get(key).value for key in ("/app/_hidden/_more/a", "/app/_h", "/apple")] == ["old", "old", "new"]
+    assert (etcd.get("/app/equal").modified_index, 200 < etcd.get("/app/expires/a").ttl <= 300) == (equal, True)
+    assert [node.key for node in sorted(etcd.ls("/app/queue"), key=lambda node: node.created_index)] == queue
+    assert Path(done.output.split()[-1]).stat().st_mode & 0o777 == 0o600
+
+    etcd.set("/app/later", "stays")
+    back = run_last_line(done.output)
+    assert (tree(etcd), etcd.get("/app/_h").value) == (before | {"/app/later": ("stays", False)}, "new")
+    assert etcdpyctl("get /app/_hidden").code == 4
+    run_last_line(back.output)
+    assert tree(etcd) == then | {"/app/later": ("stays", False)}
+
+
+def test_v2_keeps_what_was_written_since_the_preview_and_hidden_keys_that_it_cannot_see(etcd):
+    def meanwhile():
+        etcd.delete("/app/becomes-file", dir=True)
+        for key in ("changed", "deleted", "new", "filled/b", "becomes-file"):
+            etcd.set(f"/app/{key}", "theirs")
+
+    for key in ("changed", "deleted", "fine"):
+        etcd.set(f"/app/{key}", "old")
+    save()
+    etcd.delete("/app", recursive=True)
+    for key in ("changed", "new", "filled/a", "hides/_a"):
+        etcd.set(f"/app/{key}", "mistake")
+    etcd.mkdir("/app/becomes-file")
+    done = after_preview("revert /app --from db", meanwhile)
+    named = [line.split()[1].removeprefix("/app/") for line in done.errors.splitlines() if line.startswith("Error")]
+    assert (done.code, named) == (1, ["becomes-file", "changed", "deleted", "filled", "hides", "new"])
+    assert [node.value for node in etcd.get("/app", recursive=True).files()].count("theirs") == 5
+    assert (etcd.get("/app/fine").value, etcd.get("/app/hides/_a").value) == ("old", "mistake")
+    run_last_line(done.output)
+    assert sorted(node.value for node in etcd.get("/app", recursive=True).files()) == ["mistake", *["theirs"] * 5]
+
+
+def test_v2_leaves_out_what_has_expired_before_the_preview_or_the_write(etcd):
+    for name, ttl in (("early", 100), ("late", 200)):
+        etcd.mkdir(f"/app/{name}", ttl=ttl)
+        etcd.set(f"/app/{name}/in/a", "old")
+        etcd.set(f"/app/{name}-lock", "old", ttl=ttl)
+    etcd.set("/app/permanent", "old")
+    save()
+    etcd.delete("/app", recursive=True)
+    with patch("time.time", return_value=time.time() + 150) as clock:
+        assert "2 left out" in etcdpyctl("revert /app/early/in --from db --yes").output
+        done = after_preview("revert /app --from db", lambda: clock.configure_mock(return_value=clock() + 100))
+    assert (done.code, "4 left out." in done.output, "left out 4 more" in done.output) == (0, True, True)
+    assert [*tree(etcd)] == ["/app", "/app/permanent"]
+
+
+def test_v2_needs_only_the_rights_below_the_directory_and_warns_of_another_cluster(etcd, limited):
+    etcd.set("/app/a/b", "old")
+    etcd.set("/app/large", "x" * 60_000)
+    save()
+    with limited.client() as other:
+        other.roles.add("app")
+        other.roles.grant("app", "/app/*", read=True, write=True)
+        other.users.add("ann", "p", roles=["app"])
+        other.users.add("root", "p")
+        other.auth.enable()
+    done = etcdpyctl(f"--endpoints {limited.endpoints[0]} revert /app --from db --yes -u ann:p")
+    assert (done.code, "another cluster" in done.errors, "/app/large was not" in done.errors) == (1, True, True)
+    with limited.client(username="root", password="p") as other:
+        assert other.get("/app/a/b").value == "old"
+        run_last_line(done.output, input=b"p\n")
+        assert other.ls("/") == []
+
+
+def test_both_apis_revert_from_a_running_follow_while_the_leader_is_killed(tmp_path, monkeypatch):
+    with Cluster(3) as cluster, cluster.client() as v2, cluster.client_v3() as etcd:
+        monkeypatch.setenv("ETCDCTL_ENDPOINTS", ",".join(cluster.endpoints))
+        with Follow(cluster.endpoints, tmp_path) as follow:
+            follow.catch_up()
+            revision = fill(etcd, 300)
+            for number in range(100):
+                v2.set(f"/app/{number}", "old")
+            follow.catch_up()
+            moment, then = follow.catch_up(), (contents(etcd), tree(v2))
+            etcd.delete_prefix("/app/")
+            v2.delete("/app", recursive=True)
+            follow.catch_up()
+            assert (
+                "300 to create" in etcdpyctl(f"v3 revert /app/ --from backup --until-revision {revision} --dry-run")[1]
+            )
+            for command in ("v3 revert", "revert"):
+                cluster.start()
+                with after_first_write(cluster.leader.kill):
+                    done = etcdpyctl(f"{command} /app/ --from backup --until {show(moment)} --yes")
+                assert (done.code, "Warning" in done.errors) == (0, False), done.errors
+        eventually(lambda: (contents(etcd), tree(v2)) == then, "reverted keys")
