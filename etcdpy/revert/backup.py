@@ -14,7 +14,7 @@ from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy.client.v3.values import Item, key_range
 from etcdpy.etcd_snapshot import buckets
 from etcdpy.etcd_snapshot.file import Progress, SnapshotFile
-from etcdpy.offline.archive.folder import BASE, is_archive
+from etcdpy.offline.archive.folder import is_archive
 from etcdpy.offline.archive.recovery import THE_END, Until, load_archive
 from etcdpy.offline.snapshot_file import InvalidSnapshot, is_from_etcd, load_for_new_cluster, no_progress
 from etcdpy.revert.plan import Entry
@@ -35,7 +35,7 @@ class Backup:
         with collector_off():
             if is_archive(path):
                 self._state = load_archive(path, until, bump_revision=0, progress=progress, tell=tell)
-                self._read_members(path.rglob(f"*{BASE}"))
+                self._read_members(path.rglob("*.base"))
                 return
             if path.is_dir():
                 raise InvalidSnapshot(f"--from {path} is neither a snapshot file nor a folder of `snapshot follow`")
