@@ -113,6 +113,7 @@ class DurableStorage:
         self._config = config
         self._inspection = inspection
         self._making_room = self._looking = False
+        self._before_forgetting: Callable[[int], None] | None = None
         self.keep = Keep(config.snapshots_kept, config.segments_kept)
         self.damage: str | None = None
         self.applied_index = 0
@@ -316,9 +317,20 @@ class DurableStorage:
         newest snapshot."""
         newest, entries = self._newest, self._entries
         first = self._first_for_followers(followers_at or newest.index) if keep.extras else _ALL
-        entries.forget(min(first - 1, newest.index))
+        forgotten = min(first - 1, newest.index)
+        if self._before_forgetting is not None:
+            self._before_forgetting(forgotten)
+        entries.forget(forgotten)
         self._syncer.defer(partial(purge, self._snapshotter, self._wal, newest, entries.first_index - 1, keep))
         self._syncer.defer(self._free_space)
+
+    def before_forgetting(self, observe: Callable[[int], None]) -> None:
+        """`observe` gets the index up to which the entries are dropped, while it can still read them."""
+        self._before_forgetting = observe
+
+    def first_within(self, last: int, max_bytes: int) -> int:
+        """The lowest index from which the entries up to `last` fit into `max_bytes`."""
+        return self._entries.first_within(last, max_bytes)
 
     def _first_for_followers(self, index: int) -> int:
         entries, config = self._entries, self._config
