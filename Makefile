@@ -138,6 +138,7 @@ test-debian:
 
 test-all: check test test-compiled test-programs test-etcd test-faults test-docker test-debian sim jepsen soak
 	DAYS=365 $(PYTEST) tests/faults/aging
+	COPIES=1000 $(PYTEST) tests/faults/test_harmed_archives.py
 	.ci/debian $(SUITE) bash -c '.ci/packages && make test-faults test-docker'
 
 sim: SEEDS = 500

@@ -53,6 +53,11 @@ def differing(hashes: Mapping[int, Hashable], voters: Collection[int]) -> set[in
     return {UNKNOWN_MEMBER}
 
 
+def is_named(member: int, named: Collection[int]) -> bool:
+    """Whether alarms with these ids may mean this member. An unknown member, on either side, may be any."""
+    return bool(named) and (member == UNKNOWN_MEMBER or member in named or UNKNOWN_MEMBER in named)
+
+
 class _Round:
     """`awaited` has the members without a result, and the time of their last progress."""
 
@@ -161,7 +166,7 @@ class CorruptionCheck:
         membership, now = self._node.membership, self._clock()
         reports = {id_: report for id_, report in round_.reports.items() if membership.get(id_) is not None}
         wrong = differing({id_: (one.outline, one.parts) for id_, one in reports.items()}, membership.voters)
-        named = {id_ for id_, kind in self._v3.alarms if kind == AlarmKind.CORRUPT}
+        named = set(self._v3.corrupt_members())
         new = wrong - named - {UNKNOWN_MEMBER} if named else wrong
         is_tie = UNKNOWN_MEMBER in new and not reports.keys() >= set(membership.voters)
         if not new <= self._suspects:

@@ -1,7 +1,8 @@
 """Serves `etcdpyctl snapshot follow`: `POST /snapshot/base` and `POST /snapshot/log?after=CURSOR`.
 
 The client polls. Each request makes a ReadIndex, and is authorized like `POST /snapshot`. So a response proves that the
-client has all earlier commits, revoked rights end with the next request, and a member keeps no data for it.
+client has all earlier commits, and revoked rights end with the next request. A member remembers only where its clients
+were in the last seconds, so that a checkpoint doesn't drop the entries that they ask for next.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import re
 import time
+from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
@@ -24,6 +26,7 @@ from etcdpy.http.request import Request
 from etcdpy.http.responses import Response, http_error
 from etcdpy.login.passwords import Busy
 from etcdpy.login.policy import Policy
+from etcdpy.member.corruption_check import is_named
 from etcdpy.member.log_secrets import entry_without_secret
 from etcdpy.member.snapshot_download import SnapshotStream
 from etcdpy.member.snapshot_stream import SnapshotSender
@@ -40,6 +43,9 @@ COMPACTED: Final = 410
 BATCH_ENTRIES: Final = 2000
 BATCH_BYTES: Final = 1 << 20
 DRAIN_SECONDS: Final = 1.0
+READER_SECONDS: Final = 5.0
+"""A client that has not polled for so long doesn't keep up, and no entries are kept for it."""
+REMEMBERED_POLLS: Final = 256
 
 _QUERY: Final = re.compile("after=" + "-".join(["([0-9]{1,20})"] * len(Cursor._fields)))
 
@@ -67,6 +73,8 @@ class LogFeed:
         self._sent = asyncio.Event()
         self._sent_index = 0
         self._sent_at = float("-inf")
+        self._polls: deque[tuple[float, Cursor]] = deque(maxlen=REMEMBERED_POLLS)
+        log.keep_entries_for(self._readers)
         self.routes = {
             path: Route(("POST",), partial(self._handle, path), is_secret=True) for path in (BASE_PATH, LOG_PATH)
         }
@@ -79,6 +87,10 @@ class LogFeed:
             self._sent.clear()
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._sent.wait(), seconds)
+
+    def _readers(self) -> list[Cursor]:
+        oldest = time.monotonic() - READER_SECONDS
+        return [cursor for at, cursor in self._polls if at >= oldest]
 
     async def _handle(self, path: str, request: Request) -> Response | SnapshotStream:
         """With a cursor, a base is sent only if it belongs to the same history."""
@@ -95,6 +107,7 @@ class LogFeed:
                 cursor = Cursor(*map(int, match.groups()))
                 self._log.verify(cursor)
                 if path == LOG_PATH:
+                    self._polls.append((time.monotonic(), cursor))
                     return self._entries_after(cursor.raft_index)
         except (ClusterError, Unavailable) as failure:
             return http_error(503, str(failure))
@@ -104,6 +117,8 @@ class LogFeed:
             return http_error(COMPACTED, "the member no longer has the next entries")
         if not self._log.applier.stamp_ns:
             return http_error(503, "the cluster has no first entry yet")
+        if is_named(self._node.status.member_id, self._machine.v3.corrupt_members()):
+            return http_error(503, "the alarm CORRUPT says that this member's data may differ from the cluster's")
         may_freeze = partial(self._may_freeze, request)
         return SnapshotStream(self._sender, self._encode, may_freeze, request.work, is_current=True)
 
@@ -130,11 +145,14 @@ class LogFeed:
         return False
 
     def _encode(self, state: FrozenState) -> Iterator[bytes]:
-        """A snapshot file. Its header has the applier's three fields, the cursor and the head."""
+        """A snapshot file. Its header has the applier's three fields, the cursor, the head, this member's id, and the
+        ids in the alarms CORRUPT."""
         node, head = self._node, self._head()
         try:
             cursor = self._log.cursor_at(head.raft_index)
         except (Compacted, Unavailable) as error:
             raise ConnectionAbortedError(str(error)) from None
-        header = pack_value([node.membership.pack(), self._log.applier.stamp_ns, node.cluster_version, cursor, head])
+        self._polls.append((time.monotonic(), cursor))
+        of_applier = node.membership.pack(), self._log.applier.stamp_ns, node.cluster_version
+        header = pack_value([*of_applier, cursor, head, node.status.member_id, self._machine.v3.corrupt_members()])
         return encoded(Snapshot(head.raft_index, head.term, ConfState(node.membership.voters)), header, state.dump())

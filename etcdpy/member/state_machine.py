@@ -202,10 +202,15 @@ def summarize(pieces: Iterable[bytes]) -> Summary:
 
 def has_secret(pieces: Iterable[bytes]) -> bool:
     """Whether a saved state contains the secret that signs tokens. Raises SnapshotFormatError."""
+    return bool(users_and_alarms(pieces).auth.secret)
+
+
+def users_and_alarms(pieces: Iterable[bytes]) -> VersionedStateMachine:
+    """The v3 part of a saved state without its keys. Raises SnapshotFormatError."""
     reader, versioned = _Reader(pieces), VersionedStateMachine()
     if reader.has_several_parts:
         reader.parts(_skip, _skip, versioned.load)
-    return bool(versioned.auth.secret)
+    return versioned
 
 
 def without_secret(pieces: Iterable[bytes]) -> Iterator[bytes]:

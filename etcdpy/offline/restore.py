@@ -56,7 +56,8 @@ def restore(
     tell: Callable[[str], object] = lambda line: None,
 ) -> int:
     """Returns the v3 revision of the new cluster. `data_dir` may exist if it is empty, and `wal_dir` may be inside it.
-    Without `verifies`, the wrong checksums of a file are ignored, and the damaged parts of a directory are left out.
+    Without `verifies`, the wrong checksums of a file are ignored, the damaged parts of a directory are left out, and an
+    archive's base may be that of a member that differed.
     `tell` gets lines for the user. Raises CannotRestore, InvalidSnapshot, OSError and the storage's errors, and then
     leaves nothing behind."""
     data_dir = Path(os.path.abspath(data_dir))
@@ -123,7 +124,7 @@ def _dump(
         layout = Layout.of(str(source), str(wal_dir) if wal_dir else None)
         with collector_off():
             if is_archive(source):
-                state = load_archive(source, until, bump_revision=bump, progress=progress, tell=tell)
+                state = load_archive(source, until, bump_revision=bump, progress=progress, tell=tell, verifies=verifies)
             else:
                 state = load_directory(layout, verifies=verifies, bump_revision=bump, progress=progress, tell=tell)
             yield dump_state(state, progress)

@@ -90,6 +90,9 @@ class VersionedStateMachine:
     def is_corrupt(self) -> bool:
         return any(kind == AlarmKind.CORRUPT for _, kind in self.alarms)
 
+    def corrupt_members(self) -> list[int]:
+        return sorted([member for member, kind in self.alarms if kind == AlarmKind.CORRUPT])
+
     def set_version(self, version: Version) -> None:
         self._has_old_members = version < SUB_REVISIONS_SINCE
 

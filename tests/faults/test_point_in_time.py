@@ -8,6 +8,8 @@ import resource
 import shlex
 import shutil
 import signal
+import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -17,12 +19,21 @@ from urllib.request import urlopen
 import msgpack
 import pytest
 
+from cluster.committed_log import KEPT_BYTES
+from cluster.state_machine import Position
+from cluster.storage.disk import RealDisk
+from cluster.storage.snapshot_format import SnapshotReader, encoded
+from etcdpy.member.state_machine import StateMachine
 from etcdpy.moments import SECOND, now, parse, show
 from etcdpy.offline.archive.folder import Survey
 from etcdpy.offline.archive.recovery import Until, play
 from etcdpy.offline.archive.segments import records
 from etcdpy.offline.snapshot_file import no_progress
+from etcdpy.v2.store.store import Store
+from etcdpy.v3.commands import Put
 from tests.e2e.test_snapshot import ctl, restore
+from tests.faults.test_rebuild import rebuild
+from tests.faults.test_rolling_upgrade import ROOT, previous, use  # noqa: F401  # a fixture
 from tests.jepsen.restores import digests, judge_restores
 from tests.support.cluster import HOST, Cluster, eventually, reserved_ports
 from tests.support.etcd_data import Api
@@ -226,12 +237,12 @@ def test_it_has_a_name_among_the_clients(cluster, follow):
     assert any(row["agent"].endswith("(snapshot follow)") for row in rows), rows
 
 
-def test_a_stalled_one_holds_nothing_back_and_reports_its_gap(cluster, follow, tmp_path):
+def test_a_stalled_one_holds_little_back_and_reports_its_gap(cluster, follow, tmp_path):
     follow.catch_up()
     follow.send(signal.SIGSTOP)
-    for key in (b"a", b"b", b"c"):
+    for key in (b"a", b"b", b"c") * (KEPT_BYTES // 3_000_000 + 1):
         missed = now()
-        put(cluster, key, bytes(100_000))
+        put(cluster, key, bytes(1_000_000))
     Api(cluster.members[0]).do("maintenance/defragment")
     follow.send(signal.SIGCONT)
     eventually(lambda: re.search("gap from .*missed entries", follow.log_text), "report")
@@ -239,6 +250,95 @@ def test_a_stalled_one_holds_nothing_back_and_reports_its_gap(cluster, follow, t
     refused = ctl("snapshot", "restore", follow.folder, f"--data-dir={tmp_path}/new", "--until", show(missed))
     assert f"{first['until']} and {second['from']}" in refused.stderr
     assert keys(follow.folder) == [b"a", b"b", b"c"]
+
+
+def test_defragmentations_under_writes_leave_no_gap(cluster, follow):
+    def write():
+        while not done.wait(0.005):
+            revisions.append(put(cluster, b"a"))
+
+    done, revisions = threading.Event(), []
+    follow.catch_up()
+    with ThreadPoolExecutor(1) as pool:
+        writing = pool.submit(write)
+        try:
+            for _ in range(15):
+                eventually(lambda count=len(revisions): len(revisions) > count, "a write")  # noqa: B008
+                Api(cluster.members[0]).do("maintenance/defragment")
+        finally:
+            done.set()
+        writing.result()
+    follow.catch_up()
+    assert (len(follow.spans), [change["revision"] for change in changes(follow.folder)]) == (1, revisions)
+
+
+def make_differ(member):
+    """Changes a key in the snapshot of a stopped member."""
+    file, machine = max(member.data_dir.glob("member/snap/0*.snap")), StateMachine(Store())
+    saved = SnapshotReader(RealDisk(), str(file))
+    machine.load(saved.pieces())
+    machine.apply([Put(b"wrong")], Position(1, 1, 1))
+    file.write_bytes(b"".join(encoded(saved.snapshot, saved.header, machine.dump())))
+
+
+@pytest.mark.parametrize("release", ["current", "0.5.0"])
+def test_after_the_repair_of_the_member_that_gave_the_base_a_restore_has_the_clusters_keys(release, request, tmp_path):
+    checkout = ROOT if release == "current" else request.getfixturevalue("previous")
+    unchecked = "--feature-gates=InitialCorruptCheck=false"
+    with Cluster(3, flags=["--unsafe-no-fsync", "--corrupt-check-time=0", unchecked], start=False) as cluster:
+        for member in cluster.members if checkout != ROOT else ():
+            use(member, checkout)
+        cluster.start()
+        put(cluster, b"right")
+        victim, *others = cluster.members
+        assert victim.stop() == 0
+        make_differ(victim)
+        cluster.start()
+        with Follow(cluster.endpoints, tmp_path) as follow:
+            follow.catch_up()
+            revision = put(cluster, b"before")
+            before = follow.catch_up()
+            assert b"wrong" in keys(follow.folder)
+
+            others[0].command.remove(unchecked)
+            others[0].stop()
+            others[0].start()
+            [alarm] = eventually(lambda: Api(others[1]).do("maintenance/alarm", action="GET").get("alarms"), "alarm")
+            if release == "current":
+                assert victim.request("POST", "/snapshot/base").status == 503
+            eventually(lambda: re.search("new base.*CORRUPT", follow.log_text), "attempt to save a base")
+            victim.stop()
+            assert rebuild(victim, others).returncode == 0
+            cluster.start()
+            Api(others[1]).do("maintenance/alarm", action="DEACTIVATE", **alarm)
+            assert int(Api(others[1]).do("kv/put", key=b"after")["header"]["revision"]) == revision
+            eventually(lambda: "because of the alarm CORRUPT" in follow.log_text, "new base")
+            follow.catch_up()
+            assert (follow.stop(), "gap" in follow.log_text) == (0, False)
+    assert keys(follow.folder) == [b"after", b"before", b"right"]
+    status = ctl("snapshot", "status", follow.folder)
+    assert (status.returncode, status.stdout.endswith(f" to {revision}\n"), "CORRUPT" in status.stderr) == (0, 1, 1)
+    refused = ctl("snapshot", "restore", follow.folder, f"--data-dir={tmp_path}/new", "--until", show(before))
+    assert (refused.returncode, "CORRUPT" in refused.stderr) == (1, True)
+
+
+def test_a_start_with_the_clock_30_days_ahead_deletes_nothing(cluster, follow):
+    put(cluster, b"old")
+    old = follow.catch_up()
+    assert follow.stop() == 0
+    files, usual = set(follow.folder.glob("*/*")), follow.command
+    put(cluster, b"new")
+    ahead = "import time; real = time.time_ns; time.time_ns = lambda: real() + 30 * 86400 * 10**9"
+    program = f"{ahead}; import runpy; runpy.run_module('etcdpy.cli', run_name='__main__')"
+    follow.command = [sys.executable, "-c", program, *usual[1:]]
+    follow.start()
+    eventually(lambda: len(follow.spans[0].bases) == 2, "the base after the first deletion of old files")
+    assert (follow.stop(), "its clock differs" in follow.log_text) == (0, True)
+    follow.command = usual
+    follow.start()
+    eventually(lambda: len(follow.spans) == 2, "the timeline with the right clock")
+    assert files < set(follow.folder.glob("*/*"))
+    assert (keys(follow.folder, time=old), keys(follow.folder)) == ([b"old"], [b"new", b"old"])
 
 
 def test_histories_with_equal_ids_indexes_and_terms_stay_apart(cluster, follow, tmp_path):

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Self
 
 from etcdpy.moments import now
-from etcdpy.offline.archive.folder import Span, Survey
+from etcdpy.offline.archive.folder import Survey
+from etcdpy.offline.archive.timeline import Span
 from etcdpy.testing.process import Process
 from tests.support.cluster import eventually
 from tests.support.forking import ETCDPYCTL

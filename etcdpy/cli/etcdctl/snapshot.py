@@ -229,7 +229,8 @@ SNAPSHOT: Final = {
             Flag(
                 ("skip-hash-check",),
                 bool,
-                "ignore a FILE's checksums, as for etcd's member/snap/db; use the undamaged part of a DATA_DIR",
+                "ignore a FILE's checksums, as for etcd's member/snap/db; use the undamaged part of a DATA_DIR;"
+                " use a FOLDER's base from a member that differed",
             ),
             Flag(("bump-revision",), int, "raise the v3 revision by this number; needs --mark-compacted"),
             Flag(("mark-compacted",), bool, "compact the history at the raised revision, so that watches start again"),

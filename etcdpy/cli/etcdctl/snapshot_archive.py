@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from etcdpy.offline.archive.folder import Survey
     from etcdpy.offline.archive.follow import Follower
     from etcdpy.offline.archive.recovery import Until
+    from etcdpy.offline.archive.timeline import Span
 
 
 class Value(list[str]):
@@ -109,20 +110,22 @@ def log(etcd: Connection, options: Options) -> None:
     if form is None:
         raise Failure(1, f"Error: unsupported output format {etcd.output}: choose simple, json")
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # for `| head`
-    survey, prefix = _survey(folder), os.fsencode(options["prefix"])
+    (survey, spans), prefix = _survey(folder), os.fsencode(options["prefix"])
     erase = "\r\033[K" if sys.stdout.isatty() else ""
     with one_line_errors():
         from etcdpy.offline.archive.changes import list_changes
 
-        for before, span in zip([None, *survey.spans], survey.spans, strict=False):
+        for before, span in zip([None, *spans], spans, strict=False):
             if span.last.time < since:
                 continue
             if before is not None and span.first.time > since:
                 print(f"Warning: gap from {show(before.last.time)} to {show(span.first.time)}", file=sys.stderr)
             with progress_line(folder) as progress:
-                list_changes(span, prefix, since, lambda change: print(erase + form(change)), progress)
+                mismatch = list_changes(span, prefix, since, lambda change: print(erase + form(change)), progress)
             sys.stdout.flush()
-    _fail_if_damaged(survey)
+            if mismatch:
+                raise Failure(1, f"Error: these changes may not be the cluster's: {mismatch}")
+    _fail_unless_whole(survey, spans)
 
 
 def _change_as_text(change: Change) -> str:
@@ -138,7 +141,7 @@ def _change_as_json(change: Change) -> str:
 
 
 def print_status(folder: Path, output: str) -> None:
-    survey = _survey(folder)
+    survey, spans = _survey(folder)
     ranges: list[dict[str, Any]] = [
         {
             "from": show(span.first.time),
@@ -147,10 +150,10 @@ def print_status(folder: Path, output: str) -> None:
             "last_revision": span.last_revision,
             "timeline": span.timeline.name,
         }
-        for span in survey.spans
+        for span in spans
     ]
     if output == "json":
-        last = survey.spans[-1]
+        last = spans[-1]
         totals = {"revision": last.last_revision, "totalSize": survey.bytes}
         print(json.dumps({"ranges": ranges, "lag_seconds": (now() - last.last.time) / SECOND, **totals}))
     elif output == "table":
@@ -161,19 +164,29 @@ def print_status(folder: Path, output: str) -> None:
     else:
         line = "{from} to {until}, revisions {first_revision} to {last_revision}"
         print("\n(gap)\n".join(map(line.format_map, ranges)))
-    _fail_if_damaged(survey)
+    _fail_unless_whole(survey, spans)
 
 
-def _survey(folder: Path) -> Survey:
+def _survey(folder: Path) -> tuple[Survey, list[Span]]:
+    """Also returns the spans that can be restored. There is at least one."""
+    warnings: list[str] = []
     with one_line_errors(), progress_line(folder) as progress:
         from etcdpy.offline.archive.folder import Survey
-        from etcdpy.offline.archive.recovery import require_spans
+        from etcdpy.offline.archive.recovery import require_spans, trusted_spans
 
         survey = Survey(folder, verifies=True, progress=progress)
         require_spans(survey)
-    return survey
+        spans = trusted_spans(survey, progress, warnings.append)
+    for warning in warnings:
+        print(warning, file=sys.stderr)
+    if not spans:
+        _fail_unless_whole(survey, spans)
+    return survey, spans
 
 
-def _fail_if_damaged(survey: Survey) -> None:
-    if survey.damage:
-        raise Failure(1, "\n".join(f"Error: damaged: {damage}" for damage in survey.damage))
+def _fail_unless_whole(survey: Survey, spans: list[Span]) -> None:
+    errors = [f"Error: damaged: {damage}" for damage in survey.damage]
+    if not spans or spans[-1].last != survey.spans[-1].last:
+        errors.append("Error: the end of the backup has no base that is known to have the cluster's state")
+    if errors:
+        raise Failure(1, "\n".join(errors))

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from etcdpy.etcd_snapshot.file import Progress
-from etcdpy.offline.archive.folder import Span
 from etcdpy.offline.archive.playback import Playback
+from etcdpy.offline.archive.timeline import Span
 from etcdpy.v2.store.store import Store
 
 REQUEST: Final = "request"
@@ -28,8 +28,9 @@ class Change(NamedTuple):
     cause: str
 
 
-def list_changes(span: Span, prefix: bytes, since: int, emit: Callable[[Change], object], progress: Progress) -> None:
-    """Also lists the removal of a v2 directory above the prefix. Raises the errors of `Playback.run`."""
+def list_changes(span: Span, prefix: bytes, since: int, emit: Callable[[Change], object], progress: Progress) -> str:
+    """Also lists the removal of a v2 directory above the prefix. Returns `Playback.mismatch` with the name of the base.
+    Raises the errors of `Playback.run`."""
     base = next((base for base in reversed(span.bases) if base.time < since), span.first)
     v2 = Store(history_capacity=sys.maxsize)  # any number of keys can expire in one step
     playback, revision = Playback(span, base, progress, v2), base.revision
@@ -65,3 +66,4 @@ def list_changes(span: Span, prefix: bytes, since: int, emit: Callable[[Change],
 
     playback.after_load, playback.after_step = forget_events, emit_step
     playback.run()
+    return playback.mismatch and f"{base.path}: {playback.mismatch}"

@@ -17,18 +17,21 @@ from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.sockets import connect
 from etcdpy.client.v3.snapshot import Download
 from etcdpy.etcd_snapshot.file import Progress
+from etcdpy.member.corruption_check import is_named
 from etcdpy.member.log_feed import BASE_PATH, LOG_PATH, Head
 from etcdpy.moments import now
-from etcdpy.offline.archive.folder import read_base
+from etcdpy.offline.archive.bases import BaseHeader, named_in, read_base
 from etcdpy.offline.save import PIECE_BYTES, SILENCE_SECONDS, failure_text, login_headers, refusal_text
 from raft.messages import Entry
 
 RESPONSE_SECONDS: Final = 2.0
+UNUSABLE_BASE: Final = 200
+"""The status of a FeedError for a base that has arrived, but may differ from the cluster's state."""
 AGENT: Final = {"User-Agent": f"etcdpyctl/{__version__} (snapshot follow)"}
 
 
 class FeedError(Exception):
-    """`status` is 0 if the member has not refused the request."""
+    """`status` is 0 without a whole response."""
 
     def __init__(self, url: str, reason: str, status: int = 0) -> None:
         super().__init__(f"{url}: {reason}")
@@ -47,6 +50,14 @@ class Batch(NamedTuple):
     @property
     def is_current(self) -> bool:
         return self.cursor.raft_index == self.head.raft_index
+
+
+class SavedBase(NamedTuple):
+    """`batch` has no entries."""
+
+    file: Path
+    header: BaseHeader
+    batch: Batch
 
 
 class Feed:
@@ -75,8 +86,9 @@ class Feed:
             self.close()
             raise FeedError(self.endpoint.url, "the response is incomplete, or not from etcdpy") from None
 
-    def save_base(self, file: Path, after: Cursor | None, progress: Progress) -> Batch:
-        """Has its own connection, so another thread may call it. Also raises OSError."""
+    def save_base(self, file: Path, after: Cursor | None, progress: Progress) -> SavedBase:
+        """Has its own connection, so another thread may call it. Also raises OSError. It takes no base that an alarm
+        may name: a member of release 0.5 sends one all the same, and the alarm may have come after the request."""
         sent, received = now(), 0
         with closing(Feed(self.endpoint.url, self._tls, self._user)) as own, Download(file) as download:
             for piece in own._pieces(BASE_PATH, after, SILENCE_SECONDS):
@@ -84,11 +96,15 @@ class Feed:
                 download.write(piece)
                 progress("Saving a base", download.size, 0)
             try:
-                cursor, head = read_base(Path(download.readable()), verifies=True)
+                header = read_base(Path(download.readable()), verifies=True)
+                named = named_in(Path(download.readable()), header)
             except DataCorrupt:
                 raise FeedError(self.endpoint.url, "the snapshot was damaged on its way") from None
+            if is_named(header.member, named):
+                reason = "the alarm CORRUPT may name this member, so its base is not used"
+                raise FeedError(self.endpoint.url, reason, UNUSABLE_BASE)
             download.keep()
-        return Batch(cursor, head, [], sent, received)
+        return SavedBase(file, header._replace(named=named), Batch(header.cursor, header.head, [], sent, received))
 
     def _pieces(self, path: str, after: Cursor | None, silence_seconds: float) -> Iterator[bytes]:
         connection, query = self._connection, f"?after={'-'.join(map(str, after))}" if after else ""

@@ -3,63 +3,20 @@
 from __future__ import annotations
 
 import re
-from bisect import bisect_left
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
-from cluster.codec import unpack_value
-from cluster.committed_log import Cursor
-from cluster.storage.failures import DataCorrupt
-from cluster.storage.read_only_disk import ReadOnlyDisk
-from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy.etcd_snapshot.file import Progress
-from etcdpy.member.log_feed import Head
-from etcdpy.offline.archive.segments import FINISHED, OPEN, Point, records
+from etcdpy.moments import show
+from etcdpy.offline.archive.bases import BASE
+from etcdpy.offline.archive.histories import find_mix
+from etcdpy.offline.archive.segments import FINISHED, End
+from etcdpy.offline.archive.timeline import Timeline, numbered
 from etcdpy.offline.snapshot_file import no_progress
 
-BASE: Final = ".base"
 LOCK: Final = "follow.lock"
 _TIMELINE: Final = re.compile(r"\d{6}-\d{8}T\d{6}Z")
-
-
-class Segment(NamedTuple):
-    path: Path
-    first: Point
-    last: Point
-
-
-class Base(NamedTuple):
-    """It serves for all times from `time` on."""
-
-    path: Path
-    raft_index: int
-    revision: int
-    time: int
-
-
-class Span(NamedTuple):
-    """Log files without a gap, and the bases that they continue. Both are in order, and not empty."""
-
-    bases: list[Base]
-    segments: list[Segment]
-
-    @property
-    def first(self) -> Base:
-        return self.bases[0]
-
-    @property
-    def last(self) -> Point:
-        return self.segments[-1].last
-
-    @property
-    def last_revision(self) -> int:
-        return max(self.last.revision, self.bases[-1].revision)
-
-    @property
-    def timeline(self) -> Path:
-        return self.first.path.parent
 
 
 def is_archive(path: Path) -> bool:
@@ -72,97 +29,33 @@ def timelines(folder: Path) -> list[Path]:
     return found or ([folder] if numbered(folder, BASE) else [])
 
 
-def numbered(timeline: Path, suffix: str) -> dict[int, Path]:
-    files = (path for path in timeline.iterdir() if path.suffix == suffix and path.stem.isdecimal())
-    return dict(sorted((int(path.stem), path) for path in files))
-
-
-def log_files(timeline: Path) -> list[Path]:
-    """A copy of the archive may still have the open form of a file that is finished by now."""
-    return [path for _, path in sorted((numbered(timeline, OPEN) | numbered(timeline, FINISHED)).items())]
-
-
-def read_base(path: Path, *, verifies: bool) -> tuple[Cursor, Head]:
-    """Raises DataCorrupt."""
-    reader = SnapshotReader(ReadOnlyDisk(), str(path))
-    for _ in reader.pieces() if verifies else ():
-        pass
-    try:
-        cursor, head = unpack_value(reader.header)[3:5]
-        return Cursor(*cursor), Head(*head)
-    except (ValueError, TypeError):
-        raise DataCorrupt(str(path), 0, "not a base of `snapshot follow`") from None
-
-
 class Survey:
-    """`spans` has the oldest first. `damage` has a line for each damaged or missing file. `reaches_end` is whether the
-    last span has the newest log file's last entry."""
+    """`timelines` and `spans` have the oldest first. `damage` has a line for each damaged or missing file. `mix` names
+    two histories if the folder has several. `reaches_end` is whether no file has anything newer than the last span."""
 
     def __init__(self, folder: Path, *, verifies: bool, progress: Progress = no_progress) -> None:
-        """Without `verifies`, it reads only the ends of files. Raises OSError, InvalidSnapshot."""
+        """Without `verifies`, it reads only the ends of files. Raises OSError."""
         self.folder = folder
-        self.spans: list[Span] = []
-        self.damage: list[str] = []
-        self.reaches_end = True
         self.bytes = 0
-        self._verifies = verifies
         self._progress = progress
-        self._whole: set[Path] = set()
-        found = timelines(folder)
-        for timeline in found:
-            if files := log_files(timeline):
-                self._add(timeline, files)
-            elif timeline == found[-1]:  # an older one has no log while it is deleted
-                self.damage.append(f"{timeline}: the log is missing")
-                self.reaches_end = False
+        self.timelines: list[Timeline] = []
+        for path in timelines(folder):
+            with suppress(FileNotFoundError):  # `follow` has just deleted it
+                self.timelines.append(Timeline(path, verifies=verifies, on_read=self._count))
+        self.spans = [span for timeline in self.timelines for span in timeline.spans]
+        self.damage = [line for timeline in self.timelines for line in timeline.damage]
+        self.mix = find_mix(self.timelines)
+        self.reaches_end = bool(self.timelines) and self.timelines[-1].reaches_end
+        if self.reaches_end and self.lacks_last_files and self.spans[-1].segments and self.timelines[-1].path != folder:
+            last = self.spans[-1].segments[-1]
+            self.damage.append(f"{last.path}: the log after this file, from {show(last.last.time)} on, is missing")
 
-    def _add(self, timeline: Path, files: list[Path]) -> None:
-        heads = {}
-        for path in numbered(timeline, BASE).values():
-            with self._reading(path):
-                heads[path] = read_base(path, verifies=self._verifies)[1]
-        bases: list[Base] = []
-        for run in self._runs(files):
-            points = [run[0].first, *(segment.last for segment in run)]
-            indexes = [point.cursor.raft_index for point in points]
-            bases = [
-                Base(path, head.raft_index, head.revision, points[bisect_left(indexes, head.raft_index)].time)
-                for path, head in heads.items()
-                if indexes[0] <= head.raft_index <= indexes[-1]
-            ]
-            if bases:
-                self.spans.append(Span(bases, run))
-        if not numbered(timeline, BASE):
-            self.damage.append(f"{timeline}: the base snapshot is missing")
-        self.reaches_end = bool(bases) and files[-1] in self._whole
+    @property
+    def lacks_last_files(self) -> bool:
+        """Whether the backup went on after the last span, which must exist."""
+        segments = self.spans[-1].segments
+        return not segments or (segments[-1].end is End.CONTINUED and segments[-1].path.suffix == FINISHED)
 
-    def _runs(self, files: list[Path]) -> list[list[Segment]]:
-        runs: list[list[Segment]] = []
-        for path in files:
-            points: list[Point] = []
-            with self._reading(path):
-                for record in records(path, only_ends=not self._verifies):
-                    points[1:] = [record.point]
-            if not points:
-                continue
-            if not runs or runs[-1][-1].last != points[0]:
-                if runs:
-                    self.damage.append(f"{path}: the log before this file is incomplete")
-                runs.append([])
-            runs[-1].append(Segment(path, points[0], points[-1]))
-        return runs
-
-    @contextmanager
-    def _reading(self, path: Path) -> Iterator[None]:
+    def _count(self, path: Path) -> None:
+        self.bytes += path.stat().st_size
         self._progress("Checking", self.bytes, 0)
-        try:
-            yield
-            self._whole.add(path)
-            self.bytes += path.stat().st_size
-        except FileNotFoundError:  # `follow` has just finished or deleted it
-            pass
-        except DataCorrupt as damage:
-            if isinstance(damage.__cause__, PermissionError):
-                raise damage.__cause__ from None
-            if not isinstance(damage.__cause__, FileNotFoundError):
-                self.damage.append(str(damage))

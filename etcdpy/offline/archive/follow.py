@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import secrets
 import shutil
 import threading
 import time
@@ -11,16 +12,20 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from cluster.storage.disk import RealDisk
 from cluster.storage.failures import DataCorrupt
 from etcdpy.etcd_snapshot.file import Progress
 from etcdpy.member.log_feed import COMPACTED, OTHER_HISTORY
 from etcdpy.moments import SECOND, now, show
-from etcdpy.offline.archive.feed import Batch, Feed, FeedError
-from etcdpy.offline.archive.folder import BASE, LOCK, Survey, log_files, read_base, timelines
-from etcdpy.offline.archive.retention import needs_base, prune
+from etcdpy.offline.archive.alarms import alarms_in_log, alarms_in_rows
+from etcdpy.offline.archive.bases import BASE, read_base, write_base
+from etcdpy.offline.archive.feed import UNUSABLE_BASE, Batch, Feed, FeedError, SavedBase
+from etcdpy.offline.archive.folder import LOCK, Survey, timelines
+from etcdpy.offline.archive.retention import needs_base, prune, segment_length
+from etcdpy.offline.archive.segments import End, Label
+from etcdpy.offline.archive.timeline import log_files
 from etcdpy.offline.archive.wall_clock import WallClock, measure
 from etcdpy.offline.archive.writer import Writer, create_segment
 from etcdpy.offline.save import REFUSED, CannotSave
@@ -30,11 +35,15 @@ POLL_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 0.25
 IDLE_RECORD: Final = SECOND // 3
 """Without new entries, a record says this often that nothing has changed."""
-SEGMENT_LENGTH: Final = 60 * SECOND
 CLOCK_STEP: Final = 5 * SECOND
+CLOCKS_APART: Final = 300 * SECOND
+BASE_SECONDS: Final = 2.0
+"""For so long, a new base waits for the log to reach it, and a stop for a new base."""
 
 _NEW_TIMELINE: Final = "timeline.tmp"
 _NEW_BASE: Final = "base.tmp"
+
+Result = TypeVar("Result")
 
 
 class _NoMember(Exception):
@@ -53,19 +62,25 @@ class Follower:
         self.gaps = 0
         self._folder = folder
         self._feeds = deque(feeds)
+        self._feeds_for_bases = deque(feeds)  # after an alarm, another member than that for the log is the first
         self._keep = keep
-        self._segment_length = min(keep // 4, SEGMENT_LENGTH)
+        self._segment_length = segment_length(keep)
         self._tell = tell
         self._progress = progress
         self._clock = WallClock()
         self._writer: Writer | None = None
         self._state = ""
+        self._are_clocks_apart = False
         self._stopped = threading.Event()
+        self._maintenance = threading.Thread(target=self._maintain, daemon=True)
+        self._wake_maintenance = threading.Event()
+        self._last_alarms: dict[Path, int] = {}  # for a timeline, the last entry that has raised or disarmed CORRUPT
+        self._searched: Path | None = None  # the timeline whose earlier log was searched for such entries
 
     def run(self) -> None:
         """Returns after a KeyboardInterrupt. Raises CannotSave, InvalidSnapshot, and OSError for an unusable folder."""
         with self._locked():
-            threading.Thread(target=self._maintain, daemon=True).start()
+            self._maintenance.start()
             try:
                 while True:
                     time.sleep(self._attempt())
@@ -87,7 +102,7 @@ class Follower:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 raise CannotSave(f"{folder} is in use by another `snapshot follow`") from None
-            for leftover in folder.glob(f"{_NEW_BASE}*"):
+            for leftover in (*folder.glob(f"{_NEW_BASE}*"), *folder.glob(f"*/*{BASE}.*.part")):
                 leftover.unlink()
             yield
 
@@ -102,12 +117,13 @@ class Follower:
             if failure.statuses == {404}:
                 raise CannotSave(f"{failure}. `snapshot follow` needs members with etcdpy 0.5 or later") from None
             self._enter(f"Warning: no member can be followed, retrying: {failure}")
-            return RETRY_SECONDS
+            return _backoff(begun) if UNUSABLE_BASE in failure.statuses else RETRY_SECONDS
         except OSError as error:
             self._writer = None
             self._enter(f"Warning: cannot write to {self._folder}, retrying: {error.strerror or error}")
-            return min(1 + 5 * (time.monotonic() - begun), 60)  # each base that doesn't fit costs a member time
-        self._enter(f"Following {self._feeds[0].endpoint.url}")
+            return _backoff(begun)
+        clocks = ". Warning: its clock differs from this machine's, which gives the backup its times"
+        self._enter(f"Following {self._feeds[0].endpoint.url}{clocks if self._are_clocks_apart else ''}")
         return POLL_SECONDS if is_current else 0
 
     def _enter(self, state: str) -> None:
@@ -124,7 +140,7 @@ class Follower:
             elif now() < writer.point.time - CLOCK_STEP:
                 gap = "this machine's clock was set back"
             else:
-                return self._append(writer, self._ask(partial(Feed.entries, after=writer.point.cursor)))
+                return self._append(writer, _ask(self._feeds, partial(Feed.entries, after=writer.point.cursor)))
         except DataCorrupt as damage:
             gap = str(damage)
         except _NoMember as failure:
@@ -145,35 +161,27 @@ class Follower:
         self.current_at = writer.point.time
         return writer
 
-    def _ask(self, request: Callable[[Feed], Batch]) -> Batch:
-        """The member that responds stays the first."""
-        errors = []
-        for _ in range(len(self._feeds)):
-            try:
-                return request(self._feeds[0])
-            except FeedError as error:
-                errors.append(error)
-                self._feeds.rotate(-1)
-        raise _NoMember(errors)
-
     def _append(self, writer: Writer, batch: Batch) -> bool:
         point, rows = self._clock.date(batch, writer.point)
         if rows or point.time - writer.point.time >= IDLE_RECORD:
             writer.append(point, rows)
             self.current_at = point.time
+        for index, _ in alarms_in_rows(point, rows):
+            self._last_alarms[writer.timeline] = index
+            self._wake_maintenance.set()
+        self._are_clocks_apart = abs(batch.head.wall_ns // 1000 - batch.received) > CLOCKS_APART
         return batch.is_current
 
     def _begin_timeline(self, gap: str) -> None:
         new = self._folder / _NEW_TIMELINE
         shutil.rmtree(new, ignore_errors=True)
         new.mkdir(0o700)
-        base = self._ask(lambda feed: feed.save_base(new / _NEW_BASE, None, self._progress))
-        _add_base(new / _NEW_BASE, new, base)
-        create_segment(new, 1, point := measure(base))
+        base = _ask(self._feeds, lambda feed: feed.save_base(new / _NEW_BASE, None, self._progress))
+        previous, label, point = self._writer, self._next_label(), measure(base.batch)
+        _add_base(base, new, label)
+        create_segment(new, 1, label, point)
         number = max((int(one.name.partition("-")[0]) for one in timelines(self._folder)), default=0) + 1
         name = time.strftime(f"{number:06}-%Y%m%dT%H%M%SZ", time.gmtime(point.time // SECOND))
-        if self._writer is not None:
-            self._writer.finish()
         self._writer, self._clock = None, WallClock()
         new.rename(self._folder / name)
         RealDisk().fsync_dir(str(self._folder))
@@ -182,10 +190,21 @@ class Follower:
             since = f" from {show(self.current_at)}" if self.current_at else ""
             self._tell(f"Warning: the backup has a gap{since} to {show(point.time)}: {gap}")
         self._tell(f"Saved a new base at revision {point.revision} in {self._folder / name}")
+        if previous is not None:
+            previous.finish(End.CONTINUED)
+
+    def _next_label(self) -> Label:
+        """The writer knows where its timeline ends. Without one, the end may be damaged here, but whole in a copy."""
+        readable = [one for one in Survey(self._folder, verifies=False).timelines if one.marks]
+        parent = readable[-1].marks[-1].label if readable else Label()
+        parent_end = self._writer.point.time if self._writer else 0
+        return Label(parent.archive or _random_id(), _random_id(), parent.timeline, parent_end)
 
     def _finish(self) -> None:
         """Fetches the last entries. The interrupt may have come in the middle of a request or a write."""
         self._stopped.set()
+        self._wake_maintenance.set()
+        self._maintenance.join(BASE_SECONDS)  # after an alarm, the restore may depend on the base that it is saving
         for feed in self._feeds:
             feed.close()
         shutil.rmtree(self._folder / _NEW_TIMELINE, ignore_errors=True)
@@ -194,35 +213,88 @@ class Follower:
                 with suppress(FeedError):
                     writer.append(*self._clock.date(self._feeds[0].entries(writer.point.cursor), writer.point))
                 self.current_at = writer.point.time
-                writer.finish()
+                writer.finish(End.STOPPED)
         self._feeds[0].close()
         if self.current_at:
             self._tell(f"Stopped. The backup reaches {show(self.current_at)}")
 
     def _maintain(self) -> None:
         seconds = min(1.0, self._segment_length / SECOND)
-        while not self._stopped.wait(seconds):
+        warnings: dict[str, str] = {}
+        while True:
+            self._wake_maintenance.wait(seconds)
+            self._wake_maintenance.clear()
+            if self._stopped.is_set():
+                return
             seconds = self._segment_length / SECOND
             for name, job in (("delete old files", self._prune), ("save a new base", self._renew_base)):
+                begun, warning = time.monotonic(), ""
                 try:
                     job()
-                except (OSError, DataCorrupt, FeedError, InvalidSnapshot) as error:
-                    self._tell(f"Warning: cannot {name}: {error}")
+                except (OSError, DataCorrupt, _NoMember, InvalidSnapshot) as error:
+                    warning = f"Warning: cannot {name}: {error}"
+                    if isinstance(error, _NoMember):
+                        seconds = min(seconds, _backoff(begun))
+                if warning and warning != warnings.get(name):
+                    self._tell(warning)
+                warnings[name] = warning
 
     def _prune(self) -> None:
-        prune(Survey(self._folder, verifies=False), now() - self._keep)
+        prune(Survey(self._folder, verifies=False), self._keep)
 
     def _renew_base(self) -> None:
         writer, file = self._writer, self._folder / _NEW_BASE
-        if writer is not None and needs_base(Survey(self._folder, verifies=False), self._keep):
-            _add_base(file, writer.timeline, self._feeds[0].save_base(file, writer.point.cursor, no_progress))
+        if writer is None:
+            return
+        survey = Survey(self._folder, verifies=False)
+        alarm_index = self._last_alarm(survey, writer.timeline)
+        if not needs_base(survey, self._keep, alarm_index):
+            return
+        base = _ask(self._feeds_for_bases, lambda feed: feed.save_base(file, writer.point.cursor, no_progress))
+        deadline = time.monotonic() + BASE_SECONDS  # a base beyond the log's end looks like a lost end
+        while writer.point.cursor.raft_index < base.header.cursor.raft_index and time.monotonic() < deadline:
+            if self._stopped.wait(POLL_SECONDS / 4):
+                break
+        _add_base(base, writer.timeline, writer.label)
+        if survey.reaches_end and survey.spans[-1].bases[-1].raft_index < alarm_index:
+            self._tell(f"Saved a new base at revision {base.header.head.revision}, because of the alarm CORRUPT")
+
+    def _last_alarm(self, survey: Survey, timeline: Path) -> int:
+        """An earlier run may have ended between an alarm and its base."""
+        if self._searched != timeline and survey.reaches_end:
+            span = survey.spans[-1]
+            if found := [index for index, _ in alarms_in_log(span.segments, span.bases[-1].raft_index)]:
+                self._last_alarms.setdefault(span.timeline, found[-1])
+            self._searched = timeline
+        return self._last_alarms.get(timeline, 0)
 
 
-def _add_base(file: Path, timeline: Path, base: Batch) -> None:
-    path = timeline / f"{base.cursor.raft_index:020}{BASE}"
-    with suppress(DataCorrupt):  # only a missing or damaged file is replaced
+def _ask(feeds: deque[Feed], request: Callable[[Feed], Result]) -> Result:
+    """The member that responds stays the first."""
+    errors = []
+    for _ in range(len(feeds)):
+        try:
+            return request(feeds[0])
+        except FeedError as error:
+            errors.append(error)
+            feeds.rotate(-1)
+    raise _NoMember(errors)
+
+
+def _backoff(begun: float) -> float:
+    """The seconds to wait after an attempt that has failed. Each base that is of no use costs a member time."""
+    return min(1 + 5 * (time.monotonic() - begun), 60)
+
+
+def _random_id() -> int:
+    return secrets.randbits(63) + 1
+
+
+def _add_base(base: SavedBase, timeline: Path, label: Label) -> None:
+    path = timeline / f"{base.header.cursor.raft_index:020}{BASE}"
+    try:
         read_base(path, verifies=True)
-        file.unlink()
-        return
-    file.rename(path)
-    RealDisk().fsync_dir(str(timeline))
+    except DataCorrupt:  # only a missing or damaged file is replaced
+        write_base(base.file, path, base.header._replace(label=label, time=measure(base.batch).time))
+    finally:
+        base.file.unlink()

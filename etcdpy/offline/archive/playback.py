@@ -7,18 +7,19 @@ from contextlib import suppress
 from typing import Any
 
 from cluster.codec import unpack_value
+from cluster.committed_log import stamp_of
 from cluster.members.cluster_version import ClusterVersion, ProgramTooOld, Version
 from cluster.replay import replay
 from cluster.state_machine import Position
-from cluster.storage.failures import DataCorrupt
 from cluster.storage.read_only_disk import ReadOnlyDisk
 from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy import __version__
 from etcdpy.etcd_snapshot.file import Progress
 from etcdpy.member.commands import since
 from etcdpy.member.state_machine import StateMachine
-from etcdpy.offline.archive.folder import Base, Span
-from etcdpy.offline.archive.segments import Record, records
+from etcdpy.offline.archive.bases import read_base
+from etcdpy.offline.archive.segments import Point, Record
+from etcdpy.offline.archive.timeline import Base, Span
 from etcdpy.offline.snapshot_file import InvalidSnapshot, reported
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import Op
@@ -32,13 +33,17 @@ class Stop(Exception):
 
 class Playback:
     """Implements `cluster.state_machine.StateMachine` around `machine`. `time` is the wall clock of the state, and
-    `stamp_ns` its cluster time. `steps` counts those that are applied."""
+    `stamp_ns` its cluster time. `steps` counts those that are applied.
+
+    The replay is compared with what `follow` has recorded. `mismatch` describes the first difference, and
+    `compared_revision` is the last recorded revision that it has passed."""
 
     def __init__(self, span: Span, base: Base, progress: Progress, store: Store | None = None) -> None:
         self.machine = StateMachine(store or Store())
         self.time = base.time
         self.stamp_ns = 0
-        self.steps = 0
+        self.steps = self.compared_revision = 0
+        self.mismatch = ""
         self.after_load: Callable[[], None] = lambda: None
         self.after_step: Callable[[], None] = lambda: None
         self._span = span
@@ -46,24 +51,35 @@ class Playback:
         self._progress = progress
         self._max_steps: int | None = None
 
-    def run(self, *, until: int | None = None, steps: int | None = None) -> None:
-        """Raises DataCorrupt, InvalidSnapshot, OSError."""
+    def run(self, *, until: int | None = None, steps: int | None = None, index: int | None = None) -> None:
+        """Up to a time, a number of steps, or a Raft index. Raises DataCorrupt, InvalidSnapshot, OSError."""
         self._max_steps = steps
+        read_base(self._base.path, verifies=True)  # the stores would report damage as a fault of their own format
         saved = SnapshotReader(ReadOnlyDisk(), str(self._base.path))
         self.stamp_ns = unpack_value(saved.header)[1]
+        entries = self._entries(saved.snapshot.term, until, index)
         try:
             with suppress(Stop):
-                replay(saved, self._entries(saved.snapshot.term, until), self, ClusterVersion(__version__, since))
+                replay(saved, entries, self, ClusterVersion(__version__, since))
         except ProgramTooOld as error:
             raise InvalidSnapshot(str(error)) from None
 
-    def _entries(self, applied_term: int, until: int | None) -> Iterator[Entry]:
+    def _entries(self, applied_term: int, until: int | None, last_index: int | None) -> Iterator[Entry]:
+        applied, before = self._base.raft_index, None
         for record in self._records():
             point, rows = record.point, record.rows()
             for index, (time, term, kind, data) in enumerate(rows, point.cursor.raft_index - len(rows) + 1):
-                if index > self._base.raft_index and (until is None or time <= until):
-                    self.time, applied_term = time, term
-                    yield Entry(index=index, term=term, type=kind, data=data)
+                if applied == last_index:
+                    return
+                entry = Entry(index=index, term=term, type=kind, data=data)
+                if index == self._base.raft_index:
+                    self._compare_with_base(entry)
+                elif index > self._base.raft_index and (until is None or time <= until):
+                    self.time, applied, applied_term = time, index, term
+                    yield entry
+            if before is not None and applied == point.cursor.raft_index > self._base.raft_index:
+                self._compare_revision(before, point)
+            before = point
             if until is not None and point.time >= until:
                 self.time = until
                 if applied_term == point.cursor.term:  # otherwise, the cluster may have been down
@@ -71,19 +87,26 @@ class Playback:
                 return
         self.time = self._span.last.time
 
+    def _compare_with_base(self, entry: Entry) -> None:
+        cursor = self._base.header.cursor
+        if entry.term != cursor.term or stamp_of(entry) not in (0, cursor.stamp_ns):
+            self.mismatch = f"its entry {entry.index} is not that of the log"
+
+    def _compare_revision(self, before: Point, point: Point) -> None:
+        """A point repeats the previous revision if the member has told none, so only a new one is exact. During the
+        alarm CORRUPT, it may be from the member that differs."""
+        v3 = self.machine.v3
+        if point.revision != before.revision and not v3.is_corrupt():
+            self.compared_revision = point.revision
+            if v3.store.revision != point.revision and not self.mismatch:
+                self.mismatch = f"its replay has revision {v3.store.revision} where {point.revision} was recorded"
+
     def _records(self) -> Iterator[Record]:
-        """Up to the end that the survey has seen."""
         done = 0
-        for path, _, last in self._span.segments:
-            if last.cursor.raft_index < self._base.raft_index:
-                continue
-            for record in records(path):
+        for segment in self._span.segments:
+            for record in segment.records() if segment.last.cursor.raft_index >= self._base.raft_index else ():
                 self._progress("Replaying the log", done := done + len(record.packed_rows), 0)
                 yield record
-                if record.point == last:
-                    break
-            else:
-                raise DataCorrupt(str(path), 0, "the file has changed while it was read")
 
     def apply(self, rows: Sequence[Any], position: Position) -> list[Any]:
         self.stamp_ns, store = position.now_ns, self.machine.v3.store

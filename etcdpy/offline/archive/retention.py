@@ -1,23 +1,37 @@
-"""Decides when an archive needs a new base, and deletes what `--keep` no longer needs."""
+"""Decides when an archive needs a new base, and deletes what `--keep` no longer needs.
+
+Age is not read from a clock, because one that is 30 days ahead would make the whole archive old. A moment is as old as
+the log that was recorded after it. Each log file counts with its length by the clock of `follow`, or by the cluster's
+clock if that is less, and never with much more than a file can cover: both may be the clock of one machine.
+"""
 
 from __future__ import annotations
 
 import shutil
 from contextlib import suppress
-from itertools import pairwise
-from pathlib import Path
 from typing import Final
 
-from etcdpy.moments import SECOND, parse
-from etcdpy.offline.archive.folder import BASE, Span, Survey, log_files, numbered, read_base, timelines
+from etcdpy.moments import SECOND
+from etcdpy.offline.archive.bases import BASE, read_base
+from etcdpy.offline.archive.folder import Survey
+from etcdpy.offline.archive.timeline import Segment, Span, log_files, numbered
+from etcdpy.offline.snapshot_file import InvalidSnapshot
 
+SEGMENT_LENGTH: Final = 60 * SECOND
 BASE_INTERVAL: Final = 24 * 3600 * SECOND
 REPLAYED_BYTES: Final = 64 << 20
 """With more log than this, and than twice its base, a new base shortens a restore."""
 
+_DELETED: Final = "deleted.tmp"
 
-def needs_base(survey: Survey, keep: int) -> bool:
-    if not survey.spans or not survey.reaches_end:
+
+def segment_length(keep: int) -> int:
+    return min(keep // 4, SEGMENT_LENGTH)
+
+
+def needs_base(survey: Survey, keep: int, alarm_index: int) -> bool:
+    """`alarm_index` is that of the last entry that has raised or disarmed CORRUPT."""
+    if not survey.reaches_end or survey.spans[-1].bases[-1].raft_index < alarm_index:
         return True
     span = survey.spans[-1]
     base, log_bytes = span.bases[-1], 0
@@ -30,30 +44,38 @@ def needs_base(survey: Survey, keep: int) -> bool:
     return is_old or log_bytes > max(REPLAYED_BYTES, 2 * base.path.stat().st_size)
 
 
-def prune(survey: Survey, oldest: int) -> None:
-    """All times from `oldest` on stay. So does the last state of a timeline, until its successor is that old: a new,
-    empty cluster must not displace the only backup. Raises OSError, DataCorrupt."""
-    for span in survey.spans:
-        _shorten(span, oldest)
-    for timeline, successor in pairwise(timelines(survey.folder)):
-        if survey.reaches_end and _begun(successor) < oldest:
-            for path in log_files(timeline):  # first, because a log without a base counts as damage
-                path.unlink()
-            shutil.rmtree(timeline)
+def prune(survey: Survey, keep: int) -> None:
+    """The last `keep` microseconds of the log stay. So a new, empty cluster doesn't displace the previous timeline
+    until its own log is that long. Raises OSError, DataCorrupt, InvalidSnapshot."""
+    if survey.mix:
+        raise InvalidSnapshot(survey.mix)
+    age = 0
+    for span in reversed(survey.spans):
+        for segment in reversed(span.segments):
+            age += min(_length(segment), 2 * segment_length(keep))
+            if age >= keep and segment.first.time >= span.first.time:
+                _delete_before(survey, span, segment.first.time)
+                return
+            if segment.first.time <= span.first.time:  # what is before the first base can't be restored
+                break
 
 
-def _begun(timeline: Path) -> int:
-    return parse(timeline.name.partition("-")[2], 0) + SECOND
+def _length(segment: Segment) -> int:
+    wall = segment.last.time - segment.first.time
+    cluster = wall - (segment.last.offset - segment.first.offset)
+    return max(min(wall, cluster), 0)
 
 
-def _shorten(span: Span, oldest: int) -> None:
-    base = next((base for base in reversed(span.bases) if base.time <= oldest), None)
-    if base is None:
-        return
+def _delete_before(survey: Survey, span: Span, oldest: int) -> None:
+    base = next(base for base in reversed(span.bases) if base.time <= oldest)
     starts = (one for one in reversed(span.segments) if one.first.cursor.raft_index <= base.raft_index)
     first = next(one for one in starts if one.first.time <= oldest)
+    timelines = [one.path for one in survey.timelines if one.path < span.timeline]
     bases = [path for index, path in numbered(span.timeline, BASE).items() if index < base.raft_index]
-    if bases:
+    if bases or timelines:
         read_base(base.path, verifies=True)
+    shutil.rmtree(survey.folder / _DELETED, ignore_errors=True)
+    for timeline in timelines:
+        shutil.rmtree(timeline.rename(survey.folder / _DELETED))  # a part of a timeline would count as damage
     for path in (*bases, *(path for path in log_files(span.timeline) if path.stem < first.path.stem)):
         path.unlink()

@@ -1,8 +1,11 @@
 """The format of an archive's log files.
 
-A file has a line with the format's version, and then records. A record has its length, the CRC-32 of the length, the
-CRC-32 of its body, and the body: a `Point`, and the `Row`s that lead to it, in msgpack. The first record has no rows,
-and repeats the last point of the previous file. A finished file ends with `_END` in place of rows.
+A file has a line with the format's version, its `Label` with a CRC-32, and then records. A record has its length, the
+CRC-32 of the length, the CRC-32 of its body, and the body: a `Point`, and the `Row`s that lead to it, in msgpack. The
+first record has no rows, and repeats the last point of the previous file. The last record of a finished file has an
+`End` in place of rows.
+
+Format 1, of release 0.5, has no label, and all its finished files end with `End.STOPPED`.
 """
 
 from __future__ import annotations
@@ -10,6 +13,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from enum import Enum
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple, TypeAlias
 
@@ -23,13 +27,40 @@ from etcdpy.offline.snapshot_file import InvalidSnapshot
 FINISHED: Final = ".log"
 OPEN: Final = ".open"
 
-_MAGIC: Final = b"etcdpy archive 1\n"
-_END: Final = b"\xc0"
+_NAME: Final = b"etcdpy archive"
+_VERSION: Final = 2
+_LABEL: Final = struct.Struct("<QQQq")
+_CHECKSUM_BYTES: Final = 4
+_ZEROS: Final = bytes(1 << 20)
 _FRAME: Final = struct.Struct("<III")
 _POINT: Final = struct.Struct("<QQQQqqq")
 
 Row: TypeAlias = tuple[int, int, int, bytes]
 """An entry's time on the wall clock, and its term, type and data."""
+
+
+class Label(NamedTuple):
+    """Each file has the label of its timeline, because names and folders get mixed up in copies. The ids are random.
+    A timeline inherits `archive` from its `parent`, whose log ended at the time `parent_end`. 0 means unknown."""
+
+    archive: int = 0
+    timeline: int = 0
+    parent: int = 0
+    parent_end: int = 0
+
+
+UNLABELLED: Final = Label()
+"""For all files of a timeline that release 0.5 has begun."""
+
+
+class End(Enum):
+    """Whether the backup goes on after a file. Without it, a copy that lacks the next file would look complete."""
+
+    STOPPED = b"\xc0"
+    CONTINUED = b"\xc2"
+
+
+_ENDS: Final = {end.value: end for end in End}
 
 
 class Point(NamedTuple):
@@ -48,35 +79,46 @@ class Record(NamedTuple):
     end_offset: int
 
     @property
-    def is_end(self) -> bool:
-        return self.packed_rows == _END
+    def end(self) -> End | None:
+        return _ENDS.get(self.packed_rows) if len(self.packed_rows) == 1 else None
 
     def rows(self) -> list[Row]:
         return msgpack.unpackb(self.packed_rows) or []
 
 
-def beginning(point: Point) -> bytes:
-    return _MAGIC + encode(point, ())
+def beginning(label: Label, point: Point) -> bytes:
+    packed = _LABEL.pack(*label)
+    return b"%s %d\n" % (_NAME, _VERSION) + packed + _checksum(packed) + encode(point, ())
 
 
-def encode(point: Point, rows: Sequence[Row] | None) -> bytes:
-    """None ends the file."""
-    body: bytes = _POINT.pack(*point.cursor, *point[1:]) + msgpack.packb(rows)
+def encode(point: Point, rows: Sequence[Row] | End) -> bytes:
+    body: bytes = _POINT.pack(*point.cursor, *point[1:])
+    body += rows.value if isinstance(rows, End) else msgpack.packb(rows)
     return _FRAME.pack(len(body), crc32(len(body).to_bytes(4, "little")), crc32(body)) + body
+
+
+def read_label(path: Path) -> Label:
+    """Raises the errors of `records`."""
+    with _open(path) as file:
+        return _read_label(file)
 
 
 def records(path: Path, *, only_ends: bool = False) -> Iterator[Record]:
     """At least one. An open file may end with a torn write. With `only_ends`, the middle of a finished file is skipped.
-    Raises DataCorrupt, OSError, and InvalidSnapshot for another version."""
+    Raises DataCorrupt, OSError, and InvalidSnapshot for a later version."""
     with _open(path) as file:
-        _read_version(file)
+        _read_label(file)
         last = None
         while record := _read(file):
             yield record
+            if record.end is not None:
+                if path.suffix == FINISHED and file.read(1):
+                    raise DataCorrupt(file.name, record.end_offset, "unexpected data after the end of the file")
+                return
             if last is None and only_ends and path.suffix == FINISHED:
-                file.seek(-_FRAME.size - _POINT.size - len(_END), 2)
+                file.seek(-len(encode(record.point, End.STOPPED)), 2)
             last = record
-        if last is None or (path.suffix == FINISHED and not (last.is_end and last.end_offset == file.tell())):
+        if last is None or path.suffix == FINISHED:
             raise DataCorrupt(file.name, last.end_offset if last else 0, "the end of the file is missing or damaged")
 
 
@@ -86,14 +128,22 @@ def _open(path: Path) -> BinaryIO:
     return path.with_suffix(FINISHED).open("rb")
 
 
-def _read_version(file: BinaryIO) -> None:
-    line = file.readline(2 * len(_MAGIC))
-    name, _, version = line.strip().rpartition(b" ")
-    if line == _MAGIC:
-        return
-    if name == _MAGIC.rpartition(b" ")[0] and version.isdigit() and int(version) > 1:
+def _checksum(data: bytes) -> bytes:
+    return crc32(data).to_bytes(_CHECKSUM_BYTES, "little")
+
+
+def _read_label(file: BinaryIO) -> Label:
+    name, _, version = file.readline(2 * len(_NAME)).removesuffix(b"\n").rpartition(b" ")
+    if name != _NAME or not version.isdigit() or not int(version):
+        raise DataCorrupt(file.name, 0, "not a log file of `snapshot follow`")
+    if int(version) > _VERSION:
         raise InvalidSnapshot(f"{file.name} has format version {int(version)}: install a newer etcdpy")
-    raise DataCorrupt(file.name, 0, "not a log file of `snapshot follow`")
+    if int(version) == 1:
+        return UNLABELLED
+    packed = file.read(_LABEL.size)
+    if file.read(_CHECKSUM_BYTES) != _checksum(packed):
+        raise DataCorrupt(file.name, 0, "the beginning of the file is damaged")
+    return Label(*_LABEL.unpack(packed))
 
 
 def _read(file: BinaryIO) -> Record | None:
@@ -109,6 +159,7 @@ def _read(file: BinaryIO) -> Record | None:
         if crc32(body) == of_body:
             fields = _POINT.unpack_from(body)
             return Record(Point(Cursor(*fields[:4]), *fields[4:]), body[_POINT.size :], file.tell())
-    if file.read().strip(b"\0"):
-        raise DataCorrupt(file.name, offset, "checksum mismatch")
+    while piece := file.read(len(_ZEROS)):  # a crash can leave any number of zeros
+        if not _ZEROS.startswith(piece):
+            raise DataCorrupt(file.name, offset, "checksum mismatch")
     return None

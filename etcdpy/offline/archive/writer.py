@@ -8,14 +8,25 @@ from pathlib import Path
 from typing import Final
 
 from cluster.storage.disk import RealDisk, opened, replace_file
-from etcdpy.offline.archive.segments import FINISHED, OPEN, Point, Row, beginning, encode, records
+from etcdpy.offline.archive.segments import (
+    FINISHED,
+    OPEN,
+    End,
+    Label,
+    Point,
+    Row,
+    beginning,
+    encode,
+    read_label,
+    records,
+)
 
 SEGMENT_BYTES: Final = 64 << 20
 
 
-def create_segment(timeline: Path, number: int, point: Point) -> Path:
+def create_segment(timeline: Path, number: int, label: Label, point: Point) -> Path:
     path = timeline / f"{number:010}{OPEN}"
-    replace_file(RealDisk(), str(path), beginning(point))
+    replace_file(RealDisk(), str(path), beginning(label, point))
     return path
 
 
@@ -25,6 +36,7 @@ class Writer:
     def __init__(self, newest: Path, segment_length: int) -> None:
         """A file is finished when it covers `segment_length` microseconds. Raises DataCorrupt."""
         self.timeline = newest.parent
+        self.label = read_label(newest)
         self._segment_length = segment_length
         self._continue(newest)
 
@@ -37,21 +49,33 @@ class Writer:
         self.point, self._path, self._size = last.point, path, last.end_offset
         if path.suffix == OPEN:
             os.truncate(path, self._size)
-            if last.is_end:
+            if last.end is End.CONTINUED:
+                self._roll()
+            elif last.end is End.STOPPED:
                 self._rename()
 
     def append(self, point: Point, rows: Sequence[Row]) -> None:
         if self._path.suffix == FINISHED:
-            self._continue(create_segment(self.timeline, int(self._path.stem) + 1, self.point))
+            self._continue(self._create_next())
         self._write(encode(point, rows))
         self.point = point
         if self._size >= SEGMENT_BYTES or point.time - self._begun >= self._segment_length:
-            self.finish()
+            self._write(encode(point, End.CONTINUED))
+            self._roll()
 
-    def finish(self) -> None:
+    def finish(self, end: End) -> None:
+        """`End.CONTINUED` needs a later timeline."""
         if self._path.suffix == OPEN:
-            self._write(encode(self.point, None))
+            self._write(encode(self.point, end))
             self._rename()
+
+    def _roll(self) -> None:
+        following = self._create_next()  # first, so that no reader takes it for lost
+        self._rename()
+        self._continue(following)
+
+    def _create_next(self) -> Path:
+        return create_segment(self.timeline, int(self._path.stem) + 1, self.label, self.point)
 
     def _write(self, data: bytes) -> None:
         disk = RealDisk()

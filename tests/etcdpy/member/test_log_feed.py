@@ -8,6 +8,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpy.member.log_feed import BASE_PATH, LogFeed
+from etcdpy.member.state_machine import StateMachine
+from etcdpy.v2.store.store import Store
 
 
 @pytest.mark.parametrize("is_revoked", [False, True])
@@ -23,7 +25,8 @@ def test_a_base_waits_for_the_end_of_an_entry_which_may_revoke_the_right(is_revo
             frozen_within.append(log.applier.is_within_entry)
 
     async def scenario():
-        feed = LogFeed(log, Mock(), Mock(), AsyncMock(), gate, Mock(send=send))
+        machine = StateMachine(Store())
+        feed = LogFeed(log, Mock(), machine, AsyncMock(), gate, Mock(send=send))
         stream = await feed.routes[BASE_PATH].handler(Mock(query=""))
         asyncio.get_running_loop().call_soon(end_entry)
         with pytest.raises(ConnectionAbortedError):  # this sender delivers nothing

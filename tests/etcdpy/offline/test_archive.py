@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import os
 import random
 import shutil
 import subprocess
 import sys
 import time
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -23,10 +25,11 @@ from etcdpy.member.state_machine import StateMachine
 from etcdpy.moments import SECOND, parse
 from etcdpy.offline.archive.changes import list_changes
 from etcdpy.offline.archive.feed import Batch
-from etcdpy.offline.archive.folder import Survey, log_files
-from etcdpy.offline.archive.recovery import Until, load_archive
+from etcdpy.offline.archive.folder import Survey
+from etcdpy.offline.archive.recovery import Until, load_archive, trusted_spans
 from etcdpy.offline.archive.retention import prune
-from etcdpy.offline.archive.segments import Point
+from etcdpy.offline.archive.segments import UNLABELLED, End, Label, Point
+from etcdpy.offline.archive.timeline import log_files
 from etcdpy.offline.archive.wall_clock import WallClock
 from etcdpy.offline.archive.writer import Writer, create_segment
 from etcdpy.offline.restore import restore
@@ -52,33 +55,45 @@ AHEAD = 10**9
 
 
 class Timeline:
-    """Entry N is from second N, and a file has three entries. `states` has the keys of each revision."""
+    """Entry N is from second N, and a file has three entries. `states` has the keys of each revision. The bases are
+    from `member`, or with 0 those of release 0.5. `fast` is the error of the wall clock in seconds."""
 
-    def __init__(self, folder, second=1):
-        self.path = folder / f"{second:06}-19700101T0000{second:02}Z"
+    def __init__(self, folder, second=1, *, label=UNLABELLED, number=None, cluster=1, member=0):
+        self.path = folder / f"{number or second:06}-19700101T0000{second:02}Z"
         self.path.mkdir()
         self.machine, self.second, self.states = StateMachine(Store()), second, {1: {}}
+        self.label, self.cluster, self.member = label, cluster, member
+        self.fast, self.cluster_ahead = 0, AHEAD
         self.base()
-        self.writer = Writer(create_segment(self.path, 1, self.point), 3 * SECOND)
+        self.writer = Writer(create_segment(self.path, 1, label, self.point), 3 * SECOND)
 
     @property
     def point(self):
-        cursor = Cursor(1, self.second, 1, (self.second + AHEAD) * 10**9)
-        return Point(cursor, self.second * SECOND, self.machine.v3.store.revision, -AHEAD * SECOND)
+        cursor = Cursor(self.cluster, self.second, 1, (self.second + self.cluster_ahead) * 10**9)
+        offset = (self.fast - self.cluster_ahead) * SECOND
+        return Point(cursor, (self.second + self.fast) * SECOND, self.machine.v3.store.revision, offset)
 
-    def base(self):
-        cursor, path = self.point.cursor, self.path / f"{self.second}.base"
-        head = Head(self.point.revision, self.second, 1, 0, 0)
-        header = pack_value([Membership(1).pack(), cursor.stamp_ns, "0.4.0", cursor, head])
-        path.write_bytes(b"".join(encoded(Snapshot(self.second, 1, ConfState()), header, self.machine.dump())))
+    def base(self, machine=None):
+        cursor, path, machine = self.point.cursor, self.path / f"{self.second}.base", machine or self.machine
+        head = Head(machine.v3.store.revision, self.second, 1, cursor.stamp_ns, self.second * 10**9)
+        new = [self.member, machine.v3.corrupt_members(), self.label, self.point.time] if self.member else []
+        header = pack_value([Membership(1).pack(), cursor.stamp_ns, "0.4.0", cursor, head, *new])
+        path.write_bytes(b"".join(encoded(Snapshot(self.second, 1, ConfState()), header, machine.dump())))
         return path
+
+    def wrong_base(self, *commands):
+        """From a member that has applied other commands."""
+        machine = StateMachine(Store())
+        machine.apply(commands, Position(1, 1, 1))
+        return self.base(machine)
 
     def add(self, *commands):
         self.second += 1
+        stamp_ns = self.point.cursor.stamp_ns
         for command in commands:
-            self.machine.apply([command], Position(self.second, 1, (self.second + AHEAD) * 10**9))
+            self.machine.apply([command], Position(self.second, 1, stamp_ns))
             self.states[self.point.revision] = pairs(self.machine)
-        data = with_prefix((self.second + AHEAD) * 10**9, pack_payload(Payload(Kind.COMMANDS, 1, commands)))
+        data = with_prefix(stamp_ns, pack_payload(Payload(Kind.COMMANDS, 1, commands)))
         self.writer.append(self.point, [(self.point.time, 1, EntryType.NORMAL, data)])
 
     def fill(self, count):
@@ -91,8 +106,14 @@ def pairs(machine):
     return {record.key: record.value for record in machine.v3.store.keys.living.values()}
 
 
-def restored(folder, **until):
-    return load_archive(folder, Until(**until), bump_revision=0, progress=no_progress, tell=str)
+def restored(folder, tell=str, verifies=True, **until):
+    return load_archive(folder, Until(**until), bump_revision=0, progress=no_progress, tell=tell, verifies=verifies)
+
+
+def report(folder, **until):
+    lines = []
+    restored(folder, lines.append, **until)
+    return "\n".join(lines)
 
 
 def second_of(folder, **until):
@@ -116,9 +137,10 @@ def test_each_revision_and_each_kept_time_can_be_restored(tmp_path, seed):
             timeline.base()
     assert {one: pairs(restored(tmp_path, revision=one)) for one in timeline.states} == timeline.states
     for moment, expected in by_time.items():
-        prune(Survey(tmp_path, verifies=False), moment)
+        prune(Survey(tmp_path, verifies=False), max(timeline.point.time - moment, 6 * SECOND))
         assert pairs(restored(tmp_path, time=moment)) == expected
-    assert len(list(tmp_path.rglob("*.base"))) <= 2
+    old = [base for base in Survey(tmp_path, verifies=True).spans[0].bases if base.time <= 7 * SECOND]
+    assert len(old) == 1
 
 
 def test_leases_that_expire_together_have_their_own_revisions(tmp_path):
@@ -178,14 +200,14 @@ def test_the_log_tells_an_expiry_from_a_revocation_and_a_deletion(tmp_path):
 
 
 def test_each_damaged_or_missing_byte_of_a_finished_file_is_found(tmp_path):
-    [file] = log_files(Timeline(tmp_path).fill(3).path)
+    file, _ = log_files(Timeline(tmp_path).fill(3).path)
     whole = file.read_bytes()
     for offset in range(0, len(whole), 5):
         for rest in (b"", bytes([whole[offset] ^ 1]) + whole[offset + 1 :]):
             file.write_bytes(whole[:offset] + rest)
             assert file.name in Survey(tmp_path, verifies=True).damage[0]
-    file.write_bytes(whole.replace(b"archive 1", b"archive 2"))
-    with pytest.raises(InvalidSnapshot, match="format version 2"):
+    file.write_bytes(whole.replace(b"archive 2", b"archive 3"))
+    with pytest.raises(InvalidSnapshot, match="format version 3"):
         restored(tmp_path)
 
 
@@ -206,10 +228,11 @@ def test_a_restore_needs_only_its_own_files_and_never_ends_early(tmp_path, harm)
 
 @pytest.mark.parametrize("rest", [b"", bytes(200)])
 def test_a_torn_write_is_dropped_and_an_old_copy_of_the_open_file_is_ignored(tmp_path, rest):
-    timeline = Timeline(tmp_path).fill(2)
+    timeline = Timeline(tmp_path).fill(1)
+    timeline.add(Sync())
     [file] = log_files(timeline.path)
     file.write_bytes(torn := file.read_bytes()[:-9] + rest)
-    assert second_of(tmp_path) == 2
+    assert "state of 1970-01-01T00:00:02" in report(tmp_path)
     timeline.writer, timeline.second = Writer(file, 3 * SECOND), 2
     timeline.fill(3)
     file.write_bytes(torn)
@@ -220,10 +243,11 @@ def test_a_new_history_neither_hides_nor_displaces_the_old_one(tmp_path):
     old, new = Timeline(tmp_path).fill(2), Timeline(tmp_path, 50).fill(2)
     with pytest.raises(InvalidSnapshot, match=f"several histories.*{old.path}, {new.path}"):
         restored(tmp_path, revision=2)
-    prune(Survey(tmp_path, verifies=False), 40 * SECOND)
+    prune(Survey(tmp_path, verifies=False), 6 * SECOND)
     assert (second_of(old.path, revision=2), second_of(new.path, revision=2)) == (2, 51)
-    prune(Survey(tmp_path, verifies=False), 99 * SECOND)
-    assert (old.path.exists(), second_of(tmp_path)) == (False, 52)
+    new.fill(4)
+    prune(Survey(tmp_path, verifies=False), 6 * SECOND)
+    assert (old.path.exists(), second_of(tmp_path)) == (False, 56)
 
 
 def test_a_subfolder_does_not_repeat_the_revisions_of_an_earlier_restore(tmp_path, monkeypatch):
@@ -242,10 +266,160 @@ def test_a_copy_without_the_newest_log_does_not_pass_an_old_history_off_as_the_e
     old, new = Timeline(tmp_path).fill(2), Timeline(tmp_path, 50).fill(2)
     for file in log_files(new.path):
         file.unlink()
+    assert pairs(restored(tmp_path)) == {}
+    assert "the end of the backup is lost" in report(tmp_path)
+    (new.path / "50.base").unlink()
     with pytest.raises(InvalidSnapshot, match=f"the end of the backup is lost.*{new.path}"):
         restored(tmp_path)
-    prune(Survey(tmp_path, verifies=False), 99 * SECOND)
+    prune(Survey(tmp_path, verifies=False), SECOND)
     assert second_of(tmp_path, time=old.point.time) == 3
+
+
+@pytest.mark.parametrize("member", [0, 7])
+@pytest.mark.parametrize(
+    "alarm", [Alarm(True, 7, AlarmKind.CORRUPT), Admitted(None, Alarm(True, 0, AlarmKind.CORRUPT))]
+)
+def test_no_restore_has_the_keys_of_a_member_that_is_named_later(tmp_path, member, alarm):
+    timeline = Timeline(tmp_path, member=member)
+    timeline.add(Put(b"a", b"right"))
+    wrong = timeline.wrong_base(Put(b"a", b"wrong"))
+    (timeline.path / "1.base").unlink()
+    timeline.fill(4).add(alarm)
+    timeline.add(Alarm(False, 0, AlarmKind.CORRUPT))
+    for until in ({}, {"revision": 3}, {"time": 4 * SECOND}):
+        with pytest.raises(InvalidSnapshot, match=f"{wrong}.*CORRUPT.*--skip-hash-check"):
+            restored(tmp_path, **until)
+    assert pairs(restored(tmp_path, verifies=False))[b"a"] == b"wrong"
+    assert "Warning: the restored keys may differ" in report(tmp_path, verifies=False)
+
+    timeline.member = member and 8
+    right = timeline.base()
+    timeline.fill(2)
+    assert pairs(restored(tmp_path))[b"a"] == b"right"
+    [span] = trusted_spans(Survey(tmp_path, verifies=True), no_progress, str)
+    assert span.first.path == right
+    with pytest.raises(InvalidSnapshot, match=r"Restore 1970-01-01T00:00:10.* or later"):
+        restored(tmp_path, revision=3)
+    flip(right, -1)
+    with pytest.raises(InvalidSnapshot, match="CORRUPT"):
+        restored(tmp_path)
+
+
+@pytest.mark.parametrize("member", [0, 7])
+def test_a_base_from_before_its_member_differed_is_confirmed_by_a_later_one(tmp_path, member):
+    timeline = Timeline(tmp_path, member=member).fill(4)
+    timeline.add(Compact(3), Set("/v2", "1", False, None, False), LeaseGrant(1, 9), Alarm(True, 7, AlarmKind.CORRUPT))
+    timeline.add(Alarm(False, 7, AlarmKind.CORRUPT))
+    timeline.member = member and 8
+    timeline.base()
+    assert second_of(tmp_path, revision=3) == 3
+
+
+def test_an_alarm_casts_no_doubt_on_other_members_but_counts_across_a_gap(tmp_path):
+    old = Timeline(tmp_path, member=7).fill(2)
+    old.add(Alarm(True, 8, AlarmKind.CORRUPT))
+    assert second_of(tmp_path) == 3
+    new = Timeline(tmp_path, 50, member=9)
+    new.wrong_base(Alarm(True, 7, AlarmKind.CORRUPT))
+    with pytest.raises(InvalidSnapshot, match="member 7, which the alarm CORRUPT has named"):
+        restored(tmp_path, time=3 * SECOND)
+
+
+def test_a_replay_must_give_the_recorded_revisions(tmp_path):
+    timeline = Timeline(tmp_path).fill(3)
+    wrong = timeline.wrong_base(Put(b"a", b"wrong"))
+    timeline.fill(3)
+    assert pairs(restored(tmp_path)) == {b"second": b"7"}
+    assert f"{wrong}: its replay has revision 3 where 5 was recorded" in report(tmp_path)
+    (timeline.path / "1.base").unlink()
+    for until in ({}, {"revision": 2}, {"revision": 7}, {"time": 6 * SECOND}):
+        with pytest.raises(InvalidSnapshot, match="where 5 was recorded"):
+            restored(tmp_path, **until)
+
+
+@pytest.mark.parametrize("copied", [0, 1])
+def test_every_base_of_a_copy_that_stops_in_the_logs_can_be_restored(tmp_path, copied):
+    timeline = Timeline(tmp_path)
+    for _ in range(2):
+        timeline.fill(4).base()
+    for file in log_files(timeline.path)[copied:]:
+        file.unlink()
+    assert (second_of(tmp_path), second_of(tmp_path, revision=5), second_of(tmp_path, time=5 * SECOND)) == (9, 5, 5)
+    assert "Warning: the end of the backup is lost" in report(tmp_path)
+    assert "the log after this base" in Survey(tmp_path, verifies=True).damage[-1]
+
+
+def test_a_copy_tells_whether_the_backup_went_on(tmp_path):
+    timeline = Timeline(tmp_path).fill(4)
+    assert "still open" in report(tmp_path)
+    timeline.writer.finish(End.STOPPED)
+    assert report(tmp_path).startswith("Used the state of")
+    log_files(timeline.path)[-1].unlink()
+    assert "lacks all changes after 1970-01-01T00:00:04" in report(tmp_path)
+    assert "the log after this file" in Survey(tmp_path, verifies=True).damage[0]
+
+
+@pytest.mark.parametrize(
+    ("real", "drill"),
+    [
+        pytest.param(UNLABELLED, {"second": 50, "number": 1}, id="one number in release 0.5"),
+        pytest.param(UNLABELLED, {"second": 3, "cluster": 2}, id="at one time in release 0.5"),
+        pytest.param(Label(1, 1), {"second": 50, "label": Label(2, 2, 9)}, id="another archive"),
+        pytest.param(Label(1, 1), {"second": 50}, id="another release"),
+        pytest.param(Label(1, 1), {"second": 50, "number": 2, "label": Label(1, 2, 9)}, id="another parent"),
+        pytest.param(Label(1, 1), {"second": 50, "number": 2, "label": Label(1, 2, 1, SECOND)}, id="from a copy"),
+    ],
+)
+def test_a_drill_in_the_place_of_the_real_backup_is_refused_with_both_names(tmp_path, real, drill):
+    one = Timeline(tmp_path, label=real, member=7).fill(5)
+    other = Timeline(tmp_path, member=7, **drill).fill(1)
+    for until in ({}, {"revision": 4}, {"time": 2 * SECOND}):
+        with pytest.raises(InvalidSnapshot, match=f"two histories.*{one.path}.*{other.path}"):
+            restored(tmp_path, **until)
+    with pytest.raises(InvalidSnapshot, match="two histories"):
+        prune(Survey(tmp_path, verifies=False), SECOND)
+    assert (second_of(one.path), second_of(other.path)) == (6, other.second)
+
+
+@pytest.mark.parametrize(("fast", "cluster_fast"), [(1, 0), (0, 1), (1, 1)])
+def test_clocks_that_jump_30_days_ahead_delete_nothing(tmp_path, fast, cluster_fast):
+    timeline = Timeline(tmp_path).fill(4)
+    timeline.base()
+    timeline.fast, timeline.cluster_ahead = fast * 30 * 86400, AHEAD + cluster_fast * 30 * 86400
+    timeline.fill(4).base()
+    files = set(timeline.fill(4).path.iterdir())
+    prune(Survey(tmp_path, verifies=False), 24 * SECOND)
+    assert set(timeline.path.iterdir()) == files
+    timeline.fill(30)
+    prune(Survey(tmp_path, verifies=False), 24 * SECOND)
+    assert [file.name for file in timeline.path.glob("*.base")] == ["9.base"]
+
+
+def test_any_flipped_bit_of_the_newest_base_is_made_up_for_by_an_older_one(tmp_path):
+    timeline = Timeline(tmp_path).fill(4)
+    base = timeline.base()
+    timeline.fill(1)
+    for offset in range(0, base.stat().st_size, 13):
+        flip(base, offset)
+        lines = []
+        assert pairs(restored(tmp_path, lines.append)) == {b"second": b"6"}
+        assert lines[0].startswith("Warning")
+        assert str(base) in lines[0]
+        flip(base, offset)
+
+
+@pytest.mark.parametrize("is_finished", [False, True])
+def test_zeros_at_the_end_of_a_file_need_no_memory(tmp_path, is_finished):
+    timeline = Timeline(tmp_path).fill(2)
+    if is_finished:
+        timeline.writer.finish(End.STOPPED)
+    os.truncate(log_files(timeline.path)[-1], 64 << 20)
+    tracemalloc.start()
+    try:
+        assert second_of(tmp_path) == 3
+        assert tracemalloc.get_traced_memory()[1] < 8 << 20
+    finally:
+        tracemalloc.stop()
 
 
 def test_a_recorded_archive_of_format_1_stays_readable(tmp_path):

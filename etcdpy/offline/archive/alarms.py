@@ -1,0 +1,44 @@
+"""Finds the alarms CORRUPT in log entries, without a replay."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import Final
+
+import msgpack
+
+from cluster.codec import Kind, unpack_payload
+from cluster.storage.failures import DataCorrupt
+from etcdpy.offline.archive.segments import Point, Row
+from etcdpy.offline.archive.timeline import Segment
+from etcdpy.v3.commands import Alarm, AlarmKind, Op
+from raft.messages import EntryType
+
+_PACKED_END: Final[bytes] = msgpack.packb([AlarmKind.CORRUPT, Op.ALARM])[1:]
+_MAY_HAVE_ALARM: Final = re.compile(rb"\x94[\xc2\xc3].{1,9}" + re.escape(_PACKED_END), re.DOTALL)
+"""The four fields of an `Alarm` in msgpack. A search for them is much faster than unpacking each entry."""
+
+
+def alarms_in_rows(point: Point, rows: list[Row]) -> Iterator[tuple[int, Alarm]]:
+    """The commands that raise or disarm it, with their Raft index. The rows lead to `point`."""
+    for index, (_, _, kind, data) in enumerate(rows, point.cursor.raft_index - len(rows) + 1):
+        if kind != EntryType.NORMAL or not _MAY_HAVE_ALARM.search(data):
+            continue
+        payload_kind, _, body = unpack_payload(data)
+        for command in body if payload_kind == Kind.COMMANDS else ():
+            inner = command
+            while inner[-1] in (Op.ADMITTED, Op.ON_BEHALF):
+                inner = inner[-2]
+            if inner[-1] == Op.ALARM and (alarm := Alarm(*inner)).kind == AlarmKind.CORRUPT:
+                yield index, alarm
+
+
+def alarms_in_log(segments: Iterable[Segment], after: int) -> Iterator[tuple[int, Alarm]]:
+    """Those after a Raft index, as far as the files can be read. Raises OSError."""
+    for segment in segments:
+        with suppress(DataCorrupt, FileNotFoundError):
+            for record in segment.records() if segment.last.cursor.raft_index > after else ():
+                if _MAY_HAVE_ALARM.search(record.packed_rows):
+                    yield from (found for found in alarms_in_rows(record.point, record.rows()) if found[0] > after)

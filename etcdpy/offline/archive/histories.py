@@ -1,0 +1,79 @@
+"""Finds out whether the files of a folder are from more than one run of a backup.
+
+The timelines of an archive follow each other, so the last one has the present state. If a drill's folder is synced to
+the place of the real one, the last timeline may be the drill's. Nothing tells which one the user wants, so a restore
+must refuse. The labels decide. The files of release 0.5 have none, so their numbers, cursors and times must do.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Final
+
+from cluster.committed_log import Cursor
+from etcdpy.moments import show
+from etcdpy.offline.archive.segments import UNLABELLED
+from etcdpy.offline.archive.timeline import Mark, Timeline
+
+STAMP_STEP_BACK_NS: Final = 10**9
+"""The first entry of a term has the time of the previous leader, whose clock may have been a little ahead."""
+
+
+def find_mix(timelines: Sequence[Timeline]) -> str:
+    """A line that names two histories, or an empty one."""
+    readable = [timeline for timeline in timelines if timeline.marks]
+    for timeline in readable:
+        if marks := _contradiction(timeline):
+            names = " and ".join(f"{mark.path} ({_describe(mark, mark)})" for mark in marks)
+            return f"files of two histories are mixed: {names}. Copy each backup to a place of its own"
+    for older, newer in pairwise(readable):
+        if not _follows(older, newer):
+            names = " and ".join(f"{one.path} ({_describe(one.marks[0], one.marks[-1])})" for one in (older, newer))
+            return f"two histories are mixed: {names}. Give one of these subfolders"
+    return ""
+
+
+def _contradiction(timeline: Timeline) -> tuple[Mark, Mark] | None:
+    """Equal labels are not enough: a clone of the cluster may have continued a copy of the timeline."""
+    for one, other in pairwise(timeline.marks):
+        if one.label != other.label or not _may_lead_to(one.cursor, other.cursor):
+            return one, other
+    for before, after in pairwise(timeline.segments):
+        if before.first != after.first and before.last.cursor.raft_index > after.first.cursor.raft_index:
+            return before.mark(before.last), after.mark(after.first)
+    return None
+
+
+def _follows(older: Timeline, newer: Timeline) -> bool:
+    last, first = older.marks[-1], newer.marks[0]
+    distance = _number(newer) - _number(older)
+    if not distance:
+        return False
+    if first.label == UNLABELLED:  # times overlap within one history only after a clock was set back
+        return last.label == UNLABELLED and (last.time <= first.time or _may_lead_to(last.cursor, first.cursor))
+    if last.label != UNLABELLED and last.label.archive != first.label.archive:
+        return False
+    if distance > 1:  # the timelines between them are lost
+        return True
+    # A drill may have continued a copy of the folder, while the original went on.
+    end = first.label.parent_end
+    has_gone_on = bool(end) and any(segment.last.time > end for segment in older.segments)
+    return first.label.parent == last.label.timeline and not has_gone_on
+
+
+def _may_lead_to(one: Cursor, other: Cursor) -> bool:
+    if one.cluster_id != other.cluster_id or one.raft_index > other.raft_index:
+        return False
+    if one.raft_index == other.raft_index:
+        return one == other
+    return (one.term, one.stamp_ns) <= (other.term, other.stamp_ns + STAMP_STEP_BACK_NS)
+
+
+def _number(timeline: Timeline) -> int:
+    return int(timeline.path.name.partition("-")[0])
+
+
+def _describe(first: Mark, last: Mark) -> str:
+    times = show(first.time) if first is last else f"{show(first.time)} to {show(last.time)}"
+    return f"cluster {first.cursor.cluster_id:x}, {times}"
