@@ -106,6 +106,7 @@ class DurableStorage:
         self._wal = wal
         self._snapshotter = snapshotter
         self._syncer = syncer
+        self._before_forgetting: Callable[[int], None] | None = None
         self._entries = entries
         self._hard_state = hard_state
         self._take_newest(newest)
@@ -113,7 +114,6 @@ class DurableStorage:
         self._config = config
         self._inspection = inspection
         self._making_room = self._looking = False
-        self._before_forgetting: Callable[[int], None] | None = None
         self.keep = Keep(config.snapshots_kept, config.segments_kept)
         self.damage: str | None = None
         self.applied_index = 0

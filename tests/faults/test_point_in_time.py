@@ -309,13 +309,13 @@ def test_after_the_repair_of_the_member_that_gave_the_base_a_restore_has_the_clu
             eventually(lambda: re.search("new base.*CORRUPT", follow.log_text), "attempt to save a base")
             victim.stop()
             assert rebuild(victim, others).returncode == 0
-            cluster.start()
+            victim.start()
             Api(others[1]).do("maintenance/alarm", action="DEACTIVATE", **alarm)
             assert int(Api(others[1]).do("kv/put", key=b"after")["header"]["revision"]) == revision
             eventually(lambda: "because of the alarm CORRUPT" in follow.log_text, "new base")
-            follow.catch_up()
+            repaired = follow.catch_up()
             assert (follow.stop(), "gap" in follow.log_text) == (0, False)
-    assert keys(follow.folder) == [b"after", b"before", b"right"]
+    assert keys(follow.folder) == keys(follow.folder, time=repaired) == [b"after", b"before", b"right"]
     status = ctl("snapshot", "status", follow.folder)
     assert (status.returncode, status.stdout.endswith(f" to {revision}\n"), "CORRUPT" in status.stderr) == (0, 1, 1)
     refused = ctl("snapshot", "restore", follow.folder, f"--data-dir={tmp_path}/new", "--until", show(before))
@@ -323,6 +323,7 @@ def test_after_the_repair_of_the_member_that_gave_the_base_a_restore_has_the_clu
 
 
 def test_a_start_with_the_clock_30_days_ahead_deletes_nothing(cluster, follow):
+    follow.catch_up()
     put(cluster, b"old")
     old = follow.catch_up()
     assert follow.stop() == 0

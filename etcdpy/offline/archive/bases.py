@@ -30,14 +30,18 @@ _OF_APPLIER: Final = 3
 
 class BaseHeader(NamedTuple):
     """The base is the state of `member`. `named` has the ids in its alarms CORRUPT, or is None if the header lacks
-    them. `time` is by the clock of `follow`, or else of the member."""
+    them. At the time `followed`, or 0, the log had reached the base."""
 
     cursor: Cursor
     head: Head
     member: int
     named: list[int] | None
     label: Label
-    time: int
+    followed: int
+
+    @property
+    def time(self) -> int:
+        return self.followed or self.head.wall_ns // 1000
 
 
 def read_base(path: Path, *, verifies: bool) -> BaseHeader:
@@ -49,8 +53,8 @@ def read_base(path: Path, *, verifies: bool) -> BaseHeader:
         fields = unpack_value(reader.header)[_OF_APPLIER:]
         cursor, head = Cursor(*fields[0]), Head(*fields[1])
         member, named = fields[2:4] or (UNKNOWN_MEMBER, None)
-        label, time = fields[4:6] or (UNLABELLED, head.wall_ns // 1000)
-        return BaseHeader(cursor, head, member, named, Label(*label), time)
+        label, followed = fields[4:6] or (UNLABELLED, 0)
+        return BaseHeader(cursor, head, member, named, Label(*label), followed)
     except (ValueError, TypeError, IndexError):
         raise DataCorrupt(str(path), 0, "not a base of `snapshot follow`") from None
 

@@ -178,7 +178,7 @@ class Follower:
         new.mkdir(0o700)
         base = _ask(self._feeds, lambda feed: feed.save_base(new / _NEW_BASE, None, self._progress))
         previous, label, point = self._writer, self._next_label(), measure(base.batch)
-        _add_base(base, new, label)
+        _add_base(base, new, label, point.time)
         create_segment(new, 1, label, point)
         number = max((int(one.name.partition("-")[0]) for one in timelines(self._folder)), default=0) + 1
         name = time.strftime(f"{number:06}-%Y%m%dT%H%M%SZ", time.gmtime(point.time // SECOND))
@@ -255,7 +255,7 @@ class Follower:
         while writer.point.cursor.raft_index < base.header.cursor.raft_index and time.monotonic() < deadline:
             if self._stopped.wait(POLL_SECONDS / 4):
                 break
-        _add_base(base, writer.timeline, writer.label)
+        _add_base(base, writer.timeline, writer.label, max(writer.point.time, measure(base.batch).time))
         if survey.reaches_end and survey.spans[-1].bases[-1].raft_index < alarm_index:
             self._tell(f"Saved a new base at revision {base.header.head.revision}, because of the alarm CORRUPT")
 
@@ -290,11 +290,11 @@ def _random_id() -> int:
     return secrets.randbits(63) + 1
 
 
-def _add_base(base: SavedBase, timeline: Path, label: Label) -> None:
+def _add_base(base: SavedBase, timeline: Path, label: Label, followed: int) -> None:
     path = timeline / f"{base.header.cursor.raft_index:020}{BASE}"
     try:
         read_base(path, verifies=True)
     except DataCorrupt:  # only a missing or damaged file is replaced
-        write_base(base.file, path, base.header._replace(label=label, time=measure(base.batch).time))
+        write_base(base.file, path, base.header._replace(label=label, followed=followed))
     finally:
         base.file.unlink()

@@ -170,11 +170,10 @@ class Timeline:
         spans, alone = [], dict(headers)
         for run in self._runs():
             points = [run[0].first, *(segment.last for segment in run)]
-            indexes = [point.cursor.raft_index for point in points]
             bases = [
-                _base(path, header, points[bisect_left(indexes, header.cursor.raft_index)].time)
+                _base(path, header, _time_in(points, header))
                 for path, header in headers.items()
-                if indexes[0] <= header.cursor.raft_index <= indexes[-1]
+                if points[0].cursor.raft_index <= header.cursor.raft_index <= points[-1].cursor.raft_index
             ]
             if bases:
                 spans.append(Span(bases, run))
@@ -202,6 +201,14 @@ class Timeline:
 
 def _place(point: Point) -> tuple[int, int]:
     return point.cursor.raft_index, point.time
+
+
+def _time_in(points: list[Point], header: BaseHeader) -> int:
+    """A time at which the log has reached the base. `points` are the ends of the log files."""
+    place = bisect_left(points, header.cursor.raft_index, key=lambda point: point.cursor.raft_index)
+    if place and points[place - 1].time < header.followed < points[place].time:
+        return header.followed
+    return points[place].time
 
 
 def _base(path: Path, header: BaseHeader, time: int) -> Base:

@@ -298,7 +298,7 @@ def test_no_restore_has_the_keys_of_a_member_that_is_named_later(tmp_path, membe
     assert pairs(restored(tmp_path))[b"a"] == b"right"
     [span] = trusted_spans(Survey(tmp_path, verifies=True), no_progress, str)
     assert span.first.path == right
-    with pytest.raises(InvalidSnapshot, match=r"Restore 1970-01-01T00:00:10.* or later"):
+    with pytest.raises(InvalidSnapshot, match=f"Restore 1970-01-01T00:00:{8 if member else 10:02}.* or later"):
         restored(tmp_path, revision=3)
     flip(right, -1)
     with pytest.raises(InvalidSnapshot, match="CORRUPT"):
