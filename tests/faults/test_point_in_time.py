@@ -323,17 +323,22 @@ def test_after_the_repair_of_the_member_that_gave_the_base_a_restore_has_the_clu
 
 
 def test_a_start_with_the_clock_30_days_ahead_deletes_nothing(cluster, follow):
+    follow.kill()
+    usual = follow.command
+    follow.command = [*usual, "--keep=2s"]
     follow.catch_up()
     put(cluster, b"old")
+    eventually(lambda: follow.spans[0].bases[-1].revision == 2, "second base")
     old = follow.catch_up()
     assert follow.stop() == 0
-    files, usual = set(follow.folder.glob("*/*")), follow.command
+    files = set(follow.folder.glob("*/*"))
     put(cluster, b"new")
     ahead = "import time; real = time.time_ns; time.time_ns = lambda: real() + 30 * 86400 * 10**9"
     program = f"{ahead}; import runpy; runpy.run_module('etcdpy.cli', run_name='__main__')"
     follow.command = [sys.executable, "-c", program, *usual[1:]]
     follow.start()
-    eventually(lambda: len(follow.spans[0].bases) == 2, "the base after the first deletion of old files")
+    eventually(lambda: follow.spans[0].bases[-1].time > now() + 86400 * SECOND, "base after the deletion of old files")
+    assert files < set(follow.folder.glob("*/*"))
     assert (follow.stop(), "its clock differs" in follow.log_text) == (0, True)
     follow.command = usual
     follow.start()
