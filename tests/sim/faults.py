@@ -11,6 +11,7 @@ from cluster.storage.snapshot_files import SnapshotName
 from raft.messages import ConfChangeType, Message, MessageType
 from tests.support.disk import SimDisk
 
+from .invariants import Checkpoints
 from .member import DOWN, RUNNING, SimMember
 from .plan import MILLISECOND, SECOND, Fault
 
@@ -259,11 +260,21 @@ class Faults:
             self._world.trace(f"bit rot at the running {member}: {member.disk.rot(ending)}")
 
     def _checkpoint(self, random: Random) -> None:
-        """Often, the power fails during it, or soon after it."""
+        """Often, the power fails during it, or soon after it. Otherwise, more requests follow, and it may fail."""
         if member := self._running(random):
-            member.guarded(lambda: member.replica.checkpoints.ask(lambda failure: None))
+            self._ask_for_checkpoint(member)
             if random.random() < 0.7:
                 member.disk.crash_in = random.randrange(3 * DISK_CALLS_AHEAD)
+            else:
+                for delay in (1, random.randrange(100) * MILLISECOND):
+                    self._world.after(delay, "fault", member, self._ask_for_checkpoint, member)
+                if random.random() < 0.3:
+                    self._doomed_snapshots.add(member)
+
+    def _ask_for_checkpoint(self, member: SimMember) -> None:
+        if member.state == RUNNING:
+            done = self._world.watch.get(Checkpoints).expect(member)
+            member.guarded(lambda: member.replica.checkpoints.ask(done))
 
     def _small_volume(self, random: Random) -> None:
         if member := self._running(random):

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from etcdpy.v2.errors import KEY_NOT_FOUND
 
 from .clients import OK, Operation
+from .invariants import Checkpoints
 from .member import DOWN, RUNNING, SimMember
 from .plan import SECOND
 from .releases import NEW, OLD
@@ -111,6 +112,8 @@ class Healing:
         members = self._of(leader)
         if any(member.id not in leader.membership.removed for member in self._removed_but_running(leader)):
             return False
+        if any(map(self._world.watch.get(Checkpoints).is_due, members)):
+            return False
         served = all(self._is_served(member, kind) for member in members for kind in ("set", "get"))
         if len(members) == len(leader.membership.members) and any(each.cluster_version != NEW for each in members):
             return False  # a member that is lost keeps the version down, until an operator replaces it
@@ -135,6 +138,7 @@ class Healing:
         states = [
             f"{member}: {member.state} term {member.raw.term} role {member.raw.role} "
             f"lead {self._short(member.raw.lead)} commit {member.raw.commit} applied {member.applier.applied_index}"
+            f"{', a checkpoint is due' if self._world.watch.get(Checkpoints).is_due(member) else ''}"
             if member.state == RUNNING
             else f"{member}: {member.state}"
             for member in self._world.members.values()

@@ -21,6 +21,7 @@ from etcdpy.v2.store import event_history, snapshot, ttl_heap, watcher_hub
 from raft import candidate, follower, leader, log, progress, quorum, raft, read_only, step, tracker
 from raft.messages import NONE, ReadState
 
+from .checkpoint_edits import CHECKPOINT_EDITS
 from .editing import edited, find, replaced
 from .edits import EDITS, Edit
 from .hash_edits import HASH_EDITS
@@ -400,4 +401,6 @@ def deleted_history_gives_no_error(put: Put) -> None:
     )
 
 
-MUTANTS.extend(Mutant(edit.name, edit.bug, edit, edit.seeds) for edit in [*EDITS, *V3_EDITS, *HASH_EDITS])
+MUTANTS.extend(
+    Mutant(edit.name, edit.bug, edit, edit.seeds) for edit in [*EDITS, *V3_EDITS, *HASH_EDITS, *CHECKPOINT_EDITS]
+)

@@ -25,6 +25,7 @@ QUICK = {
     "apply_has_its_own_clock": "state machine model",
     "the_newest_member_raises_the_version": "ProgramTooOld raised",
     "checkpoints_forget_unapplied_entries": "no damage without a cause",
+    "checkpoints_delete_before_they_write": "snapshots in order",
     "lost_data_is_ignored": "lost data",
     "v3_watches_see_one_key_of_a_transaction": "v3 watches",
     "v3_renewed_leases_expire": "v3 leases",

@@ -166,7 +166,8 @@ class WatchedClock(ClusterClock):
         clocks = [self._monotonic_ns() + offset_ns for offset_ns, _ in self._votes]
         earliest_ns = min([self.now_ns(), *clocks])
         super().become_leader(term)
-        if clocks and self.is_known:
+        is_elected_alone = term and len(self._member.raw.conf_state.voters) == 1  # the others may have been removed
+        if (clocks or is_elected_alone) and self.is_known:
             self._member.world.watch.clocks_compared(earliest_ns)
         if not self.is_known and not had_assumed:
             self._member.world.watch.assumed_time(self._member, self.now_ns())

@@ -11,6 +11,7 @@ from typing import Any
 from .answers import Answers
 from .append_rules import AppendRules
 from .applied_state_equal import AppliedStateEqual
+from .checkpoints import Checkpoints
 from .cluster_time import ClusterTime
 from .commit_by_majority import CommitByMajority
 from .committed_immutable import CommittedImmutable
@@ -64,6 +65,7 @@ ALL: list[type[Any]] = [
     NeverBack,
     PromisesKept,
     SnapshotsInOrder,
+    Checkpoints,
     TransferEnds,
     OneChange,
     Leaving,

@@ -1,0 +1,50 @@
+"""Bugs in checkpoints, and in the handling of a full disk, as edits of the source (see `edits.py`)."""
+
+from __future__ import annotations
+
+from .edits import Edit
+
+CHECKPOINT_EDITS = [
+    Edit(
+        "checkpoints_delete_before_they_write",
+        "a checkpoint deletes the old files before its snapshot is on disk",
+        "cluster.snapshot_schedule:SnapshotSchedule._make_checkpoint",
+        "    await write()\n    storage.adopt(snapshot)\n    await storage.drop_now(keep)\n",
+        "    storage.adopt(snapshot)\n    await storage.drop_now(keep)\n    await write()\n",
+    ),
+    Edit(
+        "checkpoints_interrupt_saves",
+        "a checkpoint begins its log file during a save, whose entries stay in the old one",
+        "cluster.snapshot_schedule:SnapshotSchedule._make_checkpoint",
+        "self._between_saves(partial(storage.mark, snapshot, restart=True))",
+        "storage.mark(snapshot, restart=True)",
+    ),
+    Edit(
+        "checkpoints_delete_the_log_after_them",
+        "deleting old files also deletes log files with entries after the snapshot",
+        "cluster.storage.retention:purge",
+        "wal.release(min(*known[: min(max(keep.snapshots, 1), 2)], forgotten), ",
+        "wal.release(min(*known[: min(max(keep.snapshots, 1), 2)], forgotten) if keep.extras else 1 << 60, ",
+    ),
+    Edit(
+        "failed_checkpoints_are_confirmed",
+        "a checkpoint that could not be written is reported as made",
+        "cluster.checkpoints:Checkpoints._ended",
+        "done(failure)",
+        "done(None)",
+    ),
+    Edit(
+        "checkpoints_are_forgotten_during_snapshots",
+        "a request for a checkpoint is lost if a snapshot is being written",
+        "cluster.checkpoints:Checkpoints.ask",
+        "self._asked.append(done)",
+        "self._snapshots.is_writing or self._asked.append(done)",
+    ),
+    Edit(
+        "full_disks_stay_full",
+        "a member refuses writes although its disk has free space again",
+        "cluster.checkpoints:Checkpoints._set_full",
+        "is_full = is_short or ",
+        "is_full = self.is_full or is_short or ",
+    ),
+]
