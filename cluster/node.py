@@ -19,6 +19,7 @@ from cluster.calls import CALLS_SINCE, Calls
 from cluster.clock import ClusterClock, pack_reading, unpack_reading
 from cluster.codec import PREFIX_SIZE, Kind, Payload, pack_payload, pack_value, prefix_of, with_prefix
 from cluster.command_queue import Asked, Done
+from cluster.disk_status import DiskStatus
 from cluster.errors import (
     ClusterError,
     LeaderChanged,
@@ -106,15 +107,14 @@ class ClusterNode:
         on_applied: Callable[[], None],
         on_elected: Callable[[], None] | None = None,
         applying: ApplierPort | None = None,
+        adds_data: Callable[[Any], bool] | None = None,
     ) -> None:
         """`on_applied` is called after each `Ready` is processed. Then it is possible to begin a snapshot or to change
         peers. What `on_elected` proposes is replicated together with the new leader's first entry.
-        `applying` may wrap `applier`.
+        `applying` may wrap `applier`. `adds_data` tells the commands that are refused when space is short.
 
         `peer_commits` has the highest commit index in the messages of each peer. The peer had these entries on disk.
-        `postponements` counts the calls of `postpone_election`. `unfit` has the members that should not lead. While
-        `lacks_room_for` is set, the commands for which it is true are refused. While `log_room` is set, new entries
-        wait until it is positive."""
+        `postponements` counts the calls of `postpone_election`. `disk` is the last status that `set_disk` got."""
         self.membership = membership
         self.calls = Calls(config.member_id, transport, monotonic, proposals.last_id)
         self.peer_commits: dict[int, int] = {}
@@ -123,9 +123,8 @@ class ClusterNode:
         self.heartbeats_late = 0
         self.postponements = 0
         self.stopping = False
-        self.unfit: set[int] = set()
-        self.lacks_room_for: Callable[[Any], bool] | None = None
-        self.log_room: Callable[[], int] | None = None
+        self.disk = DiskStatus()
+        self._adds_data = adds_data
         self._config = config
         self._raw = raw
         self._storage = storage
@@ -181,11 +180,6 @@ class ClusterNode:
     def last_index(self) -> int:
         """Of this member's log, with the entries that wait for the disk."""
         return self._raw.last_index
-
-    @property
-    def has_room(self) -> bool:
-        """False while the disk is full, and proposals are refused."""
-        return self._storage.has_room
 
     @property
     def is_leader(self) -> bool:
@@ -267,9 +261,16 @@ class ClusterNode:
     def _refusal(self, command: Any) -> ClusterError | None:
         if self.stopping:
             return Stopped()
-        if not self._storage.has_room or (self.lacks_room_for is not None and self.lacks_room_for(command)):
+        if self.disk.reason is not None and self._needs_more_space(command):
             return NoSpace()
         return self._version.refusal(command)
+
+    def _needs_more_space(self, command: Any) -> bool:
+        return self.disk.refuses_all or (self._adds_data is not None and self._adds_data(command))
+
+    def set_disk(self, status: DiskStatus) -> None:
+        """From now on, this status decides which commands are refused, and whether new entries wait."""
+        self.disk = status
 
     def publish(self, member: Member, done: Done) -> None:
         """Tells the cluster this member's name and client URLs."""
@@ -420,11 +421,11 @@ class ClusterNode:
         self._heard_at = {id_: at for id_, at in self._heard_at.items() if id_ not in removed}
 
     def transfer_leadership(self, to: int = 0) -> bool:
-        """If this member leads, asks another voter to take over: `to`, or the connected, fit one with the newest log.
-        Returns whether there is one."""
+        """If this member leads, asks another voter to take over: `to`, or the one with the newest log among those
+        that are connected and can take writes. Returns whether there is one."""
         progress = self._raw.status().progress
         voters = set(self._raw.conf_state.voters) - {self._config.member_id}
-        voters &= {to} if to else self.reachable() - self.unfit
+        voters &= {to} if to else self.reachable() - self.disk.full_peers
         candidates = [(peer.match, member_id) for member_id, peer in progress.items() if member_id in voters]
         if candidates:
             self._do_soon(partial(self._raw.transfer_leader, max(candidates)[1]))
@@ -547,12 +548,12 @@ class ClusterNode:
         if self._ticked:
             self._count_late_heartbeats()
         messages, self._messages = self._messages, []
-        has_room = True
-        if self.log_room is None:
+        may_append, log_limit = True, self.disk.log_limit
+        if log_limit is None:
             for message in messages:
                 self._step(message)
         else:
-            has_room = self._step_within(self.log_room(), messages)
+            may_append = self._step_within(log_limit - self._storage.appended_bytes, messages)
         if self._actions:
             actions, self._actions = self._actions, []
             for action in actions:
@@ -562,7 +563,7 @@ class ClusterNode:
             self._raw.tick()
         if self._raw.lead != NONE:
             self._begin_to_lead()
-            if has_room:
+            if may_append:
                 self._propose_due()
             if self._reads.is_round_due:
                 self._raw.read_index(self._reads.begin_round(self._monotonic()))

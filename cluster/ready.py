@@ -14,8 +14,8 @@ from raft.messages import Entry, HardState, Message, Ready, Snapshot
 
 class StoragePort(Protocol):
     @property
-    def has_room(self) -> bool:
-        """False while the disk is full. Then there should be no new proposals."""
+    def appended_bytes(self) -> int:
+        """To the log, since the start."""
 
     def save(
         self, hard_state: HardState | None, entries: Sequence[Entry], snapshot: Snapshot | None, *, must_sync: bool

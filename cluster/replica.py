@@ -14,10 +14,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from cluster.applier import Applier
-from cluster.checkpoints import Checkpoints
 from cluster.clock import ClusterClock
 from cluster.committed_log import CommittedLog
 from cluster.data_loss import DataLossCheck
+from cluster.disk_executor import DiskExecutor
+from cluster.disk_handover import DiskHandover
+from cluster.disk_manager import DiskManager
+from cluster.disk_plan import first_history
 from cluster.election_retry import ElectionRetry
 from cluster.errors import ClusterError
 from cluster.first_election import FirstElection
@@ -32,14 +35,12 @@ from cluster.proposals import Proposals
 from cluster.ready import TransportPort
 from cluster.runtime import Runtime
 from cluster.slow_commands import SlowCommands
-from cluster.snapshot_schedule import SnapshotSchedule, head_start
 from cluster.state_machine import StateMachine
 from cluster.storage.directory_file import Origin
 from cluster.storage.durable import LAST_FIRST_INDEX, OpenedStorage
 from cluster.storage.failures import DiskFull
 from cluster.transport.introduction import DataCheck
 from cluster.transport.transport import TransportListener
-from cluster.unfit_leader import UnfitLeader
 from cluster.upgrade import Upgrade
 from cluster.window import Window
 from raft.config import Config as RaftConfig
@@ -163,23 +164,31 @@ class Replica:
             on_applied=self._after_ready,
             on_elected=self._elected,
             applying=self._slow_commands,
+            adds_data=getattr(state_machine, "adds_data", None),
         )
-        self._snapshots = SnapshotSchedule(
+        self._handover = DiskHandover(self.node, config.election_ticks)
+        executor = DiskExecutor(
+            storage=self.storage,
+            files=files.snapshots,
             applier=self._applier,
             state_machine=state_machine,
-            storage=self.storage,
-            between_saves=self._between_saves,
-            files=files.snapshots,
             conf_state=lambda: self._raw.conf_state,
+            between_saves=self._between_saves,
+            runtime=runtime,
+        )
+        self.disk = self.checkpoints = DiskManager(  # programs for version 0.5 use the second name
+            storage=self.storage,
+            executor=executor,
+            applier=self._applier,
+            state_machine=state_machine,
+            membership=self.membership,
             runtime=runtime,
             snapshot_count=config.snapshot_count,
-            head_start=head_start(self.id, self._raw.conf_state, config.snapshot_count),
+            history=first_history(self.id, self._raw.conf_state, config.snapshot_count),
+            full_peers=self._handover.full_peers,
+            on_status=self.node.set_disk,
+            on_repaired=self._save_clock,
         )
-        self.checkpoints = Checkpoints(
-            self.storage, files.snapshots, self._snapshots, self._applier, state_machine, runtime, self._save_clock
-        )
-        self._adds_data: Callable[[Any], bool] | None = getattr(state_machine, "adds_data", None)
-        self._unfit_leader = UnfitLeader(self.node, config.election_ticks)
         self._first_election = FirstElection(self.node)
         self._election_retry = ElectionRetry(self.node)
         self._promotion = Promotion(self.node, self._raw)
@@ -222,7 +231,7 @@ class Replica:
         `on_damage` and takes as long as it needs, because its memory has the only copy."""
         now = self._runtime.monotonic
         end = now() + seconds
-        if self.checkpoints.damage:
+        if self.disk.status.damage:
             on_damage()
             end = math.inf
         await self._hand_over(min(HAND_OVER_SECONDS, end - now()))
@@ -232,10 +241,10 @@ class Replica:
         await asyncio.wait([self._work], timeout=max(min(LAST_SAVE_SECONDS, end - now()), POLL_SECONDS))
         self._work.cancel()
         await asyncio.wait([self._work, self._ticking])
-        await self._snapshots.stop()
+        await self.disk.cancel()
         self._has_node_ended = True
         await self.transport.stop()
-        await self.checkpoints.stop(with_checkpoint=self._has_ended_well(), end=end, on_damage=on_damage)
+        await self.disk.finish(with_checkpoint=self._has_ended_well(), end=end, on_damage=on_damage)
         if self.storage.missing is None:  # otherwise, the directory may be another one
             self._save_clock()
             self._save_peers()
@@ -316,9 +325,8 @@ class Replica:
             self.tick()
 
     def tick(self) -> None:
-        self.checkpoints.tick()
-        self._limit_growth()
-        self._unfit_leader.tick(self.checkpoints.refuses_growth)
+        self.disk.tick()
+        self._handover.tick()
         self._slow_commands.check(self.node, self._config.tick_seconds)
         self.node.tick()
         self._first_election.check()
@@ -327,7 +335,6 @@ class Replica:
         self._upgrade.check()
         for check in self._checks:
             check()
-        self.storage.probe()
         self._clock_file.update(self._clock.ahead_of_wall_ns)
         if self._data_loss is not None:
             self._data_loss.tick()
@@ -355,13 +362,7 @@ class Replica:
         if self._leaving.check():
             self.report_removed()
         self._promotion.check()
-        self.checkpoints.check()
-        self._limit_growth()
-
-    def _limit_growth(self) -> None:
-        refuses = self.checkpoints.refuses_growth or self._unfit_leader.lacks_fit_majority
-        self.node.lacks_room_for = self._adds_data if refuses else None
-        self.node.log_room = self.checkpoints.log_room if self.checkpoints.limits_log else None
+        self.disk.after_ready()
 
     def _sync_peers(self) -> None:
         self._synced_membership = self.membership.version
@@ -387,7 +388,7 @@ class Replica:
     def report_snapshot(self, member_id: int, ok: bool) -> None:
         self.node.report_snapshot(member_id, ok)
         if not ok:
-            self.checkpoints.doubt_snapshot()
+            self.disk.suspect_snapshot()
 
     def report_removed(self) -> None:
         """A leader that was removed first informs a majority. Then it is no leader any more (see `Leaving`)."""

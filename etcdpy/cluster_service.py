@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Any, Final, Protocol
 
 from cluster.calls import Calls
+from cluster.disk_status import DiskStatus
 from cluster.errors import NotEnoughStartedMembers, RequestTimeout
 from cluster.members.cluster_version import FIRST, Version
 from cluster.members.membership import Member, Membership, PeerUrlExists, compute_member_id
@@ -56,7 +57,7 @@ class Node(Protocol):
     @property
     def last_index(self) -> int: ...
     @property
-    def has_room(self) -> bool: ...
+    def disk(self) -> DiskStatus: ...
     @property
     def membership(self) -> Membership: ...
 
@@ -134,10 +135,8 @@ class Node(Protocol):
 
 
 class Files(Protocol):
-    """The member's data directory (`cluster.checkpoints.Checkpoints`)."""
+    """The member's data directory (`cluster.disk_manager.DiskManager`)."""
 
-    is_full: bool
-    damage: str | None
     damages: int
     made: int
 
@@ -149,8 +148,6 @@ class NoFiles:
     """The `Files` of a node that has its state only in memory."""
 
     def __init__(self) -> None:
-        self.is_full = False
-        self.damage: str | None = None
         self.damages = self.made = 0
 
     def ask(self, done: Callable[[Any], None]) -> None:

@@ -13,6 +13,7 @@ import signal
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
 from typing import Final, NamedTuple, Protocol
 
 from cluster.storage.failures import DiskFull, StorageFailed
@@ -25,9 +26,11 @@ SHRINK_BYTES: Final = 1 << 20
 
 UNLIMITED_BYTES: Final = 1 << 60
 
+NO_SPACE_ERRORS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+
 _KEPT_FROM_ROOT_BYTES: Final = 16 << 20  # the most that ext4 counts as free, but needs for itself
-_FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 _OWNER_ONLY: Final = 0o600
+_ALL_USER_IDS: Final = [b"0", b"0", b"4294967295"]  # the `uid_map` outside of user namespaces
 
 
 class FileStatus(NamedTuple):
@@ -156,7 +159,7 @@ class RealDisk:
         volume = os.statvfs(path)
         if not volume.f_blocks:  # ramfs, and some FUSE file systems
             return UNLIMITED_BYTES
-        for_root = volume.f_bfree * volume.f_frsize - _KEPT_FROM_ROOT_BYTES if os.geteuid() == 0 else 0
+        for_root = volume.f_bfree * volume.f_frsize - _KEPT_FROM_ROOT_BYTES if _may_use_reserve() else 0
         return max(volume.f_bavail * volume.f_frsize, for_root)
 
     def mkdir(self, path: str) -> None:
@@ -168,6 +171,21 @@ class RealDisk:
             os.fsync(handle)
         finally:
             os.close(handle)
+
+
+def _may_use_reserve() -> bool:
+    """ext4 reserves blocks for the host's root. In a user namespace, such as that of a rootless container, uid 0 is an
+    ordinary user of the host."""
+    return os.geteuid() == 0 and _has_user_ids_of_host()
+
+
+@cache
+def _has_user_ids_of_host() -> bool:
+    try:
+        with open("/proc/self/uid_map", "rb") as ids:
+            return ids.read().split() == _ALL_USER_IDS
+    except OSError:
+        return False
 
 
 def _refuse_shared(handle: int, path: str) -> None:
@@ -189,7 +207,7 @@ def _refuse_shared(handle: int, path: str) -> None:
 
 def write_failure(error: OSError, path: str, offset: int) -> DiskFull | StorageFailed:
     """Returns DiskFull if the write can be repeated later, and otherwise StorageFailed."""
-    if error.errno in _FULL:
+    if error.errno in NO_SPACE_ERRORS:
         return DiskFull(path)
     return StorageFailed(path, offset, f"write failed: {error.strerror}")
 

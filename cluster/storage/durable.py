@@ -114,6 +114,7 @@ class DurableStorage:
         self._config = config
         self._inspection = inspection
         self._making_room = self._looking = False
+        self.free_space = inspection.free_space
         self.keep = Keep(config.snapshots_kept, config.segments_kept)
         self.damage: str | None = None
         self.applied_index = 0
@@ -152,8 +153,8 @@ class DurableStorage:
 
     @property
     def has_room(self) -> bool:
-        """False while the disk is full. Then there should be no new proposals. Present ones can still be saved, because
-        the log has prepared space. `probe` checks for free space."""
+        """False if the log's last write has failed for lack of space. Present proposals can still be saved, because
+        the log has prepared space. `prepare_room` tries again."""
         return not self._wal.full
 
     def save(
@@ -237,9 +238,9 @@ class DurableStorage:
         for entries, segment, offset, size in batch.records:
             self._entries.add(entries, segment, offset, size)
         if self._wal.needs_room:
-            self.probe()
+            self.prepare_room()
 
-    def probe(self) -> None:
+    def prepare_room(self) -> None:
         """Prepares space for the log, if necessary. Call this regularly, because `has_room` depends on it."""
         if not self._making_room and (self._wal.needs_room or self._wal.full):
             self._making_room = True
@@ -252,7 +253,7 @@ class DurableStorage:
         self._inspection.measure()
         self._making_room = False
         if self._wal.needs_room and not self._wal.full and self._wal.failed is None:
-            self.probe()
+            self.prepare_room()
 
     # Snapshots of this member
 
@@ -322,7 +323,7 @@ class DurableStorage:
             self._before_forgetting(forgotten)
         entries.forget(forgotten)
         self._syncer.defer(partial(purge, self._snapshotter, self._wal, newest, entries.first_index - 1, keep))
-        self._syncer.defer(self._free_space)
+        self._syncer.defer(self._empty_trash)
 
     def before_forgetting(self, observe: Callable[[int], None]) -> None:
         """`observe` gets the index up to which the entries are dropped, while it can still read them."""
@@ -337,16 +338,16 @@ class DurableStorage:
         usual = max(entries.first_within(index, config.catch_up_bytes), index - config.catch_up_entries + 1)
         return min(usual, entries.first_within(index, self.cheaper_log_bytes))
 
-    def _free_space(self) -> None:
+    def _empty_trash(self) -> None:
         """Runs in the worker thread, in small steps, so that a save waits only for one step."""
         if self._wal.free_space():
-            self._syncer.defer(self._free_space)
+            self._syncer.defer(self._empty_trash)
 
     async def drop_now(self, keep: Keep) -> None:
         """Returns when the space is free."""
         self.drop(keep)
         self._syncer.defer(self._wal.trash.empty)
-        self.probe()
+        self.prepare_room()
         await self.look()
 
     # The state of the files
@@ -382,6 +383,10 @@ class DurableStorage:
         cause = damage.__cause__
         if not (isinstance(cause, OSError) and cause.errno in _NO_DAMAGE):
             self.damage = self.damage or str(damage)
+
+    def forget_damage(self) -> None:
+        """Call this when a checkpoint has replaced all earlier files."""
+        self.damage = None
 
     def raise_failure(self) -> None:
         """Raises the StorageFailed that the next save would meet."""

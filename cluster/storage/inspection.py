@@ -12,6 +12,7 @@ from cluster.storage.directory_file import DirectoryFile, read_directory, write_
 from cluster.storage.disk import UNLIMITED_BYTES, Disk
 from cluster.storage.etcd_programs import keep_etcd_out
 from cluster.storage.failures import StorageFailed
+from cluster.storage.free_space import FreeSpace
 from cluster.storage.snapshot_files import SnapshotName, Snapshotter
 from cluster.storage.space import Free
 from cluster.storage.wal.wal import WAL
@@ -25,6 +26,7 @@ class Inspection:
     def __init__(self, disk: Disk, wal: WAL, snapshotter: Snapshotter, identity: DirectoryFile) -> None:
         """Raises OSError."""
         self.free = Free(UNLIMITED_BYTES, UNLIMITED_BYTES)
+        self.free_space = FreeSpace(disk, wal.directory, snapshotter.directory)
         self.missing: str | None = None
         self._disk = disk
         self._wal = wal
@@ -37,8 +39,7 @@ class Inspection:
 
     def measure(self) -> None:
         with contextlib.suppress(OSError):  # then the last numbers stay
-            free_bytes = self._disk.free_bytes
-            self.free = Free(free_bytes(self._wal.directory), free_bytes(self._snapshotter.directory))
+            self.free = self.free_space.measure()
 
     def look(self, newest: Snapshot, size: int) -> None:
         """Lets the log fail if the member must not write its files again: an operator may have put others there."""

@@ -63,17 +63,20 @@ class Health(Collector):
 
     async def _health(self, request: Request) -> Response:
         """With `serializable=true`, only this member counts, and not the cluster. `exclude` names an alarm that
-        does not count, and NOSPACE stands for a full disk, too."""
+        does not count, and NOSPACE stands for full disks, too."""
         query = parse_qs(request.query)
-        excluded = query.get("exclude", ())
+        excluded, disk = query.get("exclude", ()), self._cluster.node.disk
         if alarms := [name for name in self._alarms() if name not in excluded]:
             reason = f"ALARM {alarms[0]}"
-        elif self._cluster.files.is_full and "NOSPACE" not in excluded:
+        elif disk.is_full and "NOSPACE" not in excluded:
             reason = f"DISK FULL:{NoSpace.text}"
         elif query.get("serializable", [""])[0] == "true":
             reason = ""
-        elif self._cluster.files.damage:  # not for liveness probes: a restart would lose the copy in memory
+        elif disk.damage:  # not for liveness probes: a restart would lose the copy in memory
             reason = "DAMAGED FILE:see the member's log"
+        elif disk.lacks_space and "NOSPACE" not in excluded:
+            members = ",".join(f"{member:x}" for member in sorted(disk.full_peers))
+            reason = f"DISK FULL:{NoSpace.text} of the members {members}"
         elif not self._cluster.node.status.lead:
             reason = "RAFT NO LEADER"
         else:

@@ -98,8 +98,10 @@ class MemberMetrics(Collector):
         yield GaugeMetricFamily("etcdpy_log_size_bytes", "Size of the write-ahead log's files.", usage.log_bytes)
         yield GaugeMetricFamily("etcdpy_snapshots_size_bytes", "Size of all snapshot files.", usage.snapshot_bytes)
         yield GaugeMetricFamily("etcdpy_disk_free_bytes", "Free space on the disk of the log.", usage.free_bytes)
-        files = self._cluster.files
-        yield GaugeMetricFamily("etcdpy_disk_full", "Whether writes are refused for lack of space.", int(files.is_full))
+        files, lacks_space = self._cluster.files, self._cluster.node.disk.lacks_space
+        yield GaugeMetricFamily(
+            "etcdpy_disk_full", "Whether writes are refused for lack of space, here or on peers.", int(lacks_space)
+        )
         yield CounterMetricFamily("etcdpy_damaged_files", "Data files found corrupt or deleted.", files.damages)
         yield CounterMetricFamily("etcdpy_checkpoints", "Snapshots that have replaced all older files.", files.made)
 

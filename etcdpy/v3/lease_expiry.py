@@ -99,7 +99,7 @@ class LeaseExpiry:
         if not self._leads:
             return
         leases, outages = self._store.keys.leases, self._outages
-        refuses = not (self.has_open_ports and self._node.has_room)
+        refuses = not self.has_open_ports or self._node.disk.refuses_all
         outages.observe(refuses)
         if self._is_busy or refuses:
             return

@@ -13,6 +13,7 @@ from typing import Any
 from cluster.applier import Applier, SavedState
 from cluster.clock import ClusterClock
 from cluster.codec import pack_value, unpack_value
+from cluster.disk_status import DiskStatus, Reason
 from cluster.members.cluster_version import ClusterVersion
 from cluster.members.membership import Member, Membership
 from cluster.node import ClusterNode, NodeConfig
@@ -27,6 +28,7 @@ from tests.support.waiting import until
 
 TICK_SECONDS = 0.005
 DEADLINE_SECONDS = 20.0
+FULL_WAL = DiskStatus(Reason.LOW_SPACE, refuses_all=True)
 
 
 class Ledger:
@@ -54,7 +56,7 @@ class Disk:
 
     def __init__(self, voters: tuple[int, ...]) -> None:
         self.stored = MemoryStorage(ConfState(voters))
-        self.has_room = True
+        self.appended_bytes = 0
         self.seconds = 0.0
         self.hangs: asyncio.Event | None = None
 

@@ -11,6 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.codec import pack_commands, pack_value, with_prefix
+from cluster.disk_status import Reason
 from cluster.errors import CheckpointFailed
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
@@ -107,6 +108,9 @@ class Filling(FreezingCounter):
     def dump(self):
         return [bytes(MIB)] * (self.value // MIB)
 
+    def load(self, pieces):
+        self.value = sum(map(len, pieces)) // MIB * MIB
+
 
 async def with_two_snapshots():
     """Its value is 3."""
@@ -133,14 +137,14 @@ def test_a_full_disk_keeps_the_older_snapshot_if_the_newest_is_damaged():
             await add(replica, 4)
             rot_the_snapshot(alone)
             alone.disk.capacity = 0
-            await until(lambda: replica.checkpoints.damage and replica.checkpoints.is_full)
+            await until(lambda: replica.disk.status.damage and replica.disk.status.is_full)
             with pytest.raises(CheckpointFailed, match="No space left"):
-                await awaited(replica.checkpoints.ask)
+                await awaited(replica.disk.ask)
             await asyncio.sleep(10)
             assert not replica.ended.is_set(), "its memory has the best copy"
             after_a_kill, alone.disk.capacity = alone.disk.clone(), 1 << 40
-            await until(lambda: not replica.checkpoints.damage, seconds=40)
-            assert (replica.checkpoints.damages, replica.checkpoints.made) == (1, 1)
+            await until(lambda: not replica.disk.status.damage, seconds=40)
+            assert (replica.disk.damages, replica.disk.made) == (1, 1)
         alone.disk, after_a_kill.capacity = after_a_kill, 1 << 40
         async with alone.running() as replica:
             assert await add(replica, 0) == 7
@@ -172,10 +176,10 @@ def test_a_slow_checkpoint_ends_with_the_time_of_the_stop_unless_it_saves_the_on
         if damage:
             alone.disk.unlink(f"{SNAP_DIR}/{SnapshotName.of(replica.storage.last_snapshot)}")
         if damage == "known":
-            await until(lambda: replica.checkpoints.damage)
+            await until(lambda: replica.disk.status.damage)
         begun = loop.time()
         await replica.stop(1.0, on_damage)
-        assert (loop.time() - begun > 1.1, on_damage.called, replica.checkpoints.made == 1) == (bool(damage),) * 3
+        assert (loop.time() - begun > 1.1, on_damage.called, replica.disk.made == 1) == (bool(damage),) * 3
         alone.in_thread = at_once
         async with alone.running() as replica:
             assert await add(replica, 0) == 7
@@ -204,14 +208,14 @@ def test_a_checkpoint_that_has_failed_on_a_full_disk_is_retried_after_more_comma
         alone.machine = Filling
         async with alone.running() as replica:
             await add(replica, 8 * MIB)
-            await awaited(replica.checkpoints.ask)
+            await awaited(replica.disk.ask)
             for _ in range(12):
                 await add(replica, bytes(MIB // 4))
             alone.disk.capacity = alone.disk.used + 6 * MIB
             await asyncio.sleep(5)
-            assert replica.checkpoints.is_full
+            assert replica.disk.status.is_full
             await add(replica, -8 * MIB)
-            await until(lambda: not replica.checkpoints.is_full, seconds=40)
+            await until(lambda: not replica.disk.status.is_full, seconds=40)
 
     in_simulated_time(scenario())
 
@@ -236,7 +240,7 @@ def test_writes_wait_for_a_slow_checkpoint_instead_of_taking_its_space(source, c
         await until(lambda: storage.last_index > last)
         if source != "leader":
             await alone.hear(MessageType.APP_RESP, index=last + 1)
-        assert not alone.replica.checkpoints.is_full
+        assert not alone.replica.disk.status.is_full
 
     async def scenario():
         alone = Alone()
@@ -245,8 +249,8 @@ def test_writes_wait_for_a_slow_checkpoint_instead_of_taking_its_space(source, c
             if source != "leader":
                 await alone.lead()
             await write(alone, 12 * MIB)
-            await awaited(replica.checkpoints.ask)
-            while replica.checkpoints.made < 2:
+            await awaited(replica.disk.ask)
+            while replica.disk.made < 2:
                 await write(alone, bytes(MIB))
         assert "snapshot failed" not in caplog.text
 
@@ -304,7 +308,7 @@ def test_a_refused_write_on_a_volume_with_free_bytes_names_the_other_limits(numb
             await add(replica, 1)
             alone.disk.fail = lambda call, path: number if call == "create" else None
             with pytest.raises(CheckpointFailed):
-                await awaited(replica.checkpoints.ask)
+                await awaited(replica.disk.ask)
             await until(lambda: "disk full" in caplog.text)
         assert "inodes, the disk quota and the file size limit" in caplog.text
 
@@ -332,4 +336,49 @@ def test_writes_wait_while_old_files_are_deleted_instead_of_filling_the_disk(cap
         assert "disk full" not in caplog.text
 
     delays = []
+    in_simulated_time(scenario())
+
+
+def overstate_free_space(disk, by):
+    """As with a disk quota: the volume's figures say nothing about the limit, and don't change when it is raised."""
+    size = disk.capacity + by
+    disk.free_bytes = lambda path: size - disk.used
+
+
+def test_a_write_that_fails_for_space_corrects_the_estimate(caplog):
+    async def scenario():
+        alone = Alone(names="a")
+        alone.machine, alone.disk.capacity = Filling, 32 * MIB
+        overstate_free_space(alone.disk, by=1000 * MIB)
+        for amount in (10 * MIB, -9 * MIB):  # each stop writes a snapshot, and the older one can be deleted
+            async with alone.running() as replica:
+                await add(replica, amount)
+        async with alone.running() as replica:
+            for _ in range(45):
+                await until(lambda: replica.disk.status.reason is None)
+                await add(replica, bytes(MIB))
+        assert caplog.text.count("disk full") == 1, "afterwards, each checkpoint comes in time"
+        assert "free space that this member can't use" in caplog.text
+
+    in_simulated_time(scenario())
+
+
+def test_a_member_notices_that_a_limit_which_the_volume_does_not_show_was_raised():
+    async def scenario():
+        alone = await with_two_snapshots()
+        alone.disk.capacity = alone.disk.used + 8 * MIB
+        overstate_free_space(alone.disk, by=1000 * MIB)
+        async with alone.running() as replica:
+            await add(replica, 1)
+            alone.disk.put("/of-another", bytes(alone.disk.capacity - alone.disk.used))
+            with pytest.raises(CheckpointFailed):
+                await awaited(replica.disk.ask)
+            await asyncio.sleep(10)
+            assert replica.disk.status.reason is Reason.WRITE_FAILED
+            assert max(replica.storage.free) < MIB
+            alone.disk.capacity += 500 * MIB
+            await until(lambda: replica.disk.status.reason is None)
+            assert min(replica.storage.free) > 500 * MIB
+            assert not [path for path in alone.disk.paths() if "probe" in path]
+
     in_simulated_time(scenario())

@@ -11,6 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.codec import Kind, pack_value, prefix_of, with_prefix
+from cluster.disk_status import DiskStatus
 from cluster.errors import (
     LearnerNotReady,
     NoSpace,
@@ -31,7 +32,7 @@ from raft.candidate import TRANSFER
 from raft.config import Config
 from raft.messages import ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType
 from tests.cluster import node_harness
-from tests.cluster.node_harness import TICK_SECONDS, Cluster
+from tests.cluster.node_harness import FULL_WAL, TICK_SECONDS, Cluster
 from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
@@ -272,14 +273,13 @@ def test_a_member_whose_disk_is_full_refuses_writes_and_answers_reads() -> None:
     async def scenario() -> None:
         async with Cluster(3) as cluster:
             leader = await cluster.elect()
-            disk = cluster.disks[leader.status.member_id]
-            disk.has_room = False
+            leader.set_disk(FULL_WAL)
             (refusal,) = propose(leader, "x")
             assert isinstance(refusal, NoSpace)
             done = read(leader)
             await until(lambda: done)
             assert done == [None]
-            disk.has_room = True
+            leader.set_disk(DiskStatus())
             answers = propose(leader, "y")
             await until(lambda: answers)
             assert answers[0][1] == "y"

@@ -3,6 +3,9 @@
 import contextlib
 import os
 import re
+import shutil
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -18,6 +21,7 @@ pytestmark = pytest.mark.skipif(why_impossible() is not None, reason=str(why_imp
 
 VALUE = os.urandom(128 << 10)
 PER_MIB = 8
+NOBODY = 65534
 
 
 @contextlib.contextmanager
@@ -173,4 +177,30 @@ def test_a_leader_with_room_leaves_the_last_space_of_a_full_majority_to_deletion
             with pytest.raises(EtcdError, match="no space"):
                 etcd.put("k", VALUE)
             assert "header" in call(leader, "kv/deleterange", {"key": "k"})
+            assert re.search("DISK FULL.*no space.*members", leader.request("GET", "/health").json["reason"])
+            assert b"\netcdpy_disk_full 1" in leader.request("GET", "/metrics").body
+            assert "no space" in call(leader, "maintenance/status", {})["errors"][0]
+            eventually(lambda: "disk full on other members" in leader.log_text, "the reason in the log")
+            assert {member.request("GET", "/readyz").status for member in cluster.members} == {200}
         eventually(lambda: leader.request("PUT", "/v2/keys/a?value=1").status < 300, "a write")
+        eventually(lambda: is_healthy(leader) and "writes are accepted" in leader.log_text, "the end of the refusals")
+
+
+def test_root_in_a_user_namespace_does_not_count_on_the_reserve_of_the_hosts_root():
+    rootless = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", "unshare", "--map-root-user"]
+    if subprocess.run([*rootless, sys.executable, "-c", "import etcdpy.member"], capture_output=True).returncode:
+        pytest.skip("an ordinary user can't run this checkout in a user namespace")
+    with on_volumes(256) as (cluster, (disk,)):
+        (member,) = cluster.members
+        disk.unmount()
+        subprocess.run(["tune2fs", "-m", "30", disk.mount_point.with_suffix(".img")], capture_output=True, check=True)
+        disk.mount()
+        with (disk.mount_point / "of-another").open("wb") as file:
+            os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(disk.mount_point).free - (80 << 20))
+        os.chown(disk.mount_point, NOBODY, NOBODY)
+        cluster.directory.chmod(0o755)
+        member.command[:0] = rootless
+        cluster.start()
+        rewrite(member, 10, 100)
+        assert "checkpoint made" in member.log_text
+        assert "disk full" not in member.log_text

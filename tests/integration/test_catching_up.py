@@ -223,7 +223,7 @@ def test_a_restart_publishes_the_name_and_urls_that_it_is_given(tmp_path: Path) 
 def test_a_long_log_leads_to_one_snapshot_even_if_no_write_follows(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cluster.snapshot_schedule.MAX_LOG_BYTES", 10_000)
+    monkeypatch.setattr("cluster.disk_plan.MAX_LOG_BYTES", 10_000)
     begun, ended = 0, 0
     header, create_snapshot = Applier.header, DurableStorage.adopt
 

@@ -475,9 +475,9 @@ EDITS = [
     Edit(
         "marks_before_snapshots",
         "the member relies on an unfinished snapshot",
-        "cluster.snapshot_schedule:SnapshotSchedule._make_usual",
-        "    await write()\n    self._storage.adopt(snapshot)",
-        "    self._storage.adopt(snapshot)\n    await write()",
+        "cluster.disk_executor:DiskExecutor._regular",
+        "    await write()\n    storage.adopt(snapshot)",
+        "    storage.adopt(snapshot)\n    await write()",
     ),
     Edit(
         "checkpoints_forget_unapplied_entries",

@@ -274,7 +274,7 @@ class Faults:
     def _ask_for_checkpoint(self, member: SimMember) -> None:
         if member.state == RUNNING:
             done = self._world.watch.get(Checkpoints).expect(member)
-            member.guarded(lambda: member.replica.checkpoints.ask(done))
+            member.guarded(lambda: member.replica.disk.ask(done))
 
     def _small_volume(self, random: Random) -> None:
         if member := self._running(random):

@@ -10,6 +10,7 @@ from typing import Any, NoReturn
 from unittest.mock import AsyncMock
 
 from cluster.calls import Calls
+from cluster.disk_status import DiskStatus
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member, Membership, MembershipError
 from cluster.node import NodeStatus
@@ -47,7 +48,7 @@ class FakeNode:
         self.failure: Exception | None = None
         self.held: list[Callable[[], None]] | None = None
         self.calls = Calls(member.id, None, lambda: 0.0, 0)
-        self.has_room, self.last_index = True, 0
+        self.disk, self.last_index = DiskStatus(), 0
         self.can_call, self.newest_lead, self.request_timeout, self.postponements = True, member.id, 7.0, 0
 
     @property

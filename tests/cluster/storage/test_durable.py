@@ -162,7 +162,7 @@ def test_on_a_full_disk_a_save_waits_for_space() -> None:
     assert driver.storage.last_index == index
     driver.disk.capacity = 1 << 40
     assert len(list(steps)) <= 2
-    driver.storage.probe()
+    driver.storage.prepare_room()
     assert driver.storage.has_room
     driver.reopen()
     assert driver.storage.last_index == index + 1
@@ -543,7 +543,7 @@ def test_writes_are_accepted_again_after_a_full_disk_within_the_prepared_space()
     refusals = [errno.ENOSPC]
     driver.disk.fail = lambda call, path: refusals.pop() if refusals and call == "pwrite" else None
     driver.save(HardState(1, 2, 3), [entry(4)])
-    driver.storage.probe()
+    driver.storage.prepare_room()
     assert driver.storage.has_room
 
 
@@ -582,7 +582,7 @@ def test_attempts_to_make_room_neither_pile_up_nor_repeat_without_a_pause(error:
     storage = open_storage(disk, WAL_DIR, SNAP_DIR, syncer).storage
     disk.fail = lambda call, path: error
     for _ in range(3):
-        storage.probe()
+        storage.prepare_room()
     syncer.waiting.pop()()
     assert syncer.waiting == []
 

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from cluster.disk_status import DiskStatus, Reason
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member
 from etcdpy.cluster_service import ClusterService
@@ -46,6 +47,23 @@ def test_a_healthy_member(target: str, body: bytes) -> None:
         assert answer.header("Content-Type") == "text/plain; charset=utf-8"
         assert answer.header("X-Content-Type-Options") == "nosniff"
         assert (await api.ask("POST", target)).status == 405
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(
+    ("reason", "ending", "alone"),
+    [(Reason.LOW_SPACE, "on device", 503), (Reason.PEERS_FULL, "on device of the members a,b", 200)],
+)
+def test_a_member_that_refuses_writes_for_space_is_unhealthy_but_ready(reason, ending, alone):
+    async def scenario(api: Api) -> None:
+        api.node.disk = DiskStatus(reason, full_peers=frozenset({10, 11}))
+        answer = await api.ask("GET", "/health")
+        assert answer.status == 503
+        assert f'"DISK FULL:etcdserver: no space left {ending}"'.encode() in answer.body
+        assert (await api.ask("GET", "/health?serializable=true")).status == alone
+        for target in ("/health?exclude=NOSPACE", "/readyz", "/livez"):
+            assert (await api.ask("GET", target)).status == 200
 
     run(scenario)
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.disk_status import DiskStatus, Reason
 from cluster.members.membership import Membership
 from etcdpy.cluster_service import ClusterService
 from etcdpy.monitoring.event_loop import EventLoopLag
@@ -19,6 +20,13 @@ from tests.support.http_fakes import FakeNode
 def values(node: FakeNode, sources: Sources) -> dict[str, float]:
     families = MemberMetrics(ClusterService(node, lambda: 1.0), sources).collect()
     return {sample.name: sample.value for family in families for sample in family.samples}
+
+
+@pytest.mark.parametrize("reason", [None, *Reason])
+def test_each_refusal_for_lack_of_space_is_shown(reason):
+    node = FakeNode(Store())
+    node.disk = DiskStatus(reason)
+    assert values(node, Sources())["etcdpy_disk_full"] == (reason not in (None, Reason.REPAIR_FAILED))
 
 
 def test_a_follower_that_is_behind() -> None:

@@ -6,6 +6,7 @@ import itertools
 
 import pytest
 
+from cluster.disk_status import DiskStatus
 from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import awaited
 from etcdpy.member.state_machine import StateMachine
@@ -16,6 +17,7 @@ from etcdpy.v3.lease_expiry import EXPIRED_AT_ONCE, LeaseExpiry
 from etcdpy.v3.renewals import MAX_BATCH, Renewals
 from etcdpy.v3.store.leases import KEYS_AT_ONCE
 from raft.messages import MessageType
+from tests.cluster.node_harness import FULL_WAL
 from tests.cluster.test_backpressure import TICK, flood, latency, linked, now
 from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
@@ -270,10 +272,10 @@ def test_an_outage_within_a_term_does_not_count(fault, version):
         term = members.leader.term
         await members.write(Put(b"a"))
         async with contextlib.AsyncExitStack() as faults:
-            for disk in cluster.disks.values():
+            for member_id, disk in cluster.disks.items():
                 if fault == "full":
-                    disk.has_room = False
-                    faults.callback(setattr, disk, "has_room", True)
+                    cluster.nodes[member_id].set_disk(FULL_WAL)
+                    faults.callback(cluster.nodes[member_id].set_disk, DiskStatus())
                 else:
                     disk.hangs = asyncio.Event()
                     faults.callback(disk.hangs.set)

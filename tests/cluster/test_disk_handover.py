@@ -5,7 +5,10 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.calls import Calls
-from cluster.unfit_leader import UnfitLeader
+from cluster.disk_handover import DiskHandover
+from cluster.disk_plan import status_of
+from cluster.disk_status import Reason
+from tests.cluster.test_disk_plan import ROOMY
 
 LEADER, LEARNER = 1, 6
 VOTERS = (1, 2, 3, 4, 5)
@@ -31,14 +34,16 @@ def connected_members():
         )
         for number in members
     }
-    return {number: UnfitLeader(node, ELECTION_TICKS) for number, node in nodes.items()}
+    return {number: (node, DiskHandover(node, ELECTION_TICKS)) for number, node in nodes.items()}
 
 
 def refusing_with_room(members, full):
     for _ in range(ELECTION_TICKS + 2):
-        for number, member in members.items():
-            member.tick(number in full)
-    return {number for number, member in members.items() if member.lacks_fit_majority} - full
+        for number, (node, handover) in members.items():
+            facts = ROOMY._replace(is_wal_full=number in full, voters=VOTERS, full_peers=handover.full_peers())
+            node.disk = status_of(facts)
+            handover.tick()
+    return {number for number, (node, _) in members.items() if node.disk.reason is Reason.PEERS_FULL}
 
 
 @pytest.mark.parametrize(("full", "refusing"), [({3, 4, 5}, {LEADER, 2, LEARNER}), ({4, 5, LEARNER}, set())])
