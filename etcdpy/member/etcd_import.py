@@ -8,7 +8,6 @@ from __future__ import annotations
 import hashlib
 import logging
 import os
-import sys
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
@@ -26,16 +25,14 @@ from etcdpy.etcd_directory import takeover
 from etcdpy.etcd_directory.files import CannotImport, Layout, is_etcds, locked
 from etcdpy.etcd_directory.reading import History, load
 from etcdpy.etcd_directory.wal import read_log
+from etcdpy.member.first_start import validate_size
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.pki.member_tls import make_tls
-from etcdpy.quota import quota_for
 from etcdpy.v2.store.store import Store
 
 log = logging.getLogger(__name__)
 
 PROGRESS_SECONDS: Final = 2.0
-FULLEST_PERCENT: Final = 99
-"""Of the quota. A fuller store would refuse its first writes."""
 
 _BY_SNAPSHOT: Final = (
     "A cluster can't have members of both etcd and etcdpy. Save a snapshot with `etcdctl snapshot save`, and run"
@@ -52,7 +49,7 @@ class _Import(NamedTuple):
 
 
 def open_data_dir(config: Config) -> DataDir:
-    """Raises CannotImport, ConfigError, DataDirInUse, OSError and the storage's errors."""
+    """Raises CannotImport, QuotaTooSmall, ConfigError, DataDirInUse, OSError and the storage's errors."""
     layout = Layout.of(config.data_dir, config.wal_dir)
     with ExitStack() as etcds_locks, ExitStack() as on_failure:
         found = None
@@ -60,7 +57,7 @@ def open_data_dir(config: Config) -> DataDir:
             etcds_locks.enter_context(locked(layout))
             log.info("importing etcd's data directory", extra={"fields": {"data_dir": str(layout.data)}})
             found = _read(config, layout)
-            _validate_size(found.state, config.quota_backend_bytes)
+            validate_size(found.state, config.quota_backend_bytes, "etcd's")
             make_tls(config, str(layout.data))  # a member that can't start leaves the directory to etcd
         directory = DataDir.open(config.data_dir, config.wal_dir)
         on_failure.callback(directory.close)
@@ -104,18 +101,6 @@ def _read(config: Config, layout: Layout) -> _Import:
             f"etcd's files in {layout.data} are damaged, or don't belong together: {error}. Check --wal-dir. If etcd"
             " starts there, save a snapshot with it. Then run `etcdpyctl snapshot restore` with a new data directory"
         ) from None
-
-
-def _validate_size(state: StateMachine, quota: int) -> None:
-    while state.v3.store.trim(sys.maxsize):  # after a compaction that only the WAL has
-        pass
-    used = state.used_bytes()
-    if used * 100 > quota * FULLEST_PERCENT:
-        raise CannotImport(
-            f"etcd's data needs --quota-backend-bytes={quota_for(used)} or more: etcdpy counts its size in memory,"
-            f" which is {used * 100 // quota} % of the present quota, and would refuse writes. Raise the quota, or"
-            " compact etcd's history first"
-        )
 
 
 def _members_from_log(config: Config, layout: Layout, history: History, own_id: int) -> tuple[Membership, Member]:

@@ -22,11 +22,12 @@ from cluster.bootstrap import CannotJoin, InitialCluster
 from cluster.joining import NoPeerAnswers
 from cluster.members.cluster_version import ClusterVersion
 from cluster.new_cluster import force_new_cluster
+from cluster.replay import replay
 from cluster.replica import ReplicaConfig
 from cluster.runtime import real_runtime
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
-from cluster.storage.durable import StorageConfig
+from cluster.storage.durable import OpenedStorage, StorageConfig
 from cluster.storage.flusher import Flusher, NoFlusher
 from cluster.storage.measured_disk import MeasuredDisk
 from cluster.storage.snapshot_format import CorruptSnapshot
@@ -41,6 +42,7 @@ from etcdpy.etcd_directory.files import CannotImport
 from etcdpy.member.commands import since
 from etcdpy.member.etcd_import import open_data_dir
 from etcdpy.member.events import Events
+from etcdpy.member.first_start import QuotaTooSmall, is_unused_restore, validate_size
 from etcdpy.member.initial_check import DataDiffers
 from etcdpy.member.ports import Peers, Ports, open_ports
 from etcdpy.member.state_machine import StateMachine
@@ -76,7 +78,7 @@ async def serve(config: Config, connect: Connect = open_connection, *, ends_proc
     With `ends_process`, the process exits at the stop's deadline at the latest, also if this function has returned."""
     try:
         directory = open_data_dir(config)
-    except CannotImport as reason:
+    except (CannotImport, QuotaTooSmall) as reason:
         log.error("cannot start on etcd's data directory", extra={"fields": {"reason": str(reason)}})
         return 1
     try:
@@ -93,6 +95,9 @@ async def serve(config: Config, connect: Connect = open_connection, *, ends_proc
     except (CannotJoin, NoPeerAnswers) as reason:
         log.error("cannot join the cluster", extra={"fields": {"reason": str(reason)}})
         return 1
+    except QuotaTooSmall as reason:
+        log.error("cannot start on the restored data directory", extra={"fields": {"reason": str(reason)}})
+        return 1
     except DataDiffers as reason:
         log.critical("member stopped", extra={"fields": {"reason": str(reason)}})
         return 1
@@ -101,7 +106,7 @@ async def serve(config: Config, connect: Connect = open_connection, *, ends_proc
 
 
 async def open_server(config: Config, directory: DataDir, connect: Connect = open_connection) -> Server:
-    """Creates the member's files at its first start, and opens them."""
+    """Creates the member's files at its first start, and opens them. Raises QuotaTooSmall."""
     tls = make_tls(config, directory.path)
     assembly = Assembly(
         directory,
@@ -114,11 +119,24 @@ async def open_server(config: Config, directory: DataDir, connect: Connect = ope
     await assembly.ensure_files(StateMachine(Store()).dump, joins=config.initial_cluster_state != "new")
     if config.force_new_cluster:
         files = assembly.open_files(RealDisk(), WorkerThread())
+        if is_unused_restore(files):  # afterwards, it has an entry
+            _validate_restore(files, None, config)
         await force_new_cluster(files, StateMachine(Store()), ClusterVersion(__version__, since))
     with contextlib.suppress(CorruptSnapshot, SnapshotFormatError):
         return Server(config, assembly, tls, hopeful=True)
     gc.collect()  # what was loaded before the damage
     return Server(config, assembly, tls)
+
+
+def _validate_restore(files: OpenedStorage, loaded: StateMachine | None, config: Config) -> None:
+    """Raises QuotaTooSmall, and then closes the files. Without a `loaded` state, it reads the snapshot."""
+    try:
+        if loaded is None:
+            replay(files.snapshot, (), loaded := StateMachine(Store()), ClusterVersion(__version__, since))
+        validate_size(loaded, config.quota_backend_bytes, "the backup's")
+    except BaseException:
+        files.storage.close()
+        raise
 
 
 def _replica_config(config: Config) -> ReplicaConfig:
@@ -155,6 +173,8 @@ class Server:
         self.store = Store(config.v2_quirks, config.watch_history)
         self._state_machine = StateMachine(self.store)
         self.replica, self._transport = assembly.open_replica(files, self._state_machine)
+        if is_unused_restore(files):
+            _validate_restore(files, self._state_machine, config)
         runtime = real_runtime(asyncio.get_running_loop())
         self._lease_expiry = add_regular_work(self.replica, self._state_machine, config, runtime, Work(Share()).start)
         self._initial_check = add_corruption_checks(self.replica, self._state_machine, config, runtime)
@@ -180,7 +200,7 @@ class Server:
         self.replica.start()
         for warning in warnings(self._config):
             log.warning(warning)
-        cluster = ClusterService(self.node, time.time, self.replica.checkpoints)
+        cluster = ClusterService(self.node, time.time, self.replica.disk)
         self._watching = [
             asyncio.create_task(CertificateExpiry(self._tls.expiries, time.time).watch()),
             asyncio.create_task(self._sources.disk_usage.watch()),

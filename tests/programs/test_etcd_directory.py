@@ -238,6 +238,11 @@ def test_data_that_would_fill_the_quota_is_refused_with_the_quota_that_it_needs(
         [needed] = re.findall(r"--quota-backend-bytes=\d+", refusal(member))
         database = member.data_dir / "member/snap/db"
         assert needed in etcdpyctl("snapshot", "restore", database, "--skip-hash-check", "--data-dir", tmp_path).stderr
+        with Cluster(1, flags=["--quota-backend-bytes=1500000"], start=False) as restored:
+            (other,) = restored.members
+            etcdpyctl("snapshot", "restore", database, "--skip-hash-check", "--data-dir", other.data_dir)
+            done = forking.run(*other.command, env=clean_environment())
+            assert (done.returncode, needed in done.stderr) == (1, True), done.stderr
         member.command.append(needed)
         start_etcdpy(member)
         api.do("kv/put", key=b"new")
