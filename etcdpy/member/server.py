@@ -268,7 +268,7 @@ class Server:
         """Ends the whole process if the stop takes too long. The first `cause` is logged then. A damaged member is
         never ended, however long its event loop is blocked: its memory may have the only copy."""
         deadline = self._begin_stop()
-        if not self.replica.checkpoints.damage:
+        if not self.replica.disk.status.damage:
             deadline.enforce(cause)
 
     async def run_until_stopped(self) -> int:
