@@ -120,7 +120,7 @@ test-compiled: .venv/ready-dev compiled
 	$(PYTEST) $(USUAL_TESTS) -m long
 
 test-faults: .venv/ready-dev
-	$(PYTEST) -n 3 --dist loadfile $(FAULT_TESTS)
+	$(PYTEST) -n 3 --dist loadfile $(FAULT_TESTS) -m 'not long'
 
 test-docker: .venv/ready-dev
 	$(PYTEST) tests/docker
@@ -138,6 +138,7 @@ test-debian:
 
 test-all: check test test-compiled test-programs test-etcd test-faults test-docker test-debian sim jepsen soak
 	DAYS=365 $(PYTEST) tests/faults/aging
+	$(PYTEST) $(FAULT_TESTS) -m long
 	COPIES=1000 $(PYTEST) tests/faults/test_harmed_archives.py
 	.ci/debian $(SUITE) bash -c '.ci/packages && make test-faults test-docker'
 

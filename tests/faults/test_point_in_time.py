@@ -281,7 +281,7 @@ def make_differ(member):
     file.write_bytes(b"".join(encoded(saved.snapshot, saved.header, machine.dump())))
 
 
-@pytest.mark.parametrize("release", ["current", "0.5.0"])
+@pytest.mark.parametrize("release", ["current", pytest.param("0.5.0", marks=pytest.mark.long)])
 def test_after_the_repair_of_the_member_that_gave_the_base_a_restore_has_the_clusters_keys(release, request, tmp_path):
     checkout = ROOT if release == "current" else request.getfixturevalue("previous")
     unchecked = "--feature-gates=InitialCorruptCheck=false"
@@ -322,6 +322,7 @@ def test_after_the_repair_of_the_member_that_gave_the_base_a_restore_has_the_clu
     assert (refused.returncode, "CORRUPT" in refused.stderr) == (1, True)
 
 
+@pytest.mark.long
 def test_a_start_with_the_clock_30_days_ahead_deletes_nothing(cluster, follow):
     follow.kill()
     usual = follow.command
