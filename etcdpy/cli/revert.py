@@ -23,12 +23,14 @@ from etcdpy.revert.plan import Entry, plan_v2
 
 
 class _Past(NamedTuple):
-    """None is a key that didn't exist. A backup `is_whole`, but an undo file says nothing about other keys."""
+    """None is a key that didn't exist. A backup `is_whole`, but an undo file says nothing about other keys.
+    A backup with TTLs has its `cluster_time`, and its expirations are by that clock. Others are by this machine's."""
 
     nodes: Mapping[str, Entry | None]
     is_whole: bool
     members: set[int]
     expiry_above: float | None = None
+    cluster_time: float = 0
 
 
 @click.command()
@@ -62,12 +64,17 @@ def revert(
     root = canonical(directory).rstrip("/") or "/"
     request = Request("revert", [root], source, until[1] if until else None, keep_new=keep_new)
     past = _from_undo_file(request, source, root) if undo_file.is_undo_file(source) else _from_backup(request, root)
-    present = asyncio.run(_read(target, root, past))
-    plan = plan_v2(_wanted(past, present, root), present, time.time(), keep_new=keep_new)
+    present, lead = asyncio.run(_read(target, root, past))
+    plan = plan_v2(_wanted(past, present, root, lead), present, time.time(), keep_new=keep_new)
     if not reverting.confirm(plan, dry_run=dry_run, yes=yes):
         return
     keys = [change.key for change in plan.changes]
-    saved = undo_file.save(keys, present)
+    try:
+        saved = undo_file.save(keys, present)
+    except OSError as error:
+        raise click.ClickException(
+            f"nothing was changed, because the way back cannot be saved: {error}. Set TMPDIR to another directory"
+        ) from None
 
     async def write(outcome: Outcome) -> None:
         async with async_client_of(target) as etcd:
@@ -96,19 +103,23 @@ def _from_backup(request: Request, root: str) -> _Past:
         raise click.ClickException(f"{request.source} can't revert a directory of v2: {backup.lacks_v2}")
     if not (nodes := backup.v2_nodes(root)):
         reverting.tell(f"Warning: v2 had no key at {reverting.shown_key(root)} then.")
-    return _Past(nodes, True, backup.members, backup.v2_expiry_above(root))
+    return _Past(nodes, True, backup.members, backup.v2_expiry_above(root), backup.v2_time)
 
 
-async def _read(target: Target, root: str, past: _Past) -> dict[str, Entry]:
+async def _read(target: Target, root: str, past: _Past) -> tuple[dict[str, Entry], float]:
+    """The present, and the seconds by which this machine's clock is ahead of that of the past's expirations."""
     async with async_client_of(target) as etcd:
         present = await v2.read(etcd, root, past.nodes)
         await reverting.warn_of_other_cluster(past.members, etcd.members)
-    return present if past.is_whole else {key: entry for key, entry in present.items() if key in past.nodes}
+        lead = await v2.clock_lead(etcd, present) if past.cluster_time else 0
+    if not past.is_whole:
+        return {key: entry for key, entry in present.items() if key in past.nodes}, 0
+    return present, min(lead, time.time() - past.cluster_time)  # no TTL can be longer than it was then
 
 
-def _wanted(past: _Past, present: Mapping[str, Entry], root: str) -> dict[str, Entry]:
+def _wanted(past: _Past, present: Mapping[str, Entry], root: str, lead: float) -> dict[str, Entry]:
     """If the root is gone, it may have expired with a directory above it. So it inherits that TTL."""
     nodes = {key: entry for key, entry in past.nodes.items() if entry is not None}
     if past.expiry_above and root not in present:
         nodes[root] = nodes[root]._replace(expires=min(past.expiry_above, nodes[root].expires or past.expiry_above))
-    return nodes
+    return {key: one._replace(expires=one.expires + lead) if one.expires else one for key, one in nodes.items()}

@@ -46,6 +46,8 @@ class Backup:
                     " them out to use its state"
                 )
             self._state = load_for_new_cluster(path, progress=progress)
+        if self._state.v3.is_corrupt():
+            tell(f"Warning: {path} was saved during the alarm CORRUPT, so its keys may differ from the cluster's.")
         if from_etcd:
             self._inspect_file_of_etcd(path)
         else:
@@ -92,6 +94,11 @@ class Backup:
             if isinstance(node, Directory):
                 waiting += ((f"{key}/{name}", child) for name, child in node.children.items())
         return found
+
+    @property
+    def v2_time(self) -> float:
+        """The cluster's clock at this state, or 0 if v2 has no TTLs."""
+        return (self._state.v2.store.stopped_ns or 0) / _SECOND_NS
 
     def v2_expiry_above(self, root: str) -> float | None:
         """The time at which the first directory above `root` was to expire."""

@@ -2,7 +2,10 @@
 
 A revert compares the keys of the past with those of the present, and writes only the differences. But a key with a
 lease or a TTL says that its owner is alive. If it came back after its end, a dead client would hold a lock again. So
-such a key is left out, and whatever has its name now stays.
+such a key is left out, and whatever has its name now stays. A lease can also outlive a lock: a session of Go's
+`concurrency` package releases a lock by deleting its key. If that came back, it would block all others for as long as
+the session lives. And if a held lock were deleted, it would get a second holder. So the keys of v3's locks stay as
+they are, and so does a key that has passed to another lease.
 
 For example, the past has a=1, b=2, and `lock` with a lease that has ended. The present has b=3 and c=4. The plan
 creates a, updates b, deletes c, and leaves out `lock`.
@@ -18,6 +21,8 @@ from typing import Final, Generic, NamedTuple, TypeVar
 from etcdpy.client.v3.values import Item
 
 LEASE_IS_GONE: Final = "its lease is gone"
+IS_LOCK: Final = "it is named after its lease, like the key of a lock"
+HAS_OTHER_LEASE: Final = "it has another lease now"
 TTL_HAS_RUN_OUT: Final = "its TTL has run out"
 DIRECTORY_HAS_EXPIRED: Final = "the TTL of its directory has run out"
 HAS_NEW_KEYS: Final = "it is now a directory with newer keys"
@@ -58,7 +63,7 @@ class Change(NamedTuple, Generic[State]):
 
 @dataclass
 class Plan(Generic[State]):
-    """`changes` are in the order of their keys. `left_out` has the reason for each key that doesn't come back."""
+    """`changes` are in the order of their keys. `left_out` has the reason for each key that differs, but stays."""
 
     changes: list[Change[State]] = field(default_factory=list)
     left_out: dict[str, str] = field(default_factory=dict)
@@ -102,9 +107,18 @@ def plan_v3(
             plan.kept += 1
         elif old is not None and old.lease and old.lease not in live_leases:
             plan.left_out[key] = LEASE_IS_GONE
+        elif _is_lock(old) or _is_lock(new):
+            plan.left_out[key] = IS_LOCK
+        elif old is not None and new is not None and old.lease and new.lease not in (0, old.lease):
+            plan.left_out[key] = HAS_OTHER_LEASE
         else:
             plan.changes.append(Change(key, new, old))
     return plan
+
+
+def _is_lock(item: Item | None) -> bool:
+    """The layout of locks and elections in etcd's clients and in ours."""
+    return item is not None and item.lease != 0 and item.key.endswith(f"/{item.lease:x}")
 
 
 def plan_v2(past: Mapping[str, Entry], present: Mapping[str, Entry], time: float, *, keep_new: bool) -> Plan[Entry]:

@@ -1,12 +1,13 @@
 """v2 has no history from which a revert could be taken back. So the keys that it changes are saved in a file before.
 
-The file has JSON lines: a header, and then each key with its state. A key that didn't exist has no state."""
+The file has JSON lines: a header, each key with its state, and a checksum. A key that didn't exist has no state."""
 
 from __future__ import annotations
 
 import json
 import os
 import tempfile
+import zlib
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
@@ -22,11 +23,11 @@ def save(keys: Iterable[str], present: Mapping[str, Entry], replacing: Path | No
     keys, because a key must not return after their TTL. Raises OSError."""
     states = {key: present.get(key) for key in keys}
     states |= {parent: present[parent] for key in states for parent in parents(key) if parent in present}
+    rows = ({"key": key, **(entry._asdict() if entry else {})} for key, entry in states.items())
+    lines = [json.dumps(row).encode() + b"\n" for row in rows]
     descriptor, name = tempfile.mkstemp(prefix="etcdpy-revert-", suffix=".ndjson")
     with open(descriptor, "wb") as file:
-        file.write(HEADER)
-        for key, entry in states.items():
-            file.write(json.dumps({"key": key, **(entry._asdict() if entry else {})}).encode() + b"\n")
+        file.writelines([HEADER, *lines, _checksum(lines)])
         file.flush()
         os.fsync(descriptor)
     return Path(name).replace(replacing) if replacing else Path(name)
@@ -41,12 +42,15 @@ def is_undo_file(path: Path) -> bool:
 
 def load(path: Path) -> dict[str, Entry | None]:
     """Raises ValueError and OSError."""
+    lines = path.read_bytes().splitlines(keepends=True)
+    if lines[-1] != _checksum(lines[1:-1]):
+        raise ValueError(f"{path} is damaged or incomplete: checksum mismatch")
     states = {}
-    for number, line in enumerate(path.read_bytes().splitlines()[1:], 2):
-        try:
-            fields = json.loads(line)
-            key = fields.pop("key")
-            states[key] = Entry(**fields) if fields else None
-        except (ValueError, TypeError, LookupError, AttributeError):
-            raise ValueError(f"{path}: line {number} is damaged") from None
+    for fields in map(json.loads, lines[1:-1]):
+        key = fields.pop("key")
+        states[key] = Entry(**fields) if fields else None
     return states
+
+
+def _checksum(lines: list[bytes]) -> bytes:
+    return b'{"crc32": %d}\n' % zlib.crc32(b"".join(lines))

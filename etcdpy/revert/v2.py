@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
+from email.utils import parsedate_to_datetime
 from itertools import groupby
 from typing import Final
 
@@ -27,6 +28,7 @@ from etcdpy.client import (
     keys,
 )
 from etcdpy.client.flow import Flow
+from etcdpy.client.schemes import VERSION
 from etcdpy.mirror.tree import IN_ORDER_KEY, READ_SECONDS, parents, walk
 from etcdpy.mirror.writing import for_each
 from etcdpy.revert.outcome import ATTEMPTS, CHANGED, Outcome
@@ -52,6 +54,22 @@ async def read(etcd: AsyncClient, root: str, known: Mapping[str, Entry | None]) 
     await read_tree(root)
     await for_each((key for key in known if key != root and key.rpartition("/")[2].startswith("_")), read_tree)
     return found
+
+
+async def clock_lead(etcd: AsyncClient, present: Mapping[str, Entry]) -> float:
+    """The seconds by which this machine's clock is ahead of the cluster's, in which a backup has its expirations. A key
+    with a TTL shows that clock. Without one, a member's wall clock is the nearest to it. Both have whole seconds."""
+    expiring = {key: entry.expires for key, entry in present.items() if entry.expires is not None}
+    last = max(expiring, key=expiring.__getitem__, default=None)
+    node = None if last is None else await _get(etcd, _path(Change(last, present[last], None)))
+    if node is not None and node.expiration is not None and node.ttl:
+        earliest = node.expiration.timestamp() - node.ttl
+    elif date := (await etcd.run(etcd.session.ask(VERSION))).headers.get(b"date"):
+        earliest = parsedate_to_datetime(date.decode()).timestamp()
+    else:
+        return 0
+    now = time.time()
+    return now - min(max(now, earliest), earliest + TTL_ERROR_SECONDS)
 
 
 class Writer:

@@ -115,6 +115,18 @@ class OnAnyServer:
         assert contents(etcd) == {"/app/alive": (b"old", leases["alive"]), "/app/taken-over": (b"new", leases["alive"])}
         assert (done.code, "2 left out." in done.output, "left out 1 more" in done.output) == (0, True, True)
 
+    def test_locks_stay_with_their_holders_although_all_leases_live(self, etcd):
+        """A session of Go's `concurrency` package keeps its lease after it has released a lock."""
+        earlier, later = grant(etcd), grant(etcd)
+        etcd.put(f"/app/lock/{earlier:x}", "", lease=earlier)
+        then = etcd.put("/app/leader", "earlier", lease=earlier)
+        etcd.delete_prefix("/app/")
+        etcd.put(f"/app/lock/{later:x}", "", lease=later)
+        etcd.put("/app/leader", "later", lease=later)
+        before = contents(etcd)
+        done = etcdpyctl(f"v3 revert /app/ --until-revision {then} --yes")
+        assert (done.code, contents(etcd), "3 left out." in done.output) == (0, before, True)
+
     def test_a_file_of_etcds_format_outlasts_a_compaction_and_knows_its_leases(self, etcd, tmp_path):
         alive, reused = grant(etcd), grant(etcd)
         etcd.put("/app/alive", "old", lease=alive)

@@ -65,6 +65,12 @@ class TestV3(OnAnyServer):
                 terminal.press(answer)
                 assert (terminal.wait(), etcd.count("/app/")) == (1 - count, count)
 
+    def test_the_empty_prefix_means_all_keys_of_a_backup(self, etcd):
+        etcd.put(b"\xff", "old")
+        save()
+        etcd.put(b"\xff", "new")
+        assert (etcdpyctl("v3 revert '' --from db --yes").code, etcd.get(b"\xff").text) == (0, "old")
+
     def test_after_an_interruption_the_printed_command_does_the_rest(self, etcd):
         def interrupt():
             raise KeyboardInterrupt
@@ -201,11 +207,49 @@ def test_v2_leaves_out_what_has_expired_before_the_preview_or_the_write(etcd):
     etcd.set("/app/permanent", "old")
     save()
     etcd.delete("/app", recursive=True)
-    with patch("time.time", return_value=time.time() + 150) as clock:
+    with (
+        patch("time.time", return_value=time.time() + 150) as clock,
+        patch("etcdpy.revert.v2.clock_lead", return_value=0),  # the cluster's time passes, too
+    ):
         assert "2 left out" in etcdpyctl("revert /app/early/in --from db --yes").output
         done = after_preview("revert /app --from db", lambda: clock.configure_mock(return_value=clock() + 100))
     assert (done.code, "4 left out." in done.output, "left out 4 more" in done.output) == (0, True, True)
     assert [*tree(etcd)] == ["/app", "/app/permanent"]
+
+
+@pytest.mark.parametrize("error", [-3600, 3600])
+@pytest.mark.parametrize("deleted", ["/app", "/app/a"])
+def test_v2_counts_ttls_by_the_clusters_clock(etcd, error, deleted):
+    for key in ("/app/a", "/app/b"):
+        etcd.set(key, "old", ttl=300)
+    save()
+    etcd.delete(deleted, recursive=True)
+    with patch("time.time", lambda real=time.time: real() + error):
+        assert etcdpyctl("revert /app --from db --yes").code == 0
+    assert 200 < etcd.get("/app/a").ttl <= 301
+
+
+@pytest.mark.parametrize(
+    "harm",
+    [lambda lines: lines[:-1], lambda lines: [line.replace('"new"', "7") for line in lines]],
+    ids=["cut", "edited"],
+)
+def test_v2_takes_nothing_back_from_a_damaged_file(etcd, harm):
+    etcd.set("/app/a", "old")
+    save()
+    etcd.set("/app/a", "new")
+    file = Path(etcdpyctl("revert /app --from db --yes").output.split()[-1])
+    file.write_text("".join(harm(file.read_text().splitlines(keepends=True))))
+    done = etcdpyctl(f"revert /app --from {file} --yes")
+    assert (done.code, "damaged" in done.errors, etcd.get("/app/a").value) == (1, True, "old")
+
+
+def test_v2_writes_nothing_if_it_cannot_save_the_way_back(etcd):
+    save()
+    etcd.set("/app/a", "new")
+    with patch("tempfile.mkstemp", side_effect=OSError("read-only file system")):
+        done = etcdpyctl("revert /app --from db --yes")
+    assert (done.code, "TMPDIR" in done.errors, etcd.get("/app/a").value) == (1, True, "new")
 
 
 def test_v2_needs_only_the_rights_below_the_directory_and_warns_of_another_cluster(etcd, limited):

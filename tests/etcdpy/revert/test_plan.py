@@ -36,7 +36,8 @@ def test_v3_gets_the_past_without_ended_leases_and_writes_only_differences(keep_
         past, present = random_items(dice), random_items(dice)
         live = {1} & needed_leases(past, present)
         plan = plan_v3(past, present, live, keep_new=keep_new)
-        ended = {key for key, item in past.items() if item.lease == 2}
+        taken = {key for key, item in present.items() if item.lease == 2}
+        ended = {key for key, item in past.items() if item.lease == 2 or (item.lease and key in taken)}
         staying = {key: item for key, item in present.items() if key in ended or (keep_new and key not in past)}
         expected = {key: item for key, item in past.items() if key not in ended} | staying
         after = applied(plan, present)
