@@ -127,7 +127,7 @@ def test_an_unharmed_archive_gives_each_revision_without_a_warning(archive):
         for revision in range(span.first.revision + 1, span.last_revision, 3):
             assert restore(archive.real, Until(revision=revision))[:2] == (revision, last_of_revision[revision])
     _, keys, report = restore(archive.real, THE_END)
-    assert (keys, report.startswith("Used the state")) == (archive.states[-1]["keys"], True)
+    assert (keys, "Warning" in report) == (archive.states[-1]["keys"], False)
 
 
 def test_two_folders_in_one_place_are_refused(archive, tmp_path):
@@ -174,7 +174,8 @@ def test_a_harmed_archive_gives_a_true_state_and_its_loss_or_a_refusal(archive, 
             is_earlier_folder = len(timelines(folder)) == 1 and (
                 archive.release == "0.5.0" or stated == Survey(archive.real, verifies=False).spans[0].last.time
             )
-            if until == THE_END and keys != states[-1]["keys"] and not is_earlier_folder:
-                assert re.search("is lost|still open", report), (seed, report)
+            if until == THE_END and keys != states[-1]["keys"]:
+                loss = "is lost|still open" + "|this copy lacks" * is_earlier_folder
+                assert re.search(loss, report), (seed, report)
         shutil.rmtree(folder)
     assert min(outcomes["restored"], outcomes["refused"]) > COPIES // 2, outcomes

@@ -10,7 +10,6 @@ from typing import Final
 import msgpack
 
 from cluster.codec import Kind, unpack_payload
-from cluster.storage.failures import DataCorrupt
 from etcdpy.offline.archive.segments import Point, Row
 from etcdpy.offline.archive.timeline import Segment
 from etcdpy.v3.commands import Alarm, AlarmKind, Op
@@ -36,9 +35,9 @@ def alarms_in_rows(point: Point, rows: list[Row]) -> Iterator[tuple[int, Alarm]]
 
 
 def alarms_in_log(segments: Iterable[Segment], after: int) -> Iterator[tuple[int, Alarm]]:
-    """Those after a Raft index, as far as the files can be read. Raises OSError."""
+    """Those after a Raft index. Raises OSError, and DataCorrupt because the damage may hide an alarm."""
     for segment in segments:
-        with suppress(DataCorrupt, FileNotFoundError):
+        with suppress(FileNotFoundError):  # `follow` has just deleted it
             for record in segment.records() if segment.last.cursor.raft_index > after else ():
                 if _MAY_HAVE_ALARM.search(record.packed_rows):
                     yield from (found for found in alarms_in_rows(record.point, record.rows()) if found[0] > after)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -37,6 +38,7 @@ class Survey:
         """Without `verifies`, it reads only the ends of files. Raises OSError."""
         self.folder = folder
         self.bytes = 0
+        self._verifies = verifies
         self._progress = progress
         self.timelines: list[Timeline] = []
         for path in timelines(folder):
@@ -55,6 +57,16 @@ class Survey:
         """Whether the backup went on after the last span, which must exist."""
         segments = self.spans[-1].segments
         return not segments or (segments[-1].end is End.CONTINUED and segments[-1].path.suffix == FINISHED)
+
+    @cached_property
+    def other_timelines(self) -> list[Timeline]:
+        """For a timeline that is read alone, the others of its archive, if they can be read."""
+        folder = self.folder.resolve()
+        with suppress(OSError):
+            if folder in timelines(folder.parent):
+                others = (path for path in timelines(folder.parent) if path != folder)
+                return [Timeline(path, verifies=self._verifies, on_read=bool) for path in others]
+        return []
 
     def _count(self, path: Path) -> None:
         self.bytes += path.stat().st_size

@@ -24,7 +24,7 @@ from etcdpy.offline.archive.bases import BASE, read_base, write_base
 from etcdpy.offline.archive.feed import UNUSABLE_BASE, Batch, Feed, FeedError, SavedBase
 from etcdpy.offline.archive.folder import LOCK, Survey, timelines
 from etcdpy.offline.archive.retention import needs_base, prune, segment_length
-from etcdpy.offline.archive.segments import End, Label
+from etcdpy.offline.archive.segments import CLOCK_STEP, End, Label
 from etcdpy.offline.archive.timeline import log_files
 from etcdpy.offline.archive.wall_clock import WallClock, measure
 from etcdpy.offline.archive.writer import Writer, create_segment
@@ -35,7 +35,6 @@ POLL_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 0.25
 IDLE_RECORD: Final = SECOND // 3
 """Without new entries, a record says this often that nothing has changed."""
-CLOCK_STEP: Final = 5 * SECOND
 CLOCKS_APART: Final = 300 * SECOND
 BASE_SECONDS: Final = 2.0
 """For so long, a new base waits for the log to reach it, and a stop for a new base."""
@@ -263,7 +262,11 @@ class Follower:
         """An earlier run may have ended between an alarm and its base."""
         if self._searched != timeline and survey.reaches_end:
             span = survey.spans[-1]
-            if found := [index for index, _ in alarms_in_log(span.segments, span.bases[-1].raft_index)]:
+            found = []
+            for segment in span.segments:
+                with suppress(DataCorrupt):  # a restore reports it
+                    found += [index for index, _ in alarms_in_log([segment], span.bases[-1].raft_index)]
+            if found:
                 self._last_alarms.setdefault(span.timeline, found[-1])
             self._searched = timeline
         return self._last_alarms.get(timeline, 0)

@@ -54,12 +54,10 @@ def _follows(older: Timeline, newer: Timeline) -> bool:
         return last.label == UNLABELLED and (last.time <= first.time or _may_lead_to(last.cursor, first.cursor))
     if last.label != UNLABELLED and last.label.archive != first.label.archive:
         return False
-    if distance > 1:  # the timelines between them are lost
-        return True
-    # A drill may have continued a copy of the folder, while the original went on.
     end = first.label.parent_end
-    has_gone_on = bool(end) and any(segment.last.time > end for segment in older.segments)
-    return first.label.parent == last.label.timeline and not has_gone_on
+    if end and any(segment.last.time > end for segment in older.segments):
+        return False  # a drill has continued a copy of the folder, while the original went on
+    return distance > 1 or first.label.parent == last.label.timeline  # the timelines between them may be lost
 
 
 def _may_lead_to(one: Cursor, other: Cursor) -> bool:

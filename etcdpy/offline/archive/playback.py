@@ -11,14 +11,16 @@ from cluster.committed_log import stamp_of
 from cluster.members.cluster_version import ClusterVersion, ProgramTooOld, Version
 from cluster.replay import replay
 from cluster.state_machine import Position
+from cluster.storage.failures import DataCorrupt
 from cluster.storage.read_only_disk import ReadOnlyDisk
 from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy import __version__
 from etcdpy.etcd_snapshot.file import Progress
 from etcdpy.member.commands import since
 from etcdpy.member.state_machine import StateMachine
+from etcdpy.moments import show
 from etcdpy.offline.archive.bases import read_base
-from etcdpy.offline.archive.segments import Point, Record
+from etcdpy.offline.archive.segments import CLOCK_STEP, Point, Row
 from etcdpy.offline.archive.timeline import Base, Span
 from etcdpy.offline.snapshot_file import InvalidSnapshot, reported
 from etcdpy.v2.store.store import Store
@@ -66,8 +68,9 @@ class Playback:
 
     def _entries(self, applied_term: int, until: int | None, last_index: int | None) -> Iterator[Entry]:
         applied, before = self._base.raft_index, None
-        for record in self._records():
-            point, rows = record.point, record.rows()
+        for point, rows in self._records():
+            if before is not None and until is not None:
+                _refuse_skipped_time(until, before, point)
             for index, (time, term, kind, data) in enumerate(rows, point.cursor.raft_index - len(rows) + 1):
                 if applied == last_index:
                     return
@@ -101,12 +104,18 @@ class Playback:
             if v3.store.revision != point.revision and not self.mismatch:
                 self.mismatch = f"its replay has revision {v3.store.revision} where {point.revision} was recorded"
 
-    def _records(self) -> Iterator[Record]:
+    def _records(self) -> Iterator[tuple[Point, list[Row]]]:
+        """A checksum covers only its own record, so it doesn't show that another one is missing or repeated."""
         done = 0
         for segment in self._span.segments:
+            index = segment.first.cursor.raft_index
             for record in segment.records() if segment.last.cursor.raft_index >= self._base.raft_index else ():
                 self._progress("Replaying the log", done := done + len(record.packed_rows), 0)
-                yield record
+                rows = record.rows()
+                index += len(rows)
+                if index != record.point.cursor.raft_index:
+                    raise DataCorrupt(str(segment.path), record.end_offset, "entries are missing or repeated")
+                yield record.point, rows
 
     def apply(self, rows: Sequence[Any], position: Position) -> list[Any]:
         self.stamp_ns, store = position.now_ns, self.machine.v3.store
@@ -134,6 +143,19 @@ class Playback:
 
     def term_began(self, version: Version) -> None:
         self.machine.term_began(version)
+
+
+def _refuse_skipped_time(until: int, before: Point, point: Point) -> None:
+    """If the clock of `follow` jumps an hour ahead, the changes of the next hour get later times. That hour then looks
+    like one without changes, and a restore to it would give an older state than the cluster had."""
+    jump = point.offset - before.offset if point.cursor.term == before.cursor.term else 0
+    end = min(before.time + jump, point.time)
+    if jump > CLOCK_STEP and before.time < until < end:
+        raise InvalidSnapshot(
+            f"time {show(until)} is not in the backup, because the clock of `follow` has jumped over it. The nearest"
+            f" that can be restored: {show(before.time)} and {show(end)}. `snapshot log` shows the changes with their"
+            " recorded times"
+        )
 
 
 def _steps(row: Any) -> list[Any]:

@@ -16,7 +16,7 @@ from cluster.storage.failures import DataCorrupt
 from etcdpy.etcd_snapshot.file import Progress
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.moments import show
-from etcdpy.offline.archive.folder import Survey, timelines
+from etcdpy.offline.archive.folder import Survey
 from etcdpy.offline.archive.playback import Playback, Stop
 from etcdpy.offline.archive.segments import End
 from etcdpy.offline.archive.timeline import Base, Span
@@ -71,11 +71,7 @@ def load_archive(
 
 def _highest_revision(survey: Survey) -> int:
     """A timeline that is restored alone still counts the others of its archive."""
-    spans, folder = list(survey.spans), survey.folder.resolve()
-    with suppress(OSError):  # the restore needs none of them
-        if folder in timelines(folder.parent):
-            spans += Survey(folder.parent, verifies=False).spans
-    return max(span.last_revision for span in spans)
+    return max(span.last_revision for one in (*survey.timelines, *survey.other_timelines) for span in one.spans)
 
 
 def require_spans(survey: Survey) -> None:
@@ -133,6 +129,8 @@ def _starts(survey: Survey, until: Until, tell: Callable[[str], object]) -> tupl
         tell(f"Warning: the end of the backup is lost: it went on, but this copy lacks all changes after {end}.")
     elif span.segments[-1].end is not End.STOPPED:
         tell(f"The last log file is still open, so the cluster may have made changes after {end}.")
+    else:  # a copy that ends at an earlier stop has the very files that the folder had then
+        tell(f"The log ends at {end}. If `follow` has run since then, this copy lacks its later files.")
     return span, span.bases
 
 

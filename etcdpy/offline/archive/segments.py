@@ -22,10 +22,13 @@ from zlib_ng.zlib_ng import crc32
 
 from cluster.committed_log import Cursor
 from cluster.storage.failures import DataCorrupt
+from etcdpy.moments import SECOND
 from etcdpy.offline.snapshot_file import InvalidSnapshot
 
 FINISHED: Final = ".log"
 OPEN: Final = ".open"
+CLOCK_STEP: Final = 5 * SECOND
+"""A wall clock that is off by more than this from one `Point` to the next has been set."""
 
 _NAME: Final = b"etcdpy archive"
 _VERSION: Final = 2

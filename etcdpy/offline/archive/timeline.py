@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -98,6 +98,14 @@ def log_files(timeline: Path) -> list[Path]:
     return list(numbered(timeline, OPEN, FINISHED).values())
 
 
+def _longer_open_forms(timeline: Path) -> Iterator[Path]:
+    """An open form is usually an old copy. If it is longer, a drill may have finished its own copy of the file."""
+    for path in numbered(timeline, OPEN).values():
+        with suppress(FileNotFoundError):
+            if path.stat().st_size > path.with_suffix(FINISHED).stat().st_size:
+                yield path
+
+
 class Timeline:
     """`spans` and `marks` have the oldest first. `segments` has all readable log files, also those without a base.
     `damage` has a line for each damaged or missing file."""
@@ -141,7 +149,7 @@ class Timeline:
 
     def _read_log(self, verifies: bool) -> list[Segment]:
         segments = []
-        for path in log_files(self.path):
+        for path in (*log_files(self.path), *_longer_open_forms(self.path)):
             ends: list[Record] = []
             with self._reading(path):
                 label = read_label(path)

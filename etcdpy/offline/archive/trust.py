@@ -36,7 +36,8 @@ class Trust:
     """The methods raise DataCorrupt, InvalidSnapshot, OSError."""
 
     def __init__(self, survey: Survey, progress: Progress) -> None:
-        self._timelines = survey.timelines
+        name = survey.folder.resolve().name  # a timeline that is restored alone may have its alarm in a later one
+        self._timelines = [*survey.timelines, *(one for one in survey.other_timelines if one.path.name > name)]
         self._progress = progress
         self._found: dict[int, tuple[tuple[int, int], list[_Raised]]] = {}  # by cluster id: from where on, and what
 

@@ -19,6 +19,7 @@ from cluster.codec import Kind, Payload, pack_payload, pack_value, with_prefix
 from cluster.committed_log import Cursor
 from cluster.members.membership import Membership
 from cluster.state_machine import Position
+from cluster.storage.failures import DataCorrupt
 from cluster.storage.snapshot_format import encoded
 from etcdpy.member.log_feed import Head
 from etcdpy.member.state_machine import StateMachine
@@ -28,12 +29,13 @@ from etcdpy.offline.archive.feed import Batch
 from etcdpy.offline.archive.folder import Survey
 from etcdpy.offline.archive.recovery import Until, load_archive, trusted_spans
 from etcdpy.offline.archive.retention import prune
-from etcdpy.offline.archive.segments import UNLABELLED, End, Label, Point
+from etcdpy.offline.archive.segments import UNLABELLED, End, Label, Point, records
 from etcdpy.offline.archive.timeline import log_files
 from etcdpy.offline.archive.wall_clock import WallClock
 from etcdpy.offline.archive.writer import Writer, create_segment
 from etcdpy.offline.restore import restore
 from etcdpy.offline.snapshot_file import InvalidSnapshot, no_progress
+from etcdpy.revert.backup import Backup
 from etcdpy.v2.commands import Delete, Set, Sync
 from etcdpy.v2.store.store import Store
 from etcdpy.v3.commands import (
@@ -321,8 +323,15 @@ def test_an_alarm_casts_no_doubt_on_other_members_but_counts_across_a_gap(tmp_pa
     assert second_of(tmp_path) == 3
     new = Timeline(tmp_path, 50, member=9)
     new.wrong_base(Alarm(True, 7, AlarmKind.CORRUPT))
-    with pytest.raises(InvalidSnapshot, match="member 7, which the alarm CORRUPT has named"):
-        restored(tmp_path, time=3 * SECOND)
+    for folder in (tmp_path, old.path):
+        with pytest.raises(InvalidSnapshot, match="member 7, which the alarm CORRUPT has named"):
+            restored(folder, time=3 * SECOND)
+
+
+def test_a_revert_warns_of_a_snapshot_that_was_saved_during_the_alarm(tmp_path):
+    lines, file = [], Timeline(tmp_path).wrong_base(Alarm(True, 7, AlarmKind.CORRUPT))
+    Backup(file, Until(), no_progress, lines.append)
+    assert ["CORRUPT" in line for line in lines] == [True]
 
 
 def test_a_replay_must_give_the_recorded_revisions(tmp_path):
@@ -353,7 +362,7 @@ def test_a_copy_tells_whether_the_backup_went_on(tmp_path):
     timeline = Timeline(tmp_path).fill(4)
     assert "still open" in report(tmp_path)
     timeline.writer.finish(End.STOPPED)
-    assert report(tmp_path).startswith("Used the state of")
+    assert report(tmp_path).startswith("The log ends at 1970-01-01T00:00:05")  # `follow` may have been started again
     log_files(timeline.path)[-1].unlink()
     assert "lacks all changes after 1970-01-01T00:00:04" in report(tmp_path)
     assert "the log after this file" in Survey(tmp_path, verifies=True).damage[0]
@@ -379,6 +388,50 @@ def test_a_drill_in_the_place_of_the_real_backup_is_refused_with_both_names(tmp_
     with pytest.raises(InvalidSnapshot, match="two histories"):
         prune(Survey(tmp_path, verifies=False), SECOND)
     assert (second_of(one.path), second_of(other.path)) == (6, other.second)
+
+
+@pytest.mark.parametrize("number", [2, 3])
+def test_a_drill_that_continued_a_copy_does_not_hide_the_real_open_file(tmp_path, number):
+    """With 3, the drill has deleted its first timeline."""
+    (real := tmp_path / "real").mkdir()
+    one = Timeline(real, label=Label(1, 1), member=7).fill(1)
+    drill = shutil.copytree(real, tmp_path / "drill")
+    Writer(log_files(drill / one.path.name)[-1], 3 * SECOND).finish(End.CONTINUED)
+    Timeline(drill, 50, number=number, label=Label(1, number, number - 1, one.point.time), member=8).fill(1)
+    one.fill(1)
+    shutil.copytree(drill, real, dirs_exist_ok=True)
+    with pytest.raises(InvalidSnapshot, match="two histories"):
+        restored(real)
+    assert second_of(one.path) == 3
+
+
+def test_a_time_that_the_clock_has_skipped_does_not_pass_for_a_time_without_changes(tmp_path):
+    timeline = Timeline(tmp_path).fill(2)
+    timeline.fast = 3600
+    timeline.fill(4)
+    with pytest.raises(InvalidSnapshot, match=r"clock.*00:00:03.* and .*01:00:03"):
+        restored(tmp_path, time=6 * SECOND)
+    assert [second_of(tmp_path, time=one * SECOND) for one in (3, 3603, 3606)] == [3, 3, 6]
+
+
+def test_damage_that_may_hide_a_later_alarm_is_reported(tmp_path):
+    timeline = Timeline(tmp_path, member=7).fill(4)
+    timeline.add(Alarm(True, 7, AlarmKind.CORRUPT))
+    file = log_files(timeline.fill(2).path)[1]
+    flip(file, file.stat().st_size // 2)
+    assert f"damaged or missing: {file}" in report(tmp_path, time=2 * SECOND)
+
+
+@pytest.mark.parametrize("copies", [0, 2])
+def test_a_whole_record_that_is_missing_or_repeated_is_damage(tmp_path, copies):
+    timeline = Timeline(tmp_path)
+    timeline.add(Set("/a", "", False, None, False))
+    [file] = log_files(timeline.path)
+    timeline.add(Set("/b", "", False, None, False))
+    data, (start, end, _) = file.read_bytes(), (record.end_offset for record in records(file))
+    file.write_bytes(data[:start] + data[start:end] * copies + data[end:])
+    with pytest.raises(DataCorrupt, match=file.name):
+        restored(tmp_path)
 
 
 @pytest.mark.parametrize(("fast", "cluster_fast"), [(1, 0), (0, 1), (1, 1)])
