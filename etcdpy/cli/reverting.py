@@ -84,7 +84,7 @@ def _source(text: str) -> Path:
 
 
 def require_terminal(*, dry_run: bool, yes: bool) -> None:
-    if not (dry_run or yes or sys.stdin.isatty()):
+    if not (dry_run or yes or (sys.stdin is not None and sys.stdin.isatty())):
         raise click.UsageError(
             "there is no terminal to ask on: give --dry-run to see the changes, or --yes to make them"
         )
