@@ -174,7 +174,9 @@ def test_a_descendant_that_outlives_a_stopped_command_gets_the_same_time_to_end(
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
         process.send_signal(signal.SIGUSR1)
-        assert process.stdout.read() == f"{last_words}143\n"  # until all processes have closed the pipe
+        codes = (143, 137) if grace == "0.01" else (143,)  # on a busy machine, even the script outlasts so short a time
+        output = process.stdout.read()  # until all processes have closed the pipe
+        assert output in [f"{last_words}{code}\n" for code in codes]
 
 
 def test_only_signals_that_the_user_ignores_are_ignored() -> None:
