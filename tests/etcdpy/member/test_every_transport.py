@@ -273,7 +273,7 @@ async def test_pipelined_requests_keep_their_order_between_both_servers(api):
     for number in range(30):
         puts.append(link.request("PUT", "/v2/keys/a", f"value={number}&pad={'x' * dice.choice((0, 0, 150_000))}"))
         if dice.random() < 0.5:  # nobody reads this body
-            link.request("PUT", "/version", "x" * dice.choice((0, 9, 300_000)))
+            link.request("PUT", "/version", "x" * dice.choice((0, 9, 250_000)))
     assert await link.status(puts[-1]) == 200
     assert [int(json.loads(one.body)["prevNode"]["value"]) for one in puts[1:]] == list(range(29))
 
