@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import random
@@ -54,6 +55,14 @@ from raft.messages import ConfState, Entry, EntryType, Snapshot
 
 AHEAD = 10**9
 """Seconds by which cluster time is ahead of the wall clock."""
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _quick_collections():
+    """Each restore collects garbage, which would visit all objects of pytest's process."""
+    gc.freeze()
+    yield
+    gc.unfreeze()
 
 
 class Timeline:
