@@ -194,9 +194,12 @@ class Connection:
             if self._timer is None:
                 self._timer = asyncio.get_running_loop().call_later(BODY_SECONDS, self._body_is_slow)
             return False
-        body = port.whole.body(buffer[:end], end - body_begin if headers.is_chunked else 0)
-        if body is None:
-            return self._collect_head()
+        body = buffer[body_begin:end]
+        if not headers.is_confirmed:  # the parser would give the same headers the same end again
+            parsed = port.whole.body(buffer[:end], end - body_begin if headers.is_chunked else 0)
+            if parsed is None:
+                return self._collect_head()
+            headers.is_confirmed, body = not headers.is_chunked and parsed == body, parsed
         if self._timer is not None:
             self._stop_timer()
         self._buffer, self.framing = buffer[end:], port.keeping[version]

@@ -65,6 +65,7 @@ class _Headers:
         self.is_chunked = encoding == b"chunked" and b"content-length" not in values
         is_valid = is_valid and connection in (b"", b"close", b"keep-alive") and (encoding is None or self.is_chunked)
         self.is_simple = is_valid and 0 <= self.content_length <= max_body_bytes
+        self.is_confirmed = False  # httptools has ended a request with these headers after `content_length` bytes
 
 
 class DirectRoutes:
