@@ -2,10 +2,11 @@
 
 `statvfs` may report more than that: it knows nothing of a user's disk quota, or of an NFS server that takes root for
 nobody. A member that believes it begins its checkpoint too late. So when a write has failed for lack of space, `probe`
-writes a temporary file. What the volume still reports when that fails, too, is subtracted from then on.
+writes a temporary file. If that fails, too, the size of the member's files at this moment is their limit from then on.
+The volume's figures play no part in it, because they change with the files of other users, or not at all.
 
-For example, a volume reports 900 MiB at the moment of the failure. After 60 MiB of old files are deleted, it reports
-960 MiB, and the estimate is 60 MiB.
+For example, the files have 100 MiB at the moment of the failure, and the volume reports 900 MiB. After 60 MiB of old
+files are deleted, the estimate is 60 MiB.
 """
 
 from __future__ import annotations
@@ -13,10 +14,10 @@ from __future__ import annotations
 import contextlib
 import logging
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from random import Random
 
-from cluster.storage.disk import NO_SPACE_ERRORS, Disk
+from cluster.storage.disk import NO_SPACE_ERRORS, UNLIMITED_BYTES, Disk
 from cluster.storage.space import Free
 from cluster.storage.wal import segment, wal
 
@@ -29,35 +30,53 @@ class FreeSpace:
     def __init__(self, disk: Disk, log_directory: str, snapshot_directory: str) -> None:
         self._disk = disk
         self._directories = log_directory, snapshot_directory
-        self._unusable = dict.fromkeys(self._directories, 0)
+        self._limits = dict.fromkeys(self._directories, UNLIMITED_BYTES)
 
     @property
     def is_corrected(self) -> bool:
-        return any(self._unusable.values())
+        return min(self._limits.values()) < UNLIMITED_BYTES
 
     def measure(self) -> Free:
-        return Free(*[max(self._disk.free_bytes(path) - self._unusable[path], 0) for path in self._directories])
+        return Free(*map(self._free_bytes, self._directories))
+
+    def _free_bytes(self, directory: str) -> int:
+        reported, limit = self._disk.free_bytes(directory), self._limits[directory]
+        return reported if limit == UNLIMITED_BYTES else min(reported, max(limit - self._used_bytes(directory), 0))
+
+    def _used_bytes(self, directory: str) -> int:
+        """By the member's files on the volume of this directory."""
+        disk = self._disk
+        paths = [os.path.join(one, name) for one in self._on_volume_of(directory) for name in disk.listdir(one)]
+        return sum(found.size for found in map(disk.status, paths) if found is not None)
+
+    def _on_volume_of(self, directory: str) -> list[str]:
+        devices = {found.device for found in map(self._disk.status, self._directories) if found is not None}
+        return [directory] if len(devices) > 1 else [*set(self._directories)]
 
     def probe(self, snapshot_bytes: int, is_cancelled: Callable[[], bool]) -> None:
         """Tries whether there is room for a snapshot of this size, and for the log meanwhile."""
         for directory in self._directories:
-            reported, before = self._disk.free_bytes(directory), self._unusable[directory]
+            needed = snapshot_bytes + 2 * wal.ROOM_AHEAD_BYTES
             # It never fills a volume whose figures are right.
-            size = min(snapshot_bytes + 2 * wal.ROOM_AHEAD_BYTES, reported - wal.ROOM_AHEAD_BYTES)
-            left = self._left_at_failure(directory, size, is_cancelled) if size > 0 else None
-            if left is not None:
-                self._unusable[directory] = left if left >= wal.ROOM_AHEAD_BYTES else 0
-            elif size > reported - before and not is_cancelled():  # more than the estimate: the limit was raised
-                self._unusable[directory] = 0
-            if self._unusable[directory] and not before:
-                fields = {"directory": directory, "unusable_bytes": left}
-                log.warning("the volume reports free space that this member can't use", extra={"fields": fields})
+            size = min(needed, self._disk.free_bytes(directory) - wal.ROOM_AHEAD_BYTES)
+            if size <= 0:
+                continue
+            with self._temporary_file(directory, size, is_cancelled) as has_failed:
+                used, reported = self._used_bytes(directory), self._disk.free_bytes(directory)
+            if has_failed and reported >= wal.ROOM_AHEAD_BYTES:
+                if self._limits[directory] == UNLIMITED_BYTES:
+                    fields = {"directory": directory, "unusable_bytes": reported}
+                    log.warning("the volume reports free space that this member can't use", extra={"fields": fields})
+                self._limits[directory] = used
+            elif used > self._limits[directory]:  # the limit was raised
+                self._limits[directory] = UNLIMITED_BYTES
 
-    def _left_at_failure(self, directory: str, size: int, is_cancelled: Callable[[], bool]) -> int | None:
-        """Writes a file of this size. If that fails for lack of space, returns the free bytes that the volume reports
-        at this moment."""
+    @contextlib.contextmanager
+    def _temporary_file(self, directory: str, size: int, is_cancelled: Callable[[], bool]) -> Iterator[bool]:
+        """Writes a file of this size, which exists during the block. Yields whether it has run out of space."""
         disk, path = self._disk, os.path.join(directory, f"probe{segment.TEMPORARY_SUFFIX}")
         piece = Random(0).randbytes(segment.ROOM_STEP_BYTES)  # a file system with compression would not store zeros
+        has_failed = False
         with contextlib.ExitStack() as cleanup:
             try:
                 handle = disk.create(path)
@@ -71,5 +90,5 @@ class FreeSpace:
             except OSError as error:
                 if error.errno not in NO_SPACE_ERRORS:
                     raise
-                return disk.free_bytes(directory)
-        return None
+                has_failed = True
+            yield has_failed
