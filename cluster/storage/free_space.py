@@ -56,7 +56,8 @@ class FreeSpace:
     def probe(self, snapshot_bytes: int, is_cancelled: Callable[[], bool]) -> None:
         """Tries whether there is room for a snapshot of this size, and for the log meanwhile."""
         for directory in self._directories:
-            needed = snapshot_bytes + 2 * wal.ROOM_AHEAD_BYTES
+            has_snapshots = self._directories[1] in self._on_volume_of(directory)
+            needed = 2 * wal.ROOM_AHEAD_BYTES + (snapshot_bytes if has_snapshots else 0)
             # It never fills a volume whose figures are right.
             size = min(needed, self._disk.free_bytes(directory) - wal.ROOM_AHEAD_BYTES)
             if size <= 0:

@@ -30,3 +30,13 @@ def test_a_limit_follows_the_members_files_whatever_the_volume_reports(change):
     assert space.measure() == Free(4 * MIB, 4 * MIB)
     disk.free_bytes = lambda path: 2 * MIB
     assert space.measure() == Free(2 * MIB, 2 * MIB)
+
+
+def test_a_volume_with_only_the_log_is_not_filled_with_the_size_of_a_snapshot():
+    """The log goes on meanwhile, by a part of the free space that it had."""
+    disk, free_during_probe = disk_of_a_member(45 * MIB), []
+    status = disk.status
+    disk.status = lambda path: status(path)._replace(device=int(path.startswith(WAL_DIR)))
+    disk.fail = lambda call, path: free_during_probe.append(disk.free_bytes(path)) if WAL_DIR in path else None
+    FreeSpace(disk, WAL_DIR, SNAP_DIR).probe(90 * MIB, lambda: False)
+    assert 30 * MIB < min(free_during_probe) < 40 * MIB
