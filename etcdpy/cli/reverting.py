@@ -184,7 +184,13 @@ def apply(request: Request, total: int, write: Callable[[Outcome], object], way_
     for key, why in sorted(outcome.failed.items()):
         tell(f"Error: {shown_key(key)} was not reverted: {why}")
     if reason:
-        tell(f"Error: {reason}\nThe revert is incomplete. To go on, run this again:\n{request.line()}")
+        tell(f"Error: {reason}")
+        if "space exceeded" in reason and request.source is None:  # the usual cure for a full store is a compaction
+            tell(
+                f"Don't compact yet: that would delete revision {request.until_revision}. Raise --quota-backend-bytes,"
+                " and run `etcdpyctl v3 alarm disarm`."
+            )
+        tell(f"The revert is incomplete. To go on, run this again:\n{request.line()}")
     left_out = f", and left out {len(outcome.left_out)} more" if outcome.left_out else ""
     click.echo(f"Made {outcome.done} of {_changes(total)}{left_out}.")
     if outcome.done or reason:  # without a response, a write may have happened

@@ -144,6 +144,17 @@ class OnAnyServer:
         assert (done.code, done.errors) == (0, "")
         assert contents(etcd, "/app/") == {"/app/alive": (b"old", alive), "/app/large": (bytes(1_000_000), 0)}
 
+    def test_a_full_store_gets_the_advice_that_keeps_the_history(self, etcd):
+        """The usual cure is a compaction, after which the revert could never be made."""
+        line = f"v3 revert /app/ --until-revision {etcd.put('/app/a', 'old')} --yes"
+        etcd.put("/app/a", "mistake")
+        alarm = {"alarm": "NOSPACE", "memberID": etcd.call("Maintenance.Status")["header"]["member_id"]}
+        etcd.call("Maintenance.Alarm", action="ACTIVATE", **alarm)
+        refused = etcdpyctl(line)
+        etcd.call("Maintenance.Alarm", action="DEACTIVATE", **alarm)
+        assert (refused.code, "Don't compact" in refused.errors, "alarm disarm" in refused.errors) == (1, True, True)
+        assert (etcdpyctl(line).code, etcd.get("/app/a").text) == (0, "old")
+
     def test_a_user_with_rights_only_to_the_prefix_stays_within_low_limits(self, limited):
         with limited.client_v3() as etcd:
             shared = grant(etcd)
