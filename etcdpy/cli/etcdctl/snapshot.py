@@ -33,7 +33,10 @@ def save(etcd: Connection, options: Options) -> None:
         target = etcd.target
         tls = make_context(target.ca, target.cert, target.key)
         user = None if target.user is None else (target.user, target.password or "")
-        status = save_snapshot(target.endpoints, tls, user, file, _show_progress, for_etcd=for_etcd, warn=_warn)
+        try:
+            status = save_snapshot(target.endpoints, tls, user, file, _show_progress, for_etcd=for_etcd, warn=_warn)
+        except OSError as error:
+            raise Failure(1, f"Error: cannot write {file}: {error.strerror or error}") from None
     position = f"{'revision' if for_etcd else 'index'} {status.revision}"
     print(f"{status.keys} keys, {size(status.bytes)}, {position}", file=sys.stderr)
     print(f"Snapshot saved at {options.arguments[0]}")

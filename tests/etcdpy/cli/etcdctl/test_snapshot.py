@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 import signal
 import socket
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,7 +18,7 @@ from cluster.storage.wal.identity import read_metadata
 from etcdpy.cli.etcdctl.snapshot import size
 from etcdpy.client import Client
 from etcdpy.testing import Cluster
-from tests.support.etcdctl import etcdctl
+from tests.support.etcdctl import etcdctl, etcdpyctl
 from tests.support.forking import ETCDPYCTL, Forked, run
 
 
@@ -55,6 +57,12 @@ def test_an_invalid_command_line_says_why(line: str, reason: str) -> None:
     done = etcdctl(f"snapshot {line}")
     assert (done.code, done.output) == (1, "")
     assert reason in done.errors
+
+
+def test_a_full_disk_is_reported_with_the_file_because_it_could_be_the_members(cluster, tmp_path, monkeypatch):
+    monkeypatch.setattr("os.fsync", Mock(side_effect=OSError(errno.ENOSPC, "No space left on device")))
+    done = etcdpyctl(f"--endpoints {cluster.endpoints[0]} snapshot save {tmp_path}/db")
+    assert (done.code, f"Error: cannot write {tmp_path}/db: No space left on device" in done.errors) == (1, True)
 
 
 def test_a_wrong_checksum_is_ignored_only_on_request(etcd: Client, tmp_path: Path) -> None:
