@@ -53,6 +53,7 @@ class SnapshotFile:
         if not self.has_hash:
             raise DamagedFile(
                 "the SHA-256 at the end of the file is missing. For a copy of member/snap/db, use --skip-hash-check"
+                " with `snapshot restore`"
             )
         if (rest := self._size % _SECTOR_BYTES) != HASH_BYTES:
             raise DamagedFile(

@@ -130,6 +130,13 @@ def test_a_wrong_command_line_is_explained(etcd, line, code, text):
     assert (done.code, text in done.errors) == (code, True), done
 
 
+def test_the_advice_for_a_copy_of_etcds_database_names_the_command_that_has_the_flag(etcd):
+    assert etcdpyctl("snapshot save db --format etcd").code == 0
+    Path("db").write_bytes(Path("db").read_bytes()[:-32])
+    done = etcdpyctl("v3 revert /a --yes --from db")
+    assert (done.code, "--skip-hash-check with `snapshot restore`" in done.errors) == (1, True)
+
+
 def tree(etcd, key="/app"):
     return {node.key: (node.value, node.ttl is not None) for node in walk(etcd.get(key, recursive=True))}
 
