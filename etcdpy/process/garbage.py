@@ -89,7 +89,7 @@ class GarbageCollection:
         the whole store would become young."""
         generation = next(self._generations)
         gc.collect(generation)
-        if generation and len(gc.get_objects(2)) > MAX_OLD_OBJECTS:
+        if generation and _count_old_objects() > MAX_OLD_OBJECTS:
             gc.freeze()
 
     def _collect_all(self) -> None:
@@ -109,6 +109,12 @@ class GarbageCollection:
         """The memory of deleted keys lies between that of the others, so the process keeps it. That is no growth, and
         a full collection after each large compaction would stop all members at once."""
         return resident_bytes() - BYTES_PER_DATA_BYTE * self._most_data_bytes
+
+
+def _count_old_objects() -> int:
+    """No bytecode may run while the list exists, because another thread could then run, too. If the list has a tuple
+    which that thread is still building, `tuple()` raises SystemError there."""
+    return next(map(len, map(gc.get_objects, [2])))
 
 
 def _collect() -> int:

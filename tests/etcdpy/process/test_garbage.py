@@ -2,8 +2,11 @@ from __future__ import annotations
 
 import gc
 import mmap
+import sys
 import weakref
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
+from threading import Event
 from unittest.mock import Mock
 
 import pytest
@@ -50,6 +53,32 @@ def test_no_collection_visits_many_objects_after_the_data_was_overwritten() -> N
         if number % 2000 == 0:
             collection.check()
     assert len(gc.get_objects(0)) + len(gc.get_objects(1)) <= VISITED_AT_MOST
+
+
+def test_a_check_does_not_break_a_tuple_that_another_thread_is_building():
+    """Python can't finish a tuple while a second reference to it exists. Threads may switch after any call."""
+    collection, begun, may_end = GarbageCollection(lambda: 0.0), Event(), Event()
+
+    def slowly():
+        begun.set()
+        yield may_end.wait()
+
+    def switch_threads(frame, event, function):
+        if event == "c_return" and function is gc.get_objects:
+            may_end.set()
+            wait([built])
+
+    with ThreadPoolExecutor(1) as pool:
+        built = pool.submit(tuple, slowly())
+        begun.wait()
+        sys.setprofile(switch_threads)
+        try:
+            for _ in range(5):
+                collection.check()
+        finally:
+            sys.setprofile(None)
+            may_end.set()
+    assert built.result() == (True,)
 
 
 def test_data_that_was_loaded_later_can_be_excluded() -> None:
