@@ -16,12 +16,17 @@ import logging
 import os
 from collections.abc import Callable, Iterator
 from random import Random
+from typing import Final
 
 from cluster.storage.disk import NO_SPACE_ERRORS, UNLIMITED_BYTES, Disk
 from cluster.storage.space import Free
 from cluster.storage.wal import segment, wal
 
 log = logging.getLogger(__name__)
+
+SPARE_ROOMS: Final = 32
+"""A limit is forgotten only if there is this many times the log's prepared space to spare, which is 128 MiB. With less,
+the log could use it up before the next regular snapshot, and there would be no old files to delete."""
 
 
 class FreeSpace:
@@ -58,6 +63,8 @@ class FreeSpace:
         for directory in self._directories:
             has_snapshots = self._directories[1] in self._on_volume_of(directory)
             needed = 2 * wal.ROOM_AHEAD_BYTES + (snapshot_bytes if has_snapshots else 0)
+            if self._limits[directory] < UNLIMITED_BYTES:
+                needed += SPARE_ROOMS * wal.ROOM_AHEAD_BYTES
             # It never fills a volume whose figures are right.
             size = min(needed, self._disk.free_bytes(directory) - wal.ROOM_AHEAD_BYTES)
             if size <= 0:

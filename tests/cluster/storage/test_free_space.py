@@ -40,3 +40,14 @@ def test_a_volume_with_only_the_log_is_not_filled_with_the_size_of_a_snapshot():
     disk.fail = lambda call, path: free_during_probe.append(disk.free_bytes(path)) if WAL_DIR in path else None
     FreeSpace(disk, WAL_DIR, SNAP_DIR).probe(90 * MIB, lambda: False)
     assert 30 * MIB < min(free_during_probe) < 40 * MIB
+
+
+def test_a_limit_that_was_raised_a_little_is_found_again():
+    """Otherwise, the log would take the new space, too, and again leave none for a snapshot."""
+    disk = disk_of_a_member(5 * MIB)
+    disk.free_bytes = lambda path: 1000 * MIB
+    space = FreeSpace(disk, WAL_DIR, SNAP_DIR)
+    space.probe(MIB, lambda: False)
+    disk.capacity += 16 * MIB
+    space.probe(MIB, lambda: False)
+    assert space.measure() == Free(16 * MIB, 16 * MIB)
