@@ -17,6 +17,7 @@ from typing import Any, Final, TypeAlias
 from urllib.parse import quote
 
 from aiodocker import Docker, DockerError
+from aiodocker.containers import DockerContainer
 from aiohttp import ClientError, ClientSession, ClientTimeout
 
 from etcdpy.registry.containers.container import Container, Summary, read_container, read_summary
@@ -111,6 +112,13 @@ async def _info(docker: Docker) -> dict[str, Any] | None:
     return {name: value for name, value in info.items() if name != "ID" or value == again.get("ID")}
 
 
+def _acyclic(container: DockerContainer) -> DockerContainer:
+    """aiodocker's container and its `logs` refer to each other. Each would wait with its whole document for a full
+    garbage collection, and these are days apart."""
+    vars(container).pop("logs", None)
+    return container
+
+
 class Daemon:
     """One connection to a daemon.
 
@@ -177,7 +185,7 @@ class Daemon:
 
     async def _listed(self) -> dict[str, Summary]:
         with _as_connection_error("list its containers"):
-            return {one.id: read_summary(one._container) for one in await self._docker.containers.list()}
+            return {one.id: read_summary(one._container) for one in map(_acyclic, await self._docker.containers.list())}
 
     async def _poll(self, listed: Mapping[str, Summary]) -> None:
         """Finds most changes without their events, with one request."""
@@ -316,7 +324,8 @@ class Daemon:
         for seconds in INSPECT_SECONDS:
             try:
                 async with asyncio.timeout(seconds):
-                    return await self._with_ingress(read_container(await self._docker.containers.container(id).show()))
+                    document = await _acyclic(self._docker.containers.container(id)).show()
+                    return await self._with_ingress(read_container(document))
             except FAILURES as error:
                 if isinstance(error, DockerError) and error.status == NOT_FOUND:
                     return None

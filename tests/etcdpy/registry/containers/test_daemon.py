@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import json
 import os
 import socket
@@ -15,11 +16,13 @@ from unittest.mock import Mock
 
 import pytest
 from aiodocker import DockerError
+from aiodocker.containers import DockerContainer
 from aiohttp import ClientError
 
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.daemon import STOP_SECONDS, Daemon, StaleSocket, connect
 from tests.support.fake_docker import FakeDocker
+from tests.support.leftovers import no_collector
 from tests.support.simulated_time import in_simulated_time
 
 DEADLINE_SECONDS = 5.0
@@ -77,6 +80,20 @@ def test_a_container_that_starts_after_the_others_were_listed(tmp_path: Path) ->
             await shown.becomes(early="running", late="running")
 
     asyncio.run(work())
+
+
+def test_what_docker_has_said_about_a_container_needs_no_garbage_collection(tmp_path):
+    def documents():
+        return sum(type(one) is DockerContainer for one in gc.get_objects())
+
+    async def work():
+        async with followed(FakeDocker({"a": "running"}), tmp_path) as shown:
+            await shown.becomes(a="running")
+
+    with no_collector():
+        before = documents()
+        asyncio.run(work())
+        assert documents() <= before
 
 
 def test_the_first_comparison_knows_all_containers(tmp_path: Path) -> None:
