@@ -194,7 +194,7 @@ class Connection:
             if self._timer is None:
                 self._timer = asyncio.get_running_loop().call_later(BODY_SECONDS, self._body_is_slow)
             return False
-        body = buffer[body_begin:end]
+        body = b"" if headers.is_chunked else buffer[body_begin:end]  # compiled, a slice can't end before it begins
         if not headers.is_confirmed:  # the parser would give the same headers the same end again
             parsed = port.whole.body(buffer[:end], end - body_begin if headers.is_chunked else 0)
             if parsed is None:
