@@ -161,6 +161,7 @@ class Entries:
             log.warning("the cluster didn't remove all entries in time")
         elif self._claims:
             await removed([self._claims], CLOSING_SECONDS)
+        self.leave_all()  # what is left would go on with a closed client
 
     def placed(self, instances: Iterable[Instance]) -> list[Instance]:
         """The instances with the ids of their entries."""

@@ -265,5 +265,7 @@ def test_the_claims_stay_if_a_key_cannot_be_removed_in_time(
         await asyncio.wait_for(store.entries.close(), 5)  # half of the time that `docker stop` allows
         assert store.values.keys() == {"daemon", failing}
         assert ("didn't remove all entries in time" in caplog.text) == (failing == "a")
+        await asyncio.sleep(0.001)
+        assert len(asyncio.all_tasks()) == 1, "no task goes on with a client that is about to be closed"
 
     in_simulated_time(scenario())
