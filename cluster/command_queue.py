@@ -191,7 +191,7 @@ class CommandQueue:
     def withdraw(self, asked: Asked) -> Done:
         """Removes a waiting command. Returns its callback."""
         done = self._empty(asked)
-        if self._withdrawn > self.count + _SWEPT_FROM:
+        if not self.count or self._withdrawn > self.count + _SWEPT_FROM:  # no turn may come to free their clients
             self._sweep()
         return done
 

@@ -1,7 +1,9 @@
 """Clients take turns by bytes and keep their order. Each command ends once, and memory is bounded."""
 
 import random
+import threading
 import tracemalloc
+import weakref
 
 import pytest
 
@@ -100,3 +102,14 @@ def test_each_command_ends_once_and_each_client_keeps_its_order(seed):
     for client in range(4):
         numbers = [asked.begun for asked in taken if asked.client == client]
         assert numbers == sorted(numbers)
+
+
+@pytest.mark.parametrize("is_sorted", [False, True])
+def test_an_empty_queue_keeps_no_client_of_a_withdrawn_command(is_sorted):
+    queue, client = CommandQueue(), threading.Event()
+    asked, gone = queue.add(b"a", bool, 0.0, client), weakref.ref(client)
+    if is_sorted:
+        queue.take(0, 0, 0, 0)
+    asked.cancel()
+    del asked, client
+    assert gone() is None
