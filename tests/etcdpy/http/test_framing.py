@@ -31,3 +31,14 @@ def test_the_requests_of_the_model_are_executed_in_their_order_and_no_others(fas
         assert found == executed_by_model(requests_of(data)), f"seed {seed}"
         counts.add(len(found))
     assert counts >= set(range(7)), "the sequences end too early, or never"
+
+
+@pytest.mark.parametrize(
+    "rest", [b"Content-Length: 1\r\n\r\n%b", b"Transfer-Encoding: chunked\r\n\r\n1\r\n%b\r\n0\r\n\r\n"]
+)
+@pytest.mark.parametrize("size", [1, 1000])
+def test_requests_with_the_same_headers_each_have_their_own_body(rest, size):
+    bodies = [b"a", b"b", b"c"]
+    data = b"".join(b"PUT /keys?q HTTP/1.1\r\nHost: 127.0.0.1\r\n" + rest % body for body in bodies)
+    pieces = [data[at : at + size] for at in range(0, len(data), size)]
+    assert in_simulated_time(executed(pieces, [0] * len(pieces), True)) == [(b"PUT", b"q", body) for body in bodies]
