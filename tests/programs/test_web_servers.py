@@ -51,9 +51,11 @@ def serving(cluster, directory, port, *command):
         assert "Traceback" not in server.log_text
     finally:
         server.send(signal.SIGTERM)
-        eventually(lambda: not server.is_running, "end of the web server")
-        server.kill()
-        print(server.log_text[-5000:])
+        try:
+            eventually(lambda: not server.is_running, "end of the web server")
+        finally:
+            server.kill()
+            print(server.log_text[-5000:])
 
 
 def load(port, api):
@@ -96,6 +98,7 @@ def test_each_process_of_uwsgi_keeps_its_v3_entry_on_its_own_lease(cluster, tmp_
 
     command = [UWSGI, "--master", "--processes=2", "--enable-threads", f"--http-socket={HOST}:{port}", "--die-on-term"]
     command += ["--need-app", "--no-orphans", f"--virtualenv={sys.prefix}", f"--wsgi-file={APPS}/registering_app.py"]
+    command += ["--py-call-uwsgi-fork-hooks"]  # as the manual says for a master with threads
     with cluster.client_v3() as store, serving(cluster, tmp_path, port, *command) as master:
         eventually(are_registered, "three entries")
         worker = psutil.Process(master.pid).children()[0]
