@@ -13,6 +13,7 @@ from etcdpy.cli.connecting import connects, print_warnings
 from etcdpy.cli.dns import domain, prefix
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.serving import collect_garbage, listening, metrics_listen, monitored, until_stopped
+from etcdpy.client import AsyncClient
 from etcdpy.process import descriptors
 from etcdpy.registry.catalogue import read_instance
 from etcdpy.registry.consul.api import Api
@@ -45,10 +46,18 @@ def catalog(target: Target, listen: Sequence[Listen], prefix: str, domain: str, 
     """
     descriptors.raise_limit()
     print_warnings()
-    asyncio.run(until_stopped(_serve(target, listen, (prefix, skydns_directory(domain)), metrics_listen)))
+    asyncio.run(until_stopped(_run(target, listen, (prefix, skydns_directory(domain)), metrics_listen)))
 
 
-async def _serve(target: Target, listen: Sequence[Listen], prefixes: Sequence[str], monitor: Listen | None) -> None:
+async def _run(target: Target, listen: Sequence[Listen], prefixes: Sequence[str], monitor: Listen | None) -> None:
+    async with async_client_of(target) as etcd:
+        await serve_catalog(etcd, listen, prefixes, monitor)
+
+
+async def serve_catalog(
+    etcd: AsyncClient, listen: Sequence[Listen], prefixes: Sequence[str], monitor: Listen | None = None
+) -> None:
+    """Never ends. The agent runs it, too."""
     state = State()
     loader = Loader(
         state, dict.fromkeys(prefixes, read_instance), maintained=prefixes, hidden=claims_directories(prefixes)
@@ -63,10 +72,6 @@ async def _serve(target: Target, listen: Sequence[Listen], prefixes: Sequence[st
             *copy_metrics("etcdpy_catalog", loader),
         ]
 
-    async with (
-        async_client_of(target) as etcd,
-        listening(api.application(), listen),
-        monitored(monitor, metrics, loader.why_not_ready),
-    ):
+    async with listening(api.application(), listen), monitored(monitor, metrics, loader.why_not_ready):
         click.echo(f"etcdpyctl: serving the catalog at {', '.join(map(str, listen))}", err=True)
         await asyncio.gather(collect_garbage(loader), loader.follow(etcd))

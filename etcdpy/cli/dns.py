@@ -119,10 +119,11 @@ def dns(target: Target, **options: Any) -> None:
 
 async def _run(target: Target, settings: Settings) -> None:
     async with async_client_of(target) as etcd:
-        await _serve(etcd, settings)
+        await serve_dns(etcd, settings)
 
 
-async def _serve(etcd: AsyncClient, settings: Settings) -> None:
+async def serve_dns(etcd: AsyncClient, settings: Settings) -> None:
+    """Never ends. The agent runs it, too."""
     domain, ttl = settings.domain, settings.ttl
 
     def hosts(own: str) -> list[str]:
