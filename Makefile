@@ -25,6 +25,8 @@ ETCD_PROGRAMS := $(addprefix build/etcd-,3.5.36/etcdctl 3.5.36/etcdutl 3.6.5/etc
 	3.7.5/etcd 3.7.5/etcdctl 3.7.5/etcdutl)
 ETCD_SUITES := $(patsubst %,build/etcd-tests-%/ready,3.5.36 3.7.5 kubernetes)
 COMPILE := $(BIN)/python -m etcdpy.compile
+# macOS has no program `setsid`. It also has GNU make 3.81 and bash 3.2, so `make run` uses nothing newer.
+SETSID := $(BIN)/python -I -S -c 'import os, sys; os.setsid(); os.execv(sys.argv[1], sys.argv[1:])'
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
 # Without cached bytecode, each member and each command in the tests starts a second later.
@@ -80,16 +82,16 @@ help:
 	@echo 'make bench-dns           measure the DNS server for registered services'
 	@echo 'make bench-registry      measure 10,000 registered instances and 1,000 watchers on one cluster'
 
-# One honcho process for each member: a single honcho would stop all members as soon as one ends. `setsid` gives each its
+# One honcho process for each member: a single honcho would stop all members as soon as one ends. SETSID gives each its
 # own session, so that Ctrl-C or a closed terminal doesn't reach it directly: it gets one signal, from the trap.
 # The compiler begins before the members, but gets only the processor time that they leave. It ends with them.
 # honcho stops its member only after it has printed a line, so `tee` takes its output, also when the terminal or pipe is gone.
-run: private SHELL := bash
+run: SHELL := bash
 run: .venv/ready pki/issued
 	@exec > >(trap "" HUP INT PIPE QUIT TERM; exec tee /dev/null); \
 	trap 'trap "" HUP INT QUIT TERM; kill $$honchos $$compiler $$announcer 2>/dev/null' HUP INT QUIT TERM; \
 	$(COMPILE) --in-background & compiler=$$!; disown; \
-	for member in $$(sed -n 's/:.*//p' Procfile); do setsid $(BIN)/honcho start $$member & honchos="$$honchos $$!"; done; \
+	for member in $$(sed -n 's/:.*//p' Procfile); do $(SETSID) $(BIN)/honcho start $$member & honchos="$$honchos $$!"; done; \
 	$(BIN)/python -m examples.announce & announcer=$$!; disown; \
 	wait $$honchos || wait $$honchos; kill $$compiler $$announcer 2>/dev/null || true
 

@@ -7,12 +7,15 @@ import os
 import platform
 import re
 import statistics
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 from importlib import metadata
 from pathlib import Path
 from typing import NamedTuple
+
+from bench.errors import BenchError
 
 _SYNCS = 300
 _BLOCK = b"\0" * 4096
@@ -53,6 +56,12 @@ def _fdatasync_p50_ms(directory: Path) -> float:
         return statistics.median(sync() for _ in range(_SYNCS)) * 1e3
 
 
+def fdatasync(handle: int) -> None:
+    if sys.platform != "linux":
+        raise BenchError("the benchmarks need Linux")
+    os.fdatasync(handle)
+
+
 @contextlib.contextmanager
 def one_sync(directory: Path) -> Iterator[Callable[[], float]]:
     """Yield a function that appends 4 KiB to a file there, and returns the seconds of the `fdatasync`."""
@@ -61,7 +70,7 @@ def one_sync(directory: Path) -> Iterator[Callable[[], float]]:
         def sync() -> float:
             file.write(_BLOCK)
             started = time.perf_counter()
-            os.fdatasync(file.fileno())
+            fdatasync(file.fileno())
             return time.perf_counter() - started
 
         yield sync

@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from etcdpy import compiled, own_packages
+from etcdpy import compiled, own_packages, system
 
 if TYPE_CHECKING:
     from cluster.transport.dial import Connect
@@ -16,6 +16,9 @@ if TYPE_CHECKING:
 
 def main(argv: Sequence[str] | None = None, connect: Connect | None = None) -> int:
     """The arguments are those of `member.main.main`."""
+    if not system.IS_UNIX:
+        print(f"etcdpy: the server {system.NEEDS_UNIX}", file=sys.stderr)
+        return 1
     gc.disable()  # almost all objects of the start stay in memory; `GarbageCollection` enables the collector
     own_packages.prefer()
     compiled.prefer()

@@ -28,6 +28,7 @@ from modulefinder import ModuleFinder
 from pathlib import Path
 
 from cluster.forked import take_lowest_priority
+from etcdpy import system
 from etcdpy.compiled import CHECKOUT, MADE_OF, PACKAGES, CompiledModules, directory, fingerprint, is_fresh
 
 _ENTRY = "etcdpy/__main__.py"
@@ -107,7 +108,7 @@ def build_in_background(checkout: Path, guided: bool = False) -> str | None:
 def run_when_idle() -> None:
     """Makes this process use only processor and disk time that no other process needs, in a new session."""
     take_lowest_priority()
-    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+    system.schedule_when_idle()
 
 
 def build_with_progress(checkout: Path, guided: bool = False) -> str | None:
@@ -242,7 +243,7 @@ def _write_made_of(copy: Path) -> None:
     (directory(copy) / MADE_OF).write_text("\n".join([fingerprint(copy, files), *files]))
     for file in filter(Path.is_file, directory(copy).rglob("*")):
         with file.open("rb") as written:
-            os.fsync(written.fileno())
+            system.sync(written.fileno())
 
 
 def dependencies(checkout: Path) -> list[str]:

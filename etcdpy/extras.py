@@ -1,4 +1,4 @@
-"""The advice for a command whose packages are not installed. It uses only the standard library."""
+"""The advice for a command whose packages are not installed. It needs none of them."""
 
 from __future__ import annotations
 
@@ -9,9 +9,12 @@ from collections.abc import Iterable
 from importlib import metadata
 from typing import Final
 
+from etcdpy.system import IS_UNIX, NEEDS_UNIX
+
 OWN_PACKAGES: Final = ("etcdpy", "cluster", "raft")
 DISTRIBUTIONS: Final = {"dns": "dnspython", "google": "protobuf", "jwt": "pyjwt", "yaml": "pyyaml"}
 """Those with another name than their module."""
+_NOT_ON_WINDOWS: Final = ("fcntl", "resource", "termios", "uvloop")
 
 
 def advice(command: str, extra: str, error: ModuleNotFoundError) -> str:
@@ -22,6 +25,8 @@ def advice(command: str, extra: str, error: ModuleNotFoundError) -> str:
     module = str(error.name).partition(".")[0]
     if module in OWN_PACKAGES:
         raise error
+    if not IS_UNIX and module in _NOT_ON_WINDOWS:
+        return f"{command} {NEEDS_UNIX}"
     packages = missing(extra) or [DISTRIBUTIONS.get(module, module.replace("_", "-"))]
     install = install_command(packages)
     return f"{command} needs packages of the extra `{extra}` that are not installed. Run: {install}"

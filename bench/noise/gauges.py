@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from bench.machine import fdatasync
+
 _TICK_SECONDS: Final = 0.01
 _USUAL_SECONDS: Final = 0.005
 """A shorter delay of a tick or of an fsync is no stall."""
@@ -59,7 +61,7 @@ class Gauges:
 
             def sync() -> None:
                 os.pwrite(file.fileno(), b"x", 0)
-                os.fdatasync(file.fileno())
+                fdatasync(file.fileno())
 
             threads = [threading.Thread(target=self._tick, args=[work, ended]) for work in (self._sample, sync)]
             for thread in threads:

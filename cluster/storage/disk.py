@@ -7,15 +7,13 @@ full, or fails. Nothing else in `cluster` opens, writes or syncs files of the da
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
-import signal
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import cache
 from typing import Final, NamedTuple, Protocol
 
+from cluster import system
 from cluster.storage.failures import DiskFull, StorageFailed
 
 SECTOR_BYTES: Final = 512
@@ -30,7 +28,6 @@ NO_SPACE_ERRORS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 _KEPT_FROM_ROOT_BYTES: Final = 16 << 20  # the most that ext4 counts as free, but needs for itself
 _OWNER_ONLY: Final = 0o600
-_ALL_USER_IDS: Final = [b"0", b"0", b"4294967295"]  # the `uid_map` outside of user namespaces
 
 
 class FileStatus(NamedTuple):
@@ -131,7 +128,7 @@ class RealDisk:
         os.ftruncate(handle, size)
 
     def fdatasync(self, handle: int) -> None:
-        os.fdatasync(handle)
+        system.sync_data(handle)
 
     def size(self, handle: int) -> int:
         return os.fstat(handle).st_size
@@ -159,7 +156,7 @@ class RealDisk:
         volume = os.statvfs(path)
         if not volume.f_blocks:  # ramfs, and some FUSE file systems
             return UNLIMITED_BYTES
-        for_root = volume.f_bfree * volume.f_frsize - _KEPT_FROM_ROOT_BYTES if _may_use_reserve() else 0
+        for_root = volume.f_bfree * volume.f_frsize - _KEPT_FROM_ROOT_BYTES if system.may_use_reserved_blocks() else 0
         return max(volume.f_bavail * volume.f_frsize, for_root)
 
     def mkdir(self, path: str) -> None:
@@ -168,41 +165,20 @@ class RealDisk:
     def fsync_dir(self, path: str) -> None:
         handle = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            os.fsync(handle)
+            system.sync(handle)
         finally:
             os.close(handle)
 
 
-def _may_use_reserve() -> bool:
-    """ext4 reserves blocks for the host's root. In a user namespace, such as that of a rootless container, uid 0 is an
-    ordinary user of the host."""
-    return os.geteuid() == 0 and _has_user_ids_of_host()
-
-
-@cache
-def _has_user_ids_of_host() -> bool:
-    try:
-        with open("/proc/self/uid_map", "rb") as ids:
-            return ids.read().split() == _ALL_USER_IDS
-    except OSError:
-        return False
-
-
 def _refuse_shared(handle: int, path: str) -> None:
     """Raises OSError if the file may have another reader: a peer that gets it as a snapshot, or a copy by an operator.
-
-    The kernel grants a write lease (fcntl(2)) only if no other process has the file open. If leases are not supported,
-    the file counts as shared, too.
-    """
+    If the system can't tell, the file counts as shared, too."""
     status = os.fstat(handle)
     if not stat.S_ISREG(status.st_mode):
         raise OSError(errno.EINVAL, "not a regular file", path)
     if status.st_nlink > 1:
         raise BlockingIOError(errno.EAGAIN, "the file has another name", path)
-    # If another process opens the file during the lease, the kernel sends a signal. The default, SIGIO, would kill us.
-    fcntl.fcntl(handle, fcntl.F_SETSIG, signal.SIGURG)
-    fcntl.fcntl(handle, fcntl.F_SETLEASE, fcntl.F_WRLCK)
-    fcntl.fcntl(handle, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+    system.refuse_if_open_elsewhere(handle)
 
 
 def write_failure(error: OSError, path: str, offset: int) -> DiskFull | StorageFailed:

@@ -18,6 +18,7 @@ from urllib.parse import unquote, urlsplit
 import httptools
 
 from cluster.errors import without_frames
+from cluster.system import limit_unacknowledged_time
 from cluster.tls.certificate import Certificate, names_one_of
 from cluster.tls.contexts import Tls
 from etcdpy.names import aio
@@ -243,8 +244,7 @@ def tune(sock: socket.socket) -> None:
     """Sends small frames without delay, and closes the connection if the other side stops acknowledging data."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    if hasattr(socket, "TCP_USER_TIMEOUT"):  # Linux
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, DEAD_AFTER_MS)
+    limit_unacknowledged_time(sock, DEAD_AFTER_MS)
 
 
 def describe(error: BaseException) -> str:

@@ -10,12 +10,12 @@ import sys
 import threading
 import time
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Final
 
 import click
 
-from etcdpy.cli import guard
+from etcdpy import own_packages
+from etcdpy.cli import guard, system
 
 GRACE_SECONDS: Final = 5.0
 LOOK_EVERY_SECONDS: Final = 0.02
@@ -28,8 +28,7 @@ _OF_THIS_PROCESS: Final = {
 }
 """Signals for job control and faults. They concern only this process, so they are not passed on."""
 _WAITED_FOR: Final = signal.valid_signals() - _OF_THIS_PROCESS
-_OF_TERMINALS: Final = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
-"""A terminal sends these to all processes in the foreground."""
+_GUARD: Final = "import sys; sys.path.append(sys.argv[1]); from etcdpy.cli.guard import main; main()"
 
 
 class CommandWithChild(click.Command):
@@ -85,29 +84,29 @@ class Child:
                 raise NotFound(f"{words[0]}: command not found") from None
             raise NotExecutable(f"{words[0]}: {error.strerror}") from None
         self.pid = self._process.pid
+        self._signals = system.BlockedSignals(_WAITED_FOR)
 
     def wait(self, seconds: float = FOREVER) -> int | None:
         """Returns the exit code as in a shell, or None if the command still runs after this time."""
         deadline = time.monotonic() + seconds
         while self._code is None and not self._collect_exit_code():
-            received = signal.sigtimedwait(_WAITED_FOR, max(deadline - time.monotonic(), 0.0))
+            received = self._signals.receive(max(deadline - time.monotonic(), 0.0))
             if received is None:
                 return None
-            is_from_terminal = received.si_code > 0 and received.si_signo in _OF_TERMINALS
-            if received.si_signo != signal.SIGCHLD and not is_from_terminal:
-                os.kill(self.pid, received.si_signo)
-            if received.si_signo == signal.SIGTERM:
+            if received.number != signal.SIGCHLD and not received.is_from_terminal:
+                os.kill(self.pid, received.number)
+            if received.number == signal.SIGTERM:
                 self.leaves.set()
         return self._code
 
     def stop(self) -> None:
         """Ends the command and its descendants, also those that outlive it."""
         deadline = time.monotonic() + GRACE_SECONDS
-        descendants = {pid: _start_time(pid) for pid in guard.signal_tree(self.pid, signal.SIGTERM)}
+        descendants = {pid: system.start_time(pid) for pid in guard.signal_tree(self.pid, signal.SIGTERM)}
         if self.wait(GRACE_SECONDS) is None:
             guard.signal_tree(self.pid, signal.SIGKILL)
         for pid, started in descendants.items():
-            while started and _start_time(pid) == started:  # else it has ended, and another process may have its id
+            while started and system.start_time(pid) == started:  # else another process may have its id now
                 if time.monotonic() >= deadline:
                     guard.signal_tree(pid, signal.SIGKILL)
                     break
@@ -115,7 +114,7 @@ class Child:
 
     def _collect_exit_code(self) -> bool:
         """Returns False if the command still runs."""
-        if os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None:
+        if not system.has_exited(self._process):
             return False
         self._guard.end()  # while no other process can have this id
         code = self._process.wait()
@@ -129,7 +128,7 @@ class _Guard:
 
     def __init__(self) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-I", "-S", guard.__file__],
+            [sys.executable, "-I", "-S", "-B", "-c", _GUARD, own_packages.DIRECTORY],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
@@ -144,15 +143,6 @@ class _Guard:
         """Ends the guard, and leaves the command alone."""
         self._process.kill()
         self._process.communicate()
-
-
-def _start_time(pid: int) -> bytes | None:
-    """The field `starttime` of proc_pid_stat(5), or None if the process has ended."""
-    try:
-        state, *fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-    except OSError:
-        return None
-    return None if state == b"Z" else fields[18]
 
 
 def _has_terminal() -> bool:

@@ -10,6 +10,8 @@ import os
 import signal
 import sys
 
+from etcdpy.cli.system import children
+
 
 def signal_tree(pid: int, number: int) -> list[int]:
     """Sends a signal to a process and its descendants. They are stopped meanwhile, so that they start no new ones.
@@ -17,22 +19,13 @@ def signal_tree(pid: int, number: int) -> list[int]:
     descendants: list[int] = []
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.kill(pid, signal.SIGSTOP)
-        for child in _children(pid):
+        for child in children(pid):
             descendants += [child, *signal_tree(child, number)]
         os.kill(pid, number)
         os.kill(pid, signal.SIGCONT)
     return descendants
 
 
-def _children(pid: int) -> list[int]:
-    """Each thread has children of its own. Empty on systems without /proc."""
-    found: list[int] = []
-    with contextlib.suppress(OSError):
-        for thread in os.listdir(f"/proc/{pid}/task"):
-            with open(f"/proc/{pid}/task/{thread}/children") as file:
-                found += map(int, file.read().split())
-    return found
-
-
-if __name__ == "__main__" and (watched := sys.stdin.read()):
-    signal_tree(int(watched), signal.SIGKILL)
+def main() -> None:
+    if watched := sys.stdin.read():
+        signal_tree(int(watched), signal.SIGKILL)

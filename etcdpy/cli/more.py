@@ -9,6 +9,7 @@ from typing import Final
 import click
 
 from etcdpy.extras import advice
+from etcdpy.system import IS_UNIX, NEEDS_UNIX
 
 MODULES: Final = {
     "v3": "v3",
@@ -30,6 +31,8 @@ MODULES: Final = {
     "completion": "completion",
 }
 OF_REGISTRY: Final = ("catalog", "dns", "registrar", "service")
+ONLY_ON_UNIX: Final = ("dev", "lock", "v3.lock", "service.run")
+"""The modules that control other processes with signals."""
 
 
 class Commands(click.Group):
@@ -46,6 +49,8 @@ class Commands(click.Group):
         if name not in self._modules:
             return None
         path = self._modules[name]
+        if path in ONLY_ON_UNIX and not IS_UNIX:
+            return _unavailable(name, f"`{name}` {NEEDS_UNIX}")
         try:
             module = import_module(f"etcdpy.cli.{path}")
         except ModuleNotFoundError as missing:

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Generator
-from typing import Any, Final, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import EtcdError
 from etcdpy.client.http import Answer, ConnectionFailed, Request
+from etcdpy.system import CLOCK_WITH_SUSPEND
 
 T = TypeVar("T")
 
@@ -119,13 +120,10 @@ class Sleep(NamedTuple):
 Effect: TypeAlias = Exchange | Open | Call | Receive | Sleep
 Flow: TypeAlias = Generator[Effect, Any, T]
 
-_CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
-"""Linux has the first, macOS the second, and Windows neither."""
-
 
 def now() -> float:
     """Seconds of a clock that can't be set. It also counts while the machine is suspended, because TTLs do, too."""
-    return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
+    return time.monotonic() if CLOCK_WITH_SUSPEND is None else time.clock_gettime(CLOCK_WITH_SUSPEND)
 
 
 Change_co = TypeVar("Change_co", covariant=True)

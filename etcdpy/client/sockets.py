@@ -18,8 +18,9 @@ from etcdpy.client.tls import for_connection
 from etcdpy.golang.openssl import describe
 from etcdpy.names import staggered
 from etcdpy.names.resolver import DnsError
+from etcdpy.system import keep_alive_options
 
-_KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 5, "TCP_KEEPALIVE": 5, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 3}
+_KEEP_ALIVE: Final = keep_alive_options(idle=5, interval=2, count=3)
 """After 5 idle seconds, the kernel asks the other side every 2 seconds, and ends the connection after 3 questions. This
 detects members that have disappeared, and keeps firewalls and NAT from forgetting an idle watch."""
 
@@ -112,6 +113,5 @@ def adopt(connection: socket.socket, endpoint: Endpoint) -> None:
 def set_options(connection: socket.socket) -> None:
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name, value in _KEEP_ALIVE.items():
-        if option := getattr(socket, name, None):  # TCP_KEEPALIVE is macOS's name for TCP_KEEPIDLE
-            connection.setsockopt(socket.IPPROTO_TCP, option, value)
+    for option, value in _KEEP_ALIVE:
+        connection.setsockopt(socket.IPPROTO_TCP, option, value)

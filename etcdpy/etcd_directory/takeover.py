@@ -23,6 +23,7 @@ from typing import Final
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk, replace_file
 from cluster.storage.etcd_programs import NOTE
+from etcdpy import system
 from etcdpy.etcd_directory.files import Layout
 
 log = logging.getLogger(__name__)
@@ -110,7 +111,7 @@ def _duplicate(source: Path, target: Path) -> None:
         with source.open("rb") as old, open(RealDisk().create(str(target)), "wb") as new:
             shutil.copyfileobj(old, new)
             new.flush()
-            os.fsync(new.fileno())
+            system.sync(new.fileno())
 
 
 def _sync(layout: Layout) -> None:

@@ -3,16 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import fcntl
-import socket
-import sys
-import termios
 from typing import Final
 
-NO_DESCRIPTOR: Final = -1
+from etcdpy.process.system import send_progress
 
-_BYTES_ACKED: Final = slice(120, 128)
-"""In Linux's `struct tcp_info`."""
+NO_DESCRIPTOR: Final = -1
 
 
 class Link:
@@ -44,13 +39,9 @@ class Link:
         tells, because TLS hides one of our buffers, and these fill only when the kernel's is full."""
         raw = self.transport.get_extra_info("socket")
         try:
-            unsent = int.from_bytes(fcntl.ioctl(raw, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
-            if not unsent or raw.family == socket.AF_UNIX:
-                return unsent, 0
-            info = raw.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.stop)
-        except (OSError, TypeError, ValueError):  # the socket is closed, or this is not Linux
+            return (0, 0) if raw is None else send_progress(raw)
+        except (OSError, TypeError, ValueError):  # the socket is closed
             return 0, 0
-        return unsent, int.from_bytes(info[_BYTES_ACKED], sys.byteorder)
 
     def abort(self) -> None:
         """Ends the connection at once. Unsent data is lost."""

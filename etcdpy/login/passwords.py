@@ -8,7 +8,6 @@ users of an address, so an address that sends many passwords delays only itself.
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
@@ -16,11 +15,13 @@ from typing import TypeVar
 import bcrypt
 
 from etcdpy.login.fair_queue import FairQueue
+from etcdpy.system import lower_thread_priority
 
 MAX_PASSWORD_BYTES = 72
 MAX_WAITING = 1024
 MAX_WAITING_PER_ADDRESS = 256
 _NICENESS = 5
+"""The threads have a lower priority than the event loop."""
 
 Result = TypeVar("Result")
 
@@ -41,7 +42,7 @@ class Passwords:
 
     def __init__(self, cost: int, threads: int = 1) -> None:
         self._cost = cost
-        self._pool = ThreadPoolExecutor(threads, "bcrypt", _lower_priority)
+        self._pool = ThreadPoolExecutor(threads, "bcrypt", lower_thread_priority, (_NICENESS,))
         self._free_threads = threads
         self._queue: FairQueue[asyncio.Future[None]] = FairQueue()
         self._dummy_hash = b"$2b$%02d$%b" % (cost, b"." * 53)  # no known password has this hash
@@ -109,8 +110,3 @@ def _matches(password: bytes, hashed: bytes) -> bool:
         return bcrypt.checkpw(password, hashed)
     except ValueError:  # the log contains an invalid hash
         return False
-
-
-def _lower_priority() -> None:
-    """Gives this thread a lower priority than the event loop's. On Linux, each thread has its own priority."""
-    os.nice(_NICENESS)

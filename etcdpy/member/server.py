@@ -32,6 +32,7 @@ from cluster.storage.flusher import Flusher, NoFlusher
 from cluster.storage.measured_disk import MeasuredDisk
 from cluster.storage.snapshot_format import CorruptSnapshot
 from cluster.storage.syncer import WorkerThread
+from cluster.system import FDATASYNC_IS_DURABLE
 from cluster.transport.dial import Connect, Dialler, open_connection
 from cluster.transport.handler import peer_handler
 from etcdpy import __version__
@@ -168,7 +169,10 @@ class Server:
         fsync = not config.unsafe_no_fsync
         disk = MeasuredDisk(self._sources.log_synced, self._sources.snapshot_fsyncs.observe, fsync)
         self._sources.log_bytes = lambda: disk.log_bytes_written
-        syncer = WorkerThread(flusher=Flusher(self._sources.log_synced) if fsync else NoFlusher())
+        if not fsync:
+            syncer = WorkerThread(flusher=NoFlusher())
+        else:
+            syncer = WorkerThread(flusher=Flusher(self._sources.log_synced) if FDATASYNC_IS_DURABLE else None)
         files = assembly.open_files(disk, syncer, hopeful=hopeful)
         self.store = Store(config.v2_quirks, config.watch_history)
         self._state_machine = StateMachine(self.store)

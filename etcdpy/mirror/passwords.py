@@ -7,6 +7,7 @@ import secrets
 from collections.abc import Iterable
 from pathlib import Path
 
+from etcdpy import system
 from etcdpy.mirror.text_files import decode, encoding_of
 
 
@@ -50,4 +51,4 @@ def add_passwords(file: Path, names: Iterable[str]) -> None:
         os.fchmod(descriptor, 0o600)
         opened.write(lines.encode(encoding_of(content)))
         opened.flush()
-        os.fsync(descriptor)
+        system.sync(descriptor)

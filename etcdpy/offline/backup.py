@@ -6,7 +6,6 @@ it is complete. Then it loses the secret that signs the tokens of v3, like every
 
 from __future__ import annotations
 
-import os
 import shutil
 from pathlib import Path
 from typing import Final
@@ -19,6 +18,7 @@ from cluster.storage.failures import DataCorrupt
 from cluster.storage.syncer import InlineSyncer
 from cluster.storage.wal.record import Mark
 from cluster.storage.wal.wal import WAL
+from etcdpy import system
 from etcdpy.member.log_secrets import entry_without_secret
 from etcdpy.member.state_machine import has_secret, without_secret
 
@@ -65,7 +65,7 @@ def _copy(source: Path, target: Path, pattern: str) -> None:
         shutil.copyfile(file, target / file.name)
         (target / file.name).chmod(0o600)
         with (target / file.name).open("rb+") as copied:
-            os.fsync(copied.fileno())
+            system.sync(copied.fileno())
 
 
 def _remove_secret(files: OpenedStorage, copy: DataDir) -> None:

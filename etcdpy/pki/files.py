@@ -18,6 +18,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from etcdpy import system
 from etcdpy.golang import pem
 from etcdpy.pki.certificates import KeyPair, PkiError
 
@@ -119,7 +120,7 @@ def _staged(path: Path, data: bytes) -> Iterator[Path]:
         with open(handle, "wb") as file:
             file.write(data)
             file.flush()
-            os.fsync(file.fileno())
+            system.sync(file.fileno())
         yield temporary
     finally:
         temporary.unlink(missing_ok=True)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import select
 import socket
 from functools import partial
 
@@ -22,6 +21,7 @@ from etcdpy.process.listening import BACKLOG, Address, Listening, address_of, bi
 from etcdpy.process.record import REFUSALS
 from etcdpy.process.scheduler import HANDSHAKE, Share
 from etcdpy.process.silent import FirstByte, SilentConnections
+from etcdpy.process.system import has_hung_up
 from etcdpy.process.work import Work
 
 ACCEPTED_PER_TURN = 64
@@ -214,9 +214,7 @@ class _Port:
 
 
 def _begin_handshake(client: socket.socket, share: Share) -> None:
-    poll = select.poll()
-    poll.register(client, getattr(select, "POLLRDHUP", 0))
-    if poll.poll(0):
+    if has_hung_up(client):
         raise ConnectionResetError("the client has given up waiting")
     share.charge(HANDSHAKE_CPU_SECONDS)
 

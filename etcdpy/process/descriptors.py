@@ -8,15 +8,17 @@ from __future__ import annotations
 
 import resource
 
+from etcdpy.process.system import max_descriptors
+
 RESERVED = 128
 
 
 def raise_limit() -> None:
-    """Raises the soft limit to the hard limit, as Go's runtime does. The soft limit is often 1024, which only programs
-    that use select(2) need."""
+    """Raises the soft limit to the hard limit, as Go's runtime does. The soft limit is often 1024, or 256 on macOS,
+    which only programs that use select(2) need."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft != hard:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    if soft != (most := max_descriptors(hard)):
+        resource.setrlimit(resource.RLIMIT_NOFILE, (most, hard))
 
 
 def limit() -> int:

@@ -19,13 +19,11 @@ from __future__ import annotations
 import gc
 import itertools
 import logging
-import mmap
-import resource
-import sys
 from collections.abc import Callable
 from typing import Final
 
 from etcdpy.process.free_memory import FreeMemory, trim
+from etcdpy.process.system import resident_bytes
 
 log = logging.getLogger(__name__)
 
@@ -122,12 +120,3 @@ def _collect() -> int:
     found = gc.collect()
     trim()
     return found
-
-
-def resident_bytes() -> int:
-    """Where the kernel doesn't tell the present size, the largest so far."""
-    try:
-        with open("/proc/self/statm", "rb", buffering=0) as file:
-            return int(file.read().split()[1]) * mmap.PAGESIZE
-    except OSError:
-        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)

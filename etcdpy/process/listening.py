@@ -18,6 +18,7 @@ from typing import NamedTuple
 from etcdpy.golang.url import Url
 from etcdpy.names.aio import resolve
 from etcdpy.names.urls import PATIENCE_SECONDS
+from etcdpy.system import keep_alive_options
 
 BACKLOG = 1024
 KEEP_ALIVE_SECONDS = 30
@@ -82,9 +83,8 @@ def bind(address: Address, reuse_port: bool) -> Listening:
     # TCP keep-alive detects clients that disappear, as in etcd; otherwise their watches would never end. Connections
     # inherit this from their listener.
     listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    if hasattr(socket, "TCP_KEEPIDLE"):  # Linux
-        listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEP_ALIVE_SECONDS)
-        listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEP_ALIVE_SECONDS)
+    for option, value in keep_alive_options(KEEP_ALIVE_SECONDS, KEEP_ALIVE_SECONDS):
+        listening.setsockopt(socket.IPPROTO_TCP, option, value)
     return Listening(listening, address)
 
 

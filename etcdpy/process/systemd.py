@@ -41,7 +41,8 @@ def notify(state: str) -> None:
     if address.startswith("@"):  # a name in the kernel, without a file
         address = "\0" + address[1:]
     try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as connection:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as connection:
+            connection.setblocking(False)
             connection.sendto(state.encode(), address)
     except OSError as error:
         log.warning("cannot notify systemd", extra={"fields": {"state": state, "reason": str(error)}})

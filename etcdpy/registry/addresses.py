@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import fcntl
 import socket
-import struct
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
@@ -15,15 +13,13 @@ from etcdpy.client.search import BaseSession
 from etcdpy.names import aio
 from etcdpy.names.resolver import DnsError, Lookup, look_up_all
 from etcdpy.names.urls import patiently
+from etcdpy.registry.system import interface_addresses
 
 ELSEWHERE: Final = ("192.0.2.1", "2001:db8::1")
 """Addresses for documentation (RFC 5737, RFC 3849). No network contains them, so their route is the default route."""
 
 SLOW_DNS_SECONDS: Final = 12.0
 """Enough for a look-up that begins with two dead name servers."""
-
-SIOCGIFADDR: Final = 0x8915
-"""Linux returns the IPv4 address of a network interface for this number."""
 
 
 def own_address(session: BaseSession, seconds: float = SLOW_DNS_SECONDS) -> str:
@@ -56,7 +52,7 @@ def _choose(lookups: list[Lookup]) -> str:
 
 
 def _fallback() -> str:
-    return _first_outside(_sources(look_up_all(ELSEWHERE))) or _first_outside(_interfaces()) or "127.0.0.1"
+    return _first_outside(_sources(look_up_all(ELSEWHERE))) or _first_outside(interface_addresses()) or "127.0.0.1"
 
 
 def _first_outside(addresses: Iterator[str]) -> str:
@@ -71,9 +67,3 @@ def _sources(lookups: list[Lookup]) -> Iterator[str]:
             with suppress(OSError), socket.socket(target.family, socket.SOCK_DGRAM) as probe:
                 probe.connect(target.with_port(9))
                 yield probe.getsockname()[0]
-
-
-def _interfaces() -> Iterator[str]:
-    for _, interface in socket.if_nameindex():
-        with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:  # it may have no address
-            yield socket.inet_ntoa(fcntl.ioctl(probe, SIOCGIFADDR, struct.pack("256s", interface.encode()))[20:24])

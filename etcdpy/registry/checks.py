@@ -10,7 +10,6 @@ import tempfile
 import time
 from collections.abc import Callable
 from functools import cache, partial
-from pathlib import Path
 from typing import IO, Final, TypeAlias
 from urllib.parse import quote, urljoin, urlsplit
 
@@ -22,6 +21,7 @@ from etcdpy.client.tls import make_context
 from etcdpy.names import staggered
 from etcdpy.names.spelling import host_of
 from etcdpy.registry.instance import Instance, with_port
+from etcdpy.registry.system import is_udp_port_bound
 
 Check: TypeAlias = Callable[[float, Callable[[], bool]], None]
 """Gets a timeout in seconds, and a function that tells whether it is cancelled. Raises CheckFailed with the reason."""
@@ -77,13 +77,9 @@ def _connect(address: str, port: int, timeout: float, _: object) -> None:
 
 
 def _find_udp_port(port: int, _timeout: float, _: object) -> None:
-    """Reads the kernel's tables: a datagram would prove nothing, because services need not answer it."""
-    for table in filter(Path.exists, (Path("/proc/net/udp"), Path("/proc/net/udp6"))):
-        for line in table.read_text().splitlines()[1:]:
-            _, local, remote, *_rest = line.split()
-            if int(local.rpartition(":")[2], 16) == port and remote.endswith(":0000"):  # not a client's socket
-                return
-    raise CheckFailed(f"no process has bound the UDP port {port}")
+    """Asks the kernel: a datagram would prove nothing, because services need not answer it."""
+    if not is_udp_port_bound(port):
+        raise CheckFailed(f"no process has bound the UDP port {port}")
 
 
 def _tls(verify: bool) -> ssl.SSLContext:

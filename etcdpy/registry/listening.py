@@ -6,12 +6,12 @@ import contextlib
 import socket
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv6Address, ip_address
-from pathlib import Path
 from typing import Final, NamedTuple
 
 import psutil
 
-CLIENT_PORTS_FILE: Final = Path("/proc/sys/net/ipv4/ip_local_port_range")
+from etcdpy.registry.system import client_ports
+
 OPENING_SECONDS: Final = 3.0
 """After this time, a process is expected to have opened the port of its service."""
 
@@ -95,5 +95,4 @@ def _may_be_a_client(one: Listener, found: list[Listener]) -> bool:
     """A UDP socket that sends without `bind` gets a port, too, from a range for this purpose."""
     if one.protocol == "tcp" or any(other.port == one.port and other.protocol == "tcp" for other in found):
         return False
-    first, last = map(int, CLIENT_PORTS_FILE.read_text().split())
-    return first <= one.port <= last
+    return one.port in client_ports()

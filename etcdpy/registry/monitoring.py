@@ -15,6 +15,7 @@ from prometheus_client.registry import Collector
 
 from etcdpy.registry.instance import split_port, with_port
 from etcdpy.registry.loading import Loader
+from etcdpy.system import keep_alive_options
 
 BACKLOG: Final = 4096
 """After a restart, all readers of the catalog connect at once."""
@@ -100,10 +101,9 @@ async def _listen(server: web.Server, address: Listen) -> asyncio.Server:
         listener = await loop.create_server(server, address.host or None, address.port, backlog=BACKLOG)
     except (OSError, UnicodeError) as error:
         raise OSError(f"can't listen on {address}: {getattr(error, 'strerror', error)}") from None
-    if hasattr(socket, "TCP_KEEPIDLE"):  # Linux. Connections inherit the times, and aiohttp switches their probes on.
-        for listening in listener.sockets:
-            listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEP_ALIVE_SECONDS)
-            listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEP_ALIVE_SECONDS)
+    for listening in listener.sockets:  # connections inherit the times, and aiohttp switches their probes on
+        for option, value in keep_alive_options(KEEP_ALIVE_SECONDS, KEEP_ALIVE_SECONDS):
+            listening.setsockopt(socket.IPPROTO_TCP, option, value)
     return listener
 
 

@@ -5,13 +5,13 @@ The file has JSON lines: a header, each key with its state, and a checksum. A ke
 from __future__ import annotations
 
 import json
-import os
 import tempfile
 import zlib
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
+from etcdpy import system
 from etcdpy.mirror.tree import parents
 from etcdpy.revert.plan import Entry
 
@@ -29,7 +29,7 @@ def save(keys: Iterable[str], present: Mapping[str, Entry], replacing: Path | No
     with open(descriptor, "wb") as file:
         file.writelines([HEADER, *lines, _checksum(lines)])
         file.flush()
-        os.fsync(descriptor)
+        system.sync(descriptor)
     return Path(name).replace(replacing) if replacing else Path(name)
 
 

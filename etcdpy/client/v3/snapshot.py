@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final, Self
 
+from etcdpy import system
 from etcdpy.client.errors import EtcdError, Unavailable
 from etcdpy.client.flow import Flow, Messages, Receive, now
 from etcdpy.client.http import ConnectionFailed
@@ -87,14 +88,14 @@ class Download:
     def keep(self) -> None:
         """Replaces an older file. The caller has checked the content."""
         self._file.flush()
-        os.fsync(self._file.fileno())
+        system.sync(self._file.fileno())
         if self._readable != self._part:
             with _directory(OWN_FILES) as files:  # see O_TMPFILE in open(2)
                 os.link(str(self._file.fileno()), self._part, src_dir_fd=files, follow_symlinks=True)
         self._file.close()
         os.replace(self._part, self._path)
         with suppress(PermissionError), _directory(os.path.dirname(self._path)) as folder:  # Windows opens none
-            os.fsync(folder)
+            system.sync(folder)
 
     def _create(self, part: str, flags: int) -> int:
         if hasattr(os, "O_TMPFILE") and os.access(OWN_FILES, os.R_OK):

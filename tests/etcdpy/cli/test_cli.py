@@ -209,6 +209,6 @@ def test_a_process_cannot_start_others_while_its_tree_gets_a_signal(monkeypatch:
         sent.append((pid, number))
 
     monkeypatch.setattr("etcdpy.cli.guard.os", SimpleNamespace(kill=kill))
-    monkeypatch.setattr("etcdpy.cli.guard._children", lambda pid: [11, 12] if pid == 10 else [])
+    monkeypatch.setattr("etcdpy.cli.guard.children", lambda pid: [11, 12] if pid == 10 else [])
     signal_tree(10, SIGTERM)
     assert sent == [(10, SIGSTOP), (12, SIGSTOP), (12, SIGTERM), (12, SIGCONT), (10, SIGTERM), (10, SIGCONT)]

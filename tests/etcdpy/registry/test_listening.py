@@ -142,6 +142,6 @@ def test_an_unlikely_port_that_has_got_the_name_keeps_it() -> None:
 
 def test_only_udp_ports_in_the_range_for_clients_are_left_out(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     (tmp_path / "range").write_text("1000\t2000\n")
-    monkeypatch.setattr("etcdpy.registry.listening.CLIENT_PORTS_FILE", tmp_path / "range")
+    monkeypatch.setattr("etcdpy.registry.system.CLIENT_PORTS_FILE", tmp_path / "range")
     found = [Listener(port, "udp") for port in (999, 1000, 2000, 2001)]
     assert [*Names("web").choose(found, 0).values()] == ["web", "web-2001"]

@@ -1,0 +1,119 @@
+"""What differs between Linux and macOS for a command that runs inside `etcdpyctl`: its signals, its end, and its
+descendants."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import signal
+import sys
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from subprocess import Popen
+
+_OF_TERMINALS: Final = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
+"""A terminal sends these to all processes in the foreground."""
+_MAX_SELECT_SECONDS: Final = 1e8
+"""Three years. macOS refuses a longer timeout."""
+
+
+class Received(NamedTuple):
+    number: int
+    is_from_terminal: bool
+
+
+class BlockedSignals:
+    """Receives signals that all threads have blocked. Use it in the main thread.
+
+    macOS has no `sigtimedwait`. There, each signal gets a handler that writes its number to a pipe, and is unblocked
+    only during `receive`. A handler doesn't learn the sender. So while this program is in the foreground of a terminal,
+    the terminal counts as the sender of its signals: otherwise, the command would get each Ctrl-C twice."""
+
+    def __init__(self, numbers: Collection[int]) -> None:
+        """Start the command first. It would not inherit that a signal is ignored, as with `nohup`."""
+        self._numbers = numbers
+        if not hasattr(signal, "sigtimedwait"):
+            self._arrived, writing = os.pipe()
+            os.set_blocking(writing, False)
+            signal.set_wakeup_fd(writing, warn_on_full_buffer=False)
+            for number in numbers:
+                signal.signal(number, lambda *_: None)
+
+    def receive(self, seconds: float) -> Received | None:
+        """Returns None if no signal arrives in this time."""
+        if hasattr(signal, "sigtimedwait"):
+            found = signal.sigtimedwait(self._numbers, seconds)
+            if found is None:
+                return None
+            return Received(found.si_signo, found.si_code > 0 and found.si_signo in _OF_TERMINALS)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, self._numbers)
+        try:
+            if not select.select([self._arrived], [], [], min(seconds, _MAX_SELECT_SECONDS))[0]:
+                return None
+        finally:
+            signal.pthread_sigmask(signal.SIG_BLOCK, self._numbers)
+        [number] = os.read(self._arrived, 1)
+        return Received(number, number in _OF_TERMINALS and _is_in_foreground())
+
+
+def _is_in_foreground() -> bool:
+    try:
+        with open(os.open("/dev/tty", os.O_RDONLY | os.O_NOCTTY), "rb", buffering=0) as terminal:
+            return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
+    except OSError:
+        return False
+
+
+def has_exited(process: Popen[bytes]) -> bool:
+    """On Linux, the process keeps its id until `wait`. macOS has `waitid` only since Python 3.13, and may report a
+    stopped process there as well."""
+    if sys.platform == "linux" and hasattr(os, "waitid"):
+        return os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+    return process.poll() is not None
+
+
+def children(pid: int) -> list[int]:
+    if not _has_proc():
+        pairs = (line.split() for line in _ps("-A", "-o", "pid=", "-o", "ppid=").splitlines())
+        return [int(child) for child, parent in pairs if int(parent) == pid]
+    found: list[int] = []
+    with contextlib.suppress(OSError):
+        for thread in os.listdir(f"/proc/{pid}/task"):  # each thread has children of its own
+            with open(f"/proc/{pid}/task/{thread}/children") as file:
+                found += map(int, file.read().split())
+    return found
+
+
+def start_time(pid: int) -> bytes | None:
+    """Tells a process from a later one with the same id. None if it has ended."""
+    if not _has_proc():
+        state, *started = _ps("-p", str(pid), "-o", "stat=", "-o", "lstart=").split() or [b"Z"]
+        return None if state.startswith(b"Z") else b" ".join(started)
+    try:
+        with open(f"/proc/{pid}/stat", "rb") as file:
+            state, *fields = file.read().rpartition(b")")[2].split()
+    except OSError:
+        return None
+    return None if state == b"Z" else fields[18]  # `starttime` in proc_pid_stat(5)
+
+
+def _has_proc() -> bool:
+    try:
+        return bool(os.listdir("/proc/self/task"))
+    except OSError:
+        return False
+
+
+def _ps(*arguments: str) -> bytes:
+    """Empty if there is no `ps`. It has its own session, so that Ctrl-C doesn't cut its list."""
+    import subprocess  # on Linux, the guard starts without it
+
+    try:
+        return subprocess.run(
+            ["/bin/ps", *arguments], stdin=subprocess.DEVNULL, capture_output=True, start_new_session=True
+        ).stdout
+    except OSError:
+        return b""

@@ -1,0 +1,64 @@
+"""What differs between Linux and macOS for a program that registers itself: the host's addresses and UDP ports."""
+
+from __future__ import annotations
+
+import errno
+import socket
+import struct
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from etcdpy.system import IS_UNIX
+
+CLIENT_PORTS_FILE: Final = Path("/proc/sys/net/ipv4/ip_local_port_range")
+_DYNAMIC_PORTS: Final = range(49152, 65536)
+"""RFC 6335. macOS takes its clients' ports from these."""
+
+_SIOCGIFADDR: Final = 0x8915 if sys.platform == "linux" else 0xC0206921
+"""The ioctl for the IPv4 address of a network interface. Both systems return it at the same offset."""
+
+
+def interface_addresses() -> Iterator[str]:
+    """The IPv4 address of each network interface that has one. None on Windows."""
+    if not IS_UNIX:
+        return
+    import fcntl
+
+    for _, interface in socket.if_nameindex():
+        with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            yield socket.inet_ntoa(fcntl.ioctl(probe, _SIOCGIFADDR, struct.pack("256s", interface.encode()))[20:24])
+
+
+def client_ports() -> range:
+    """The ports that the kernel gives to sockets that send without `bind`."""
+    try:
+        first, last = map(int, CLIENT_PORTS_FILE.read_text().split())
+    except OSError:
+        return _DYNAMIC_PORTS
+    return range(first, last + 1)
+
+
+def is_udp_port_bound(port: int) -> bool:
+    """Linux lists all sockets. macOS shows those of other users only to root, so there this tries to bind the port."""
+    try:
+        lines = Path("/proc/net/udp").read_text().splitlines()[1:]
+    except OSError:
+        return _is_taken(socket.AF_INET, port) or _is_taken(socket.AF_INET6, port)
+    with suppress(FileNotFoundError):  # a kernel without IPv6
+        lines += Path("/proc/net/udp6").read_text().splitlines()[1:]
+    return any(
+        int(local.rpartition(":")[2], 16) == port and remote.endswith(":0000")  # not a client's socket
+        for _, local, remote, *_rest in map(str.split, lines)
+    )
+
+
+def _is_taken(family: socket.AddressFamily, port: int) -> bool:
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.bind(("", port))
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
