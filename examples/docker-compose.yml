@@ -69,17 +69,20 @@ services:
       METRICS: ${ADDRESS}:9101
     healthcheck: *ready
 
-  # Answers for services.internal, and asks another DNS server for all other names.
+  # Answers for services.internal. All other names go to the host's own resolvers, or to the address in FORWARD.
   dns:
     image: etcdpy
     restart: always
-    command: etcdpyctl dns --listen 0.0.0.0:53 --forward ${FORWARD:-1.1.1.1} --metrics-listen 127.0.0.1:9102
-    ports:
-      - ${ADDRESS}:53:53/udp
-      - ${ADDRESS}:53:53/tcp
+    network_mode: host  # the host's resolver may be at 127.0.0.53
+    user: root  # for port 53
+    cap_drop: [ALL]
+    cap_add: [NET_BIND_SERVICE, DAC_OVERRIDE]
+    command: >-
+      etcdpyctl dns --listen ${ADDRESS}:53 --forward ${FORWARD:-/etc/resolv.conf} --metrics-listen 127.0.0.1:9102
     labels:
       SERVICE_IGNORE: "yes"
     volumes:
+      - /etc/resolv.conf:/etc/resolv.conf:ro  # Docker's own file would name only this server
       - ./pki/ca.pem:/etcdpy/pki/ca.pem:ro
     environment:
       <<: *cluster

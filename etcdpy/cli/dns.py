@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections.abc import Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import click
@@ -24,6 +25,7 @@ from etcdpy.registry.dns.forwarding import Forwarder
 from etcdpy.registry.dns.hidden import HiddenRecords
 from etcdpy.registry.dns.responder import Responder
 from etcdpy.registry.dns.server import Server
+from etcdpy.registry.dns.upstreams import RESOLV_CONF, Upstreams
 from etcdpy.registry.dns.wire import LONGEST_TTL, encode_name
 from etcdpy.registry.dns.zone import Zone
 from etcdpy.registry.formats import DOMAIN, SERVICES, skydns_directory
@@ -39,6 +41,19 @@ class _AddressType(click.ParamType[Address]):
             return value if isinstance(value, Address) else Address.parse(value)
         except ValueError as error:
             self.fail(str(error), param, ctx)
+
+
+class _UpstreamType(click.ParamType[Address | Path]):
+    name = "IP:PORT|FILE"
+
+    def convert(
+        self, value: str | Address | Path, param: click.Parameter | None, ctx: click.Context | None
+    ) -> Address | Path:
+        if isinstance(value, Address) or "/" not in str(value):
+            return _AddressType().convert(str(value), param, ctx)
+        if not Path(value).is_file() and Path(value) != RESOLV_CONF:  # at boot, the network may write it later
+            self.fail(f"{str(value)!r}: expected a file such as {RESOLV_CONF}, or an IP address", param, ctx)
+        return Path(value)
 
 
 def _checked_domain(_: click.Context, __: click.Parameter, value: str) -> str:
@@ -59,7 +74,7 @@ prefix = click.option("--prefix", default=SERVICES, show_default=True, help="The
 class Settings(NamedTuple):
     listen: Sequence[Address]
     domain: str
-    forward: Sequence[Address]
+    forward: Sequence[Address | Path]
     prefix: str
     ttl: int
     client_limit: int
@@ -79,9 +94,10 @@ class Settings(NamedTuple):
 @domain
 @click.option(
     "--forward",
-    type=_AddressType(),
+    type=_UpstreamType(),
     multiple=True,
-    help="A DNS server for all other names (repeatable). Without one, queries for them are refused.",
+    help=f"A DNS server for all other names, or {RESOLV_CONF} for the host's own (repeatable). Without one, queries "
+    "for them are refused.",
 )
 @prefix
 @click.option(
@@ -109,8 +125,7 @@ def dns(target: Target, **options: Any) -> None:
     """
     settings = Settings(**options)
     for server in settings.forward:
-        same_port = [own for own in settings.listen if (own.port, own.family) == (server.port, server.family)]
-        if any(own.host == server.host or (own.is_any and server.is_own) for own in same_port):
+        if isinstance(server, Address) and server.reaches(settings.listen):
             raise click.ClickException(f"--forward {server}: this is the address of this server itself")
     descriptors.raise_limit()
     print_warnings()
@@ -136,7 +151,7 @@ async def serve_dns(etcd: AsyncClient, settings: Settings) -> None:
             zone.set_addresses(hosts(await own_address_async(etcd.session)))
 
     zone = Zone(domain, serial=int(time.time()), ttl=ttl, addresses=hosts(own_address(etcd.session, 0)))
-    forwarder = Forwarder(settings.forward) if settings.forward else None
+    forwarder = Forwarder(Upstreams(settings.forward, settings.listen)) if settings.forward else None
     limit = ClientLimit(settings.client_limit) if settings.client_limit else None
     encoder = Encoder(domain, ttl, all=settings.all)
     hidden = HiddenRecords(etcd, zone, domain, encoder.encode)

@@ -12,6 +12,7 @@ directory may contain all three."""
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import Any, Final, NamedTuple, Self
@@ -21,6 +22,9 @@ from etcdpy.registry.instance import CRITICAL, PASSING, Instance, split_port, wi
 SERVICES: Final = "/services"
 SKYDNS: Final = "/skydns"
 DOMAIN: Final = "services.internal"
+
+_CONTAINER_ID: Final = re.compile(r"[^:]+:([a-zA-Z0-9][\w.-]*):([0-9]+)(-[^:]+)?(:udp)?")
+"""registrator's ids, also with the addition of `id_with`."""
 
 
 class Format(StrEnum):
@@ -75,6 +79,13 @@ def id_with(id: str, addition: str) -> str:
     """Another id for an instance whose id is taken. It tells the same host and protocol."""
     stem = id.removesuffix(":udp")
     return f"{stem}-{addition}{id[len(stem) :]}"
+
+
+def plain_names(name: str, id: str) -> list[str]:
+    """The names by which users know a container, whatever its ports: its own, and that of its service without the
+    port. They are `front` and `web` for the instance `host:front:80` of the service `web-80`."""
+    match = _CONTAINER_ID.fullmatch(id)
+    return sorted({match[1], name.removesuffix(f"-{match[2]}")} - {name}) if match else []
 
 
 def checked_part(field: str, value: str) -> str:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import socket
+from collections.abc import Iterable
 from ipaddress import ip_address
-from typing import Final, NamedTuple, Self
+from typing import Any, Final, NamedTuple, Self
 
 from etcdpy.registry.instance import split_port, with_port
 
@@ -43,6 +44,18 @@ class Address(NamedTuple):
         except OSError:
             return False
         return True
+
+    @property
+    def for_socket(self) -> tuple[Any, ...]:
+        """`connect` ignores the zone in `fe80::1%eth0`, the usual address of a router. Raises OSError."""
+        return socket.getaddrinfo(self.host, self.port, flags=socket.AI_NUMERICHOST)[0][4] if "%" in self.host else self
+
+    def reaches(self, listen: Iterable[Address]) -> bool:
+        """Whether a query to this address arrives at a server on this host that listens at those."""
+        host = str(getattr(ip_address(self.host), "ipv4_mapped", None) or self.host)
+        target = Address({"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host), self.port)
+        same_port = [own for own in listen if (own.port, own.family) == (target.port, target.family)]
+        return any(own.host == target.host or (own.is_any and target.is_own) for own in same_port)
 
     def __str__(self) -> str:
         return with_port(self.host, self.port)

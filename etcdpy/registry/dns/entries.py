@@ -5,6 +5,7 @@ A passing instance `ID` of the service `web`, with the tag `v2` and the address 
 | name | records |
 |---|---|
 | `web`, `ID.web`, `v2.web`, `_web._tcp` | its address, SRV and TXT |
+| `front`, `_front._tcp` | the same for a container that is called `front`, unless a service has this name |
 | `10-0-0-1.addr` | its address. SRV records point to this name, because an id may be no valid name for a host. |
 | `1.0.0.10.in-addr.arpa` | PTR with the name `web` |
 
@@ -35,8 +36,8 @@ from etcdpy.registry.dns.wire import (
     service_record,
     text_record,
 )
-from etcdpy.registry.dns.zone import ADDRESSES, Entry, Records
-from etcdpy.registry.formats import read, skydns_fields
+from etcdpy.registry.dns.zone import ADDRESSES, Entry, Fallback, Records
+from etcdpy.registry.formats import plain_names, read, skydns_fields
 from etcdpy.registry.instance import PASSING
 
 PRIORITY: Final = 10
@@ -122,6 +123,10 @@ class Encoder:
         records[SRV] = [service_record(service.priority, service.weight, service.port, target, ttl)]
         if service.is_mail:
             records[MX] = [record(MX, ttl, service.priority.to_bytes(2) + target)]
+        if path[1:] and not _hidden_parts(path):
+            plain = plain_names(_service_name(path), path[-1])
+            names = self._encoded([*plain, *(f"_{one}._{service.protocol}" for one in plain)])
+            entry = dict.fromkeys(names, Fallback(records)) | entry
         if address:
             entry[host] = {kind_of(where): [where]}
         if address and not _hidden_parts(path):

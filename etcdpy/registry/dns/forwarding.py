@@ -19,10 +19,12 @@ import dns.rcode
 from etcdpy.registry.dns.address import Address
 from etcdpy.registry.dns.answer import Answer
 from etcdpy.registry.dns.query import (
+    FORMERR,
     IS_RESPONSE,
     IS_TRUNCATED,
     NOERROR,
     NOTHING,
+    NOTIMP,
     NXDOMAIN,
     RECURSION_AVAILABLE,
     RECURSION_DESIRED,
@@ -38,12 +40,17 @@ ATTEMPT_SECONDS: Final = 1.5
 """After this time, the next attempt begins, and the earlier ones go on waiting. Clients usually wait 5 seconds, which
 is enough for all attempts."""
 
+FAILURES: Final = (FORMERR, SERVFAIL, NOTIMP, REFUSED)
+"""These codes tell something about a server, and nothing about the name. So the next server is asked."""
+
 PENDING: Final = 1_000
 """The largest number of clients that wait at the same time."""
 
 
 class Forwarder:
     def __init__(self, servers: Iterable[Address]) -> None:
+        """`servers` is read again for each question, because the host's own ones change."""
+        self._configured = servers
         self._servers = list(servers)
         """A server that doesn't answer moves to the end."""
         self._clients: set[asyncio.Task[None]] = set()
@@ -67,6 +74,8 @@ class Forwarder:
         found = await self._ask(query.packet, query.end, with_tcp=limit == TCP_BYTES)
         if found is None:
             return query.respond(NOTHING, SERVFAIL, RECURSION_AVAILABLE, limit)
+        if found[4:6] == bytes(2):  # clients ignore a response without their question
+            return query.respond(NOTHING, found[3] & 0xF, RECURSION_AVAILABLE, limit)
         if len(found) > query.limit(limit):
             return query.respond(NOTHING, NOERROR, RECURSION_AVAILABLE | IS_TRUNCATED, limit)
         return query.packet[:2] + found[2:]
@@ -92,6 +101,8 @@ class Forwarder:
 
     async def _ask_servers(self, packet: bytes, end: int, *, with_tcp: bool) -> bytes | None:
         ask = _ask_with_tcp if with_tcp else _ask_with_udp
+        if (configured := list(self._configured)) and {*configured} != {*self._servers}:
+            self._servers = configured
         servers, found = deque(self._servers), None
         attempts = max(ATTEMPTS, len(servers))
         running: dict[asyncio.Task[bytes | None], Address] = {}
@@ -104,7 +115,7 @@ class Forwarder:
                         running[asyncio.create_task(_unless_failed(asking))] = servers[0]
                         servers.rotate(-1)
                     for server, found in await self._answers(running):
-                        if found[3] & 0xF not in (SERVFAIL, REFUSED):
+                        if found[3] & 0xF not in FAILURES:
                             return found
                         servers = deque(other for other in servers if other != server)
         except TimeoutError:
@@ -134,7 +145,7 @@ async def _ask_with_udp(server: Address, packet: bytes, end: int) -> bytes:
     loop = asyncio.get_running_loop()
     with socket.socket(server.family, socket.SOCK_DGRAM) as port:
         port.setblocking(False)
-        port.connect(server)  # the kernel chooses a random port, and drops packets from other servers
+        port.connect(server.for_socket)  # the kernel chooses a random port, and drops packets from other servers
         await loop.sock_sendall(port, packet)
         while True:
             found = await loop.sock_recv(port, TCP_BYTES)
@@ -155,13 +166,11 @@ async def _ask_with_tcp(server: Address, packet: bytes, end: int) -> bytes:
 
 
 def _is_answer(found: bytes, packet: bytes, end: int) -> bool:
-    return (
-        len(found) >= end
-        and found[:2] == packet[:2]
-        and bool(int.from_bytes(found[2:4]) & IS_RESPONSE)
-        and found[4:6] == packet[4:6]
-        and found[HEADER_BYTES:end].lower() == packet[HEADER_BYTES:end].lower()
-    )
+    if len(found) < HEADER_BYTES or found[:2] != packet[:2] or not int.from_bytes(found[2:4]) & IS_RESPONSE:
+        return False
+    if found[4:6] == bytes(2):  # a server that doesn't understand a query may not repeat its question
+        return found[3] & 0xF in FAILURES
+    return found[4:6] == packet[4:6] and found[HEADER_BYTES:end].lower() == packet[HEADER_BYTES:end].lower()
 
 
 def _joined(alias: Answer, found: bytes | None) -> tuple[int, Answer]:

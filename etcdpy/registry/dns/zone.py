@@ -68,6 +68,13 @@ OWN: Final = ""
 """The key for the records of the domain itself and of its server."""
 
 
+class Fallback(dict[int, list[bytes]]):
+    """Records that count only while their name has no others. So a container that is called `db` is found by this name,
+    but never gets the clients of the service `db`."""
+
+    __slots__ = ()
+
+
 class Name:
     """A name with the records of the entries that it stands for. Without any, it exists because of names below it."""
 
@@ -83,7 +90,7 @@ class Name:
 
     def records(self, kind: int) -> list[bytes]:
         """The different records of a type. They get the same TTL (RFC 2181, section 5.2)."""
-        entries = [*self.entries.values()]
+        entries = [one for one in self.entries.values() if type(one) is not Fallback] or [*self.entries.values()]
         has_skydns = SkyRecords in map(type, entries)
         if has_skydns:
             entries = in_group(entries)
@@ -130,15 +137,22 @@ class Zone:
         numbers = struct.pack(">5I", serial, 3600, 600, 86400, negative)
         authority = record(SOA, negative, server + encode_name(f"hostmaster.{domain}") + numbers)
         self._no_records = (self._domain + authority,)
-        self._server, self._ttl = server, ttl
-        self._apex_records = {SOA: [authority], NS: [record(NS, ttl, server)]}
+        self._server, self._ttl, self._authority = server, ttl, authority
         self.set_addresses(addresses)
 
     def set_addresses(self, addresses: Iterable[str]) -> None:
         """Replaces those of this DNS server."""
         hosts = [address_record(ip_address(one), self._ttl) for one in dict.fromkeys(addresses)]
-        by_kind = {kind: [one for one in hosts if kind_of(one) == kind] for kind in (A, AAAA)}
-        self.put(OWN, {self._domain: self._apex_records, self._server: by_kind})
+        self._own_addresses = {kind: [one for one in hosts if kind_of(one) == kind] for kind in (A, AAAA)}
+        self._put_own()
+
+    def _put_own(self) -> None:
+        """This server is called `ns`. While a service has this name, it is `ns.addr`."""
+        found = self.names.get(self._server)
+        is_taken = found is not None and any(key != OWN for key in found.entries)
+        server = self._server.removesuffix(self._domain) + self._of_addresses if is_taken else self._server
+        apex = {SOA: [self._authority], NS: [record(NS, self._ttl, server)]}
+        self.put(OWN, {self._domain: apex, server: self._own_addresses})
 
     def put(self, key: str, entry: Entry | None) -> None:
         """Replaces the entry of the key. None or an empty one removes it."""
@@ -156,6 +170,8 @@ class Zone:
             del found.entries[key]
             found.answers.clear()
             self._prune(name)
+        if key != OWN and (self._server in entry) != (self._server in old):
+            self._put_own()
 
     def forget_answers(self, name: bytes) -> None:
         if found := self.names.get(name):
@@ -269,7 +285,7 @@ class Zone:
             return None
         found = Name()
         for one in names:
-            found.entries.update(one.entries)
+            found.entries.update(item for item in one.entries.items() if type(item[1]) is not Fallback)
         found.entries.pop(OWN, None)
         if len(self._patterns) >= KEPT_PATTERNS:
             self._patterns.clear()

@@ -32,6 +32,24 @@ def test_a_part_of_a_service_is_found_by_tag_or_id() -> None:
     assert answers(zone, "host1:web.2:80.web.services.internal") == {"10.0.0.1", "10.0.0.2"}, "a tag and an id"
 
 
+@pytest.mark.parametrize("value", ["10.0.0.1:{}", '{{"host": "10.0.0.1", "port": {}}}'])
+def test_a_container_is_found_by_its_plain_names_whatever_its_ports(value):
+    ports = {"web-80/h:front:80": 8080, "web-443/h:front:443-3fa9c1": 8443, "web-80/h:front:80:udp": 8081}
+    zone = zone_with({key: value.format(port) for key, port in ports.items()})
+    for name in ("web", "front", "web-80", "web-443"):
+        assert answers(zone, f"{name}.{DOMAIN}") == {"10.0.0.1"}
+    for name, expected in (("_web._tcp", {8080, 8443}), ("_front._udp", {8081}), ("*", {8080, 8081, 8443})):
+        assert {one.port for one in ask(zone, f"{name}.{DOMAIN}", "SRV", payload=1232).answer[0]} == expected
+
+
+def test_a_plain_name_never_changes_the_answers_for_a_service():
+    zone = zone_with({"db/1": "10.0.0.1:1", "nginx/h:db:80": "10.0.0.2:80", "shard-1/h:x:80": "10.0.0.3:80"})
+    assert answers(zone, f"db.{DOMAIN}") == {"10.0.0.1"}
+    assert not ask(zone, f"shard.{DOMAIN}").answer, "1 is not its port"
+    zone.put("db/1", None)
+    assert answers(zone, f"db.{DOMAIN}") == {"10.0.0.2"}
+
+
 def test_srv_records_have_the_port_and_a_host_with_the_address() -> None:
     zone = zone_with(WEB)
     response = ask(zone, "_web._tcp.services.internal", "SRV", payload=1232)

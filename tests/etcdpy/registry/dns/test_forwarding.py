@@ -178,6 +178,21 @@ def test_the_next_server_answers_if_one_fails_with_tcp(reply: Reply, missing_byt
         assert (records(response), broken.used_tcp, living.used_tcp) == (["192.0.2.1"], True, True)
 
 
+@pytest.mark.parametrize("has_question", [True, False])
+@pytest.mark.parametrize("code", [dns.rcode.NOTIMP, dns.rcode.FORMERR])
+def test_the_next_server_answers_if_one_does_not_understand_the_query(monkeypatch, code, has_question):
+    def refuse(query):
+        return [failure(query, code) if has_question else failure(query, code)[:4] + bytes(8)]
+
+    monkeypatch.setattr(forwarding, "ATTEMPT_SECONDS", 10 * SECONDS)
+    query = dns.message.make_query("example.org", "A")
+    with upstream(refuse) as old, upstream(lambda query: [found(query, "A 192.0.2.1")]) as living:
+        (response,) = asyncio.run(forwarded(forwarding.Forwarder([old.address, living.address]), query))
+        assert records(response) == ["192.0.2.1"]
+        (response,) = asyncio.run(forwarded(forwarding.Forwarder([old.address]), query))
+        assert (response.rcode(), response.question) == (code, query.question)
+
+
 def test_the_next_server_answers_for_a_dead_one(monkeypatch: pytest.MonkeyPatch) -> None:
     """A closed port refuses at once, so nobody waits for the end of the attempt."""
     monkeypatch.setattr(forwarding, "ATTEMPT_SECONDS", 10 * SECONDS)

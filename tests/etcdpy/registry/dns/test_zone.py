@@ -176,6 +176,18 @@ def test_the_server_itself_is_no_service() -> None:
     assert "192.0.2.53" not in answers(zone, "*.services.internal")
 
 
+@pytest.mark.parametrize("key", ["ns/1", "bind/host:ns:53"])
+def test_a_service_named_ns_has_only_its_own_address(key):
+    zone = Zone(DOMAIN, serial=1, ttl=5, addresses=["192.0.2.53", "2001:db8::53"])
+    zone.is_complete = True
+    change(zone, {key: "10.0.0.1:53"})
+    assert (answers(zone, f"ns.{DOMAIN}"), answers(zone, f"ns.{DOMAIN}", "AAAA")) == ({"10.0.0.1"}, set())
+    (server,) = answers(zone, DOMAIN, "NS")
+    assert answers(zone, server) == {"192.0.2.53"}
+    zone.put(key, None)
+    assert (answers(zone, DOMAIN, "NS"), answers(zone, f"ns.{DOMAIN}")) == ({f"ns.{DOMAIN}."}, {"192.0.2.53"})
+
+
 def test_wildcards_see_changes() -> None:
     zone = zone_with(RAILS)
     assert answers(zone, "rails.*.east.services.internal") == {"10.0.1.125"}
