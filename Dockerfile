@@ -51,6 +51,8 @@ RUN mkdir -p /usr/local/bin && ln -s /opt/etcdpy/bin/etcdpy /usr/local/bin/etcd
 # As in a checkout, `etcdpyctl` finds the member by the file pki/ca.pem, unless the member uses plain HTTP.
 WORKDIR /etcdpy
 RUN mkdir -m 700 data && chown 2379:2379 data && mkdir pki && ln -s ../data/fixtures/client/cert.pem pki/ca.pem
+# For the volume of `etcdpyctl agent`.
+RUN mkdir -p /var/lib && mkdir -m 700 /var/lib/etcdpy-agent && chown 2379:2379 /var/lib/etcdpy-agent
 VOLUME /etcdpy/data
 USER 2379:2379
 EXPOSE 2379 2380

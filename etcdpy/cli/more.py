@@ -8,11 +8,12 @@ from typing import Final
 
 import click
 
-from etcdpy.extras import advice
+from etcdpy.extras import advice, missing
 from etcdpy.system import IS_UNIX, NEEDS_UNIX
 
 MODULES: Final = {
     "v3": "v3",
+    "agent": "agent",
     "dev": "dev",
     "tree": "tree",
     "top": "top",
@@ -53,14 +54,16 @@ class Commands(click.Group):
             return _unavailable(name, f"`{name}` {NEEDS_UNIX}")
         try:
             module = import_module(f"etcdpy.cli.{path}")
-        except ModuleNotFoundError as missing:
-            return _unavailable(name, advice(f"`{name}`", extra_of(path), missing))
+        except ModuleNotFoundError as error:
+            return _unavailable(name, advice(f"`{name}`", extra_of(path), error))
         command: click.Command = getattr(module, f"{name}_" if name in ("import", "export", "list", "del") else name)
         return command
 
 
 def extra_of(command: str) -> str:
     """The extra with the packages that a command may need."""
+    if command == "agent" and not missing("server"):  # it needs both
+        return "registry"
     return "registry" if command.startswith(OF_REGISTRY) else "server"
 
 

@@ -179,6 +179,14 @@ class Endpoints:
         if self.current not in self.known:
             self.current = self.given[0]
 
+    def replace(self, urls: Collection[str]) -> None:
+        """Replaces the given URLs by at least one other, for a caller that follows the members itself."""
+        known = {one.url: one for one in self.given}
+        self.given = [known.get(url) or Endpoint(url) for url in urls]
+        random.shuffle(self.given)
+        if self.current not in self.known:
+            self.current = self.given[0]
+
     def forget(self, endpoint: Endpoint) -> None:
         """Removes a learned URL that leads to another cluster."""
         self.learn([one.url for one in self._learned if one is not endpoint])

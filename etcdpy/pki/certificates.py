@@ -9,7 +9,7 @@ from __future__ import annotations
 import datetime
 import ipaddress
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -96,6 +96,21 @@ def issue(authority: KeyPair, kind: Kind, common_name: str, hosts: Sequence[str]
     if hosts:
         builder = builder.add_extension(x509.SubjectAlternativeName(_general_names(hosts)), critical=False)
     return KeyPair(_sign(builder, authority, period), key)
+
+
+def certify_client(
+    authority: KeyPair, common_name: str, key: ec.EllipticCurvePublicKey, period: Period, serial_number: int
+) -> x509.Certificate:
+    """A client certificate for a key that stays with its owner. Raises PkiError."""
+    return _sign(_leaf(_name(common_name), key, _USAGES[Kind.CLIENT]), authority, period, serial_number)
+
+
+def revocation_list(authority: KeyPair, serial_numbers: Iterable[int]) -> x509.CertificateRevocationList:
+    """It has the dates of the authority, so its text depends on no clock."""
+    begin, end = describe(authority.certificate).period
+    revoked = [x509.RevokedCertificateBuilder(number, begin).build() for number in serial_numbers]
+    builder = x509.CertificateRevocationListBuilder(authority.certificate.subject, begin, end, [], revoked)
+    return builder.sign(authority.key, hashes.SHA256())
 
 
 def renew(authority: KeyPair, certificate: x509.Certificate, period: Period) -> x509.Certificate:
@@ -225,14 +240,16 @@ def _leaf(
     )
 
 
-def _sign(builder: x509.CertificateBuilder, authority: KeyPair, period: Period) -> x509.Certificate:
+def _sign(
+    builder: x509.CertificateBuilder, authority: KeyPair, period: Period, serial_number: int | None = None
+) -> x509.Certificate:
     issuer = authority.certificate
     if issuer.not_valid_after_utc <= period.begin:
         raise PkiError("the certificate authority has expired; renew it first")
     identifier = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(_key_id(authority))
     builder = builder.issuer_name(issuer.subject).add_extension(identifier, critical=False)
     period = Period(period.begin, min(period.end, issuer.not_valid_after_utc))
-    return _dated(builder, period).sign(authority.key, hashes.SHA256())
+    return _dated(builder, period, serial_number).sign(authority.key, hashes.SHA256())
 
 
 def _key_id(authority: KeyPair) -> x509.SubjectKeyIdentifier:
@@ -243,8 +260,11 @@ def _key_id(authority: KeyPair) -> x509.SubjectKeyIdentifier:
         return x509.SubjectKeyIdentifier.from_public_key(authority.key.public_key())
 
 
-def _dated(builder: x509.CertificateBuilder, period: Period) -> x509.CertificateBuilder:
-    return builder.serial_number(x509.random_serial_number()).not_valid_before(period.begin).not_valid_after(period.end)
+def _dated(
+    builder: x509.CertificateBuilder, period: Period, serial_number: int | None = None
+) -> x509.CertificateBuilder:
+    builder = builder.serial_number(serial_number or x509.random_serial_number())
+    return builder.not_valid_before(period.begin).not_valid_after(period.end)
 
 
 def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:

@@ -37,7 +37,7 @@ def _walk(command: click.Command, words: tuple[str, ...] = ()) -> list[str]:
 
 
 COMMANDS = [*program.command_names(), *_walk(commands)]
-WITHOUT_CLUSTER = ("dev", "pki", "completion")
+WITHOUT_CLUSTER = ("agent", "dev", "pki", "completion")
 ARGUMENTS = {
     "set": "/a 1",
     "mk": "/a 1",

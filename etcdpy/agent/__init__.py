@@ -1,0 +1,1 @@
+"""`etcdpyctl agent`: one process on each host, for a closed cluster whose containers are found by name."""

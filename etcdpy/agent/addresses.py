@@ -1,0 +1,99 @@
+"""The address and the ports of a host."""
+
+from __future__ import annotations
+
+import errno
+import socket
+from collections.abc import Sequence
+from contextlib import suppress
+from ipaddress import ip_address
+from typing import Final, NamedTuple
+from urllib.parse import urlsplit
+
+from etcdpy.agent.errors import AgentError
+from etcdpy.client.session import Session
+from etcdpy.registry.addresses import ELSEWHERE, own_address_async
+from etcdpy.registry.dns.address import Address
+from etcdpy.registry.instance import with_port
+
+CLIENT_PORT: Final = 2379
+PEER_PORT: Final = 2380
+AGENT_PORT: Final = 2382
+"""2381 is the usual port for a member's metrics."""
+
+
+class Port(NamedTuple):
+    """One that the agent or its member needs."""
+
+    address: Address
+    purpose: str
+    flag: str
+    """It chooses another place."""
+    has_udp: bool = False
+
+
+def client_url(address: str) -> str:
+    return f"https://{with_port(address, CLIENT_PORT)}"
+
+
+def peer_url(address: str) -> str:
+    return f"https://{with_port(address, PEER_PORT)}"
+
+
+def address_in(url: str) -> str:
+    """Empty if the URL has no IP address: any client can add a member with any peer URL."""
+    with suppress(ValueError):
+        return parse_address(urlsplit(url).hostname or "")
+    return ""
+
+
+def parse_address(text: str) -> str:
+    """Raises ValueError unless other hosts could connect to it."""
+    with suppress(ValueError):
+        address = ip_address(text)
+        if not (address.is_unspecified or address.is_multicast or "%" in text):
+            return str(address)
+    raise ValueError(f"{text[:100]!r}: expected an IP address of this host, such as 10.0.0.1")
+
+
+def is_own(address: str) -> bool:
+    return Address(address, 0).is_own
+
+
+async def first_address(other_host: str | None) -> str:
+    """The one that leads to the other host, or else that of the default route."""
+    session = Session([client_url(other_host or "127.0.0.1")], None, None, 1.0)
+    return await own_address_async(session)
+
+
+async def next_address(others: Sequence[str]) -> str | None:
+    """For a host that has lost its address. None without a route: while the network is down, the only address may be
+    that of Docker's bridge, and a member must not move there."""
+    for other in others or ELSEWHERE:
+        with suppress(OSError), socket.socket(Address(other, 0).family, socket.SOCK_DGRAM) as probe:
+            probe.connect((other, CLIENT_PORT))  # sends nothing
+            return await first_address(other)
+    return None
+
+
+def member_ports(address: str) -> list[Port]:
+    purposes = {CLIENT_PORT: "the member's clients", PEER_PORT: "the member's peers", AGENT_PORT: "joining hosts"}
+    return [Port(Address(address, number), purpose, "--address") for number, purpose in purposes.items()]
+
+
+def require_free(port: Port) -> None:
+    """Raises AgentError. A host finds this out before it asks the cluster for anything."""
+    for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM)[: 1 + port.has_udp]:
+        try:
+            with socket.socket(port.address.family, kind) as probe:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
+                probe.bind(port.address)
+        except OSError as error:
+            cure = _CURES.get(error.errno or 0, "Choose another {}").format(port.flag)
+            raise AgentError(f"can't listen on {port.address} for {port.purpose}: {error.strerror}. {cure}") from None
+
+
+_CURES: Final = {
+    errno.EADDRINUSE: "Stop the program that uses this port, or choose another {}",
+    errno.EACCES: "Run the agent as root, or choose a port from 1024 with {}",
+}

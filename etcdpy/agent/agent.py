@@ -1,0 +1,311 @@
+"""A running agent: its parts, its regular work, and the commands `leave` and `remove`."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
+from typing import Any, Final, TypeAlias
+
+from etcdpy import __version__
+from etcdpy.agent import addresses, calls, containers, credentials, starting, wire
+from etcdpy.agent.directory import Directory, Role, State, replace_file
+from etcdpy.agent.errors import AgentError, Removed, Unreachable
+from etcdpy.agent.member_host import MemberHost, renew_at_start
+from etcdpy.agent.problems import Problem
+from etcdpy.agent.starting import Options
+from etcdpy.agent.status import tolerance
+from etcdpy.agent.store import REPORT_TTL, Member, Store
+from etcdpy.agent.tasks import Tasks
+from etcdpy.agent.wire import Message
+from etcdpy.client import AsyncClient, EtcdError
+from etcdpy.monitoring.health_socket import serve_health
+from etcdpy.pki.certificates import PkiError
+from etcdpy.pki.files import read_certificate
+from etcdpy.process.systemd import notify
+
+log = logging.getLogger(__name__)
+
+Service: TypeAlias = Callable[[AsyncClient, str], Coroutine[Any, Any, None]]
+"""Gets a client and the host's address, and never ends."""
+
+FOLLOW_SECONDS: Final = 1.0
+"""A host must know a new member before the old ones are gone."""
+JOINING_SECONDS: Final = 0.2
+UPKEEP_SECONDS: Final = REPORT_TTL / 3
+CONTACT_SECONDS: Final = 30.0
+FAREWELL_SECONDS: Final = 1.0
+MEMBER_START_SECONDS: Final = 15.0
+"""For this long, a cluster that doesn't respond may only be waiting for this host's member."""
+
+
+class Restart(Exception):
+    """The host has changed so much that the agent must begin anew, with the same command line."""
+
+
+async def run_agent(directory: Directory, state: State, options: Options, services: Sequence[Service]) -> None:
+    """Returns when the host has left its cluster. Raises Restart and AgentError."""
+    if state.role.has_member:
+        renew_at_start(directory, state)
+    async with Store(directory, state.voters) as store:
+        agent = Agent(directory, state, options, store)
+        try:
+            await agent.run(services)
+        except Removed:
+            state.role = Role.REMOVED
+            directory.save(state)
+            directory.drop_credentials()
+            raise Restart from None
+
+
+async def leave_while_stopped(directory: Directory, *, force: bool) -> str:
+    """Starts the member for a moment, because the others may need its vote to remove it."""
+    state = directory.load()
+    if state is None:
+        return f"{directory.path} belongs to no cluster."
+    if not state.role.is_in_cluster:
+        directory.clear(state)
+        return f"{directory.path} belongs to no cluster now."
+    if state.role.has_member:
+        renew_at_start(directory, state)
+    async with Store(directory, state.voters) as store:
+        return await Agent(directory, state, Options(), store).run_to_leave(force=force)
+
+
+class Agent:
+    def __init__(self, directory: Directory, state: State, options: Options, store: Store) -> None:
+        self._directory = directory
+        self._state = state
+        self._options = options
+        self._store = store
+        self._tasks = Tasks()
+        self._member_host: MemberHost | None = None
+        self._registrar = containers.registrar_of(store.v2, state)
+        self._routines: list[asyncio.Task[None]] = []
+        self._control = wire.Server(self._obey)
+        self._one_command = asyncio.Lock()
+        self._clock = asyncio.get_running_loop().time
+        self._changed_at = self._clock()
+        self._voters = 0
+        self._is_ready = False
+        self._is_lost = False
+        self._following = Problem("the cluster doesn't respond", "the cluster responds again")
+        self._renewing = Problem("can't renew the certificate")
+        self._saving = Problem("can't use the agent's files")
+
+    @property
+    def _member(self) -> MemberHost | None:
+        return self._member_host if self._state.role.has_member else None
+
+    async def run(self, services: Sequence[Service]) -> None:
+        try:
+            with wire.local_socket(self._directory.control) as control:
+                async with self._tasks as tasks:
+                    self._start_member()
+                    tasks.start(self._control.serve(control))
+                    tasks.start(serve_health(self._read_from_quorum))
+                    for service in services:
+                        tasks.start(service(self._store.v2, self._state.address))
+                    self._start_routines()
+                    await tasks.ended
+                    await self._control.drain()  # `leave` gets its response
+        finally:
+            notify("STOPPING=1")
+
+    async def run_to_leave(self, *, force: bool) -> str:
+        async with self._tasks:
+            self._start_member()
+            deadline = self._clock() + MEMBER_START_SECONDS
+            while self._member and self._clock() < deadline:
+                with suppress(EtcdError):
+                    self._note(await self._store.members())
+                    break
+                await asyncio.sleep(JOINING_SECONDS)
+            return await self._leave(force=force)
+
+    def _start_member(self) -> None:
+        if self._state.role.has_member:
+            self._member_host = MemberHost(self._directory, self._state, self._store, self._tasks)
+
+    def _start_routines(self) -> None:
+        routines = (self._follow(), self._keep_up(), self._keep_reporting(), containers.register(self._registrar))
+        self._routines = [*map(self._tasks.start, routines)]
+
+    async def _read_from_quorum(self) -> None:
+        """For the image's health check, which knows only this error."""
+        try:
+            await self._store.members()
+        except EtcdError:
+            raise TimeoutError from None
+
+    # Following the members
+
+    async def _follow(self) -> None:
+        quiet_until = self._clock() + MEMBER_START_SECONDS
+        while True:
+            try:
+                members = await self._store.members()
+                self._is_lost = False
+                self._following.clear()
+                self._note(members)
+                if (self._member is None or await self._member.supervisor.reconcile(members)) and not self._is_ready:
+                    await self._become_ready()
+            except EtcdError as error:
+                self._is_lost = True
+                if self._is_ready or self._member is None or self._clock() > quiet_until:
+                    self._following.report(error)
+            except OSError as error:
+                self._saving.report(error)
+            await asyncio.sleep(FOLLOW_SECONDS if self._is_ready else JOINING_SECONDS)
+
+    def _note(self, members: Sequence[Member]) -> None:
+        started = [member for member in members if member.address]
+        self._use(*([one.address for one in started if one.is_learner == kind] for kind in (False, True)))
+        if (voters := sum(not member.is_learner for member in members)) != self._voters:
+            self._voters = voters
+            log.log(logging.WARNING if voters == 2 else logging.INFO, "%s", tolerance(voters, voters))
+
+    def _use(self, voters: Sequence[str], learners: Sequence[str]) -> None:
+        state = self._state
+        if voters and (sorted(voters), sorted(learners)) != (state.voters, state.learners):
+            state.voters, state.learners = sorted(voters), sorted(learners)
+            self._changed_at = self._clock()
+            self._store.use(voters)
+            self._directory.save(state)
+
+    async def _become_ready(self) -> None:
+        await self._report()
+        self._is_ready = True
+        log.info(
+            "%s is ready at %s, %s a member",
+            self._state.name,
+            self._state.address,
+            "with" if self._member else "without",
+        )
+        notify("READY=1")
+
+    # Regular work
+
+    async def _keep_reporting(self) -> None:
+        try:
+            while True:
+                await asyncio.sleep(UPKEEP_SECONDS)
+                with suppress(EtcdError):  # `_follow` logs it
+                    await self._report()
+        finally:
+            with suppress(EtcdError, TimeoutError):
+                await asyncio.wait_for(self._store.withdraw_report(self._state.name), FAREWELL_SECONDS)
+
+    async def _report(self) -> None:
+        report = {"version": __version__, "registrar": self._registrar.why_not_ready() or ""}
+        is_compiled = self._member.supervisor.is_compiled if self._member else None
+        await self._store.report(self._state.name, {**report, "compiled": is_compiled})
+
+    async def _keep_up(self) -> None:
+        contacts_at = 0.0
+        while True:
+            await self._restart_if_moved()
+            try:
+                await self._renew()
+                if self._is_lost or self._clock() >= contacts_at:
+                    contacts_at = self._clock() + CONTACT_SECONDS
+                    await self._contact()
+                self._saving.clear()
+            except (OSError, PkiError) as error:  # a full disk must not end DNS
+                self._saving.report(error)
+            await asyncio.sleep(UPKEEP_SECONDS)
+
+    async def _restart_if_moved(self) -> None:
+        if self._options.address is None and not addresses.is_own(self._state.address):
+            address = await addresses.next_address(self._state.others)
+            if address not in (None, self._state.address):
+                raise Restart
+
+    async def _renew(self) -> None:
+        if self._member:
+            self._member.renew()
+        elif credentials.is_due(read_certificate(self._directory.client.certificate)):
+            if problem := starting.why_unusable(self._directory):
+                self._renewing.report(f"{problem}. {starting.JOIN_AGAIN}")
+                return
+            try:
+                renewed = (await self._ask({"call": "renew"}))["certificate"]
+            except Unreachable as error:
+                self._renewing.report(error)
+                return
+            replace_file(self._directory.client.certificate, renewed.encode())
+            self._renewing.clear()
+            log.info("the certificate was renewed")
+
+    async def _contact(self) -> None:
+        """Another agent knows whether this host was removed, and where the members are if all have changed."""
+        if self._member:
+            await self._member.port.exchange()
+        with suppress(Unreachable):
+            known = await self._ask({"call": "hosts", "address": self._state.address})
+            if self._is_lost:
+                own = [self._state.address] if self._state.role is Role.MEMBER else []
+                self._use([*{*known["voters"], *own}], known["learners"])
+
+    async def _ask(self, request: Message, seconds: float = calls.CALL_SECONDS) -> Message:
+        """The host in `--join` comes last, because it may be long gone."""
+        state = self._state
+        try:
+            return await calls.ask_any(self._directory, state.others or state.voters, request, seconds)
+        except Unreachable:
+            if self._options.join is None:
+                raise
+        return await calls.ask_any(self._directory, [self._options.join], request, seconds)
+
+    # Commands
+
+    async def _obey(self, request: Message, _: object) -> Message:
+        async with self._one_command:
+            if request["call"] == "leave":
+                return {"text": await self._leave(force=request["force"])}
+            if self._member is None:
+                raise AgentError("this host has no member. Run the command on a host that has one")
+            return {"text": await self._member.remove_host(request["name"], force=request["force"])}
+
+    async def _leave(self, *, force: bool) -> str:
+        """The member goes first, because only its removal can be refused. The certificate goes last."""
+        text = f"{self._state.name} has left the cluster."
+        try:
+            await self._remove_member()
+            await self._ask({"call": "hosts", "address": self._state.address})
+        except Removed:
+            pass
+        except (AgentError, EtcdError) as error:
+            if not force:
+                raise _refusal(error) from None
+            text = f"{self._state.name} has left by force. If other members remain, run `etcdpyctl agent remove` there."
+        for routine in self._routines:
+            await self._tasks.stop(routine)
+        await self._registrar.close()
+        try:
+            await self._ask({"call": "leave"}, wire.TRANSFER_SECONDS)
+        except Removed:
+            pass
+        except Unreachable:
+            text = (
+                f"{text} To revoke its certificate, run `etcdpyctl agent remove {self._state.name}` on a member's host."
+            )
+        if self._member:
+            await self._member.stop()
+        starting.mark_container(self._directory)
+        self._directory.clear(self._state)
+        self._tasks.end()
+        log.info("%s", text)
+        return text
+
+    async def _remove_member(self) -> None:
+        if self._member:
+            await asyncio.sleep(self._changed_at + 2 * FOLLOW_SECONDS - self._clock())
+            await self._member.remove_own_member()
+
+
+def _refusal(error: Exception) -> AgentError:
+    if isinstance(error, Unreachable | EtcdError):
+        return AgentError(f"can't reach the cluster: {error}. Try again, or leave without telling it, with --force")
+    return AgentError(str(error))

@@ -1,0 +1,145 @@
+"""The port on which a host with a member serves the other agents.
+
+| call | who may make it | it gets |
+|---|---|---|
+| `hello` | anybody | the authority's certificate, and the time |
+| `check`, `join` | the owner of a token | a client certificate; with a token for a member, also the authority's key |
+| `hosts`, `renew`, `leave` | a host, by its certificate | the hosts; the same certificate for longer; its own removal |
+| `exchange` | a host with a member | the roster |
+"""
+
+from __future__ import annotations
+
+import logging
+import socket
+import ssl
+from typing import Final
+
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from etcdpy.agent import calls, credentials, wire
+from etcdpy.agent.addresses import AGENT_PORT, parse_address
+from etcdpy.agent.directory import Directory, State
+from etcdpy.agent.errors import AgentError, Removed
+from etcdpy.agent.roster import Roster, hosts_in, parse_name
+from etcdpy.agent.store import Store
+from etcdpy.agent.tokens import Token, verify_token
+from etcdpy.agent.wire import Message
+from etcdpy.pki.certificates import KeyPair, describe
+from etcdpy.registry.dns.address import Address
+
+log = logging.getLogger(__name__)
+
+NO_GENERATION: Final = -1
+REMOVED: Final = "this host was removed from the cluster"
+
+
+class AgentPort:
+    def __init__(self, directory: Directory, state: State, authority: KeyPair, roster: Roster, store: Store) -> None:
+        self._directory = directory
+        self._state = state
+        self._authority = authority
+        self._roster = roster
+        self._store = store
+        self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self._tls.minimum_version = ssl.TLSVersion.TLSv1_3
+        self._tls.num_tickets = 0
+        self._tls.verify_mode = ssl.CERT_OPTIONAL
+        self._tls.load_verify_locations(directory.authority.certificate)
+        self.load_certificate()
+
+    def load_certificate(self) -> None:
+        """For all later connections."""
+        self._tls.load_cert_chain(*self._directory.server)
+
+    async def serve(self) -> None:
+        """Never ends."""
+        address = Address(self._state.address, AGENT_PORT)
+        with socket.create_server(address, family=address.family) as listening:
+            await wire.Server(self.respond, self._tls).serve(listening)
+
+    async def exchange(self) -> None:
+        """Exchanges the roster with the other members' hosts that are up."""
+        request = {"call": "exchange", "hosts": self._roster.hosts}
+        for response in await calls.ask_all(self._directory, self._state.others, request):
+            self._roster.merge(hosts_in(response["hosts"]))
+
+    async def respond(self, request: Message, caller: x509.Certificate | None) -> Message:
+        match request["call"]:
+            case "hello":
+                authority = credentials.text_of(self._authority.certificate)
+                return {"authority": authority, "time": credentials.now().timestamp()}
+            case "check":
+                await self._validate(request)
+                return {}
+            case "join":
+                return await self._join(request)
+        if caller is None:
+            raise AgentError("this call needs the certificate of a host")
+        return await self._respond_to_host(request, caller)
+
+    async def _respond_to_host(self, request: Message, caller: x509.Certificate) -> Message:
+        key, common_name = caller.public_key(), describe(caller).common_name
+        id = credentials.host_id(key)
+        if caller.serial_number not in credentials.serial_numbers(id) or not isinstance(key, ec.EllipticCurvePublicKey):
+            raise AgentError("this call needs the certificate of a host")  # such as one from `etcdpyctl pki issue`
+        if self._roster.is_removed(id):
+            raise Removed(REMOVED)
+        match request["call"], common_name == credentials.ROOT:
+            case "hosts", _:
+                if known := next((host for host in self._roster.present if host.id == id), None):
+                    self._roster.record(id, known.name, parse_address(request["address"]))
+                return {"hosts": self._roster.present, **self._members()}
+            case "renew", False:
+                renewed = credentials.certify(self._authority, common_name, key, caller)
+                return {"certificate": credentials.text_of(renewed)}
+            case "leave", _:
+                self._roster.remove(id)
+                await self.exchange()
+                return {}
+            case "exchange", True:
+                self._roster.merge(hosts_in(request["hosts"]))
+                return {"hosts": self._roster.hosts}
+        raise AgentError("this host may not make this call")
+
+    def _members(self) -> Message:
+        return {"voters": self._state.voters, "learners": self._state.learners}
+
+    async def _validate(self, request: Message) -> tuple[Token, ec.EllipticCurvePublicKey]:
+        """It changes nothing, and tells nothing about the hosts before it has accepted the token."""
+        token = Token.parse(request["token"])
+        generation = await self._store.generation() or NO_GENERATION
+        verify_token(token, self._authority, generation, credentials.now().timestamp())
+        name, address = parse_name(request["name"]), parse_address(request["address"])
+        key = credentials.key_in_request(request["key"])
+        await self.exchange()
+        if self._roster.is_removed(id := credentials.host_id(key)):
+            raise Removed(REMOVED)
+        self._roster.refuse_taken(id, name)
+        for member in await self._store.members() if token.is_for_member else ():
+            if member.name not in ("", name) and member.is_at(address):
+                raise AgentError(
+                    f"the member {member.name} has the address {address}. Choose another --address, or, if it is"
+                    f" gone for good, run `etcdpyctl agent remove {member.name}` on a host with a member"
+                )
+        return token, key
+
+    async def _join(self, request: Message) -> Message:
+        """A repeated call has the same result. The new host adds its member itself."""
+        await self._validate(request)  # a stranger must not get to hold the lock
+        async with self._store.joining():
+            token, key = await self._validate(request)
+            name, address = request["name"], parse_address(request["address"])
+            self._roster.record(credentials.host_id(key), name, address)
+            await self.exchange()
+        log.info("%s at %s has joined, %s a member", name, address, "with" if token.is_for_member else "without")
+        common_name = credentials.client_name(name, has_member=token.is_for_member)
+        response = {
+            "authority": credentials.text_of(self._authority.certificate),
+            "certificate": credentials.text_of(credentials.certify(self._authority, common_name, key)),
+            **self._members(),
+        }
+        if token.is_for_member:
+            response |= {"authority_key": credentials.text_of_key(self._authority.key), "hosts": self._roster.hosts}
+        return response

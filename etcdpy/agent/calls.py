@@ -1,0 +1,96 @@
+"""The calls to the agents of hosts with a member. `agent_port.py` is the other side.
+
+The server's name is not verified, because `--join` may use any name for it. Its certificate must be one that may serve,
+and the authority issues those only to hosts that have its key.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import ssl
+from collections.abc import Iterable
+from contextlib import suppress
+from datetime import timedelta
+from typing import Final
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+
+from etcdpy.agent import credentials, wire
+from etcdpy.agent.directory import Directory
+from etcdpy.agent.errors import AgentError, Removed, Unreachable
+from etcdpy.agent.tokens import GET_ANOTHER, Token
+from etcdpy.agent.wire import Message
+from etcdpy.pki.certificates import CLOCK_SKEW
+
+CALL_SECONDS: Final = 3.0
+CHECK_JOIN: Final = (
+    "Check that --join names a host with a member, whose agent is running, and that no firewall blocks it"
+)
+
+
+def context_of(directory: Directory) -> ssl.SSLContext:
+    """With this host's certificate."""
+    context = _context()
+    context.load_verify_locations(directory.authority.certificate)
+    context.load_cert_chain(*directory.client)
+    return context
+
+
+def _context() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.check_hostname = False
+    return context
+
+
+async def verify_cluster(host: str, token: Token) -> ssl.SSLContext:
+    """Fetches the authority, as k3s does, and returns a context that trusts it alone. Only then may the token be
+    shown. Raises AgentError."""
+    unverified = _context()
+    unverified.verify_mode = ssl.CERT_NONE
+    try:
+        hello = await wire.call(host, unverified, {"call": "hello"}, wire.TRANSFER_SECONDS)
+        authority = x509.load_pem_x509_certificate(hello["authority"].encode())
+        found = credentials.fingerprint(authority.public_key())
+        ahead = timedelta(seconds=round(credentials.now().timestamp() - hello["time"]))
+    except Unreachable as error:
+        raise Unreachable(f"{error}. {CHECK_JOIN}") from None
+    except (*wire.MALFORMED, OverflowError, UnsupportedAlgorithm, x509.InvalidVersion):
+        raise AgentError(f"the program at {host} is no agent. {CHECK_JOIN}") from None
+    if found != token.authority:
+        raise AgentError(f"the token is not for the cluster at {host}, so it was not sent. Check --join. {GET_ANOTHER}")
+    if abs(ahead) > CLOCK_SKEW:
+        direction = "ahead of" if ahead.total_seconds() > 0 else "behind"
+        raise AgentError(f"this host's clock is {abs(ahead)} {direction} that of {host}. Set both clocks, as with NTP")
+    context = _context()
+    context.load_verify_locations(cadata=credentials.text_of(authority))  # without what else the text may have had
+    return context
+
+
+async def ask_any(
+    directory: Directory, hosts: Iterable[str], request: Message, seconds: float = CALL_SECONDS
+) -> Message:
+    """The first response. Raises Removed, or the last other AgentError."""
+    tls, reason = context_of(directory), "it knows no other host with a member"
+    for host in random.sample(distinct := sorted(set(hosts)), len(distinct)):
+        try:
+            return await wire.call(host, tls, request, seconds)
+        except Removed:
+            raise
+        except AgentError as error:
+            reason = str(error)
+    raise Unreachable(reason)
+
+
+async def ask_all(directory: Directory, hosts: Iterable[str], request: Message) -> list[Message]:
+    """The responses of those that are up, and don't refuse."""
+
+    async def ask(host: str) -> Message | None:
+        with suppress(AgentError):
+            return await wire.call(host, tls, request, CALL_SECONDS)
+        return None
+
+    tls = context_of(directory)
+    return [response for response in await asyncio.gather(*map(ask, set(hosts))) if response is not None]

@@ -1,0 +1,162 @@
+"""The keys and certificates of a host.
+
+The key of its client certificate is a host's identity: the host makes it, and keeps it until it leaves. That
+certificate names no address and can't serve, so its owner can pass neither for a member nor for a member's agent.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Final
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
+
+from etcdpy.agent.directory import Directory, State, replace_file
+from etcdpy.pki import certificates
+from etcdpy.pki.certificates import KeyPair, Kind, Period, PkiError, describe
+from etcdpy.pki.files import read_certificate, read_pair, write_pair
+
+LIFETIME: Final = timedelta(days=365)
+RENEW_AFTER: Final = timedelta(days=30)
+"""So a host may be off for eleven months."""
+BACKDATING: Final = timedelta(days=1)
+"""A new certificate also works on a host whose clock has fallen behind."""
+AUTHORITY_PERIOD: Final = Period(datetime(2000, 1, 1, tzinfo=UTC), datetime(2200, 1, 1, tzinfo=UTC))
+"""A renewal would keep the authority's key, so an expiry would protect nothing, and stop a cluster that nobody
+watches. Fixed dates also survive a wrong clock at `--init`."""
+
+SERIALS: Final = 16
+"""A client certificate's serial number is its host's id and a counter below this number. So the CRL can list all
+certificates of a host, whichever member has issued them."""
+
+ROOT: Final = "root"
+"""The common name of a member's host. If the operator enables authentication, this user may change the members."""
+PLAIN_PREFIX: Final = "host-"
+PEER: Final = "peer"
+
+_PEM: Final = serialization.Encoding.PEM
+
+
+def now() -> datetime:
+    return datetime.now(UTC)
+
+
+def fingerprint(key: CertificatePublicKeyTypes) -> str:
+    encoded = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+    return hashlib.sha256(encoded).hexdigest()
+
+
+def host_id(key: CertificatePublicKeyTypes) -> str:
+    return fingerprint(key)[:32]
+
+
+def serial_numbers(host: str) -> range:
+    return range(first := int(host, 16) * SERIALS, first + SERIALS)
+
+
+def text_of(signed: x509.Certificate | x509.CertificateSigningRequest) -> str:
+    return signed.public_bytes(_PEM).decode()
+
+
+def text_of_key(key: ec.EllipticCurvePrivateKey) -> str:
+    return key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()).decode()
+
+
+def new_key() -> ec.EllipticCurvePrivateKey:
+    return ec.generate_private_key(ec.SECP256R1())
+
+
+def read_key(path: Path) -> ec.EllipticCurvePrivateKey | None:
+    try:
+        key = serialization.load_pem_private_key(path.read_bytes(), None)
+    except (FileNotFoundError, ValueError):
+        return None
+    return key if isinstance(key, ec.EllipticCurvePrivateKey) else None
+
+
+def signing_request(key: ec.EllipticCurvePrivateKey) -> str:
+    """It only proves that the sender has the key. The issuer chooses all else."""
+    return text_of(x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, hashes.SHA256()))
+
+
+def key_in_request(text: str) -> ec.EllipticCurvePublicKey:
+    """Raises ValueError."""
+    request = x509.load_pem_x509_csr(text.encode())
+    key = request.public_key()
+    if not (isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name == "secp256r1"):
+        raise ValueError("the key is not of the type P-256")
+    if not request.is_signature_valid:
+        raise ValueError("the request is not signed with its key")
+    return key
+
+
+def client_name(name: str, *, has_member: bool) -> str:
+    """With the prefix, a plain host can't choose the name of a user."""
+    return ROOT if has_member else PLAIN_PREFIX + name
+
+
+def certify(
+    authority: KeyPair, common_name: str, key: ec.EllipticCurvePublicKey, replaces: x509.Certificate | None = None
+) -> x509.Certificate:
+    serial_number = serial_numbers(host_id(key))[(replaces.serial_number + 1) % SERIALS if replaces else 0]
+    return certificates.certify_client(authority, common_name, key, _period(), serial_number)
+
+
+def _period() -> Period:
+    return Period(now() - BACKDATING, now() + LIFETIME)
+
+
+def is_valid(certificate: x509.Certificate) -> bool:
+    return certificate.not_valid_before_utc <= now() < certificate.not_valid_after_utc
+
+
+def is_due(certificate: x509.Certificate) -> bool:
+    """Also if it is from the future, because the clock was wrong."""
+    return not is_valid(certificate) or certificate.not_valid_after_utc - now() < LIFETIME - RENEW_AFTER
+
+
+def create_authority(directory: Directory) -> None:
+    authority = certificates.make_authority("etcdpy agent CA", AUTHORITY_PERIOD)
+    replace_file(directory.authority.key, text_of_key(authority.key).encode())
+    replace_file(directory.authority.certificate, text_of(authority.certificate).encode())
+
+
+def renew_own(directory: Directory, state: State, authority: KeyPair) -> bool:
+    """A host with the authority's key needs no other host, so a cluster recovers however long it was off. Returns
+    whether a certificate was missing, due, or for another address or role."""
+    is_renewed = renew_client(directory, client_name(state.name, has_member=True), authority)
+    for kind, files, name in ((Kind.SERVER, directory.server, state.name), (Kind.PEER, directory.peer, PEER)):
+        try:
+            present = read_pair(files).certificate
+        except PkiError:
+            present = None
+        if present is None or is_due(present) or describe(present).hosts != (state.address,):
+            write_pair(files, certificates.issue(authority, kind, name, [state.address], _period()), replace=True)
+            is_renewed = True
+    return is_renewed
+
+
+def renew_client(directory: Directory, common_name: str, authority: KeyPair) -> bool:
+    key = read_key(directory.client.key)
+    if key is None:
+        raise PkiError(f"{directory.client.key} is missing or damaged. Restore it, or remove this host and join again")
+    try:
+        present = read_certificate(directory.client.certificate)
+    except PkiError:
+        present = None
+    if present is not None and not is_due(present) and describe(present).common_name == common_name:
+        return False
+    renewed = certify(authority, common_name, key.public_key(), present)
+    replace_file(directory.client.certificate, text_of(renewed).encode())
+    return True
+
+
+def write_revocations(directory: Directory, authority: KeyPair, hosts: Iterable[str]) -> None:
+    revoked = certificates.revocation_list(authority, (number for host in hosts for number in serial_numbers(host)))
+    replace_file(directory.revocations, revoked.public_bytes(_PEM))

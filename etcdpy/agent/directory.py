@@ -1,0 +1,177 @@
+"""The agent's directory, and the state that it keeps across restarts.
+
+Each file is replaced atomically. A role in `agent.json` is saved after the files that it needs, and is given up before
+they are deleted. So a start after a crash finds either the old role or the new one, and complete.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass, field
+from enum import StrEnum
+from pathlib import Path
+
+from etcdpy.agent.errors import AgentError
+from etcdpy.pki.files import DIRECTORY_MODE, FILE_MODE, PairFiles
+from etcdpy.system import sync
+
+
+class Role(StrEnum):
+    NEW = "new"
+    """Its first `--init` or `--join` is not complete."""
+    PLAIN = "plain"
+    FOUNDER = "founder"
+    """The first member, until it has run. Only this role may create a cluster, so lost data never yields a second."""
+    LEARNER = "learner"
+    MEMBER = "member"
+    REMOVED = "removed"
+
+    @property
+    def has_member(self) -> bool:
+        return self in (Role.FOUNDER, Role.LEARNER, Role.MEMBER)
+
+    @property
+    def is_in_cluster(self) -> bool:
+        return self.has_member or self is Role.PLAIN
+
+
+@dataclass
+class State:
+    name: str
+    address: str
+    role: Role = Role.NEW
+    voters: list[str] = field(default_factory=list)
+    """The addresses of the members, as last seen."""
+    learners: list[str] = field(default_factory=list)
+    token: str = ""
+    """The digest of the last token that was used."""
+
+    @property
+    def others(self) -> list[str]:
+        """The other hosts with a member."""
+        return [address for address in (*self.voters, *self.learners) if address != self.address]
+
+
+class Directory:
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.state = path / "agent.json"
+        self.roster = path / "hosts.json"
+        self.control = path / "control.sock"
+        self.left = path / "left"
+        self.data = path / "data"
+        self.removed_data = path / "data.removed"
+        self.pki = path / "pki"
+        self.authority = PairFiles.of(self.pki / "ca.pem")
+        self.client = PairFiles.of(self.pki / "client.pem")
+        self.server = PairFiles.of(self.pki / "server.pem")
+        self.peer = PairFiles.of(self.pki / "peer.pem")
+        self.revocations = self.pki / "revoked.crl"
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """For the one process that may change it. If that writes nothing, a new directory is gone afterwards."""
+        is_new = not self.path.exists()
+        self.path.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
+        handle = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            try:
+                fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                is_new = False
+                raise AgentError(f"another agent is using {self.path}. Stop it, or choose another --dir") from None
+            yield
+        finally:
+            if is_new:
+                with suppress(OSError):
+                    self.path.rmdir()
+            os.close(handle)
+
+    def wait_until_unlocked(self) -> None:
+        with suppress(FileNotFoundError):
+            handle = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
+            try:
+                fcntl.flock(handle, fcntl.LOCK_SH)
+            finally:
+                os.close(handle)
+
+    def load(self) -> State | None:
+        try:
+            fields = json.loads(self.state.read_bytes())
+            known = {name: value for name, value in fields.items() if name in State.__annotations__}
+            return State(**known | {"role": Role(fields["role"])})
+        except FileNotFoundError:
+            return None
+        except (ValueError, TypeError, KeyError, AttributeError):
+            raise AgentError(f"{self.state} is damaged. Restore it, or delete {self.path} and join again") from None
+
+    def joined(self) -> State:
+        """Raises AgentError unless the host is in a cluster."""
+        state = self.load()
+        if state is None or not state.role.is_in_cluster:
+            raise AgentError(f"{self.path} belongs to no cluster. Start `etcdpyctl agent run`, or give its --dir")
+        return state
+
+    def refuse_foreign_files(self) -> None:
+        """Before the first `save`, because `leave` would delete them."""
+        for path in (self.pki, self.data, self.removed_data, self.roster):
+            if os.path.lexists(path):
+                raise AgentError(f"{path} exists, but no {self.state.name}. Choose another --dir, or empty this one")
+
+    def save(self, state: State) -> None:
+        if {path.name for path in self.path.iterdir()} <= {"lost+found", self.left.name}:
+            with suppress(PermissionError):  # a new volume is open to all; a directory with other files is not ours
+                self.path.chmod(DIRECTORY_MODE)
+        replace_file(self.state, json.dumps(asdict(state), indent=2).encode() + b"\n")
+
+    @property
+    def has_data(self) -> bool:
+        return any(self.data.glob("member/wal/*.wal"))
+
+    def drop_member(self) -> None:
+        """Deletes what only a host with a member may have. The data is moved, in case the removal was a mistake."""
+        for path in (self.authority.key, *self.server, *self.peer, self.revocations, self.roster):
+            _delete(path)
+        for unfinished in self.pki.glob(".*"):  # a crash may have left a key there
+            _delete(unfinished)
+        if self.data.exists():
+            _delete(self.removed_data)
+            self.data.rename(self.removed_data)
+
+    def drop_credentials(self) -> None:
+        self.drop_member()
+        _delete(self.pki)
+
+    def clear(self, state: State) -> None:
+        """Deletes all that the agent has written."""
+        self.save(State(state.name, state.address))
+        for path in (self.pki, self.data, self.removed_data, self.roster, self.state):
+            _delete(path)
+
+
+def replace_file(path: Path, content: bytes) -> None:
+    """Only the owner can read it. It survives a power cut when this returns."""
+    path.parent.mkdir(DIRECTORY_MODE, exist_ok=True)
+    staged = path.with_name(f".{path.name}.new")
+    with open(os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
+        file.write(content)
+        file.flush()
+        sync(file.fileno())
+    staged.replace(path)
+    folder = os.open(path.parent, os.O_RDONLY)
+    try:
+        sync(folder)
+    finally:
+        os.close(folder)
+
+
+def _delete(path: Path) -> None:
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)

@@ -1,0 +1,154 @@
+"""What only a host with a member does: it has the authority's key, supervises the member, and serves other agents."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from etcdpy.agent import credentials
+from etcdpy.agent.agent_port import AgentPort
+from etcdpy.agent.directory import Directory, Role, State
+from etcdpy.agent.errors import AgentError
+from etcdpy.agent.roster import Roster
+from etcdpy.agent.starting import why_unusable
+from etcdpy.agent.store import Member, Store
+from etcdpy.agent.supervisor import Supervisor, own_member
+from etcdpy.agent.tasks import Tasks
+from etcdpy.client import EtcdError
+from etcdpy.pki.files import read_pair
+
+log = logging.getLogger(__name__)
+
+RESTART_SECONDS: Final = 300.0
+"""A member may have much data to load."""
+POLL_SECONDS: Final = 0.2
+HAND_OVER_SECONDS: Final = 3.0
+
+
+def renew_at_start(directory: Directory, state: State) -> None:
+    """Before any client loads the certificate."""
+    if problem := why_unusable(directory):
+        log.warning("%s. A host with a member needs no token to renew it", problem)
+    credentials.renew_own(directory, state, read_pair(directory.authority))
+
+
+class MemberHost:
+    def __init__(self, directory: Directory, state: State, store: Store, tasks: Tasks) -> None:
+        self._directory = directory
+        self._state = state
+        self._store = store
+        self._tasks = tasks
+        self._authority = read_pair(directory.authority)
+        self._roster = Roster(directory, self._authority)
+        self._roster.record(
+            credentials.host_id(read_pair(directory.client).key.public_key()), state.name, state.address
+        )
+        self.port = AgentPort(directory, state, self._authority, self._roster, store)
+        cluster = credentials.fingerprint(self._authority.key.public_key())
+        self.supervisor = Supervisor(directory, state, store, cluster)
+        self._serving = tasks.start(self.port.serve())
+        self._supervising = tasks.start(self._supervise())
+
+    async def _supervise(self) -> None:
+        await self.supervisor.run()
+        await self._become_plain()
+
+    async def stop(self) -> None:
+        await self._tasks.stop(self._supervising)
+        await self._tasks.stop(self._serving)
+
+    async def _become_plain(self) -> None:
+        await self._tasks.stop(self._serving)
+        if self._state.role.has_member:
+            name = credentials.client_name(self._state.name, has_member=False)
+            credentials.renew_client(self._directory, name, self._authority)
+            self._state.role = Role.PLAIN
+            self._directory.save(self._state)
+            self._directory.drop_member()
+            log.warning("the cluster has removed this host's member, so this is a plain host now")
+
+    def renew(self) -> None:
+        """The member and the clients load the new files by themselves."""
+        if credentials.renew_own(self._directory, self._state, self._authority):
+            self.port.load_certificate()
+            log.info("the certificates were renewed")
+
+    async def remove_own_member(self) -> None:
+        """Raises AgentError and EtcdError, and then the member stays."""
+        members = await self._store.members()
+        own = own_member(members, self._state)
+        voters = [member for member in members if member != own and not member.is_learner]
+        if not voters:
+            raise AgentError(
+                "this host has the last member. Let another one join first, or end the cluster and delete its data"
+                " with --force"
+            )
+        if own is not None:
+            await self.port.exchange()  # it may be the only one that knows a host
+            await self._hand_over(own, voters)
+            self._store.use([member.address for member in voters if member.address] or self._state.voters)
+            try:
+                await self._store.remove(own)
+            except EtcdError as error:
+                self._store.use(self._state.voters)
+                raise AgentError(
+                    f"the cluster keeps this member: {error}. Start the members that are down, or remove them first"
+                ) from None
+        await self._tasks.stop(self._supervising)
+        await self._become_plain()
+
+    async def _hand_over(self, own: Member, voters: Sequence[Member]) -> None:
+        """A leader that is just removed leaves the cluster without one for an election timeout."""
+        async with Store(self._directory, [self._state.address], HAND_OVER_SECONDS) as local:
+            for voter in voters:
+                with suppress(EtcdError):
+                    if (await local.v3.call("Maintenance.Status")).get("leader") == own.id:
+                        await local.v3.call("Maintenance.MoveLeader", targetID=voter.id)
+
+    async def remove_host(self, name: str, *, force: bool) -> str:
+        """Returns a line for the user. `name` may also be the id of a member without a name."""
+        if name.lower() == self._state.name.lower():
+            raise AgentError(f"{name} is this host. Run `etcdpyctl agent leave`")
+        await self.port.exchange()
+        hosts = self._roster.named(name)
+        try:
+            members = await self._store.members()
+        except EtcdError as error:
+            if not (force and hosts and self._state.role is Role.MEMBER):
+                raise AgentError(
+                    f"the cluster has no quorum: {error}. Start the members that are down. If most are gone for good,"
+                    " name one of them with --force: this host's member then goes on alone"
+                ) from None
+            members = await self._go_on_alone()
+        theirs = [
+            member
+            for member in members
+            if name.lower() in (member.name.lower() or None, f"{member.id:x}")
+            or (not member.name and any(member.is_at(host.address) for host in hosts))
+        ]
+        if not hosts and not theirs:
+            raise AgentError(f"the cluster has no host named {name!r}. See `etcdpyctl agent status`")
+        # The cluster may refuse to lose a voter. A learner's agent would add it again, unless it is locked out first.
+        for voter in (member for member in theirs if not member.is_learner):
+            await self._store.remove(voter)
+        for host in hosts:
+            self._roster.remove(host.id)
+        await self.port.exchange()
+        for learner in (member for member in theirs if member.is_learner):
+            await self._store.remove(learner)
+        log.info("%s was removed", name)
+        return f"{name} was removed, and its certificate is revoked."
+
+    async def _go_on_alone(self) -> list[Member]:
+        log.warning("the member starts again as the only one of the cluster")
+        await self._tasks.stop(self._supervising)
+        self.supervisor.go_on_alone()
+        self._supervising = self._tasks.start(self._supervise())
+        async with asyncio.timeout(RESTART_SECONDS):
+            while True:
+                with suppress(EtcdError):
+                    return await self._store.members()
+                await asyncio.sleep(POLL_SECONDS)

@@ -1,0 +1,92 @@
+"""The member as a child process: an ordinary `etcdpy`, which writes its log to the agent's."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import subprocess
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Final
+
+from etcdpy import compiled
+from etcdpy.agent.addresses import client_url, peer_url
+from etcdpy.agent.credentials import PEER
+from etcdpy.agent.directory import Directory, Role, State
+
+STOP_SECONDS: Final = 15.0
+"""A member's own deadline is shorter."""
+MAX_LEARNERS: Final = 1000
+"""With the default of one, an abandoned join would block all later ones."""
+DEFAULTS: Final = {"ETCD_AUTO_COMPACTION_RETENTION": "1h"}
+"""The operator may change these and other settings with variables."""
+NOT_INHERITED: Final = (
+    *("ETCDPY_TOKEN", "ETCDPY_HEALTH_SOCKET", "NOTIFY_SOCKET"),
+    *("ETCD_AUTO_TLS", "ETCD_CONFIG_FILE", "ETCD_FORCE_NEW_CLUSTER", "ETCD_WAL_DIR"),
+)
+
+
+def flags_of(directory: Directory, state: State, peers: Mapping[str, str], cluster: str) -> dict[str, object]:
+    """`peers` has the peer URL of each other member. `cluster` tells this cluster from one that was here before."""
+    members = {**peers, state.name: peer_url(state.address)}
+    return {
+        "name": state.name,
+        "data-dir": directory.data,
+        "listen-client-urls": client_url(state.address),
+        "advertise-client-urls": client_url(state.address),
+        "listen-peer-urls": peer_url(state.address),
+        "initial-advertise-peer-urls": peer_url(state.address),
+        "initial-cluster": ",".join(f"{name}={url}" for name, url in members.items()),
+        "initial-cluster-state": "new" if state.role is Role.FOUNDER else "existing",
+        "initial-cluster-token": cluster,
+        "cert-file": directory.server.certificate,
+        "key-file": directory.server.key,
+        "trusted-ca-file": directory.authority.certificate,
+        "client-cert-auth": "true",
+        "client-crl-file": directory.revocations,
+        "peer-cert-file": directory.peer.certificate,
+        "peer-key-file": directory.peer.key,
+        "peer-trusted-ca-file": directory.authority.certificate,
+        "peer-client-cert-auth": "true",
+        "peer-cert-allowed-cn": PEER,
+        "enable-v2": "true",
+        "max-learners": MAX_LEARNERS,
+    }
+
+
+def environment_of(flags: Mapping[str, object], inherited: Mapping[str, str]) -> dict[str, str]:
+    """A member refuses a variable beside its flag, and the image sets some."""
+    dropped = {*NOT_INHERITED, *(f"ETCD_{flag.upper().replace('-', '_')}" for flag in flags)}
+    return {name: value for name, value in {**DEFAULTS, **inherited}.items() if name not in dropped}
+
+
+async def run_member(flags: Mapping[str, object]) -> int:
+    """Returns the exit code. If this is cancelled, the member stops cleanly first."""
+    launcher = (sys.executable, "-I", "-S", str(Path(__file__).with_name("launcher.py")), str(os.getpid()))
+    member = (sys.executable, "-P", "-m", "etcdpy", *(f"--{name}={value}" for name, value in flags.items()))
+    process = await asyncio.create_subprocess_exec(
+        *launcher,
+        *member,
+        stdin=subprocess.DEVNULL,
+        env=environment_of(flags, os.environ),
+        start_new_session=True,  # Ctrl-C reaches only the agent, which still needs the member for its own stop
+    )
+    try:
+        return await process.wait()
+    finally:
+        with suppress(ProcessLookupError):
+            process.terminate()
+            try:
+                await asyncio.wait_for(process.wait(), STOP_SECONDS)
+            except TimeoutError:
+                process.kill()
+                await process.wait()
+
+
+def would_be_compiled() -> bool:
+    """Whether a member that starts now uses compiled modules, from a wheel or in a checkout."""
+    spec = find_spec("raft.rawnode")
+    return str(spec and spec.origin).endswith(compiled.SUFFIX) or compiled.is_fresh()

@@ -1,0 +1,114 @@
+"""The hosts that have joined, and those that were removed.
+
+Every host can write the store, so a removed host could delete the news of its removal there. Instead, each host with a
+member keeps the roster in a file, and they exchange it. The merge is a CRDT: for each host, a removal wins, and
+otherwise the higher version. So exchanges may be lost, repeated or reordered.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from etcdpy.agent import credentials
+from etcdpy.agent.directory import Directory, replace_file
+from etcdpy.agent.errors import AgentError
+from etcdpy.pki.certificates import MAX_COMMON_NAME, KeyPair
+
+LONGEST_NAME: Final = MAX_COMMON_NAME - len(credentials.PLAIN_PREFIX)
+REMEMBERED_SECONDS: Final = 2 * credentials.LIFETIME.total_seconds()
+"""A removed host's last certificate has long expired by then."""
+
+_NAME: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]{{0,{LONGEST_NAME - 1}}}")
+
+
+class Host(NamedTuple):
+    """Of two entries with the same id, the greater one wins."""
+
+    id: str
+    removed_at: int
+    """In seconds since the Unix epoch, or 0."""
+    version: int
+    name: str
+    address: str
+
+
+def parse_name(text: str) -> str:
+    """Raises ValueError."""
+    if not _NAME.fullmatch(text):
+        raise ValueError(
+            f"{text[:100]!r}: expected at most {LONGEST_NAME} letters, digits, dots, dashes or underscores"
+        )
+    return text
+
+
+def hosts_in(rows: Iterable[Any]) -> list[Host]:
+    """Reads the form of JSON. Raises TypeError and ValueError."""
+    return [Host(id, int(at), int(version), name, address) for id, at, version, name, address in rows]
+
+
+def read_hosts(path: Path) -> list[Host]:
+    """Without a valid file, the next exchange brings them back."""
+    try:
+        return hosts_in(json.loads(path.read_bytes()))
+    except (FileNotFoundError, ValueError, TypeError):
+        return []
+
+
+class Roster:
+    def __init__(self, directory: Directory, authority: KeyPair) -> None:
+        self._directory = directory
+        self._authority = authority
+        self._hosts = {host.id: host for host in read_hosts(directory.roster)}
+        credentials.write_revocations(directory, authority, _removed(self._hosts.values()))
+
+    @property
+    def hosts(self) -> list[Host]:
+        return list(self._hosts.values())
+
+    @property
+    def present(self) -> list[Host]:
+        return [host for host in self._hosts.values() if not host.removed_at]
+
+    def is_removed(self, id: str) -> bool:
+        return id in self._hosts and bool(self._hosts[id].removed_at)
+
+    def named(self, name: str) -> list[Host]:
+        return [host for host in self.present if host.name.lower() == name.lower()]
+
+    def refuse_taken(self, id: str, name: str) -> None:
+        for other in self.named(name):
+            if other.id != id:
+                raise AgentError(
+                    f"the host at {other.address} has the name {other.name}. Choose another --name, or, if that host"
+                    f" is gone for good, run `etcdpyctl agent remove {other.name}` on a host with a member"
+                )
+
+    def record(self, id: str, name: str, address: str) -> None:
+        known = self._hosts.get(id)
+        if known is None or (known.name, known.address) != (name, address):
+            self.merge([Host(id, 0, known.version + 1 if known else 1, name, address)])
+
+    def remove(self, id: str) -> None:
+        known = self._hosts.get(id, Host(id, 0, 0, "", ""))
+        self.merge([known._replace(removed_at=known.removed_at or int(credentials.now().timestamp()))])
+
+    def merge(self, hosts: Iterable[Host]) -> None:
+        merged = dict(self._hosts)
+        for host in hosts:
+            merged[host.id] = max(host, merged.get(host.id, host))
+        oldest = credentials.now().timestamp() - REMEMBERED_SECONDS
+        merged = {id: host for id, host in merged.items() if not 0 < host.removed_at < oldest}
+        if merged == self._hosts:
+            return
+        replace_file(self._directory.roster, json.dumps(sorted(merged.values())).encode() + b"\n")
+        if (removed := _removed(merged.values())) != _removed(self._hosts.values()):
+            credentials.write_revocations(self._directory, self._authority, removed)
+        self._hosts = merged
+
+
+def _removed(hosts: Iterable[Host]) -> list[str]:
+    return sorted(host.id for host in hosts if host.removed_at)

@@ -1,0 +1,204 @@
+"""From a command line and a directory to a host that is in a cluster.
+
+The same command line must work for the first start, after a crash at any point, and years later, when its token has
+expired. So the directory decides, and `--init` and the token matter only if it lacks something. All that can be wrong
+is found out before the first write.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import socket
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from etcdpy.agent import addresses, calls, credentials, wire
+from etcdpy.agent.addresses import Port
+from etcdpy.agent.directory import Directory, Role, State, replace_file
+from etcdpy.agent.errors import AgentError, Removed, Unreachable
+from etcdpy.agent.roster import parse_name
+from etcdpy.agent.tokens import GET_ANOTHER, Token
+from etcdpy.pki.certificates import PkiError
+from etcdpy.pki.files import read_certificate, read_pair
+
+log = logging.getLogger(__name__)
+
+JOIN_SECONDS: Final = 60.0
+JOIN_AGAIN: Final = f"{GET_ANOTHER}, and start this one with --join and the new token"
+
+
+class Options(NamedTuple):
+    """The flags of `run`."""
+
+    init: bool = False
+    join: str | None = None
+    token: Token | None = None
+    name: str | None = None
+    address: str | None = None
+
+
+async def start(directory: Directory, options: Options, ports_at: Callable[[str], Sequence[Port]]) -> State:
+    """`ports_at` gives the ports that the caller needs on a host with this address. Raises AgentError."""
+    saved = directory.load()
+    if saved is None:
+        directory.refuse_foreign_files()
+        _refuse_restarted_container(directory)
+    state = saved if saved is not None and saved.role is not Role.NEW else None
+    token = _token_to_use(directory, state, options)
+    name, address = _name(directory, state, options), await _address(state, options)
+    has_member = token.is_for_member if token else state is None or state.role.has_member
+    for port in (*ports_at(address), *(addresses.member_ports(address) if has_member else ())):
+        addresses.require_free(port)
+    if token is not None:
+        return await _join(directory, replace(state or State("", ""), name=name, address=address), options, token)
+    if state is None:
+        return _found(directory, State(name, address))
+    if address != state.address:
+        log.warning("this host's address has changed from %s to %s", state.address, address)
+        voters = [address if one == state.address and has_member else one for one in state.voters]
+        directory.save(state := replace(state, address=address, voters=voters))
+    if not has_member:
+        directory.drop_member()  # a crash may have interrupted this
+    return state
+
+
+def _token_to_use(directory: Directory, state: State | None, options: Options) -> Token | None:
+    """None if the host needs no join. Raises AgentError if it needs one, but can't."""
+    token = options.token if options.join else None
+    if state is None:
+        if token is None and not options.init:
+            raise AgentError(
+                f"{directory.path} belongs to no cluster yet. Give --init on the first host, and on the others"
+                " --join HOST with --token or ETCDPY_TOKEN"
+            )
+        return token
+    is_new = token is not None and token.digest != state.token
+    if state.role is Role.REMOVED:
+        if not is_new:
+            raise AgentError(f"this host was removed from its cluster. {JOIN_AGAIN}, or run `etcdpyctl agent leave`")
+        return token
+    authority = read_certificate(directory.authority.certificate)
+    if token is not None and token.authority != credentials.fingerprint(authority.public_key()):
+        raise AgentError(f"the token is for another cluster than {directory.path}. Run `etcdpyctl agent leave` first")
+    if state.role.has_member:
+        return None
+    if problem := why_unusable(directory):
+        if token is None:
+            raise AgentError(f"{problem}. {JOIN_AGAIN}")
+        return token
+    return token if is_new and token is not None and token.is_for_member else None
+
+
+def why_unusable(directory: Directory) -> str:
+    """Empty if the client certificate works."""
+    try:
+        certificate = read_pair(directory.client).certificate
+    except PkiError as error:
+        return str(error)
+    if credentials.is_valid(certificate):
+        return ""
+    begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    when = f"expired at {end:%F %R}" if credentials.now() >= end else f"is valid only from {begin:%F %R}"
+    return f"this host's certificate {when} UTC, and its clock says {credentials.now():%F %R}"
+
+
+def _name(directory: Directory, state: State | None, options: Options) -> str:
+    if state is not None and state.role.is_in_cluster:
+        if options.name not in (None, state.name):
+            raise AgentError(f"--name {options.name}: {directory.path} belongs to {state.name}. Leave out --name")
+        return state.name
+    try:
+        return options.name or parse_name(socket.gethostname())
+    except ValueError as error:
+        raise AgentError(f"the host name {error}. Give another one with --name") from None
+
+
+async def _address(state: State | None, options: Options) -> str:
+    if options.address is not None:
+        if not addresses.is_own(options.address):
+            raise AgentError(f"--address {options.address}: this host doesn't have it. Choose one from `ip address`")
+        return options.address
+    if state is None:
+        return await addresses.first_address(options.join)
+    if addresses.is_own(state.address):
+        return state.address
+    address = await addresses.next_address(state.others)
+    if address is None:
+        raise AgentError(f"this host has lost the address {state.address}. Bring the network up, or give --address")
+    return address
+
+
+def _found(directory: Directory, state: State) -> State:
+    directory.save(state)
+    directory.drop_credentials()
+    credentials.create_authority(directory)
+    replace_file(directory.client.key, credentials.text_of_key(credentials.new_key()).encode())
+    credentials.renew_own(directory, state, read_pair(directory.authority))
+    directory.save(state := replace(state, role=Role.FOUNDER, voters=[state.address]))
+    return state
+
+
+async def _join(directory: Directory, state: State, options: Options, token: Token) -> State:
+    """The key is saved between `check` and `join`. So a refusal leaves nothing, and the cluster recognises a host that
+    was killed before it had saved the response."""
+    assert options.join is not None
+    problem = why_unusable(directory) if state.role is Role.PLAIN else ""
+    key = (state.role is not Role.REMOVED and credentials.read_key(directory.client.key)) or credentials.new_key()
+    request = {"token": token.text, "name": state.name, "address": state.address}
+    request["key"] = credentials.signing_request(key)
+    try:
+        tls = await calls.verify_cluster(options.join, token)
+        await wire.call(options.join, tls, {"call": "check", **request}, JOIN_SECONDS)
+    except Removed:
+        if token.digest == state.token:
+            raise AgentError(f"this host was removed from its cluster. {JOIN_AGAIN}") from None
+        return await _join(directory, replace(state, role=Role.REMOVED), options, token)
+    except AgentError as error:
+        raise AgentError(f"{problem}, and {error}" if problem else str(error)) from None
+    if problem:
+        log.warning("%s, so it joins again", problem)
+    if not state.role.is_in_cluster:
+        directory.save(replace(state, role=Role.NEW))
+    directory.drop_member()
+    replace_file(directory.client.key, credentials.text_of_key(key).encode())
+    try:
+        granted = await wire.call(options.join, tls, {"call": "join", **request}, JOIN_SECONDS)
+    except Unreachable as error:
+        raise AgentError(f"{error}. Start this agent again, and the join goes on") from None
+    return _accept(directory, state, token, granted)
+
+
+def _accept(directory: Directory, state: State, token: Token, granted: wire.Message) -> State:
+    replace_file(directory.authority.certificate, granted["authority"].encode())
+    replace_file(directory.client.certificate, granted["certificate"].encode())
+    if token.is_for_member:
+        replace_file(directory.authority.key, granted["authority_key"].encode())
+        replace_file(directory.roster, json.dumps(granted["hosts"]).encode())
+    role = Role.LEARNER if token.is_for_member else Role.PLAIN
+    state = State(state.name, state.address, role, granted["voters"], granted["learners"], token.digest)
+    directory.save(state)
+    directory.left.unlink(missing_ok=True)
+    return state
+
+
+def mark_container(directory: Directory) -> None:
+    """After `leave`, Docker's restart policy starts the same container again, whose command line would join again."""
+    if container := _container():
+        replace_file(directory.left, container)
+
+
+def _refuse_restarted_container(directory: Directory) -> None:
+    with suppress(FileNotFoundError):
+        if directory.left.read_bytes() == _container():
+            raise AgentError("this host has left its cluster. Remove this container; a new one can join again")
+
+
+def _container() -> bytes:
+    """Docker creates this file once for each container. Empty unless the agent is the container's first process."""
+    with suppress(FileNotFoundError):
+        return b"%d\n" % os.stat("/.dockerenv").st_mtime_ns if os.getpid() == 1 else b""
+    return b""

@@ -1,0 +1,136 @@
+"""The agent's use of the cluster: its members, and three hidden keys of v2.
+
+Every host can write these keys, so none of them grants anything. See DESIGN.md."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager, suppress
+from typing import Any, Final, NamedTuple, Self
+
+from etcdpy.agent.addresses import address_in, client_url, peer_url
+from etcdpy.agent.directory import Directory
+from etcdpy.client import AsyncClient, EtcdError, KeyExists, KeyNotFound, v3
+
+TOKENS: Final = "/_agent/tokens"
+JOINING: Final = "/_agent/joining"
+REPORTS: Final = "/_agent/reports"
+
+TIMEOUT_SECONDS: Final = 5.0
+LOCK_TTL: Final = 10
+LOCK_SECONDS: Final = 25.0
+REPORT_TTL: Final = 15
+
+
+class Member(NamedTuple):
+    id: int
+    name: str
+    """Empty until it has started."""
+    peer_urls: tuple[str, ...]
+    address: str
+    """From its client URL, which only the member itself can set. Empty until it has started."""
+    is_learner: bool
+
+    def is_at(self, address: str) -> bool:
+        return peer_url(address) in self.peer_urls
+
+
+class Store:
+    """Clients of both APIs, for the members at these addresses."""
+
+    def __init__(self, directory: Directory, addresses: Sequence[str], timeout: float = TIMEOUT_SECONDS) -> None:
+        urls = [*map(client_url, addresses)]
+        files = {
+            "ca": directory.authority.certificate,
+            "cert": directory.client.certificate,
+            "key": directory.client.key,
+        }
+        settings: dict[str, Any] = {**files, "timeout": timeout, "discover": False}
+        self.v2 = AsyncClient(urls, **settings)
+        self.v3 = v3.AsyncClient(urls, **settings)
+        self.v3.session.waits = False
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.v2.close()
+        await self.v3.close()
+
+    def use(self, addresses: Sequence[str]) -> None:
+        for client in (self.v2, self.v3):
+            client.session.endpoints.replace([*map(client_url, addresses)])
+
+    # Members
+
+    async def members(self, *, quorum: bool = True) -> list[Member]:
+        """Raises EtcdError, like all methods."""
+        listed = await self.v3.call("Cluster.MemberList", linearizable=quorum)
+        return [
+            Member(
+                one["ID"],
+                one.get("name", ""),
+                tuple(one.get("peerURLs", ())),
+                address_in(next(iter(one.get("clientURLs", ())), "")),
+                one.get("isLearner", False),
+            )
+            for one in listed.get("members", ())
+        ]
+
+    async def add_learner(self, address: str) -> None:
+        await self.v3.call("Cluster.MemberAdd", peerURLs=[peer_url(address)], isLearner=True)
+
+    async def promote(self, member: Member) -> None:
+        await self.v3.call("Cluster.MemberPromote", ID=member.id)
+
+    async def move(self, member: Member, address: str) -> None:
+        await self.v3.call("Cluster.MemberUpdate", ID=member.id, peerURLs=[peer_url(address)])
+
+    async def remove(self, member: Member) -> None:
+        """The cluster refuses if it would lose its quorum."""
+        try:
+            await self.v3.call("Cluster.MemberRemove", ID=member.id)
+        except EtcdError:  # a member may stop before it has confirmed its own removal
+            if member.id in [one.id for one in await self.members()]:
+                raise
+
+    # Tokens
+
+    async def generation(self) -> int | None:
+        """The index of the last write of a key. Whatever a host does with that key, the index only rises. So a plain
+        host can end tokens, but can't bring them back."""
+        try:
+            return (await self.v2.get(TOKENS, quorum=True)).modified_index
+        except KeyNotFound:
+            return None
+
+    async def generation_for_new_token(self, *, rotate: bool) -> int:
+        if rotate:
+            with suppress(KeyNotFound):
+                await self.v2.delete(TOKENS, recursive=True)
+        while (generation := await self.generation()) is None:
+            with suppress(KeyExists):
+                await self.v2.create(TOKENS, "Any change of this key ends all join tokens.")
+        return generation
+
+    def joining(self) -> AbstractAsyncContextManager[object]:
+        """One host joins at a time, so that two can't get the same name from different members."""
+        return self.v2.lock(JOINING, ttl=LOCK_TTL, wait=LOCK_SECONDS)
+
+    # What each running agent says about itself, for `status`
+
+    async def report(self, name: str, report: dict[str, Any]) -> None:
+        await self.v2.set(f"{REPORTS}/{name}", json.dumps(report), ttl=REPORT_TTL)
+
+    async def withdraw_report(self, name: str) -> None:
+        await self.v2.delete(f"{REPORTS}/{name}")
+
+    async def reports(self) -> dict[str, dict[str, Any]]:
+        found = {}
+        with suppress(KeyNotFound):
+            for node in await self.v2.ls(REPORTS):
+                with suppress(ValueError, RecursionError):
+                    if isinstance(report := json.loads(node.value or ""), dict):
+                        found[node.key.rpartition("/")[2]] = report
+        return found

@@ -1,0 +1,130 @@
+"""Keeps this host's member running, and brings the cluster's list of members in line with it.
+
+Each step compares the list with the directory, and needs no memory of earlier steps. So it may be interrupted anywhere:
+
+- Without data, the member is added as a learner. An entry that it had before is removed first, because a member that
+  has forgotten its votes must not keep its id.
+- A learner that has started is promoted. The leader refuses that until it has caught up.
+- A member whose peer URL is not this host's address updates it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import shutil
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from etcdpy.agent.directory import Directory, Role, State
+from etcdpy.agent.member_process import flags_of, run_member, would_be_compiled
+from etcdpy.agent.problems import Problem
+from etcdpy.agent.store import Member, Store
+from etcdpy.client import EtcdError
+
+log = logging.getLogger(__name__)
+
+FIRST_BACKOFF_SECONDS: Final = 0.5
+LONGEST_BACKOFF_SECONDS: Final = 15.0
+STABLE_SECONDS: Final = 30.0
+"""After a run of this length, the backoff begins anew."""
+ASK_SECONDS: Final = 2.0
+
+
+def own_member(members: Sequence[Member], state: State) -> Member | None:
+    """By the name, because a restore or a rebuild gives it a new id. Only a member that has started has a name."""
+    named = (member for member in members if member.name == state.name)
+    unnamed = (member for member in members if not member.name and member.is_at(state.address))
+    return next(named, None) or next(unnamed, None)
+
+
+class Supervisor:
+    def __init__(self, directory: Directory, state: State, store: Store, cluster: str) -> None:
+        self._directory = directory
+        self._state = state
+        self._store = store
+        self._cluster = cluster
+        self._adding = Problem("can't add this host's member yet")
+        self._goes_on_alone = False
+        self.is_compiled = False
+
+    def go_on_alone(self) -> None:
+        """The next start makes it the only member of the cluster."""
+        self._goes_on_alone = True
+
+    async def run(self) -> None:
+        """Returns when the cluster has removed the member."""
+        clock, backoff = asyncio.get_running_loop().time, FIRST_BACKOFF_SECONDS
+        while True:
+            flags = flags_of(self._directory, self._state, await self._peers(), self._cluster)
+            if self._goes_on_alone:
+                flags["force-new-cluster"], self._goes_on_alone = "true", False
+            self.is_compiled, started = would_be_compiled(), clock()
+            code = await run_member(flags)
+            if await self._is_unlisted():
+                if self._state.role is Role.MEMBER:
+                    return
+                shutil.rmtree(self._directory.data, ignore_errors=True)  # a learner's copy; the join begins again
+            if clock() - started > STABLE_SECONDS:
+                backoff = FIRST_BACKOFF_SECONDS
+            log.warning("the member has ended with code %d; it starts again in %g s", code, backoff)
+            await asyncio.sleep(backoff)
+            backoff = min(2 * backoff, LONGEST_BACKOFF_SECONDS)
+
+    async def _is_unlisted(self) -> bool:
+        """False without a quorum, which may need this very member."""
+        with suppress(EtcdError, TimeoutError):
+            async with asyncio.timeout(ASK_SECONDS):
+                return own_member(await self._store.members(), self._state) is None
+        return False
+
+    async def _peers(self) -> dict[str, str]:
+        """Only a member without data needs them."""
+        while not self._directory.has_data and self._state.role is not Role.FOUNDER:
+            try:
+                # A new connection, because an old one would survive the removal of this host.
+                async with Store(self._directory, self._state.voters) as store:
+                    peers = await self._add_learner(store)
+            except EtcdError as error:
+                self._adding.report(error)
+                await asyncio.sleep(FIRST_BACKOFF_SECONDS)
+            else:
+                self._adding.clear()
+                return peers
+        return {}
+
+    async def _add_learner(self, store: Store) -> dict[str, str]:
+        state, peers = self._state, {}
+        members = await store.members()
+        if state.role is Role.MEMBER:
+            log.warning("%s has no data, so the member joins again as a learner", self._directory.data)
+            self._become(Role.LEARNER)
+        for member in members:
+            if member.name == state.name or member.is_at(state.address):
+                await store.remove(member)
+            elif member.name:
+                peers[member.name] = member.peer_urls[0]
+        await store.add_learner(state.address)
+        return peers
+
+    async def reconcile(self, members: Sequence[Member]) -> bool:
+        """Takes the next step. Returns whether the member votes, at this host's address. Raises EtcdError."""
+        own = own_member(members, self._state)
+        if own is None or not own.name or not self._directory.has_data:
+            return False
+        if not own.is_at(self._state.address):
+            await self._store.move(own, self._state.address)
+            log.info("the member has told the others its address %s", self._state.address)
+        if own.is_learner:
+            with suppress(EtcdError):  # it has not caught up yet
+                await self._store.promote(own)
+            return False
+        if self._state.role is not Role.MEMBER:
+            self._become(Role.MEMBER)
+            log.info("the member has caught up, and votes")
+        return True
+
+    def _become(self, role: Role) -> None:
+        self._state.role = role
+        self._directory.save(self._state)

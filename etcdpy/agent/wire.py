@@ -1,0 +1,210 @@
+"""Calls between agents, and from a command to its agent. A connection has one request and one response. Each is a JSON
+object with its length in front.
+
+Any container can reach the agent's port. So the size and the time of a request, and the number of connections, are
+limited before the caller is known.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import os
+import socket
+import ssl
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+
+from cryptography import x509
+
+from etcdpy.agent.addresses import AGENT_PORT
+from etcdpy.agent.errors import AgentError, Removed, Unreachable
+from etcdpy.client import EtcdError
+from etcdpy.golang.openssl import describe
+from etcdpy.names import aio
+from etcdpy.pki.files import FILE_MODE
+from etcdpy.registry.instance import with_port
+
+log = logging.getLogger(__name__)
+
+Message: TypeAlias = dict[str, Any]
+Handler: TypeAlias = Callable[[Message, x509.Certificate | None], Awaitable[Message]]
+"""Gets the request, and the caller's verified certificate if it has shown one."""
+
+STRANGER_BYTES: Final = 16 << 10
+TRUSTED_BYTES: Final = 8 << 20
+"""Enough for the roster of 50,000 hosts."""
+TRANSFER_SECONDS: Final = 10.0
+CONNECTIONS: Final = 128
+CONNECTIONS_OF_ADDRESS: Final = 16
+RETRY_SECONDS: Final = 0.5
+
+MALFORMED: Final = (ValueError, TypeError, LookupError, AttributeError, RecursionError)
+
+
+async def call(host: str, tls: ssl.SSLContext, request: Message, seconds: float) -> Message:
+    """Raises Unreachable, and the AgentError of the other side. What an unverified server says is never shown."""
+    is_verified = tls.verify_mode == ssl.CERT_REQUIRED
+    try:
+        lookup = await aio.resolve(host, seconds)
+        connection = await aio.connect(lookup, AGENT_PORT, min(seconds, TRANSFER_SECONDS))
+        async with asyncio.timeout(seconds):
+            streams = await asyncio.open_connection(sock=connection, ssl=tls, server_hostname="")
+            response = await _ask(*streams, request, TRUSTED_BYTES if is_verified else STRANGER_BYTES)
+    except (OSError, EOFError, *MALFORMED) as error:
+        raise Unreachable(f"no agent responds at {with_port(host, AGENT_PORT)}: {_reason(error)}") from None
+    return _unless_refusal(response) if is_verified else response
+
+
+def _reason(error: Exception) -> str:
+    if isinstance(error, EOFError):
+        return "the connection was closed"
+    return describe(error) or "timeout"
+
+
+async def call_local(path: Path, request: Message) -> Message:
+    """Raises Unreachable if no agent is running."""
+    try:
+        with _short(path) as short:
+            streams = await asyncio.open_unix_connection(short)
+    except (FileNotFoundError, ConnectionRefusedError):
+        raise Unreachable(f"no agent is running in {path.parent}. Start it, or give its --dir") from None
+    try:
+        return _unless_refusal(await _ask(*streams, request, TRUSTED_BYTES))
+    except (OSError, EOFError):
+        raise AgentError("the agent has ended meanwhile. See its log, and repeat the command") from None
+
+
+async def _ask(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: Message, limit: int) -> Message:
+    try:
+        writer.write(_encoded(request))
+        return await _read(reader, limit)
+    finally:
+        writer.transport.abort()
+
+
+def _unless_refusal(response: Message) -> Message:
+    if "error" in response:
+        raise (Removed if response.get("removed") else AgentError)(response["error"])
+    return response
+
+
+def _encoded(message: Message) -> bytes:
+    text = json.dumps(message).encode()
+    return len(text).to_bytes(4) + text
+
+
+async def _read(reader: asyncio.StreamReader, limit: int) -> Message:
+    length = int.from_bytes(await reader.readexactly(4))
+    message = json.loads(await reader.readexactly(length)) if length <= limit else None
+    if not isinstance(message, dict):
+        raise ValueError("it speaks another protocol")
+    return message
+
+
+@contextmanager
+def _short(path: Path) -> Iterator[str]:
+    """The path of a Unix socket may have only 107 bytes."""
+    folder = os.open(path.parent, os.O_RDONLY)
+    try:
+        yield f"/proc/self/fd/{folder}/{path.name}"
+    finally:
+        os.close(folder)
+
+
+@contextmanager
+def local_socket(path: Path) -> Iterator[socket.socket]:
+    """Only its owner can connect."""
+    path.unlink(missing_ok=True)
+    with socket.socket(socket.AF_UNIX) as listening:
+        with _short(path) as short:
+            listening.bind(short)
+        try:
+            path.chmod(FILE_MODE)
+            listening.listen()
+            yield listening
+        finally:
+            path.unlink(missing_ok=True)
+
+
+class Server:
+    def __init__(self, handler: Handler, tls: ssl.SSLContext | None = None) -> None:
+        self._handler = handler
+        self._tls = tls
+        self._calls: set[asyncio.Task[None]] = set()
+        self._callers: Counter[str] = Counter()
+
+    async def serve(self, listening: socket.socket) -> None:
+        """Never ends."""
+        listening.setblocking(False)
+        try:
+            while True:
+                await self._accept(listening)
+        finally:
+            for task in self._calls:
+                task.cancel()
+            await self.drain()
+
+    async def drain(self) -> None:
+        """Waits for the calls that have begun."""
+        await asyncio.gather(*self._calls, return_exceptions=True)
+
+    async def _accept(self, listening: socket.socket) -> None:
+        try:
+            connection, remote = await asyncio.get_running_loop().sock_accept(listening)
+        except OSError:  # there is no descriptor left
+            await asyncio.sleep(RETRY_SECONDS)
+            return
+        caller = remote[0] if remote else ""
+        if len(self._calls) >= CONNECTIONS or self._callers[caller] >= CONNECTIONS_OF_ADDRESS:
+            connection.close()
+        else:
+            self._callers[caller] += 1
+            self._calls.add(task := asyncio.create_task(self._serve(connection)))
+            task.add_done_callback(partial(self._forget, caller))
+        await asyncio.sleep(0)  # DNS queries have a turn, however many connections wait
+
+    def _forget(self, caller: str, task: asyncio.Task[None]) -> None:
+        self._calls.discard(task)
+        self._callers -= Counter([caller])
+
+    async def _serve(self, connection: socket.socket) -> None:
+        reader, transport = asyncio.StreamReader(), None
+        protocol = partial(asyncio.StreamReaderProtocol, reader)
+        try:
+            with suppress(OSError, EOFError, *MALFORMED):
+                async with asyncio.timeout(TRANSFER_SECONDS):
+                    loop = asyncio.get_running_loop()
+                    transport, _ = await loop.connect_accepted_socket(protocol, connection, ssl=self._tls)
+                    caller = _certificate_of(transport)
+                    request = await _read(reader, STRANGER_BYTES if caller is None else TRUSTED_BYTES)
+                transport.write(_encoded(await self._respond(request, caller)))
+                async with asyncio.timeout(TRANSFER_SECONDS):
+                    await reader.read(1)  # the caller closes when it has the response
+        finally:
+            if transport is not None:
+                transport.abort()
+
+    async def _respond(self, request: Message, caller: x509.Certificate | None) -> Message:
+        try:
+            return await self._handler(request, caller)
+        except AgentError as error:
+            return {"error": str(error), "removed": isinstance(error, Removed)}
+        except EtcdError as error:
+            return {"error": f"the cluster has failed: {error}. See `etcdpyctl agent status`, and try again"}
+        except OSError as error:
+            log.warning("a request has failed: %s", error)
+            return {"error": f"the agent has failed: {error}. See its log"}
+        except MALFORMED:
+            return {"error": "the request is invalid. Use the same version of etcdpy on both hosts"}
+
+
+def _certificate_of(transport: asyncio.BaseTransport) -> x509.Certificate | None:
+    tls = transport.get_extra_info("ssl_object")
+    shown = tls and tls.getpeercert(binary_form=True)
+    return x509.load_der_x509_certificate(shown) if shown else None

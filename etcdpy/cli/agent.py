@@ -1,0 +1,293 @@
+"""`etcdpyctl agent`: its flags and its output. The work is in `etcdpy/agent/`."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import math
+import os
+import resource
+import shlex
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import click
+
+from etcdpy import extras
+from etcdpy.agent import wire
+from etcdpy.agent.addresses import Port, client_url, parse_address
+from etcdpy.agent.agent import Restart, leave_while_stopped, run_agent
+from etcdpy.agent.directory import Directory, Role
+from etcdpy.agent.errors import AgentError, Unreachable
+from etcdpy.agent.roster import parse_name
+from etcdpy.agent.starting import Options, start, why_unusable
+from etcdpy.agent.status import Status, gather_facts, status_of
+from etcdpy.agent.store import TIMEOUT_SECONDS, Store
+from etcdpy.agent.tokens import PREFIX, Token, make_token
+from etcdpy.cli.catalog import serve_catalog
+from etcdpy.cli.dns import Settings, serve_dns
+from etcdpy.cli.service.flags import read_address
+from etcdpy.cli.serving import until_stopped
+from etcdpy.client import AsyncClient, EtcdError
+from etcdpy.golang.duration import parse_duration
+from etcdpy.pki.certificates import PkiError
+from etcdpy.pki.files import read_pair
+from etcdpy.process import descriptors
+from etcdpy.registry.dns.address import PORT, Address
+from etcdpy.registry.formats import DOMAIN, SERVICES, skydns_directory
+from etcdpy.registry.monitoring import Listen
+
+CATALOG_PORT: Final = 8500
+DNS_TTL: Final = 5
+LONGEST_TTL: Final = 100 * 365 * 86_400
+FOUNDING_SECONDS: Final = 30.0
+
+agent = click.Group("agent")
+
+
+def _parsed(parse: Callable[[str], Any]) -> Callable[[click.Context, click.Parameter, str | None], Any]:
+    """A bad value is one line, like every other error of the agent. It is not shown if it is a misplaced token."""
+
+    def callback(_: click.Context, option: click.Parameter, text: str | None) -> Any:
+        if text is not None and PREFIX in text:
+            raise click.ClickException(f"{option.opts[0]} has got a token. Give that with --token")
+        try:
+            return None if text is None else parse(text)
+        except (ValueError, click.BadParameter) as error:
+            raise click.ClickException(f"{option.opts[0]} {error}") from None
+
+    return callback
+
+
+def _directory_at(text: str) -> Directory:
+    if sys.platform != "linux":
+        raise click.ClickException("the agent needs Linux. On this system, `etcdpyctl dev` runs a cluster")
+    return Directory(Path(text).expanduser().absolute())
+
+
+def _seconds(text: str) -> float:
+    with suppress(ValueError):
+        if 0 < (seconds := parse_duration(text)) <= LONGEST_TTL:
+            return seconds
+    raise ValueError(f"{text!r}: expected a time such as 30m or 24h")
+
+
+_directory = click.option(
+    "--dir",
+    "directory",
+    default="/var/lib/etcdpy-agent",
+    show_default=True,
+    metavar="DIRECTORY",
+    callback=_parsed(_directory_at),
+    help="The agent's directory, with its keys and its member's data.",
+)
+
+
+@contextmanager
+def _failures() -> Iterator[None]:
+    """Shows expected failures as one line, without a traceback."""
+    try:
+        yield
+    except (AgentError, PkiError, ValueError) as error:
+        raise click.ClickException(str(error)) from None
+    except EtcdError as error:
+        raise click.ClickException(f"the cluster has failed: {error}. See `etcdpyctl agent status`") from None
+    except PermissionError as error:
+        cure = "Run this as root, or give a --dir that is yours"
+        raise click.ClickException(f"{error.filename or 'the directory'}: {error.strerror}. {cure}") from None
+    except OSError as error:
+        raise click.ClickException(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from None
+
+
+class Servers(NamedTuple):
+    """The DNS server and the catalog, with the places that the user has chosen."""
+
+    dns: Address | None
+    catalog: Address | None
+
+    def ports_at(self, address: str) -> tuple[Port, Port]:
+        """The catalog has no users, so other hosts and containers can't reach it by default."""
+        catalog = self.catalog or Address(address if ip_address(address).is_loopback else "127.0.0.1", CATALOG_PORT)
+        dns = self.dns or Address(address, PORT)
+        return Port(dns, "DNS", "--dns-listen", has_udp=True), Port(catalog, "the catalog", "--catalog-listen")
+
+    async def serve_dns(self, etcd: AsyncClient, address: str) -> None:
+        listen = self.ports_at(address)[0].address
+        click.echo(_advice_for_docker(Address(address, listen.port) if listen.is_any else listen))
+        await serve_dns(etcd, Settings([listen], DOMAIN, (), SERVICES, DNS_TTL, client_limit=0, all=False))
+
+    async def serve_catalog(self, etcd: AsyncClient, address: str) -> None:
+        await serve_catalog(etcd, [Listen(*self.ports_at(address)[1].address)], (SERVICES, skydns_directory(DOMAIN)))
+
+
+def _advice_for_docker(dns: Address) -> str:
+    advice = (
+        "So that containers find each other by name, add these lines to /etc/docker/daemon.json, and restart Docker:"
+    )
+    lines = [advice, "{", f'  "dns": ["{dns.host}"],', f'  "dns-search": ["{DOMAIN}"]', "}"]
+    if dns.port != PORT:
+        lines.append(f"Docker asks only port {PORT}, so it needs a resolver there that forwards {DOMAIN} to {dns}.")
+    return "\n".join(lines)
+
+
+def _catalog_address(text: str) -> Address:
+    host, port = Listen.parse(text)
+    return Address(Address.parse({"": "0.0.0.0", "localhost": "127.0.0.1"}.get(host, host)).host, port)
+
+
+@agent.command()
+@_directory
+@click.option("--init", is_flag=True, help="Begin a new cluster, unless this host is in one.")
+@click.option("--join", metavar="HOST", callback=_parsed(read_address), help="Join through this host with a member.")
+@click.option(
+    "--token", metavar="TOKEN", help="For --join. The variable ETCDPY_TOKEN keeps it out of the process list."
+)
+@click.option("--name", callback=_parsed(parse_name), help="Unique in the cluster.  [default: the host's name]")
+@click.option(
+    "--address",
+    metavar="IP",
+    callback=_parsed(parse_address),
+    help="Where other hosts reach this one.  [default: the address that leads to them, or that of the default route]",
+)
+@click.option(
+    "--dns-listen",
+    metavar="IP:PORT",
+    callback=_parsed(Address.parse),
+    help="Answer DNS queries here.  [default: port 53 of the address]",
+)
+@click.option(
+    "--catalog-listen",
+    metavar="IP:PORT",
+    callback=_parsed(_catalog_address),
+    help=f"Serve Consul's catalog here.  [default: 127.0.0.1:{CATALOG_PORT}]",
+)
+def run(
+    directory: Directory, token: str | None, dns_listen: Address | None, catalog_listen: Address | None, **flags: Any
+) -> None:
+    """Run this host's part of a cluster, until Ctrl-C or SIGTERM.
+
+    It registers the host's containers, and serves DNS and the catalog. On the first host, and with a token for a
+    member, it also runs a member. The same command line works for every later start.
+    """
+    if flags["init"] and (flags["join"] or token):
+        raise click.ClickException("--init begins a new cluster, and --join with a token enters one. Give only one")
+    token = token or (os.environ.get("ETCDPY_TOKEN") if flags["join"] else None)
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # its memory has keys
+    descriptors.raise_limit()
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s agent: %(message)s")
+    for name in ("etcdpy.client", "etcdpy.registry.loading"):  # the agent says once that it has lost the cluster
+        logging.getLogger(name).setLevel(logging.ERROR)
+    try:
+        with _failures():
+            options = Options(token=Token.parse(token) if token else None, **flags)
+            asyncio.run(until_stopped(_run(directory, options, Servers(dns_listen, catalog_listen))))
+    except Restart:
+        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
+
+
+async def _run(directory: Directory, options: Options, servers: Servers) -> None:
+    needs_member = options.init or (options.token is not None and options.token.is_for_member)
+    if needs_member and (missing := extras.missing("server")):
+        raise AgentError(extras.advice("a host with a member", "server", ModuleNotFoundError(name=missing[0])))
+    with directory.locked():
+        state = await start(directory, options, servers.ports_at)
+        await run_agent(directory, state, options, (servers.serve_dns, servers.serve_catalog))
+
+
+@agent.command()
+@_directory
+@click.option("--member", is_flag=True, help="The new host runs a member, and gets the authority's key.")
+@click.option("--ttl", default="24h", show_default=True, callback=_parsed(_seconds), help="Time until it expires.")
+@click.option("--rotate", is_flag=True, help="End all earlier tokens. Hosts that have joined stay.")
+def token(directory: Directory, member: bool, ttl: float, rotate: bool) -> None:
+    """Print a token with which other hosts can join. It works on each host with a member."""
+
+    async def generation() -> int:
+        seconds = FOUNDING_SECONDS if state.role is Role.FOUNDER else TIMEOUT_SECONDS
+        async with Store(directory, state.voters, seconds) as store:
+            return await store.generation_for_new_token(rotate=rotate)
+
+    with _failures():
+        state = directory.joined()
+        if not state.role.has_member:
+            raise AgentError("this host has no member, so it can't make tokens. Run this on a host that has one")
+        authority, current = read_pair(directory.authority), asyncio.run(generation())
+        click.echo(make_token(authority, current, math.ceil(time.time() + ttl), is_for_member=member).text)
+
+
+@agent.command()
+@_directory
+@click.option("-w", "--write-out", type=click.Choice(["table", "json"]), default="table", help="The output's format.")
+def status(directory: Directory, write_out: str) -> None:
+    """Show the hosts, their roles and their health, and how many may fail.
+
+    The exit code is 1 if the cluster has no quorum.
+    """
+    with _failures():
+        state = directory.joined()
+        if problem := why_unusable(directory):
+            raise AgentError(f"{problem}. Start its agent, which says what to do")
+        found = status_of(asyncio.run(gather_facts(directory, state)))
+    as_json = found._asdict() | {"hosts": [row._asdict() for row in found.hosts]}
+    click.echo(json.dumps(as_json) if write_out == "json" else _table(found))
+    if not found.has_quorum:
+        raise click.exceptions.Exit(1)
+
+
+def _table(status: Status) -> str:
+    rows = [("NAME", "ADDRESS", "ROLE", "HEALTH", "VERSION", "NOTES")]
+    for row in status.hosts:
+        role, health = f"{row.role}, leader" if row.leader else row.role, "healthy" if row.healthy else "failed"
+        rows.append((row.name, row.address, role, health, row.version, "; ".join(row.notes)))
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    lines = ("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+    return "\n".join([*lines, "", status.summary])
+
+
+@agent.command()
+@_directory
+def env(directory: Directory) -> None:
+    """Print the variables with which etcdctl and etcdpyctl reach the cluster.
+
+    Use it as: eval "$(etcdpyctl agent env)"
+    """
+    with _failures():
+        variables = {"ENDPOINTS": ",".join(map(client_url, directory.joined().voters))}
+    files = {"CACERT": directory.authority.certificate, "CERT": directory.client.certificate, "KEY": directory.client.key}
+    variables |= {name: str(path) for name, path in files.items()}
+    click.echo("\n".join(f"export ETCDCTL_{name}={shlex.quote(value)}" for name, value in variables.items()))
+
+
+@agent.command()
+@_directory
+@click.option("--force", is_flag=True, help="Also as the last member, and if the cluster refuses or doesn't respond.")
+def leave(directory: Directory, force: bool) -> None:
+    """Remove this host's member and services from the cluster, delete its keys and data, and end its agent."""
+    with _failures():
+        try:
+            text = asyncio.run(wire.call_local(directory.control, {"call": "leave", "force": force}))["text"]
+            directory.wait_until_unlocked()
+        except Unreachable:
+            with directory.locked():
+                text = asyncio.run(leave_while_stopped(directory, force=force))
+    click.echo(text)
+
+
+@agent.command()
+@_directory
+@click.argument("name")
+@click.option("--force", is_flag=True, help="Without a quorum, go on with this host's member as the only one.")
+def remove(directory: Directory, name: str, force: bool) -> None:
+    """Remove a host that is gone for good. Run it on a host with a member.
+
+    This removes its member, revokes its certificate, and frees its name.
+    """
+    with _failures():
+        request = {"call": "remove", "name": name, "force": force}
+        click.echo(asyncio.run(wire.call_local(directory.control, request))["text"])
