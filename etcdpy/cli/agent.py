@@ -259,7 +259,11 @@ def env(directory: Directory) -> None:
     """
     with _failures():
         variables = {"ENDPOINTS": ",".join(map(client_url, directory.joined().voters))}
-    files = {"CACERT": directory.authority.certificate, "CERT": directory.client.certificate, "KEY": directory.client.key}
+    files = {
+        "CACERT": directory.authority.certificate,
+        "CERT": directory.client.certificate,
+        "KEY": directory.client.key,
+    }
     variables |= {name: str(path) for name, path in files.items()}
     click.echo("\n".join(f"export ETCDCTL_{name}={shlex.quote(value)}" for name, value in variables.items()))
 
