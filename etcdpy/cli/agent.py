@@ -40,6 +40,7 @@ from etcdpy.pki.certificates import PkiError
 from etcdpy.pki.files import read_pair
 from etcdpy.process import descriptors
 from etcdpy.registry.dns.address import PORT, Address
+from etcdpy.registry.dns.upstreams import RESOLV_CONF
 from etcdpy.registry.formats import DOMAIN, SERVICES, skydns_directory
 from etcdpy.registry.monitoring import Listen
 
@@ -120,7 +121,7 @@ class Servers(NamedTuple):
     async def serve_dns(self, etcd: AsyncClient, address: str) -> None:
         listen = self.ports_at(address)[0].address
         click.echo(_advice_for_docker(Address(address, listen.port) if listen.is_any else listen))
-        await serve_dns(etcd, Settings([listen], DOMAIN, (), SERVICES, DNS_TTL, client_limit=0, all=False))
+        await serve_dns(etcd, Settings([listen], DOMAIN, [RESOLV_CONF], SERVICES, DNS_TTL, client_limit=0, all=False))
 
     async def serve_catalog(self, etcd: AsyncClient, address: str) -> None:
         await serve_catalog(etcd, [Listen(*self.ports_at(address)[1].address)], (SERVICES, skydns_directory(DOMAIN)))
