@@ -272,8 +272,8 @@ class Agent:
         """The member goes first, because only its removal can be refused. The certificate goes last."""
         text = f"{self._state.name} has left the cluster."
         try:
+            await self._ask({"call": "hosts", "address": self._state.address}, wire.TRANSFER_SECONDS)
             await self._remove_member()
-            await self._ask({"call": "hosts", "address": self._state.address})
         except Removed:
             pass
         except (AgentError, EtcdError) as error:
