@@ -1,6 +1,6 @@
 """Runs a Raft member on a real machine: its log, snapshots, connections, membership and main loop.
 
-Begin with `open_member`. docs/raft.md has an example.
+Begin with `open_member`. docs/raft.md is the guide.
 
 These are the public names. Each module is imported when one of its names is first used, because programs that need few
 of them, such as `etcdpyctl`, must start quickly.
@@ -12,29 +12,65 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from cluster.bootstrap import CannotJoin as CannotJoin
     from cluster.bootstrap import InitialCluster as InitialCluster
     from cluster.bootstrap import create_first_member as create_first_member
+    from cluster.embedded.blocking import BlockingMember as BlockingMember
     from cluster.embedded.machine import ApplyFailed as ApplyFailed
     from cluster.embedded.member import LocalMember as LocalMember
     from cluster.embedded.opening import open_member as open_member
+    from cluster.embedded.recovery import force_new_cluster as force_new_cluster
+    from cluster.errors import Cancelled as Cancelled
+    from cluster.errors import CheckpointFailed as CheckpointFailed
     from cluster.errors import ClusterError as ClusterError
+    from cluster.errors import LeaderChanged as LeaderChanged
+    from cluster.errors import LeadershipLost as LeadershipLost
+    from cluster.errors import LearnerNotReady as LearnerNotReady
+    from cluster.errors import NoSpace as NoSpace
+    from cluster.errors import NotCapable as NotCapable
+    from cluster.errors import NotEnoughStartedMembers as NotEnoughStartedMembers
     from cluster.errors import RequestTimeout as RequestTimeout
+    from cluster.errors import RequestTimeoutLeaderFailure as RequestTimeoutLeaderFailure
+    from cluster.errors import RequestTooLarge as RequestTooLarge
+    from cluster.errors import Stopped as Stopped
+    from cluster.errors import TooManyRequests as TooManyRequests
+    from cluster.errors import Unhealthy as Unhealthy
+    from cluster.joining import NoPeerAnswers as NoPeerAnswers
+    from cluster.members.cluster_version import ProgramTooOld as ProgramTooOld
+    from cluster.members.membership import MemberExists as MemberExists
+    from cluster.members.membership import MemberNotFound as MemberNotFound
+    from cluster.members.membership import MemberRemoved as MemberRemoved
     from cluster.members.membership import MembershipError as MembershipError
+    from cluster.members.membership import PeerUrlExists as PeerUrlExists
+    from cluster.members.membership import TooManyLearners as TooManyLearners
     from cluster.replica import Replica as Replica
     from cluster.replica import ReplicaConfig as ReplicaConfig
     from cluster.runtime import Runtime as Runtime
     from cluster.runtime import real_runtime as real_runtime
+    from cluster.state_machine import DumpFailed as DumpFailed
+    from cluster.state_machine import FrozenState as FrozenState
     from cluster.state_machine import Position as Position
     from cluster.state_machine import StateMachine as StateMachine
+    from cluster.state_machine import UnknownCommand as UnknownCommand
     from cluster.storage.data_dir import DataDir as DataDir
+    from cluster.storage.data_dir import DataDirInUse as DataDirInUse
     from cluster.storage.disk import RealDisk as RealDisk
     from cluster.storage.durable import open_storage as open_storage
+    from cluster.storage.failures import DataCorrupt as DataCorrupt
+    from cluster.storage.failures import DataLost as DataLost
+    from cluster.storage.failures import DiskFull as DiskFull
+    from cluster.storage.failures import StorageFailed as StorageFailed
+    from cluster.storage.snapshot_format import CorruptSnapshot as CorruptSnapshot
     from cluster.storage.syncer import WorkerThread as WorkerThread
+    from cluster.storage.wal.record import CorruptLog as CorruptLog
     from cluster.tls.contexts import TlsConfig as TlsConfig
+    from cluster.tls.contexts import TlsError as TlsError
+    from cluster.transport.dial import DialError as DialError
     from cluster.transport.dial import Dialler as Dialler
     from cluster.transport.handler import peer_handler as peer_handler
     from cluster.transport.handshake import Identity as Identity
     from cluster.transport.transport import Transport as Transport
+    from etcdpy.names.resolver import DnsError as DnsError
 
 _MODULES = {
     "open_member": "embedded.opening",
@@ -60,7 +96,47 @@ _MODULES = {
     "peer_handler": "transport.handler",
     "Identity": "transport.handshake",
     "Transport": "transport.transport",
+    "force_new_cluster": "embedded.recovery",
+    "BlockingMember": "embedded.blocking",
+    "FrozenState": "state_machine",
+    "UnknownCommand": "state_machine",
+    "Cancelled": "errors",
+    "Stopped": "errors",
+    "RequestTimeoutLeaderFailure": "errors",
+    "LeaderChanged": "errors",
+    "LeadershipLost": "errors",
+    "TooManyRequests": "errors",
+    "CheckpointFailed": "errors",
+    "NoSpace": "errors",
+    "RequestTooLarge": "errors",
+    "NotEnoughStartedMembers": "errors",
+    "Unhealthy": "errors",
+    "NotCapable": "errors",
+    "LearnerNotReady": "errors",
+    "MemberExists": "members.membership",
+    "MemberNotFound": "members.membership",
+    "MemberRemoved": "members.membership",
+    "PeerUrlExists": "members.membership",
+    "TooManyLearners": "members.membership",
+    "DataCorrupt": "storage.failures",
+    "DataLost": "storage.failures",
+    "DiskFull": "storage.failures",
+    "StorageFailed": "storage.failures",
+    "DumpFailed": "state_machine",
+    "CorruptLog": "storage.wal.record",
+    "CorruptSnapshot": "storage.snapshot_format",
+    "DataDirInUse": "storage.data_dir",
+    "CannotJoin": "bootstrap",
+    "NoPeerAnswers": "joining",
+    "ProgramTooOld": "members.cluster_version",
+    "TlsError": "tls.contexts",
+    "DialError": "transport.dial",
+    "DnsError": "embedded.opening",
 }
+
+
+def __dir__() -> list[str]:
+    return [*globals(), *_MODULES]
 
 
 def __getattr__(name: str) -> object:

@@ -15,6 +15,7 @@ from typing import Any, Final, Protocol
 
 from cluster.codec import Kind, pack_value, prefix_of, unpack_payload, unpack_value
 from cluster.errors import without_frames
+from cluster.first_state import FirstState
 from cluster.members.cluster_version import FIRST, ClusterVersion, Version
 from cluster.members.membership import Member, Membership, MembershipError, unpack_member
 from cluster.proposals import Proposals
@@ -110,6 +111,7 @@ class Applier:
         self.applied_entries = 0
         self.applied_bytes = 0
         self.stamp_ns = 0
+        self.first_state = FirstState(getattr(state_machine, "load_first_state", None))
         self._state_machine = state_machine
         self._membership = membership
         self._proposals = proposals
@@ -183,6 +185,8 @@ class Applier:
         position = Position(entry.index, entry.term, self.stamp_ns)
         results: Sequence[Any] = [None]
         if kind == Kind.COMMANDS:
+            if self.first_state.is_open:  # a member of release 0.5 doesn't wait for it
+                self.first_state.settle()
             try:
                 results = self._apply_commands(body, position, ends_ns)
             except UnknownCommand as unknown:
@@ -196,14 +200,19 @@ class Applier:
             self._membership.publish(body.id, body.name, body.client_urls)
             self._state_machine.membership_changed(position)
         elif kind == Kind.VERSION:
-            before = self._version.current
-            self._version.change(body)
-            if self._version.current != before:
-                self._begin_term()
+            results = [self._apply_version(body)]
         else:
             raise self._version.explain(UnknownCommand(f"unknown entry {kind}"))
         self._proposals.answer(proposal_id, results)
         return True
+
+    def _apply_version(self, text: str) -> bool | None:
+        """Returns True for a part of the first state that counts."""
+        before = self._version.current
+        self._version.change(text)
+        if self._version.current != before:
+            self._begin_term()
+        return self.first_state.apply(text) or None
 
     def _apply_commands(self, commands: list[Any], position: Position, ends_ns: int) -> Sequence[Any]:
         """Returns the results so far."""
@@ -249,8 +258,9 @@ class Applier:
 
     def header(self) -> bytes:
         """The content of a snapshot besides the state of the state machine."""
-        version = [] if self._version.current == FIRST else [str(self._version.current)]
-        return pack_value([self._membership.pack(), self.stamp_ns, *version])
+        first_state = self.first_state.pack()
+        version = [] if self._version.current == FIRST and not first_state else [str(self._version.current)]
+        return pack_value([self._membership.pack(), self.stamp_ns, *version, *first_state])
 
     def restore(self, snapshot: Snapshot | None) -> None:
         """Replaces the whole state by the snapshot. The snapshot may contain waiting proposals, so their results are
@@ -258,8 +268,9 @@ class Applier:
         if snapshot is None:
             return
         saved = self._read_snapshot(snapshot)
-        membership, self.stamp_ns, *version = unpack_value(saved.header)
-        self._version.change(version[0] if version else str(FIRST))
+        membership, self.stamp_ns, *optional = unpack_value(saved.header)
+        self._version.change(optional[0] if optional else str(FIRST))
+        self.first_state.restore(snapshot.index, optional[1:])
         if version_restored := getattr(self._state_machine, "version_restored", None):
             version_restored(self._version.current)
         self._membership.load(membership)

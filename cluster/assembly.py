@@ -52,6 +52,7 @@ class Assembly:
     def open_replica(self, files: OpenedStorage, state_machine: StateMachine) -> tuple[Replica, Transport]:
         """The replica is not started yet. After an error, the files are closed."""
         ids, runtime = files.metadata, real_runtime(asyncio.get_running_loop())
+        runtime = runtime._replace(run_in_child=None)  # a fork would break a program's files, locks and threads
         identity = Identity(ids.cluster_id, ids.member_id, self.config.version, self.peer_urls, self.initial.token)
         try:
             transport = Transport(identity, dialler=self.dialler, snapshots=files.snapshots, random=random.Random())

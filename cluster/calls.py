@@ -7,17 +7,17 @@ CALL_RESP has the same number, and the response. Either may get lost, and the ca
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from typing import Any, Final
 
 from cluster.codec import pack_value, unpack_value
 from cluster.errors import ClusterError
+from cluster.logs import get_logger
 from cluster.members.cluster_version import Version
 from cluster.ready import TransportPort
 from raft.messages import Message, MessageType
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 CALLS_SINCE: Final = Version(0, 4)
 

@@ -23,11 +23,11 @@ The verdict is stored, too. Otherwise, the next start could meet a peer that kno
 from __future__ import annotations
 
 import hmac
-import logging
 import secrets
 from collections.abc import Callable
 from typing import Final
 
+from cluster.logs import get_logger
 from cluster.members.membership import Membership
 from cluster.node import ClusterNode
 from cluster.runtime import Runtime
@@ -37,7 +37,7 @@ from cluster.storage.failures import DataLost
 from cluster.transport.introduction import Introduction
 from etcdpy.names.urls import places
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 RUNS_KEPT: Final = 100
 SAVE_SECONDS: Final = 5.0

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
 
@@ -12,9 +11,10 @@ from cluster.applier import Applier
 from cluster.disk_plan import Check, Delete, Outcome, Snapshot, Step
 from cluster.errors import CheckpointFailed, ClusterError, without_frames
 from cluster.forked import ChildFailed
+from cluster.logs import get_logger
 from cluster.runtime import Runtime, Task
-from cluster.snapshot_writing import write_in_steps
-from cluster.state_machine import FrozenState, StateMachine
+from cluster.snapshot_writing import DumpedState, write_in_steps
+from cluster.state_machine import DumpFailed, FrozenState, StateMachine
 from cluster.storage.disk import NO_SPACE_ERRORS
 from cluster.storage.durable import DurableStorage
 from cluster.storage.failures import DiskFull
@@ -23,7 +23,7 @@ from cluster.storage.snapshot_files import SnapshotName, Snapshotter
 from cluster.storage.snapshot_format import CorruptSnapshot
 from raft import messages
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 Work = Callable[[], Awaitable[None]]
 Ended = Callable[[Outcome, ClusterError | None], None]
@@ -55,7 +55,7 @@ class DiskExecutor:
         self._runtime = runtime
         self._task: Task | None = None
         self._child: Task | None = None
-        self._frozen: FrozenState | None = None
+        self._state: FrozenState | DumpedState | None = None
         self._hurries = self._is_cancelled = False
 
     def begin(self, step: Step, next_bytes: int, on_written: Callable[[int], None], on_ended: Ended) -> None:
@@ -96,11 +96,11 @@ class DiskExecutor:
         on_ended(outcome, error)
 
     def _release(self) -> None:
-        if self._frozen is not None:
-            self._frozen.close()
+        if self._state is not None:
+            self._state.close()
         if self._child is not None:
             self._child.cancel()
-        self._task = self._frozen = self._child = None
+        self._task = self._state = self._child = None
 
     # Snapshots
 
@@ -110,7 +110,7 @@ class DiskExecutor:
         self._hurries = step.is_checkpoint
         try:
             write = self._take_state(snapshot, applier.header(), on_written)
-        except OSError as failure:  # not enough memory or processes for a child
+        except (OSError, DumpFailed) as failure:  # OSError: not enough memory or processes for a child
             return partial(self._fail, snapshot, failure)
         return partial(self._snapshot, step, snapshot, write)
 
@@ -119,8 +119,11 @@ class DiskExecutor:
         runtime, files, dump = self._runtime, self._files, self._state_machine.dump
         freeze: Callable[[], FrozenState] | None = getattr(self._state_machine, "freeze", None)
         if freeze is not None:
-            self._frozen = frozen = freeze()
+            self._state = frozen = freeze()
             return partial(write_in_steps, files, snapshot, header, frozen, runtime, lambda: self._hurries, on_written)
+        if runtime.run_in_child is None:
+            self._state = dumped = DumpedState(files, snapshot, header, dump)
+            return partial(runtime.in_thread, dumped.finish)
         paced = iter if self._hurries else runtime.with_pauses
         child = runtime.run_in_child(lambda: files.write(snapshot, header, paced(dump())))
         self._child = waiting = runtime.create_task(child)
@@ -158,7 +161,9 @@ class DiskExecutor:
         """Cleans up, and raises the failure."""
         if isinstance(failure, ChildFailed):
             self._files.discard(failure.pid)  # a killed child can't delete its own files
-        log.warning("snapshot failed", extra={"fields": {"raft_index": snapshot.index, "reason": _described(failure)}})
+        fields = {"raft_index": snapshot.index, "reason": _described(failure)}
+        cause = failure.__cause__ if isinstance(failure, DumpFailed) else None
+        log.warning("snapshot failed", exc_info=cause, extra={"fields": fields})
         await self._storage.look()  # the space of the unfinished file is free again
         raise failure
 

@@ -7,13 +7,13 @@ log may be the newest, or all disks may be full, and reads and deletions need a 
 
 from __future__ import annotations
 
-import logging
 from typing import Any, Final
 
 from cluster.calls import Respond
+from cluster.logs import get_logger
 from cluster.node import ClusterNode
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 TOPIC: Final = "unfit"
 """Of the call with which a member tells the others. Older releases know it by this name."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import math
 from collections.abc import Callable
 from typing import Final
@@ -16,6 +15,7 @@ from cluster.disk_executor import DiskExecutor
 from cluster.disk_plan import Check, Facts, History, Outcome, Running, Snapshot, Step
 from cluster.disk_status import DiskStatus, Reason
 from cluster.errors import ClusterError, Stopped
+from cluster.logs import get_logger
 from cluster.members.membership import Membership
 from cluster.runtime import Runtime
 from cluster.state_machine import StateMachine
@@ -23,7 +23,7 @@ from cluster.storage.durable import DurableStorage
 from cluster.storage.failures import StorageFailed
 from cluster.storage.space import Space
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 LOOK_SECONDS: Final = 0.5
 

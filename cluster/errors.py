@@ -1,4 +1,4 @@
-"""Errors of requests to the cluster, with the texts of etcd 3.4 (etcdserver/errors.go).
+"""Errors of requests to the cluster.
 
 After most of them, the result of a write is unknown: it may still be committed. The docstrings name the errors
 after which a request has certainly had no effect.
@@ -12,12 +12,13 @@ E = TypeVar("E", bound=BaseException)
 
 
 class ClusterError(Exception):
-    """`str()` returns etcd's text."""
+    """`text` is what etcd 3.4 says (etcdserver/errors.go), and the server's clients compare it. `str()` leaves out its
+    prefix, because a program that uses this package runs no etcd."""
 
     text = "etcdserver: request cancelled"
 
     def __init__(self) -> None:
-        super().__init__(self.text)
+        super().__init__(self.text.removeprefix("etcdserver: "))
 
 
 class Cancelled(ClusterError):
@@ -46,6 +47,12 @@ class LeaderChanged(ClusterError):
     text = "etcdserver: leader changed"
 
 
+class LeadershipLost(ClusterError):
+    """The block of `leadership()` was cancelled, because this member no longer leads."""
+
+    text = "this member no longer leads"
+
+
 class TooManyRequests(ClusterError):
     """The request was refused before it was proposed. It had no effect."""
 
@@ -58,8 +65,8 @@ class CheckpointFailed(ClusterError):
     text = "etcdserver: the snapshot could not be written"
 
     def __init__(self, reason: str) -> None:
+        self.text += f": {reason}"
         super().__init__()
-        self.args = (f"{self.text}: {reason}",)
 
 
 class NoSpace(ClusterError):
@@ -92,16 +99,19 @@ class NotCapable(ClusterError):
     text = "etcdserver: not capable"
 
     def __init__(self, needed: str, current: str) -> None:
+        self.text += f": this needs version {needed} on all members, and the cluster still has version {current}"
         super().__init__()
-        self.args = (
-            f"{self.text}: this needs version {needed} on all members, and the cluster still has version {current}",
-        )
 
 
 class LearnerNotReady(ClusterError):
     """The leader refused a promotion, because the learner is behind or doesn't respond. It had no effect."""
 
     text = "etcdserver: can only promote a learner member which is in sync with leader"
+
+
+def text_for_clients(failure: Exception) -> str:
+    """What the server says about any failure of a request."""
+    return failure.text if isinstance(failure, ClusterError) else str(failure)
 
 
 def without_frames(error: E) -> E:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Sequence
 
 from cluster.bootstrap import CannotJoin, member_at
+from cluster.logs import get_logger
 from cluster.members.membership import Membership
 from cluster.storage.failures import REBUILD
 from cluster.transport.dial import DialError, Dialler
@@ -20,7 +20,7 @@ RETRY_SECONDS = 0.1
 REPLACED_SECONDS = 1.0
 """A member that has run at the same URLs may just have been replaced. The peers get this long to learn it."""
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 class NoPeerAnswers(Exception):

@@ -7,8 +7,7 @@ one of them returns, it learns that. The ids of the cluster and of the member st
 
 from __future__ import annotations
 
-import logging
-
+from cluster.logs import get_logger
 from cluster.members.cluster_version import ClusterVersion
 from cluster.members.membership import Member, Membership
 from cluster.replay import entries_after, replay
@@ -18,14 +17,14 @@ from cluster.storage.durable import LAST_FIRST_INDEX, OpenedStorage
 from raft import confchange
 from raft.messages import ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState, Snapshot
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 async def force_new_cluster(files: OpenedStorage, state_machine: StateMachine, version: ClusterVersion) -> None:
     """Rewrites the files of a stopped member, and closes them. Changes nothing if it is already the only member, or
     has never had data. `state_machine` can't be used afterwards. Raises the storage's errors and ProgramTooOld."""
     storage, own_id = files.storage, files.metadata.member_id
-    if _has_no_data(files):
+    if has_no_data(files):
         log.warning("--force-new-cluster is ignored, because this member has no data")
         storage.close()
         return
@@ -47,7 +46,7 @@ async def force_new_cluster(files: OpenedStorage, state_machine: StateMachine, v
     storage.close()
 
 
-def _has_no_data(files: OpenedStorage) -> bool:
+def has_no_data(files: OpenedStorage) -> bool:
     """The directory may have been emptied. Then the other members have the only copies, and must not be removed."""
     is_founder = files.directory_file is not None and files.directory_file.saved.origin == Origin.FOUNDED
     return files.storage.last_index <= (LAST_FIRST_INDEX if is_founder else 0)

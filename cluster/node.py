@@ -9,7 +9,6 @@ applier pauses, the task lets the event loop turn, and then passes messages and 
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
 from typing import Any, Final, NamedTuple
@@ -31,6 +30,7 @@ from cluster.errors import (
     Stopped,
     without_frames,
 )
+from cluster.logs import get_logger
 from cluster.members.cluster_version import ClusterVersion, Version
 from cluster.members.membership import Member, Membership, MembershipError, pack_member
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES, check_reconfiguration
@@ -42,7 +42,7 @@ from raft.errors import InvalidMessage, ProposalDropped
 from raft.messages import NONE, ConfChange, ConfChangeType, EntryType, Message, MessageType, Ready, Role
 from raft.rawnode import RawNode
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 MAX_WAITING_MESSAGES: Final = 10_000
 """With this many waiting messages, further ones from peers are dropped. Raft repeats important messages."""
@@ -282,6 +282,11 @@ class ClusterNode:
         """Gives the cluster a new version."""
         proposal_id = self._proposals.next_id()
         self._propose_alone(proposal_id, pack_payload(Payload(Kind.VERSION, proposal_id, str(version))), done)
+
+    def offer_first_state(self, part: str, done: Done) -> None:
+        """`done` gets True if the part counts (`first_state`), None if not, or a `ClusterError`."""
+        proposal_id = self._proposals.next_id()
+        self._propose_alone(proposal_id, pack_payload(Payload(Kind.VERSION, proposal_id, part)), done)
 
     def change_membership(
         self, change_type: ConfChangeType, member: Member, done: Done, max_learners: int | None = None

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, Protocol
@@ -25,6 +24,7 @@ from cluster.election_retry import ElectionRetry
 from cluster.errors import ClusterError
 from cluster.first_election import FirstElection
 from cluster.leaving import Leaving
+from cluster.logs import get_logger
 from cluster.members.cluster_version import FIRST, ClusterVersion, Version, known_from_the_start
 from cluster.members.membership import Member, Membership
 from cluster.members.peers import PeersPort, sync_peers
@@ -47,7 +47,7 @@ from raft.config import Config as RaftConfig
 from raft.messages import Message
 from raft.rawnode import RawNode
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 HAND_OVER_SECONDS = 1.0
 LAST_SAVE_SECONDS = 5.0
@@ -102,6 +102,7 @@ class Replica:
         self.ended = asyncio.Event()
         self.removed = False
         self.storage = files.storage
+        self.snapshots = files.snapshots
         self.transport = transport
         self.membership = Membership(files.metadata.cluster_id)
         version = ClusterVersion(config.version, config.since)
@@ -138,6 +139,7 @@ class Replica:
             self._raw.commit,  # clients must not see an older state than before the start
         )
         self._applier.restore(newest)
+        self.first_state = self._applier.first_state
         self.committed_log = CommittedLog(self.storage, files.snapshots, self._applier, self.membership)
         self._committed_at_start = self._raw.commit
         self._clock = ClusterClock(runtime.monotonic_ns, runtime.wall_ns, self._clock_file.load())

@@ -38,7 +38,8 @@ async def in_thread(work: Callable[[], object]) -> None:
 
 class Runtime(NamedTuple):
     """`monotonic` is the event loop's clock, in seconds. The others write snapshots: `run_in_child` and `with_pauses`
-    are those of `cluster.forked`, and the last two are for a state machine with `freeze`."""
+    are those of `cluster.forked`, and the last two are for a state machine with `freeze`. Without `run_in_child`, any
+    other one is dumped in the event loop."""
 
     monotonic: Callable[[], float]
     monotonic_ns: Callable[[], int]
@@ -46,7 +47,7 @@ class Runtime(NamedTuple):
     random: random.Random
     call_later: Callable[[float, Callable[[], None]], Timer]
     create_task: Callable[[Coroutine[Any, Any, None]], Task]
-    run_in_child: Callable[[Callable[[], None]], Coroutine[Any, Any, None]]
+    run_in_child: Callable[[Callable[[], None]], Coroutine[Any, Any, None]] | None
     with_pauses: Callable[[Iterable[bytes]], Iterable[bytes]]
     in_thread: Callable[[Callable[[], object]], Awaitable[None]] = in_thread
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep

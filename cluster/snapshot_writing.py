@@ -1,6 +1,7 @@
-"""Writes a frozen state into a snapshot file, while the member goes on working.
+"""Writes a state into a snapshot file, without a child process.
 
-The event loop encodes the state in short steps, and rests between them. A thread writes the result, and syncs it.
+The event loop encodes a frozen state in short steps, and rests between them. A thread writes the result, and syncs it.
+A state that can't be frozen is written in one step, because no command may change it meanwhile.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
+from cluster.errors import without_frames
 from cluster.runtime import Runtime
 from cluster.state_machine import FrozenState
 from cluster.storage.snapshot_files import Snapshotter
@@ -19,6 +21,37 @@ STEP_SECONDS: Final = 0.001
 REST_FACTOR: Final = 7
 """The event loop is free for this many times as long as a step has taken."""
 MAX_REST_SECONDS: Final = 0.05
+
+
+class DumpedState:
+    """Writes the present state to an unfinished file, piece by piece, so that it needs no copy in memory. The event
+    loop waits for that, but not for the fsync in `finish`. Raises what `dump` raises, except OSError."""
+
+    def __init__(self, files: Snapshotter, snapshot: Snapshot, header: bytes, dump: Callable[[], Iterator[bytes]]):
+        self._file: WrittenSnapshot | None = None
+        self._failure: OSError | None = None
+        try:
+            self._file = files.create(snapshot)
+            self._file.add_unsynced(encoded(snapshot, header, dump()))
+        except OSError as failure:  # `finish` raises it, so that a checkpoint first creates a deleted directory again
+            self.close()
+            self._failure = without_frames(failure)  # they would keep a half-run `dump`, and any lock that it holds
+        except BaseException:
+            self.close()
+            raise
+
+    def finish(self) -> None:
+        """Blocks. Raises OSError."""
+        if self._file is None:
+            raise self._failure or OSError("the snapshot was given up")
+        self._file.finish()
+        self._file = None
+
+    def close(self) -> None:
+        """Deletes the file, unless it is finished."""
+        if self._file is not None:
+            self._file.abort()
+        self._file = self._failure = None
 
 
 async def write_in_steps(

@@ -22,6 +22,10 @@ class UnknownCommand(Exception):
     """This program does not know a command of the log. `str()` names the command."""
 
 
+class DumpFailed(Exception):
+    """A program's `dump` or `freeze` has raised the exception in `__cause__`, which is logged with its traceback."""
+
+
 class FrozenState(Protocol):
     """A state machine's state at one moment. Later commands don't change it."""
 
@@ -44,7 +48,8 @@ class StateMachine(Protocol):
     - `term_began(version)` is called at the first entry of each leader, and when the cluster's version rises. It gets
       that version, and may change the state.
     - `version_restored(version)` gets the version in a snapshot, before `load`.
-    - `freeze() -> FrozenState` must be quick. With it, a snapshot needs no child process, and so no copy of the memory.
+    - `freeze() -> FrozenState` must be quick. With it, a snapshot needs neither a child process nor a pause.
+    - `load_first_state(pieces)` is like `load`, for founders that may begin with different states (`first_state`).
     - `dump_bytes() -> int` is a quick estimate of a dump's size, rather too high. The member keeps room for it.
     - `adds_data(command) -> bool`: such commands are refused when space is short, so that deletions still have room.
     """
@@ -60,7 +65,7 @@ class StateMachine(Protocol):
 
     def dump(self) -> Iterator[bytes]:
         """Yields the whole state as pieces of at most about 1 MiB. The caller applies no commands before the end of the
-        iterator. Without `freeze`, a forked child process runs it."""
+        iterator. Without `freeze`, a forked child process runs it, unless the `Runtime` has no `run_in_child`."""
 
     def load(self, pieces: Iterable[bytes]) -> None:
         """Replaces the whole state by the pieces from `dump`."""

@@ -6,14 +6,14 @@ exception: if this program has founded the cluster, it doesn't wait for members 
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 
 from cluster.errors import ClusterError
+from cluster.logs import get_logger
 from cluster.members.cluster_version import FIRST, ClusterVersion, Version
 from cluster.node import ClusterNode
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 QUIET_TICKS = 5
 """Members need a moment to connect. One that holds the version down for longer is logged."""

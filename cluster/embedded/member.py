@@ -3,31 +3,32 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import reprlib
 import time
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, Generic, TypeVar
 
 from cluster.codec import pack_commands, pack_value, unpack_value
-from cluster.command_queue import Asked, Done
+from cluster.embedded.blocking import BlockingMember
+from cluster.embedded.callbacks import Request, result_of
+from cluster.embedded.founding import settle_first_state
 from cluster.embedded.machine import Replicable
 from cluster.embedded.peer_port import PeerPort, valid_urls
-from cluster.errors import RequestTimeout, Stopped
+from cluster.errors import LeadershipLost, RequestTimeout, Stopped
+from cluster.logs import get_logger
 from cluster.members.membership import Member, MemberExists, MemberNotFound, MembershipError, compute_member_id
-from cluster.reads import Reading
 from cluster.replica import Replica
 from raft.messages import ConfChangeType
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 Machine = TypeVar("Machine", bound=Replicable)
 
 
 class LocalMember(Generic[Machine]):
-    """`open_member` creates it. Use it only in that event loop.
+    """`open_member` creates it. Use it only in that event loop. Other threads have `blocking`.
 
     Requests raise `ClusterError`. Once an error such as `ApplyFailed` has stopped the member, they raise that error."""
 
@@ -37,6 +38,14 @@ class LocalMember(Generic[Machine]):
         self._node = replica.node
         self._port = port
         self._has_reported_end = False
+        self._loop = asyncio.get_running_loop()
+        self._has_first_state = asyncio.Event()  # also set when the member ends, so that nobody waits for it then
+        self._observers: set[Callable[[], object]] = {self._observe_first_state}
+        # A first request waits once for the first state, and once for its result.
+        self.blocking: BlockingMember[Machine] = BlockingMember(self, 3 * self._node.request_timeout)
+        replica.after_each_ready(self._notify)
+        replica.at_each_tick(self._notify)  # no Ready comes while the disk hangs
+        self._notify()
         replica.start()
         self._running = asyncio.create_task(self._run())
 
@@ -46,6 +55,12 @@ class LocalMember(Generic[Machine]):
         return self._node.is_leader and not self._node.stopping
 
     @property
+    def leader(self) -> str | None:
+        """The leader's name, or None while this member knows no leader. Only a hint, like `is_leader`."""
+        leader = None if self._node.stopping else self._node.membership.get(self._node.lead)
+        return leader.name if leader else None
+
+    @property
     def peers(self) -> dict[str, tuple[str, ...]]:
         """The URLs of all members by name, as far as this one has applied the log."""
         return {member.name: member.peer_urls for member in self._node.membership.members}
@@ -53,14 +68,18 @@ class LocalMember(Generic[Machine]):
     async def propose(self, command: Any) -> Any:
         """Replicates a msgpack value, and returns its result from `apply`. A result that is an exception is raised.
         After `RequestTimeout`, `Stopped` or a cancellation, the command may still be applied."""
+        self._require_own_loop()
         try:
             unpack_value(pack_commands(0, [pack_value(command)]))  # an unreadable entry would stop all members
         except (TypeError, ValueError, OverflowError) as error:
             raise TypeError(f"command {reprlib.repr(command)} is no msgpack value: {error}") from None
+        await self._wait_for_first_state()
         return await self._request(partial(self._node.propose, command))
 
     async def read(self) -> Machine:
         """A linearizable read: returns the state machine when it has all commands that were committed before."""
+        self._require_own_loop()
+        await self._wait_for_first_state()
         await self._request(self._node.read_index)
         return self._machine
 
@@ -70,6 +89,39 @@ class LocalMember(Generic[Machine]):
             with suppress(RequestTimeout):
                 await self.read()
                 return
+
+    @asynccontextmanager
+    async def leadership(self) -> AsyncIterator[int]:
+        """Waits without a timeout until this member leads, and has applied all commands of earlier leaders. Yields the
+        term, a fencing token: each later leader has a higher one.
+
+        When the member no longer leads, or stops, the block is cancelled, and raises `LeadershipLost`. A member that
+        is cut off learns that late, so two blocks can overlap. Only the term tells them apart."""
+        self._require_own_loop()
+        term = await self._wait_for_leadership()
+        scope = asyncio.timeout(None)  # it tells its own cancellation from those of others
+
+        def cancel_if_lost() -> None:
+            if self._leading_term != term:
+                self._observers.discard(cancel_if_lost)
+                scope.reschedule(0)
+
+        try:
+            async with scope:
+                self._observers.add(cancel_if_lost)
+                yield term
+        except TimeoutError:
+            if scope.expired():
+                raise LeadershipLost from None
+            raise
+        finally:
+            self._observers.discard(cancel_if_lost)
+
+    async def snapshot(self) -> None:
+        """Writes this member's state to its disk, and deletes the older snapshots and the log. It needs no quorum.
+        Raises CheckpointFailed."""
+        self._require_own_loop()
+        await self._request(self._replica.disk.ask)
 
     async def add_member(self, name: str, url: str | Sequence[str]) -> None:
         """Afterwards, open the new member with `join=True`. It votes once it has caught up. Raises MembershipError."""
@@ -96,6 +148,7 @@ class LocalMember(Generic[Machine]):
 
     async def wait(self) -> None:
         """Returns when the member was removed or closed. Raises the error that has stopped it."""
+        self._require_own_loop()
         await asyncio.wait([self._running])
         self._has_reported_end = True
         if failure := self._running.result():
@@ -104,6 +157,7 @@ class LocalMember(Generic[Machine]):
     async def close(self) -> None:
         """Hands the leadership over, and stops. Raises the member's error if no other call has. A cancellation waits,
         because the data directory must stay locked as long as its files are written."""
+        self._require_own_loop()
         self._replica.ended.set()
         try:
             if not self._has_reported_end:
@@ -111,6 +165,52 @@ class LocalMember(Generic[Machine]):
         except asyncio.CancelledError:
             await asyncio.wait([self._running])
             raise
+
+    def _require_own_loop(self) -> None:
+        """In another event loop, a request would race with the member's thread, and never be woken."""
+        if asyncio.get_running_loop() is not self._loop:
+            raise RuntimeError("the member runs in another event loop: from other threads, use member.blocking")
+
+    def _notify(self) -> None:
+        for observe in list(self._observers):
+            observe()
+
+    def _observe_first_state(self) -> None:
+        if not self._replica.first_state.is_open:
+            self._has_first_state.set()
+            self._observers.discard(self._observe_first_state)
+
+    async def _wait_for_first_state(self) -> None:
+        if not self._has_first_state.is_set():
+            try:
+                async with asyncio.timeout(self._node.request_timeout):
+                    await self._has_first_state.wait()
+            except TimeoutError:
+                raise RequestTimeout from None
+
+    @property
+    def _leading_term(self) -> int:
+        """0 unless this member leads, and will go on."""
+        leads = self.is_leader and self._node.newest_lead == self._replica.id and not self._replica.ended.is_set()
+        return self._node.term if leads else 0
+
+    async def _wait_for_leadership(self) -> int:
+        changed = asyncio.Event()
+        self._observers.add(changed.set)
+        try:
+            while not self._replica.ended.is_set():
+                changed.clear()
+                if not (term := self._leading_term):
+                    await changed.wait()
+                    continue
+                with suppress(RequestTimeout):
+                    await self.read()
+                    if self._leading_term == term:
+                        return term
+        finally:
+            self._observers.discard(changed.set)
+        await self.wait()
+        raise Stopped
 
     async def _change(self, kind: ConfChangeType, member: Member) -> None:
         """The leader drops a forwarded change during another one, such as the promotion of a new member."""
@@ -123,32 +223,42 @@ class LocalMember(Generic[Machine]):
             if is_member == (kind == ConfChangeType.REMOVE):
                 await self._request(change)
 
-    async def _request(self, start: Callable[[Done], Asked | Reading | None]) -> Any:
-        future = asyncio.get_running_loop().create_future()
-        pending = start(lambda result: None if future.done() else future.set_result(result))
+    async def _request(self, start: Request) -> Any:
         try:
-            result = await future
-        except asyncio.CancelledError:
-            if pending is not None:
-                pending.cancel()
-            raise
-        if isinstance(result, Stopped) and self._node.stopping:
-            await self.wait()
-        if isinstance(result, Exception):
-            raise result
-        return result
+            return await result_of(start)
+        except Stopped:
+            if not self._node.stopping:
+                raise
+        await self.wait()
+        raise Stopped
 
     async def _run(self) -> Exception | None:
+        founding = asyncio.create_task(self._found())
         try:
             await self._port.listen()
             await self._replica.wait()
+            if founding.done() and (damage := founding.result()):
+                raise damage
         except Exception as failure:
-            log.error("member stopped: %s", failure)
+            log.error("member stopped: %s", failure, exc_info=failure.__cause__)
             return failure
         finally:
-            await self._port.stop_listening()
+            founding.cancel()
+            self._replica.ended.set()
+            self._notify()  # the blocks of `leadership` are cancelled before another member gets it
             try:
+                await self._port.stop_listening()
                 await self._replica.stop()
             finally:
+                self._has_first_state.set()
                 await self._port.close()
+        return None
+
+    async def _found(self) -> Exception | None:
+        """Returns the error that stops the member, such as a damaged first snapshot."""
+        try:
+            await settle_first_state(self._replica)
+        except Exception as failure:
+            self._replica.ended.set()
+            return failure
         return None

@@ -10,8 +10,9 @@ from cluster.assembly import Assembly
 from cluster.bootstrap import InitialCluster
 from cluster.embedded.machine import CheckedMachine
 from cluster.embedded.member import LocalMember, Machine
-from cluster.embedded.peer_port import PeerPort, valid_urls
+from cluster.embedded.peer_port import PeerPort, checked_urls, valid_urls
 from cluster.replica import ReplicaConfig
+from cluster.state_machine import DumpFailed
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
 from cluster.storage.durable import StorageConfig
@@ -30,6 +31,7 @@ async def open_member(
     name: str,
     peers: Mapping[str, str | Sequence[str]],
     data_dir: str | os.PathLike[str],
+    listen: str | Sequence[str] | None = None,
     join: bool = False,
     tls: TlsConfig | None = None,
     token: str = "cluster",
@@ -37,9 +39,10 @@ async def open_member(
 ) -> AsyncIterator[LocalMember[Machine]]:
     """Runs one member until the end of the block, which begins without waiting for the others.
 
-    `peers` has the URL of each member by name, and this one listens on its own. With data in `data_dir`, it restarts.
-    Otherwise it founds a cluster, or with `join` joins one that has added it. All founders need the same `peers`,
-    `token` and initial state. With `tls`, the members verify each other's certificates.
+    `peers` has the URL of each member by name. This one listens on `listen`, by default on its own URL. With data in
+    `data_dir`, it restarts. Otherwise it founds a cluster, or with `join` joins one that has added it. All founders
+    need the same `peers` and `token`, and all get the initial state of one of them. With `tls`, the members verify each
+    other's certificates.
     """
     machine = CheckedMachine(state_machine)
     initial = InitialCluster(name, _valid_peers(name, peers, has_tls=tls is not None), token)
@@ -47,18 +50,22 @@ async def open_member(
         raise ValueError(f"tls.trusted_ca_file is {tls.trusted_ca_file!r}: expected the authority of the members")
     contexts = None if tls is None else Tls(tls._replace(verify_clients=True))
     urls = initial.peer_urls[name]
+    listened = urls if listen is None else checked_urls("listen", listen, has_tls=tls is not None)
     # Only published client URLs prove that a member has run, and so must not vote with an empty directory.
     config = config._replace(name=name, client_urls=config.client_urls or urls)
     with closing(DataDir.open(os.fspath(data_dir))) as directory:
         assembly = Assembly(directory, initial, urls, Dialler(contexts), config, StorageConfig())
-        await assembly.ensure_files(machine.dump, joins=join)
+        try:
+            await assembly.ensure_files(machine.dump, joins=join)
+        except DumpFailed as failure:  # this one has a caller, who gets the program's own exception
+            raise failure.__cause__ or failure from None
         replica, transport = assembly.open_replica(assembly.open_files(RealDisk(), WorkerThread()), machine)
         port = PeerPort(transport, replica.membership, contexts)
         try:
             own = replica.membership.get(replica.id)
             if own is not None and (own.name != name or await _differ(own.peer_urls, urls)):
                 raise ValueError(f"data_dir {directory.path} belongs to {own.name!r} at {', '.join(own.peer_urls)}")
-            for url in urls:
+            for url in listened:
                 await port.bind(url)
         except BaseException:
             replica.storage.close()

@@ -26,10 +26,15 @@ def valid_urls(name: str, urls: str | Sequence[str], *, has_tls: bool) -> tuple[
     """A member's peer URLs. Raises ValueError."""
     if not (isinstance(name, str) and name):
         raise ValueError(f"a member's name is {name!r}: expected a non-empty string")
+    return checked_urls(f"the URL of {name!r}", urls, has_tls=has_tls)
+
+
+def checked_urls(field: str, urls: str | Sequence[str], *, has_tls: bool) -> tuple[str, ...]:
+    """Raises ValueError."""
     scheme, condition = ("https", "with") if has_tls else ("http", "without")
     listed = tuple(urls) if isinstance(urls, list | tuple) else (urls,)
     if not listed or not all(_is_valid(url, scheme) for url in listed):
-        raise ValueError(f"the URL of {name!r} is {urls!r}: {condition} tls, expected {scheme}://HOST:PORT")
+        raise ValueError(f"{field} is {urls!r}: {condition} tls, expected {scheme}://HOST:PORT")
     return tuple(str(url).removesuffix("/") for url in listed)
 
 
@@ -49,6 +54,13 @@ class PeerPort:
 
     async def bind(self, url: str) -> None:
         """Raises OSError."""
+        try:
+            await self._bind(url)
+        except OSError as error:
+            error.add_note(f"Cannot listen on {url}. If this host has another address or port, set listen=URL.")
+            raise
+
+    async def _bind(self, url: str) -> None:
         parts, tls = urlsplit(url), self.tls
         listener = await asyncio.get_running_loop().create_server(
             tls.guard(self._http) if tls else self._http,

@@ -11,10 +11,10 @@ a known member.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from cluster.logs import get_logger
 from cluster.members.membership import Membership
 from cluster.members.peers import PeersPort
 from raft.quorum import majority
@@ -22,7 +22,7 @@ from raft.quorum import majority
 PAUSE_SECONDS = 0.2
 """The pause after an unconfirmed peer, which limits the number of questions to other members."""
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 class _Check:

@@ -12,15 +12,15 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import itertools
-import logging
 import os
 import stat
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
+from cluster.logs import get_logger
 from cluster.storage.disk import RealDisk
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _LOCK = "lock"
 _MODE = 0o700

@@ -7,7 +7,6 @@ the file, so a directory without it is valid.
 from __future__ import annotations
 
 import hashlib
-import logging
 import os
 import zlib
 from collections.abc import Mapping
@@ -17,10 +16,11 @@ from typing import Final, NamedTuple
 
 import msgpack
 
+from cluster.logs import get_logger
 from cluster.storage.disk import Disk, opened, replace_file
 from cluster.storage.syncer import Syncer
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _CRC_BYTES: Final = 4
 

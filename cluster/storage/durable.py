@@ -15,12 +15,12 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import logging
 import os
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from cluster.logs import get_logger
 from cluster.storage.clock_file import ClockFile
 from cluster.storage.directory_file import (
     Directory,
@@ -47,7 +47,7 @@ from cluster.storage.wal.wal import SEGMENT_BYTES, WAL, Batch
 from raft.errors import Compacted, StorageError
 from raft.messages import ConfState, Entry, HardState, Snapshot
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _HALF_LOST: Final = "Check --data-dir and --wal-dir"
 

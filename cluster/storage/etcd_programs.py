@@ -16,15 +16,15 @@ Version 0.1 ignores both.
 from __future__ import annotations
 
 import itertools
-import logging
 import os
 from typing import Final
 
+from cluster.logs import get_logger
 from cluster.storage.disk import Disk, opened, replace_file
 from cluster.storage.wal.record import CorruptLog
 from cluster.storage.wal.repair import list_segments
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _ETCDS_LOG: Final = b"\4\0\0\0\0\0\0\x84"
 """The first bytes of each file of etcd's log."""

@@ -12,17 +12,17 @@ files are deleted, the estimate is 60 MiB.
 from __future__ import annotations
 
 import contextlib
-import logging
 import os
 from collections.abc import Callable, Iterator
 from random import Random
 from typing import Final
 
+from cluster.logs import get_logger
 from cluster.storage.disk import NO_SPACE_ERRORS, UNLIMITED_BYTES, Disk
 from cluster.storage.space import Free
 from cluster.storage.wal import segment, wal
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 SPARE_ROOMS: Final = 32
 """A limit is forgotten only if there is this many times the log's prepared space to spare, which is 128 MiB. With less,

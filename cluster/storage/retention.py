@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import logging
 from typing import Final, NamedTuple
 
+from cluster.logs import get_logger
 from cluster.storage.snapshot_files import SNAPSHOTS_KEPT, Snapshotter
 from cluster.storage.wal.wal import WAL
 from raft.messages import Snapshot
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 class Keep(NamedTuple):

@@ -25,12 +25,12 @@ from __future__ import annotations
 import contextlib
 import io
 import itertools
-import logging
 import os
 import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from cluster.logs import get_logger
 from cluster.storage.disk import Disk, opened, syncing, writing
 from cluster.storage.snapshot_format import (
     _MAGIC,
@@ -45,7 +45,7 @@ from cluster.storage.trash import Trash
 from cluster.storage.wal.segment import TEMPORARY_SUFFIX
 from raft.messages import Snapshot
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 SNAPSHOTS_KEPT = 2
 _READ_BYTES = 512 << 10

@@ -108,6 +108,12 @@ class WrittenSnapshot(_TemporaryFile):
         """Like `write`, in parts. The caller must end it with `finish` or `abort`."""
         self._write(b"".join(pieces))
 
+    def add_unsynced(self, pieces: Iterable[bytes]) -> None:
+        """Like `add`, but only `finish` waits for the disk."""
+        for data in pieces:
+            self._disk.pwrite(self._handle, data, self._offset)
+            self._offset += len(data)
+
     def finish(self) -> None:
         self._finish()
 

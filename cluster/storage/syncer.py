@@ -8,16 +8,16 @@ frequent operation, the fsync of the log, is faster still: if the queue is empty
 from __future__ import annotations
 
 import asyncio
-import logging
 import threading
 from collections.abc import Awaitable, Callable, Generator
 from functools import partial
 from queue import SimpleQueue
 from typing import Any, Protocol, TypeVar
 
+from cluster.logs import get_logger
 from cluster.storage.failures import StorageFailed
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 T = TypeVar("T")
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import logging
 
+from cluster.logs import get_logger
 from cluster.storage.disk import Disk, shrink
 from cluster.storage.wal.segment import TEMPORARY_SUFFIX
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 class Trash:

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import asyncio
 import csv
-import logging
 import os
 import ssl
 import time
@@ -25,6 +24,7 @@ from typing import Any, NamedTuple, cast
 
 from cryptography import x509
 
+from cluster.logs import get_logger
 from cluster.tls.certificate import (
     Certificate,
     chain_of,
@@ -47,7 +47,7 @@ SHUTDOWN_SECONDS = 5.0
 MAX_REFUSED_LOGGED = 20
 MAX_NAME_LOGGED = 200
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 ProtocolFactory = Callable[[], asyncio.BaseProtocol]
 

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import ssl
 import time
 from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
 
+from cluster.logs import get_logger
+
 REPEAT_SECONDS = 10.0
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _listeners: ContextVar[list[Callable[[ssl.SSLError], None]]] = ContextVar("listeners")
 """Who waits for the handshake of this context. A connection keeps a copy of the context for all its life, so the entry

@@ -8,16 +8,16 @@ log.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Sequence
 from typing import cast
 
+from cluster.logs import get_logger
 from cluster.transport.frame import FrameError, FrameReader
 from raft.messages import Message, MessageType
 
 IDLE_SECONDS = 5.0  # a healthy peer pings every second
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 class InboundStream:

@@ -8,9 +8,9 @@ of them wait for the connection. A late proposal does no harm, because a leader 
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Sequence
 
+from cluster.logs import get_logger
 from cluster.transport.frame import PING, FrameError, encode_frame
 from cluster.transport.stats import TransportStats
 from raft.messages import Message, MessageType
@@ -18,7 +18,7 @@ from raft.messages import Message, MessageType
 SEND_BUFFER_BYTES = 64 << 20  # larger than raft's limit for unacknowledged messages (raft.config)
 WAITING_BYTES = 8 << 20
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 class Outbound:

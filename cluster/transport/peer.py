@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import random
 from collections.abc import Callable, Sequence
 
 from cluster.errors import without_frames
+from cluster.logs import get_logger
 from cluster.transport.dial import Connection, DialError, Dialler, describe, dns_problem
 from cluster.transport.handshake import (
     CONFLICT,
@@ -39,7 +39,7 @@ BACKOFF_FIRST_SECONDS = 0.05
 BACKOFF_LAST_SECONDS = 1.0
 STABLE_SECONDS = 2.0  # a connection that lasted less counts as a failed attempt
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 CONNECTED = "peer connected: established TCP streaming connection with remote peer"
 """Start scripts wait for these words of etcd."""

@@ -7,11 +7,11 @@ use certificates, both the caller and the server there must have one for that ho
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
+from cluster.logs import get_logger
 from cluster.members.membership import Member, Membership
 from cluster.tls.certificate import Certificate
 from cluster.transport.dial import Dialler
@@ -20,7 +20,7 @@ from cluster.transport.introduction import DataCheck, Introduction
 MAX_OPEN: Final = 16
 """The limit for open questions. There is at most one for each address, and a refused member calls again."""
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 class Strangers:

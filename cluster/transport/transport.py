@@ -7,13 +7,13 @@ transfers. `handler.peer_handler` passes incoming connections to it.
 from __future__ import annotations
 
 import asyncio
-import logging
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from cluster.errors import without_frames
 from cluster.log_once import LogOnce
+from cluster.logs import get_logger
 from cluster.members.membership import Member, Membership
 from cluster.tls.certificate import Certificate
 from cluster.transport.dial import DialError, Dialler
@@ -38,7 +38,7 @@ MAX_REFUSED_LOGGED: Final = 256
 MAX_PEERS: Final = 100
 """With this many peers, no unknown ones are accepted. Real clusters have only a few members."""
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 class TransportListener(Protocol):

@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 
 from cluster.codec import pack_value
 from cluster.committed_log import CommittedLog, Cursor, OtherHistory
-from cluster.errors import ClusterError
+from cluster.errors import ClusterError, text_for_clients
 from cluster.storage.snapshot_format import encoded
 from etcdpy.cluster_service import Node
 from etcdpy.http.app import Route
@@ -110,7 +110,7 @@ class LogFeed:
                     self._polls.append((time.monotonic(), cursor))
                     return self._entries_after(cursor.raft_index)
         except (ClusterError, Unavailable) as failure:
-            return http_error(503, str(failure))
+            return http_error(503, text_for_clients(failure))
         except OtherHistory:
             return http_error(OTHER_HISTORY, "the cluster has another history than the backup")
         except Compacted:

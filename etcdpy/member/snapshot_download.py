@@ -57,7 +57,7 @@ class SnapshotDownload:
         try:
             is_current = await self._policy.catch_up(RECOVERY, request.work.share)
         except ClusterError as failure:
-            return http_error(503, str(failure))
+            return http_error(503, failure.text)
 
         async def is_allowed() -> bool:
             with suppress(Busy):

@@ -112,7 +112,7 @@ class Health(Collector):
         except TimeoutError:
             return f"no answer from a majority of the members within {HEALTH_SECONDS:g} s"
         except ClusterError as error:
-            return str(error)
+            return error.text
         return ""
 
     async def _find_no_corruption(self) -> str:

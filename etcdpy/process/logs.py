@@ -96,7 +96,7 @@ class TextFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         fields = "".join(f" {key}={_quote(str(value))}" for key, value in _fields(record).items())
-        message = escape(record.getMessage()) + fields
+        message = escape(_message(record)) + fields
         lines = [f"{_time(record)} {_level(record):5} {record.name}  {message}"]
         lines += ["    " + escape(line) for line in _traceback(record).splitlines()]
         return "\n".join(lines)
@@ -108,7 +108,7 @@ class JsonFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         head = {"level": _level(record), "ts": _time(record), "logger": record.name}
-        head |= {"caller": _caller(record), "msg": record.getMessage()}
+        head |= {"caller": _caller(record), "msg": _message(record)}
         stacktrace = _traceback(record)
         tail = {"stacktrace": stacktrace} if stacktrace else {}
         fields = {name: value for name, value in _fields(record).items() if name not in head}
@@ -174,6 +174,11 @@ class ThreadHandler(logging.Handler):
 
 def _make_record(level: int, message: str, fields: Mapping[str, Any]) -> logging.LogRecord:
     return logging.makeLogRecord({"name": __name__, "levelno": level, "msg": message, "fields": fields})
+
+
+def _message(record: logging.LogRecord) -> str:
+    """The messages of `cluster` end with their fields, for formatters that know none (`cluster/logs.py`)."""
+    return getattr(record.msg, "without_fields", "") or record.getMessage()
 
 
 def _fields(record: logging.LogRecord) -> Mapping[str, Any]:

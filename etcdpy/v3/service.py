@@ -18,6 +18,7 @@ from cluster.errors import (
     RequestTooLarge,
     TooManyRequests,
     Unhealthy,
+    text_for_clients,
 )
 from cluster.members.cluster_version import Version
 from etcdpy.cluster_service import ClusterService, awaited
@@ -140,11 +141,11 @@ def as_request_error(failure: Exception) -> RequestError:
         case NotCapable():
             return RequestError(NOT_CAPABLE)
         case Unhealthy():
-            return RequestError(ErrorKind(UNAVAILABLE, str(failure)))
+            return RequestError(ErrorKind(UNAVAILABLE, text_for_clients(failure)))
         case NotEnoughStartedMembers() | TooManyRequests():  # in etcd, these have no code
-            return RequestError(ErrorKind(UNKNOWN, str(failure)))
+            return RequestError(ErrorKind(UNKNOWN, text_for_clients(failure)))
         case LearnerNotReady():
             return RequestError(LEARNER_NOT_READY)
         case RequestTooLarge():
             return RequestError(REQUEST_TOO_LARGE)
-    return RequestError(ErrorKind(UNAVAILABLE, str(failure)))
+    return RequestError(ErrorKind(UNAVAILABLE, text_for_clients(failure)))

@@ -116,4 +116,4 @@ def test_joining_waits_longer_for_dns_than_for_a_peer(known_at: float | None, ca
 
     with pytest.raises(NoPeerAnswers, match="DNS has not") if known_at is None else contextlib.nullcontext():
         assert in_simulated_time(fetch_membership(["http://old:1"], ["http://a:1"], Dialler(connect=connect))).get(2)
-    assert caplog.messages == ["waiting for DNS to join the cluster"]
+    assert [record.msg for record in caplog.records] == ["waiting for DNS to join the cluster"]

@@ -5,7 +5,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from contextlib import AsyncExitStack, ExitStack
+from contextlib import ExitStack
 
 import pytest
 import uvloop
@@ -18,47 +18,14 @@ from cluster.transport.dial import DialError
 from etcdpy.names import resolver
 from etcdpy.testing.certificates import issue_certificates
 from tests.support import documentation
+from tests.support.embedded import QUICK, Counter, Members
 from tests.support.fake_dns import SILENT
 from tests.support.ports import free_port
 from tests.support.waiting import until
 
-QUICK = cluster.ReplicaConfig(tick_seconds=0.03)
-
-
-class Counter:
-    value = 0
-
-    def apply(self, commands, position):
-        for amount in commands:
-            self.value += amount
-            yield self.value if amount else ValueError("nothing to add")
-
-    def dump(self):
-        yield str(self.value).encode()
-
-    def load(self, pieces):
-        self.value = int(b"".join(pieces))
-
-
-class Members(AsyncExitStack):
-    def __init__(self, directory, names, tls=None):
-        super().__init__()
-        self.directory, self.tls = directory, tls
-        self.peers = {name: self.url() for name in names}
-
-    def url(self):
-        return f"{'https' if self.tls else 'http'}://127.0.0.1:{free_port()}"
-
-    async def open(self, name, machine=None, **options):
-        options = {"peers": self.peers, "data_dir": self.directory / name, "tls": self.tls, "config": QUICK} | options
-        return await self.enter_async_context(cluster.open_member(machine or Counter(), name=name, **options))
-
-    async def open_all(self):
-        return [await self.open(name) for name in self.peers]
-
 
 def test_the_manuals_counter_survives_a_kill_and_ctrl_c(tmp_path):
-    (code,) = documentation.examples("docs/raft.md", "python")
+    (code,) = documentation.examples("docs/raft.md", "python", chapter="A first program")
     for port in (7001, 7002, 7003):
         code = code.replace(f':{port}"', f':{free_port()}"')
     (tmp_path / "counter.py").write_text(code)
@@ -218,6 +185,7 @@ def test_a_member_with_a_wrong_or_emptied_directory_stops_and_can_be_replaced(tm
         ({"peers": {"a": "127.0.0.1:1"}}, "expected http://HOST:PORT"),
         ({"peers": {"a": "https://127.0.0.1:1"}}, "without tls"),
         ({"peers": dict.fromkeys("ab", "http://127.0.0.1:1")}, "twice"),
+        ({"listen": "0.0.0.0:1"}, "listen is '0.0.0.0:1': without tls, expected http://HOST:PORT"),
         ({"tls": cluster.TlsConfig("cert", "key", "ca")}, "with tls, expected https"),
         ({"tls": cluster.TlsConfig("cert", "key"), "peers": {"a": "https://127.0.0.1:1"}}, "trusted_ca_file"),
     ],

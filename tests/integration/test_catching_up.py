@@ -69,7 +69,7 @@ def test_a_follower_catches_up_with_entries_after_a_short_absence(
 
     with caplog.at_level("INFO"):
         run(tmp_path, scenario)
-    assert RECEIVED not in caplog.messages
+    assert RECEIVED not in [record.msg for record in caplog.records]
 
 
 @pytest.mark.usefixtures("_short_memory")
@@ -94,7 +94,7 @@ def test_a_follower_catches_up_with_a_snapshot_after_a_long_absence(
 
     with caplog.at_level("INFO"):
         run(tmp_path, scenario, snapshot_count=50)
-    assert RECEIVED in caplog.messages
+    assert RECEIVED in [record.msg for record in caplog.records]
 
 
 @pytest.mark.usefixtures("_short_memory")
@@ -116,7 +116,7 @@ def test_writes_continue_while_a_large_snapshot_is_sent(tmp_path: Path, caplog: 
 
     with caplog.at_level("INFO"):
         run(tmp_path, scenario, snapshot_count=50)
-    assert RECEIVED in caplog.messages
+    assert RECEIVED in [record.msg for record in caplog.records]
 
 
 @pytest.mark.long

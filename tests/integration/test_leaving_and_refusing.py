@@ -186,7 +186,7 @@ def test_a_member_of_another_cluster_is_rejected(
         other = _other_member(away, tmp_path, difference)
         await other.start()
         try:
-            await until(lambda: "peer connection rejected" in caplog.messages, "refusal")
+            await until(lambda: "peer connection rejected" in [record.msg for record in caplog.records], "refusal")
             assert (await cluster.leader.put("/ours", value="1")).status == 201
             assert other.server.node.status.lead == 0
             assert (await other.get("/ours")).status == 404

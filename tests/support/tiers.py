@@ -11,7 +11,7 @@ STARTERS = frozenset(
     {
         *("subprocess", "Popen", "multiprocessing", "fork", "forkpty", "create_subprocess_exec", "posix_spawnp"),
         *("run_in_child", "SnapshotSender", "open_server", "sync_playwright", "getfixturevalue"),
-        *("open_member", "posix_spawn", "why_impossible"),
+        *("posix_spawn", "why_impossible"),
     }
 )
 """Names of the standard library, of etcdpy and of other packages that start a process. `getfixturevalue` chooses

@@ -10,11 +10,11 @@ when its first records are on disk. After a StorageFailed, the log is never writ
 
 from __future__ import annotations
 
-import logging
 import os
 from collections.abc import Sequence
 from typing import Final
 
+from cluster.logs import get_logger
 from cluster.storage.disk import UNLIMITED_BYTES, Disk, FileStatus, sync_failure, syncing, writing
 from cluster.storage.failures import DiskFull, StorageFailed
 from cluster.storage.trash import Trash
@@ -39,7 +39,7 @@ from cluster.storage.wal.segment import (
 )
 from raft.messages import Entry, HardState
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 SEGMENT_BYTES: Final = 64 << 20
 ROOM_AHEAD_BYTES: Final = 4 * ROOM_STEP_BYTES

@@ -85,5 +85,5 @@ class Gate:
         try:
             await self._policy.catch_up(freshness, request.work.share)
         except ClusterError as failure:
-            return message_response(503, str(failure))
+            return message_response(503, failure.text)
         return None

@@ -171,4 +171,4 @@ def as_etcd_error(failure: Exception) -> EtcdError:
     unexpected errors is not shown."""
     if isinstance(failure, EtcdError):
         return failure
-    return EtcdError(RAFT_INTERNAL, str(failure) if isinstance(failure, ClusterError) else "etcdserver: internal error")
+    return EtcdError(RAFT_INTERNAL, failure.text if isinstance(failure, ClusterError) else "etcdserver: internal error")

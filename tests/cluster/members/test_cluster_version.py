@@ -17,9 +17,7 @@ def refusals(version: ClusterVersion) -> list[str]:
 
 def test_a_command_waits_for_the_version_that_knows_it() -> None:
     version = ClusterVersion("0.3.0", since)
-    reason = (
-        "etcdserver: not capable: this needs version 0.{}.0 on all members, and the cluster still has version 0.{}.0"
-    )
+    reason = "not capable: this needs version 0.{}.0 on all members, and the cluster still has version 0.{}.0"
     assert refusals(version) == ["None", reason.format(2, 1), reason.format(3, 1)]
     version.change("0.2.0")
     assert refusals(version) == ["None", "None", reason.format(3, 2)]

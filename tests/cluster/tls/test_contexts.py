@@ -502,14 +502,14 @@ def test_an_invalid_new_file_is_logged_once_and_ignored(
         said = [
             record
             for record in caplog.records
-            if record.message == "changed TLS files are invalid, the old ones stay in use"
+            if record.msg == "changed TLS files are invalid, the old ones stay in use"
         ]
         assert len(said) == 1
         assert str(tmp_path / file) in vars(said[0])["fields"]["reason"]
         (tmp_path / file).write_bytes(content)
         assert await listener.admits(good)
         assert not await listener.admits(refused)
-        assert sum(record.message == "TLS files reloaded" for record in caplog.records) == 1
+        assert sum(record.msg == "TLS files reloaded" for record in caplog.records) == 1
 
     caplog.set_level("INFO")
     run(loop, Tls(config), test)

@@ -61,7 +61,7 @@ def test_repeated_rejections_are_logged_once(loop: str, caplog: pytest.LogCaptur
             for _ in range(5):
                 await asyncio.sleep(0.05)
                 unknown.transport._peers[1].wake()
-            lines = [r.message for r in caplog.records]
+            lines = [r.msg for r in caplog.records]
             assert sorted(lines) == ["peer connection rejected", "peer rejected our connection"]
 
     run_on(loop, test)

@@ -128,7 +128,7 @@ def test_each_outage_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
             assert transport.active_since(2) is None
 
     in_simulated_time(test())
-    assert caplog.messages == ["peer unreachable", "peer lost", "peer unreachable"]
+    assert [record.msg for record in caplog.records] == ["peer unreachable", "peer lost", "peer unreachable"]
 
 
 def test_an_idle_connection_gets_pings_and_its_end_is_reported() -> None:

@@ -127,7 +127,7 @@ def test_a_connection_is_opened_again_after_the_listener_returns(loop: str, capl
             await until(lambda: one.connected(2))
             one.transport.send([heartbeat(1, 2, 7)])
             await until(lambda: two.received == [heartbeat(1, 2, 7)])
-        lines = [r.message for r in caplog.records if r.name.endswith(".peer") and vars(r)["fields"]["peer"] == "2"]
+        lines = [r.msg for r in caplog.records if r.name.endswith(".peer") and vars(r)["fields"]["peer"] == "2"]
         connected = "peer connected: established TCP streaming connection with remote peer"
         assert lines == [connected, "peer lost", "peer unreachable", connected]
 
@@ -635,4 +635,4 @@ def test_a_snapshot_that_was_not_sent_is_logged(loop: str, caplog: pytest.LogCap
             assert await until(lambda: one.snapshots_sent) == [(2, False)]
 
     run_on(loop, test)
-    assert "snapshot not sent" in caplog.messages
+    assert "snapshot not sent" in [record.msg for record in caplog.records]

@@ -1,0 +1,88 @@
+"""A member's requests for other threads, such as those of synchronous views."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import time
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Final, Generic, Protocol, TypeVar
+
+from cluster.errors import RequestTimeout, Stopped
+
+State = TypeVar("State")
+State_co = TypeVar("State_co", covariant=True)
+Result = TypeVar("Result")
+
+POLL_SECONDS: Final = 0.1
+
+
+class AsyncRequests(Protocol[State_co]):
+    async def propose(self, command: Any) -> Any: ...
+    async def read(self) -> State_co: ...
+
+
+class BlockingMember(Generic[State]):
+    """`member.blocking`. Any thread may use it, except that of the member's event loop. The errors are the member's."""
+
+    def __init__(self, member: AsyncRequests[State], timeout_seconds: float) -> None:
+        """Requests time out by themselves. `timeout_seconds` ends the wait for an event loop that hangs."""
+        self._member = member
+        self._timeout_seconds = timeout_seconds
+        self._loop = asyncio.get_running_loop()
+        self._tasks: set[asyncio.Task[Any]] = set()
+
+    def propose(self, command: Any) -> Any:
+        """Like `LocalMember.propose`."""
+        return self._call(partial(self._member.propose, command))
+
+    def read(self, function: Callable[[State], Result]) -> Result:
+        """A linearizable read: returns `function(state_machine)`. The function runs in the member's event loop, between
+        two commands. So it must be quick, and return a copy of whatever later commands change."""
+        if not callable(function):
+            raise TypeError(f"function is {function!r}: expected a function that gets the state machine")
+        return self._call(partial(self._read, function))
+
+    async def _read(self, function: Callable[[State], Result]) -> Result:
+        return function(await self._member.read())
+
+    def _call(self, request: Callable[[], Awaitable[Result]]) -> Result:
+        if _running_loop() is self._loop:
+            raise RuntimeError("member.blocking would block the member's own event loop: await the member's method")
+        result: concurrent.futures.Future[Result] = concurrent.futures.Future()
+        try:
+            self._loop.call_soon_threadsafe(self._start, request, result)
+        except RuntimeError:  # the event loop is closed
+            raise Stopped from None
+        deadline = time.monotonic() + self._timeout_seconds
+        try:
+            while not concurrent.futures.wait([result], POLL_SECONDS).done:
+                if self._loop.is_closed() and not result.done():  # it drops the calls that it has not begun
+                    raise Stopped
+                if time.monotonic() >= deadline:
+                    raise RequestTimeout
+            return result.result()
+        finally:
+            result.cancel()
+
+    def _start(self, request: Callable[[], Awaitable[Result]], result: concurrent.futures.Future[Result]) -> None:
+        """Unlike `run_coroutine_threadsafe`, this leaves no coroutine unawaited if the event loop ends first."""
+        if result.set_running_or_notify_cancel():
+            task = asyncio.ensure_future(request())
+            self._tasks.add(task)
+            task.add_done_callback(partial(self._finish, result))
+
+    def _finish(self, result: concurrent.futures.Future[Result], task: asyncio.Task[Result]) -> None:
+        self._tasks.discard(task)
+        if (failure := Stopped() if task.cancelled() else task.exception()) is not None:
+            result.set_exception(failure)
+        else:
+            result.set_result(task.result())
+
+
+def _running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None

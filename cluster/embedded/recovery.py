@@ -1,0 +1,43 @@
+"""`force_new_cluster`: going on with one member after the quorum is lost for good."""
+
+from __future__ import annotations
+
+import os
+from contextlib import closing
+
+from cluster import new_cluster
+from cluster.embedded.machine import CheckedMachine, Replicable
+from cluster.members.cluster_version import ClusterVersion
+from cluster.replica import ReplicaConfig
+from cluster.storage.data_dir import DataDir
+from cluster.storage.disk import RealDisk
+from cluster.storage.durable import open_storage, storage_exists
+from cluster.storage.syncer import WorkerThread
+
+
+async def force_new_cluster(
+    state_machine: Replicable,
+    *,
+    data_dir: str | os.PathLike[str],
+    config: ReplicaConfig = ReplicaConfig(),  # noqa: B008 - immutable
+) -> None:
+    """Makes the stopped member in `data_dir` the only one of its cluster. Afterwards, open it as usual.
+
+    Commands that never reached this member are lost. The other members must never run again with their data. It is no
+    argument of `open_member`, because a forgotten one would remove the new members at each restart.
+    """
+    machine, path = CheckedMachine(state_machine), os.fspath(data_dir)
+    no_data = ValueError(f"data_dir {path} has no data: expected the directory of a member that has run")
+    if not RealDisk().exists(path):
+        raise no_data
+    with closing(DataDir.open(path)) as directory:
+        if not storage_exists(RealDisk(), directory.wal_dir):
+            raise no_data
+        files = open_storage(RealDisk(), directory.wal_dir, directory.snap_dir, WorkerThread())
+        try:
+            if new_cluster.has_no_data(files):
+                raise no_data
+            await new_cluster.force_new_cluster(files, machine, ClusterVersion(config.version, config.since))
+        except BaseException:
+            files.storage.close()
+            raise

@@ -1,0 +1,123 @@
+"""Founders end up with one state, whatever they begin with."""
+
+import asyncio
+import gzip
+import itertools
+import random
+
+import pytest
+
+import cluster
+from tests.support.embedded import Counter, Members
+from tests.support.ports import free_port
+from tests.support.waiting import until
+
+
+class Zipped(Counter):
+    """No two dumps are equal."""
+
+    times = itertools.count()
+
+    def __init__(self, value, padding=0):
+        self.value, self.padding = value, padding
+
+    def dump(self):
+        yield gzip.compress(str(self.value).encode(), mtime=next(self.times))
+        yield random.Random(self.value).randbytes(self.padding)
+
+    def load(self, pieces):
+        number, padding = pieces
+        self.value, self.padding = int(gzip.decompress(number)), len(padding)
+        assert padding == random.Random(self.value).randbytes(self.padding)
+
+
+async def values(running):
+    await running[0].ready()
+    return {(await one.read()).value for one in running}
+
+
+@pytest.mark.parametrize(("firsts", "padding"), [((100, 0, 50), 0), ((7, 7, 7), 0), ((100, 0, 50), 2_500_000)])
+def test_founders_agree_also_with_a_late_one_and_after_a_restart(tmp_path, firsts, padding):
+    async def scenario():
+        states = {name: Zipped(first, padding) for name, first in zip("abc", firsts, strict=True)}
+        async with Members(tmp_path, "abc") as members:
+            running = [await members.open(name, states[name]) for name in "ab"]
+            (first,) = await values(running)
+            assert first in firsts[:2]
+            assert await running[1].propose(1) == first + 1
+            running.append(await members.open("c", states["c"]))
+            assert await values(running) == {first + 1}
+        async with members:
+            assert await values([await members.open(name, Zipped(-1)) for name in "abc"]) == {first + 1}
+
+    asyncio.run(scenario())
+
+
+def test_a_snapshot_before_the_first_quorum_does_not_settle_the_state(tmp_path):
+    async def scenario():
+        members = Members(tmp_path, "ab")
+        for name, first in zip("ab", (100, 0), strict=True):
+            async with members:
+                await (await members.open(name, Zipped(first))).snapshot()
+        async with members:
+            assert await values([await members.open(name, Zipped(-1)) for name in "ab"]) in ({100}, {0})
+
+    asyncio.run(scenario())
+
+
+def test_the_state_of_a_single_founder_reaches_those_who_join(tmp_path):
+    async def scenario():
+        async with Members(tmp_path, "a") as members:
+            a = await members.open("a", Zipped(100))
+            members.peers["b"] = members.url()
+            await a.add_member("b", members.peers["b"])
+            assert await values([a, await members.open("b", Zipped(0), join=True)]) == {100}
+
+    asyncio.run(scenario())
+
+
+def test_members_listen_elsewhere_than_at_their_urls(tmp_path, fake_dns):
+    async def scenario():
+        ports = {name: free_port() for name in "ab"}
+        async with Members(tmp_path, "") as members:
+            members.peers = {name: f"http://{name}.test:{port}" for name, port in ports.items()}
+            a, b = [await members.open(name, listen=f"http://127.0.0.1:{port}") for name, port in ports.items()]
+            fake_dns.answers.update({"a.test": ["127.0.0.1"], "b.test": ["127.0.0.1"]})
+            await a.ready()
+            assert await b.propose(1) == 1
+            with pytest.raises(OSError, match="set listen=URL"):
+                await members.open("a", data_dir=tmp_path / "again")
+
+    asyncio.run(scenario())
+
+
+def test_one_member_goes_on_after_the_quorum_is_lost(tmp_path):
+    async def scenario():
+        async with Members(tmp_path, "abc") as members:
+            a, _, _ = await members.open_all()
+            await a.propose(5)
+            with pytest.raises(cluster.DataDirInUse):
+                await cluster.force_new_cluster(Counter(), data_dir=tmp_path / "a")
+        await cluster.force_new_cluster(Counter(), data_dir=tmp_path / "a")
+        async with members:
+            a = await members.open("a")
+            assert (await a.propose(1), list(a.peers)) == (6, ["a"])
+            await a.add_member("b", members.peers["b"])
+            b = await members.open("b", data_dir=tmp_path / "new", join=True)
+            assert await b.propose(1) == 7
+            await until(lambda: b.leader == "a")
+
+    asyncio.run(scenario())
+
+
+def test_no_new_cluster_is_forced_without_data(tmp_path):
+    async def scenario():
+        async with Members(tmp_path, "ab") as members:
+            await members.open("a")
+        (tmp_path / "empty").mkdir()
+        for name in ("a", "empty", "missing"):
+            with pytest.raises(ValueError, match=f"{name} has no data"):
+                await cluster.force_new_cluster(Counter(), data_dir=tmp_path / name)
+        assert not (tmp_path / "missing").exists()
+
+    asyncio.run(scenario())

@@ -1,0 +1,87 @@
+"""`leadership()` runs a block while the member leads."""
+
+import asyncio
+
+import pytest
+
+import cluster
+from tests.support.embedded import Counter, Members, from_the_guide
+from tests.support.waiting import until
+
+
+def test_the_guides_task_moves_to_the_next_leader_with_a_higher_term(tmp_path):
+    lead = from_the_guide("Work that only the leader does", "lead")
+
+    async def scenario():
+        working, seen = set(), []
+
+        async def run(name):
+            async def work(term):
+                seen.append((term, name, states[name].value))
+                working.add(name)
+                try:
+                    await asyncio.Future()
+                finally:
+                    working.remove(name)
+
+            with pytest.raises(cluster.Stopped):
+                await lead(running[name], work)
+
+        async with Members(tmp_path, "abc") as members:
+            states = {name: Counter() for name in "abc"}
+            running = {name: await members.open(name, state) for name, state in states.items()}
+            tasks = {name: asyncio.create_task(run(name)) for name in running}
+            await running["a"].propose(5)
+            await until(lambda: len(working) == 1 and {one.leader for one in running.values()} == working)
+            term, old, _ = max(seen)
+            await running[old].close()
+            assert (old in working, running[old].leader) == (False, None)
+            await tasks[old]
+            await until(lambda: working)
+            assert max(seen)[0] > term
+            assert max(seen)[2] == 5, "it has caught up"
+        await asyncio.gather(*tasks.values())
+
+    asyncio.run(scenario())
+
+
+def test_the_block_is_cancelled_when_the_quorum_is_lost(tmp_path):
+    async def scenario():
+        async def hold(member, other):
+            async with member.leadership():
+                closing.append(asyncio.create_task(other.close()))
+                await asyncio.Future()
+
+        closing = []
+        async with Members(tmp_path, "ab") as members:
+            a, b = await members.open_all()
+            tasks = [asyncio.create_task(hold(a, b)), asyncio.create_task(hold(b, a))]
+            results = await asyncio.gather(*tasks, return_exceptions=True)
+            assert {type(result) for result in results} == {cluster.LeadershipLost, cluster.Stopped}
+            assert [task.cancelling() for task in tasks] == [0, 0]
+            assert not a.is_leader
+            assert not b.is_leader
+            await asyncio.gather(*closing)
+
+    asyncio.run(scenario())
+
+
+def test_other_cancellations_and_timeouts_pass_through_the_block(tmp_path):
+    async def scenario():
+        async def hold():
+            async with a.leadership():
+                asyncio.current_task().cancel()
+                await asyncio.Future()
+
+        async with Members(tmp_path, "a") as members:
+            a = await members.open("a")
+            with pytest.raises(asyncio.CancelledError):
+                await asyncio.create_task(hold())
+            with pytest.raises(TimeoutError):
+                async with a.leadership(), asyncio.timeout(0):
+                    await asyncio.Future()
+            async with a.leadership() as term:
+                assert (term > 0, a.leader, await a.propose(1)) == (True, "a", 1)
+        assert not asyncio.current_task().cancelling(), "the end of the member concerns no block that has ended"
+
+    asyncio.run(scenario())

@@ -1,0 +1,66 @@
+"""A program with `open_member` keeps its data from release 0.5.0, and runs beside members of that release."""
+
+import asyncio
+import json
+import subprocess
+import sys
+from contextlib import asynccontextmanager
+
+import pytest
+
+from tests.faults.test_rolling_upgrade import previous  # noqa: F401 - a fixture
+from tests.support.embedded import Members
+
+PROGRAM = """
+import asyncio, json, sys, cluster
+
+class Counter:
+    value = 0
+    def apply(self, commands, position):
+        for amount in commands:
+            self.value += amount
+            yield self.value
+    def dump(self): yield str(self.value).encode()
+    def load(self, pieces): self.value = int(b"".join(pieces))
+
+async def main(peers, data_dir):
+    assert not hasattr(cluster.LocalMember, "leadership")
+    async with cluster.open_member(Counter(), name="old", peers=json.loads(peers), data_dir=data_dir) as member:
+        while line := await asyncio.to_thread(sys.stdin.readline):
+            await member.ready()
+            print(await member.propose(int(line)), flush=True)
+
+asyncio.run(main(*sys.argv[1:]))
+"""
+
+
+@pytest.mark.parametrize("release", ["0.5.0"])
+def test_a_cluster_is_founded_with_both_releases_and_upgraded(previous, tmp_path):  # noqa: F811
+    @asynccontextmanager
+    async def old_member():
+        async def propose(amount):
+            process.stdin.write(b"%d\n" % amount)
+            return int(await process.stdout.readline())
+
+        command = sys.executable, "-c", PROGRAM, json.dumps(members.peers), members.directory / "old"
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        process = await asyncio.create_subprocess_exec(*command, cwd=previous, **pipes)
+        try:
+            yield propose
+        finally:
+            process.kill()
+            await process.communicate()
+
+    async def scenario():
+        async with members, old_member() as propose:
+            new = await members.open("new")
+            await new.ready()  # so the log has this member's first state
+            assert (await propose(1), await new.propose(1)) == (1, 2)
+            await new.snapshot()
+            assert await propose(1) == 3
+        async with members:
+            old, new = await members.open_all()
+            assert (await old.propose(1), await new.propose(1)) == (4, 5)
+
+    members = Members(tmp_path / "data", ["old", "new"])
+    asyncio.run(scenario())
