@@ -307,6 +307,7 @@ def train() -> None:
 
 def main() -> int:
     """After a failure, the last line of the output is the reason. A member's log may come before it."""
+    Member.forks = False  # the profile must count the imports of each member once
     try:
         train()
     except (TrainingError, EtcdError, aiohttp.ClientError, OSError, RuntimeError) as error:

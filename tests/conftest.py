@@ -11,8 +11,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from etcdpy.names import resolver
-from etcdpy.testing.process import Process
-from tests.support import forking, tiers
+from etcdpy.testing import Member
+from tests.support import tiers
 from tests.support.fake_dns import FakeDns
 
 # etcd3gw imports eventlet if it is installed, and eventlet changes dnspython and `fork` for the whole process.
@@ -86,10 +86,10 @@ def _mix_files(items):
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _forked_members(request: pytest.FixtureRequest) -> Iterator[None]:
+def _real_starts(request: pytest.FixtureRequest) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
-        if not any(request.path.is_relative_to(Path(__file__).parent / place) for place in REAL_STARTS):
-            patch.setattr(Process, "_launch", forking.launch)
+        if any(request.path.is_relative_to(Path(__file__).parent / place) for place in REAL_STARTS):
+            patch.setattr(Member, "forks", False)
         yield
 
 

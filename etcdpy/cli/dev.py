@@ -84,6 +84,7 @@ def _members(directory: Path, layout: Layout) -> list[Member]:
     ]
     for member in members:
         member.command = [*PROGRAM, *member.flags_among(members), *security]
+        member.forks = False  # people look for a member's flags in `ps`
     return members
 
 

@@ -27,7 +27,7 @@ from cluster.replica import ReplicaConfig
 from cluster.runtime import real_runtime
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
-from cluster.storage.durable import OpenedStorage, StorageConfig
+from cluster.storage.durable import LAST_FIRST_INDEX, OpenedStorage, StorageConfig
 from cluster.storage.flusher import Flusher, NoFlusher
 from cluster.storage.measured_disk import MeasuredDisk
 from cluster.storage.snapshot_format import CorruptSnapshot
@@ -214,6 +214,8 @@ class Server:
         self._lease_expiry.has_open_ports = True
         if self.replica.ended.is_set():
             return
+        if self.replica.storage.last_index <= LAST_FIRST_INDEX and self.node.membership.voters == (self.replica.id,):
+            self.replica.tick()  # a new member that is alone elects itself now: test suites start one for each test
         identity = self._transport.identity
         fields = {"member": f"{identity.member_id:x}", "cluster": f"{identity.cluster_id:x}"}
         more = {"name": self._config.name, "compiled": is_compiled(raft.rawnode)}

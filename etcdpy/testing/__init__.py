@@ -1,4 +1,4 @@
-"""Clusters for tests: real members as processes on this machine, and the pytest fixtures `etcd` and `etcd_v3`."""
+"""Clusters for tests: real members as processes on this machine, and pytest fixtures with them."""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import tempfile
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -17,7 +19,7 @@ def issue_certificates(directory: Path, hosts: Sequence[str]) -> list[str]:
     from etcdpy.pki.certificates import Kind, Period, issue, make_authority
     from etcdpy.pki.files import PairFiles, read_pair, write_pair
 
-    period = Period.from_now(datetime.now(UTC), DAYS)
+    period = Period.from_now(_real_time(directory), DAYS)
     files = PairFiles.of(directory / "ca.pem")
     if not files.certificate.exists():
         write_pair(files, make_authority("local cluster", period), replace=True)
@@ -32,3 +34,9 @@ def issue_certificates(directory: Path, hosts: Sequence[str]) -> list[str]:
         f"--peer-trusted-ca-file={directory}/ca.pem",
         "--peer-client-cert-auth",
     ]
+
+
+def _real_time(directory: Path) -> datetime:
+    """A test may have frozen Python's clocks, but OpenSSL compares a certificate with the real one."""
+    with tempfile.TemporaryFile(dir=directory) as file:
+        return datetime.fromtimestamp(os.fstat(file.fileno()).st_mtime, UTC)

@@ -13,24 +13,28 @@ import json
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any, Final, Self, TypeVar
+from typing import Any, BinaryIO, Final, Self, TypeVar
 from weakref import WeakSet
 
 from etcdpy.client import AsyncClient, Client, v3
 from etcdpy.client.signals import is_from_signal_handler
 from etcdpy.client.tls import make_context
 from etcdpy.testing.certificates import issue_certificates
+from etcdpy.testing.forking import SERVER, Fork, can_fork, template
 from etcdpy.testing.network import CONFIG, Network, between, bridge, open_network, ring
 from etcdpy.testing.ports import HOST, reserved_ports
 from etcdpy.testing.process import Process
 from etcdpy.testing.reaper import reaper
+from etcdpy.testing.system import require_unix
 
 Found = TypeVar("Found")
 
@@ -52,6 +56,10 @@ logs_of_failures: Final[list[tuple[str, str]]] = []
 class Member(Process):
     """One member, as a process."""
 
+    forks = True
+    """Whether it starts as a fork of a prepared process, if its command and environment allow that. Otherwise it is a
+    child of this process, and takes ten times as long to start."""
+
     def __init__(self, name: str, directory: Path, endpoint: str, peer_url: str, ca: Path | None) -> None:
         super().__init__(name, directory)
         self.endpoint = endpoint
@@ -61,6 +69,14 @@ class Member(Process):
 
     def __repr__(self) -> str:
         return f"<Member {self.name} {self.endpoint}>"
+
+    def _launch(self, log: BinaryIO) -> subprocess.Popen[bytes] | Fork:
+        if self.forks and tuple(self.command[: len(PROGRAM)]) in (PROGRAM, LAUNCHER) and can_fork(self.environment):
+            # If Python can't run the template, a new process fails in the same way, and its log says why.
+            with suppress(ConnectionError), open(os.devnull, "rb") as nothing:
+                streams = nothing.fileno(), log.fileno(), log.fileno()
+                return template(SERVER).fork(self.command, self.environment, streams)
+        return super()._launch(log)
 
     def stop(self) -> int:
         """Stops the member cleanly: a leader first transfers its leadership. Returns the exit code."""
@@ -138,6 +154,7 @@ class Cluster:
     def __init__(
         self, members: int = 1, *, tls: bool = False, toxiproxy: bool = False, flags: Iterable[str] = ()
     ) -> None:
+        require_unix()
         if members < 1:
             raise ValueError(f"members {members!r}: a cluster has at least one")
         self._creator = os.getpid()
@@ -291,10 +308,12 @@ class Cluster:
 
 
 def eventually(condition: Callable[[], Found | None], what: str, seconds: float = START_SECONDS) -> Found:
-    """Waits until the result of the condition is true, and returns it. Raises TimeoutError."""
-    deadline = time.monotonic() + seconds
+    """Waits until the result of the condition is true, and returns it. Raises TimeoutError.
+
+    It uses neither `time.sleep` nor `time.monotonic`, because tests mock and freeze them."""
+    deadline = time.clock_gettime(time.CLOCK_MONOTONIC) + seconds
     while not (found := condition()):
-        if time.monotonic() > deadline:
+        if time.clock_gettime(time.CLOCK_MONOTONIC) > deadline:
             raise TimeoutError(f"no {what} within {seconds} s")
-        time.sleep(POLL_SECONDS)
+        threading.Event().wait(POLL_SECONDS)
     return found

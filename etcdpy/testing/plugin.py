@@ -1,4 +1,4 @@
-"""The pytest plugin: the fixtures `etcd` and `etcd_v3`, and members' logs in the report of a failed test.
+"""The pytest plugin: the fixtures `etcd`, `etcd_v3` and `etcd_cluster`, and members' logs in a failed test's report.
 
 Every pytest run on a machine with etcdpy imports this module. So it imports pytest, and the rest only when it is
 used."""
@@ -6,38 +6,57 @@ used."""
 from __future__ import annotations
 
 import sys
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 if TYPE_CHECKING:
     from etcdpy.client import Client, v3
-    from etcdpy.testing.spare import Spares
+    from etcdpy.testing.cluster import Cluster
 
 LOG_CHARACTERS = 10_000
 
 
 @pytest.fixture(scope="session")
-def _etcdpy_spares() -> Iterator[Spares]:
-    from etcdpy.testing.spare import Spares
+def _etcdpy_spares() -> Callable[[], Cluster]:
+    """Makes clusters of one member. As a fixture of the session, it imports and starts what they need before a test's
+    own fixtures mock anything."""
+    from etcdpy.testing.system import require_unix
 
-    with Spares() as spares:
-        yield spares
+    try:
+        require_unix()
+    except OSError as error:
+        raise pytest.fail.Exception(str(error), pytrace=False) from None
+    from etcdpy.testing.cluster import Cluster
+    from etcdpy.testing.forking import SERVER, template
+    from etcdpy.testing.reaper import reaper
+
+    template(SERVER)
+    reaper()
+    return lambda: Cluster(flags=["--unsafe-no-fsync"])  # the data ends with the test, and a sync takes 20 ms on a Mac
 
 
 @pytest.fixture
-def etcd(_etcdpy_spares: Spares) -> Iterator[Client]:
+def etcd(_etcdpy_spares: Callable[[], Cluster]) -> Iterator[Client]:
     """A client of a new cluster with one member and an empty store."""
-    with _etcdpy_spares.take() as cluster, cluster.client() as client:
+    with _etcdpy_spares() as cluster, cluster.client() as client:
         yield client
 
 
 @pytest.fixture
-def etcd_v3(_etcdpy_spares: Spares) -> Iterator[v3.Client]:
+def etcd_v3(_etcdpy_spares: Callable[[], Cluster]) -> Iterator[v3.Client]:
     """The same for the v3 API."""
-    with _etcdpy_spares.take() as cluster, cluster.client_v3() as client:
+    with _etcdpy_spares() as cluster, cluster.client_v3() as client:
         yield client
+
+
+@pytest.fixture(scope="session")
+def etcd_cluster(_etcdpy_spares: Callable[[], Cluster]) -> Iterator[Cluster]:
+    """A cluster with one member for the whole session, for an application that starts once. Its keys stay from one test
+    to the next. `etcd` and `etcd_v3` have other members."""
+    with _etcdpy_spares() as cluster:
+        yield cluster
 
 
 @pytest.hookimpl(hookwrapper=True)  # pluggy has `wrapper=True` only since 1.1

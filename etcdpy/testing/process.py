@@ -8,6 +8,7 @@ import subprocess
 from pathlib import Path
 from typing import BinaryIO
 
+from etcdpy.testing.forking import Fork
 from etcdpy.testing.reaper import reaper
 
 
@@ -22,7 +23,7 @@ class Process:
         """Its program and flags. Changes count from the next start on."""
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
         """Changes count from the next start on."""
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: subprocess.Popen[bytes] | Fork | None = None
 
     @property
     def is_running(self) -> bool:
@@ -43,7 +44,7 @@ class Process:
             self._process = self._launch(log)
         reaper().process_began(self.pid)
 
-    def _launch(self, log: BinaryIO) -> subprocess.Popen[bytes]:
+    def _launch(self, log: BinaryIO) -> subprocess.Popen[bytes] | Fork:
         return subprocess.Popen(self.command, stdout=log, stderr=log, env=self.environment)
 
     def kill(self) -> None:

@@ -41,6 +41,8 @@ class Cluster(support.Cluster):
         super().__init__(members, start=False, toxiproxy=toxiproxy, flags=FLAGS)
         if hosts:
             self._move_to_hosts()
+        for member in self.members:
+            member.forks = False  # only its parent can wait until it is paused
         places = [member.data_dir for member in self.members] if disks else []
         mounted = self._resources.enter_context(loop_disks(places, DISK_MEBIBYTES))
         self.disks = {disk.mount_point.name: disk for disk in mounted}

@@ -24,7 +24,7 @@ FOLLOWED = ("tests.", "bench.", "etcdpy.testing", "etcdpy.compile", "etcdpy.regi
 
 def starts_a_process(item):
     fixtures = (definitions[-1].func for definitions in item._fixtureinfo.name2fixturedefs.values())
-    used = [fixture for fixture in fixtures if fixture.__name__ != "_forked_members"]
+    used = [fixture for fixture in fixtures if fixture.__name__ != "_real_starts"]
     functions = [inspect.unwrap(function) for function in (item.function, *used)]
     return not STARTING_FIXTURES.isdisjoint(item.fixturenames) or any(map(_reaches_a_starter, functions))
 

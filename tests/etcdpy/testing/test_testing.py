@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 import socket
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 
 from etcdpy import testing
+from etcdpy.testing.certificates import issue_certificates
 from etcdpy.testing.launcher import route
 from etcdpy.testing.ports import reserved_ports
 from etcdpy.testing.process import Process
@@ -20,6 +23,26 @@ def test_only_a_server_can_take_a_reserved_port() -> None:
         socket.create_server(("127.0.0.1", port)).close()
         with socket.socket() as other, pytest.raises(OSError, match="in use"):
             other.bind(("127.0.0.1", port))
+
+
+def test_where_a_bound_port_cannot_be_shared_it_stays_free_and_no_other_run_takes_it(monkeypatch):
+    monkeypatch.setattr("etcdpy.testing.ports.can_share_bound_port", lambda _: False)
+    with reserved_ports(1) as (port,):
+        with socket.socket() as server:
+            server.bind(("127.0.0.1", port))
+        monkeypatch.setattr("etcdpy.testing.ports.NOT_EPHEMERAL", [port])
+        with pytest.raises(OSError, match="no free port"), reserved_ports(1):
+            pass
+
+
+def test_certificates_are_valid_whatever_the_clock_of_the_test_says(tmp_path, monkeypatch):
+    class Frozen(datetime):
+        now = classmethod(lambda cls, zone: cls(2001, 1, 1, tzinfo=zone))
+
+    monkeypatch.setattr("etcdpy.testing.certificates.datetime", Frozen)
+    issue_certificates(tmp_path, ["127.0.0.1"])
+    certificate = x509.load_pem_x509_certificate((tmp_path / "server.pem").read_bytes())
+    assert certificate.not_valid_before_utc < datetime.now(UTC) < certificate.not_valid_after_utc
 
 
 def test_a_process_does_not_get_the_variables_of_the_users_etcd(
