@@ -46,15 +46,18 @@ def test_a_command_has_its_own_streams_and_directory(tmp_path: Path) -> None:
 @pytest.fixture
 def start(tmp_path):
     """Runs a script as a fork of its own template, and returns the fork. Its output is in the file `output`."""
-    own = Template(["random"])
+    own, forks = Template(["random"]), []
 
     def start(script):
-        (tmp_path / "script.py").write_text(script)
+        (file := tmp_path / f"script{len(forks)}.py").write_text(script)
         with (tmp_path / "output").open("w+") as output:
-            return own.fork([tmp_path / "script.py"], os.environ, [output.fileno()] * 3)
+            forks.append(own.fork([file], os.environ, [output.fileno()] * 3))
+        return forks[-1]
 
     yield start
     own.close()
+    for fork in forks:
+        fork.wait()
 
 
 def test_it_shares_nothing_with_earlier_forks(start, tmp_path, monkeypatch):
