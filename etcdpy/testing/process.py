@@ -60,12 +60,11 @@ class Process:
         process = self._process
         if process is None:
             return 0
-        if process.returncode is None:
-            process.send_signal(number)
-            process.send_signal(signal.SIGCONT)  # a paused process would not hear of SIGTERM
-            process.wait()
+        process.send_signal(number)
+        process.send_signal(signal.SIGCONT)  # a paused process would not hear of SIGTERM
+        code = process.wait()
         reaper().process_ended(process.pid)
-        return process.returncode
+        return code
 
     @property
     def log_text(self) -> str:
