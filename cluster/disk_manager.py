@@ -37,7 +37,8 @@ _REFUSING: Final = {
     Reason.LOW_SPACE: "disk full: enlarge the volume, or delete keys and compact",
     Reason.WRITE_FAILED: "disk full: check the free space, the inodes, the disk quota and the file size limit",
     Reason.REPAIR_FAILED: "writes that add data are refused until a checkpoint has replaced the damaged file",
-    Reason.PEERS_FULL: "disk full on other members, so writes that add data are refused: enlarge their volumes",
+    # Members tell each other only that they can't write, not why.
+    Reason.PEERS_FULL: "disk full on other members, or damaged, so writes that add data are refused: see their logs",
 }
 
 Done = Callable[[ClusterError | None], None]
@@ -127,6 +128,8 @@ class DiskManager:
     def _update(self) -> Facts:
         self._note_damage()
         facts = self._facts()
+        if facts.running is None:  # a step makes the free space swing
+            self._storage.want_reserve(disk_plan.reserve_bytes(facts))
         if not self._is_stopping and (step := disk_plan.plan(facts)) is not None:
             self._begin(step, facts)
             facts = facts._replace(running=self._running, is_asked=bool(self._waiting))
@@ -156,6 +159,7 @@ class DiskManager:
             appended_bytes=storage.appended_bytes,
             is_wal_full=not storage.has_room,
             is_space_corrected=storage.free_space.is_corrected,
+            reserved_bytes=storage.free_space.reserved_bytes,
             was_full=self.status.is_full,
             damage=self._damage,
             is_missing=storage.missing is not None,

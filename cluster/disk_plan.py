@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from cluster.disk_status import DiskStatus, Reason
 from cluster.storage.durable import cheaper_log_bytes
 from cluster.storage.retention import ONLY_NEWEST, WITH_FALLBACK, Keep
-from cluster.storage.space import Space
+from cluster.storage.space import Free, Space
 from raft.messages import ConfState
 
 MAX_LOG_BYTES = 96 << 20
@@ -35,6 +35,10 @@ ATTEMPTS_WITHOUT_FILES: Final = 3
 
 LAST_BYTES: Final = 1 << 30
 """A larger state gets no checkpoint at a stop, because it would not end in time."""
+
+MIN_RESERVE_BYTES: Final = 4 << 20
+MAX_RESERVE_BYTES: Final = 32 << 20
+"""A member with less data has no reserve. One with much more soon has old files, which serve the same purpose."""
 
 REST_FACTOR: Final = 10
 """After a `Check`, the next of its kind waits this many times as long as it took, and at least the seconds below."""
@@ -128,6 +132,7 @@ class Facts(NamedTuple):
     appended_bytes: int = 0  # to the log, since the start
     is_wal_full: bool = False  # its last write has failed for lack of space
     is_space_corrected: bool = False  # a probe has found less than the volume reports
+    reserved_bytes: int = 0
     was_full: bool = False  # `is_full` of the present status
     damage: str | None = None
     is_missing: bool = False  # the damaged file is gone
@@ -281,6 +286,17 @@ def must_hurry(facts: Facts) -> bool:
 def must_exit(facts: Facts) -> bool:
     """A member that can't write its deleted files again would forget what it acknowledges."""
     return facts.is_missing and (facts.history.failures >= ATTEMPTS_WITHOUT_FILES or not facts.applied_index)
+
+
+def reserve_bytes(facts: Facts) -> int:
+    """How much space to hold back for a limit that the volume doesn't show: enough for a checkpoint, and for the log
+    meanwhile. None if the limit is known or space would be short, because the steps then keep their space free."""
+    space, held = facts.space, facts.reserved_bytes
+    wanted = max(min(space.snapshot + space.log, space.next + 2 * MIN_RESERVE_BYTES, MAX_RESERVE_BYTES), held)
+    if wanted < MIN_RESERVE_BYTES or facts.is_space_corrected or facts.is_wal_full or facts.damage:
+        return 0
+    left = Free(space.free.log + held - wanted, space.free.snapshots + held - wanted)
+    return 0 if space._replace(free=left).is_short else wanted
 
 
 # The status

@@ -31,7 +31,7 @@ from cluster.storage.directory_file import (
     read_directory,
     write_directory,
 )
-from cluster.storage.disk import Disk
+from cluster.storage.disk import NO_SPACE_ERRORS, Disk
 from cluster.storage.etcd_programs import keep_etcd_out, refuse_etcds_log
 from cluster.storage.failures import DataCorrupt, DiskFull
 from cluster.storage.inspection import Inspection
@@ -114,6 +114,9 @@ class DurableStorage:
         self._config = config
         self._inspection = inspection
         self._making_room = self._looking = False
+        self._wanted_reserve = 0
+        self._can_reserve = True
+        self._has_reserve = False  # also while it is deleted, so that no write is refused in that moment
         self.free_space = inspection.free_space
         self.keep = Keep(config.snapshots_kept, config.segments_kept)
         self.damage: str | None = None
@@ -153,9 +156,9 @@ class DurableStorage:
 
     @property
     def has_room(self) -> bool:
-        """False if the log's last write has failed for lack of space. Present proposals can still be saved, because
-        the log has prepared space. `prepare_room` tries again."""
-        return not self._wal.full
+        """False if the log's last write has failed for lack of space, and no reserve is left. Present proposals can
+        still be saved, because the log has prepared space. `prepare_room` tries again."""
+        return not self._wal.full or self._has_reserve
 
     def save(
         self, hard_state: HardState | None, entries: Sequence[Entry], snapshot: Snapshot | None, *, must_sync: bool
@@ -242,18 +245,53 @@ class DurableStorage:
 
     def prepare_room(self) -> None:
         """Prepares space for the log, if necessary. Call this regularly, because `has_room` depends on it."""
-        if not self._making_room and (self._wal.needs_room or self._wal.full):
+        if not self._making_room and (self._wal.needs_room or self._wal.full or self._is_reserve_due):
             self._making_room = True
             self._syncer.defer(self._make_room)
 
     def _make_room(self) -> None:
         """Runs in the worker thread, in small steps, so that a save waits only for one step."""
-        self._inspection.ensure_log_directory()
-        self._wal.make_room()
-        self._inspection.measure()
-        self._making_room = False
-        if self._wal.needs_room and not self._wal.full and self._wal.failed is None:
+        wal = self._wal
+        try:
+            self._inspection.ensure_log_directory()
+            wal.make_room()
+            if wal.full and self.free_space.reserved_bytes:
+                self._release_reserve(after_failure=True)
+                wal.make_room()
+            elif self._is_reserve_due and not wal.needs_room:
+                self._adjust_reserve()
+            self._inspection.measure()
+        finally:
+            self._has_reserve = self.free_space.reserved_bytes > 0
+            self._making_room = False
+        if (wal.needs_room or self._is_reserve_due) and not wal.full and wal.failed is None:
             self.prepare_room()
+
+    def want_reserve(self, size: int) -> None:
+        """`prepare_room` extends the reserve (`free_space.py`) to this size. It never shrinks, but 0 deletes it."""
+        self._wanted_reserve = size if self._can_reserve else 0
+
+    @property
+    def _is_reserve_due(self) -> bool:
+        wanted, reserved = self._wanted_reserve, self.free_space.reserved_bytes
+        return self._wal.failed is None and (reserved < wanted or reserved > wanted == 0)
+
+    def _adjust_reserve(self) -> None:
+        if not self._wanted_reserve:
+            self._release_reserve()
+            return
+        try:
+            self.free_space.extend_reserve()
+        except OSError as error:
+            is_full = error.errno in NO_SPACE_ERRORS
+            self._release_reserve(after_failure=is_full)
+            if not is_full and error.errno not in (errno.ENOENT, *_NO_DAMAGE):  # each tick would meet it again
+                self._can_reserve = False
+                log.warning("no disk space is reserved until the next start", extra={"fields": {"reason": str(error)}})
+
+    def _release_reserve(self, after_failure: bool = False) -> None:
+        self._wanted_reserve = 0
+        self.free_space.release_reserve(after_failure=after_failure)
 
     # Snapshots of this member
 
@@ -347,6 +385,7 @@ class DurableStorage:
         """Returns when the space is free."""
         self.drop(keep)
         self._syncer.defer(self._wal.trash.empty)
+        self._syncer.defer(self._release_reserve)
         self.prepare_room()
         await self.look()
 
@@ -395,7 +434,10 @@ class DurableStorage:
 
     def close(self) -> None:
         """Waits for unfinished work, and closes the files."""
+        self._wanted_reserve = 0
         self._syncer.close()
+        if self._wal.failed is None:  # otherwise, the directory may be another member's by now
+            self._release_reserve()
         self._wal.close()
 
 

@@ -7,6 +7,10 @@ The volume's figures play no part in it, because they change with the files of o
 
 For example, the files have 100 MiB at the moment of the failure, and the volume reports 900 MiB. After 60 MiB of old
 files are deleted, the estimate is 60 MiB.
+
+A young member has no old files, so its log could take all space before it learns of the limit. The reserve prevents
+that: it is a file of random bytes, which is deleted at the first failure. Its name is temporary, so older releases
+delete it at a start, too.
 """
 
 from __future__ import annotations
@@ -28,14 +32,21 @@ SPARE_ROOMS: Final = 32
 """A limit is forgotten only if there is this many times the log's prepared space to spare, which is 128 MiB. With less,
 the log could use it up before the next regular snapshot, and there would be no old files to delete."""
 
+RESERVE: Final = f"reserve{segment.TEMPORARY_SUFFIX}"
+
+_COMPRESSED_BYTES: Final = 128 << 10  # ZFS and btrfs compress in units of this size
+
 
 class FreeSpace:
-    """All methods block, and raise OSError. `probe` and `measure` may run in different threads."""
+    """All methods block, and raise OSError unless they say otherwise. `probe` may run in another thread than the
+    others. `reserved_bytes` is the size of the reserve, which does not count as free."""
 
     def __init__(self, disk: Disk, log_directory: str, snapshot_directory: str) -> None:
         self._disk = disk
         self._directories = log_directory, snapshot_directory
         self._limits = dict.fromkeys(self._directories, UNLIMITED_BYTES)
+        self._reserve_path = os.path.join(log_directory, RESERVE)
+        self.reserved_bytes = 0
 
     @property
     def is_corrected(self) -> bool:
@@ -58,6 +69,38 @@ class FreeSpace:
         devices = {found.device for found in map(self._disk.status, self._directories) if found is not None}
         return [directory] if len(devices) > 1 else [*set(self._directories)]
 
+    def extend_reserve(self) -> None:
+        """Adds one step."""
+        disk, piece = self._disk, _incompressible_step()
+        handle = disk.open(self._reserve_path) if self.reserved_bytes else disk.create(self._reserve_path)
+        self.reserved_bytes += len(piece)  # also after a failure, there is a file to delete
+        try:
+            disk.pwrite(handle, piece, self.reserved_bytes - len(piece))
+            disk.fdatasync(handle)
+        finally:
+            disk.close(handle)
+
+    def release_reserve(self, *, after_failure: bool = False) -> None:
+        """`after_failure` says that a write has just failed for lack of space. The limit is noted first, because the
+        log would otherwise take the reserve's space, too. Raises nothing."""
+        if not self.reserved_bytes:
+            return
+        directory = self._directories[0]
+        if after_failure:
+            with contextlib.suppress(OSError):
+                used, reported = self._used_bytes(directory), self._disk.free_bytes(directory)
+                if reported >= wal.ROOM_AHEAD_BYTES:
+                    self._set_limit(directory, used, reported)
+        with contextlib.suppress(OSError):
+            self._disk.unlink(self._reserve_path)
+        self.reserved_bytes = 0
+
+    def _set_limit(self, directory: str, used: int, reported: int) -> None:
+        if not self.is_corrected:
+            fields = {"directory": directory, "unusable_bytes": reported}
+            log.warning("the volume reports free space that this member can't use", extra={"fields": fields})
+        self._limits.update(dict.fromkeys(self._on_volume_of(directory), used))
+
     def probe(self, snapshot_bytes: int, is_cancelled: Callable[[], bool]) -> None:
         """Tries whether there is room for a snapshot of this size, and for the log meanwhile."""
         for directory in self._directories:
@@ -72,10 +115,7 @@ class FreeSpace:
             with self._temporary_file(directory, size, is_cancelled) as has_failed:
                 used, reported = self._used_bytes(directory), self._disk.free_bytes(directory)
             if has_failed and reported >= wal.ROOM_AHEAD_BYTES:
-                if self._limits[directory] == UNLIMITED_BYTES:
-                    fields = {"directory": directory, "unusable_bytes": reported}
-                    log.warning("the volume reports free space that this member can't use", extra={"fields": fields})
-                self._limits[directory] = used
+                self._set_limit(directory, used, reported)
             elif used > self._limits[directory]:  # the limit was raised
                 self._limits[directory] = UNLIMITED_BYTES
 
@@ -83,7 +123,7 @@ class FreeSpace:
     def _temporary_file(self, directory: str, size: int, is_cancelled: Callable[[], bool]) -> Iterator[bool]:
         """Writes a file of this size, which exists during the block. Yields whether it has run out of space."""
         disk, path = self._disk, os.path.join(directory, f"probe{segment.TEMPORARY_SUFFIX}")
-        piece = Random(0).randbytes(segment.ROOM_STEP_BYTES)  # a file system with compression would not store zeros
+        piece = _incompressible_step()
         has_failed = False
         with contextlib.ExitStack() as cleanup:
             try:
@@ -100,3 +140,9 @@ class FreeSpace:
                     raise
                 has_failed = True
             yield has_failed
+
+
+def _incompressible_step() -> bytes:
+    """A file system with compression would not store zeros."""
+    unit = min(_COMPRESSED_BYTES, segment.ROOM_STEP_BYTES)
+    return Random(0).randbytes(unit) * (segment.ROOM_STEP_BYTES // unit)

@@ -80,6 +80,7 @@ class Search:
         self._failures: dict[str, tuple[str, bool]] = {}
         """For each URL the reason, and whether it was unreachable."""
         self._is_worth_waiting = self._met_silence = False
+        self._refusal: tuple[str, int] | None = None
 
     def next_attempt(self) -> Flow[tuple[Endpoint, float, float]]:
         """A member, the seconds for reaching it, and all that are left. Raises Unavailable with all reasons."""
@@ -120,6 +121,8 @@ class Search:
         return not self._is_worth_waiting
 
     def _error(self) -> EtcdError:
+        if self._refusal is not None:
+            return EtcdError(*self._refusal)
         failures = self._failures.copy()
         for one in self._session.endpoints.known:  # other callers may have made the attempts
             if loss := self._session.manager.losses.get(one.url):
@@ -154,6 +157,11 @@ class Search:
         self._session.manager.declined(endpoint, reason, is_lost=is_lost)
         self._is_worth_waiting |= worth_waiting
         self._note(endpoint, reason, False)
+
+    def refused(self, endpoint: Endpoint, text: str, code: int) -> None:
+        """The request had no effect, and another member may accept it. If none does, this is the error."""
+        self._refusal = text, code
+        self.failed(endpoint, text, worth_waiting=False)
 
     def _serves_others(self, endpoint: Endpoint) -> bool:
         """Then a timeout means overload, which a failover of all callers would make worse."""

@@ -17,6 +17,7 @@ from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
 from cluster.storage.durable import StorageConfig, create_storage, open_storage
 from cluster.storage.failures import StorageFailed
+from cluster.storage.free_space import RESERVE
 from cluster.storage.retention import ONLY_NEWEST
 from cluster.storage.snapshot_files import SnapshotName
 from cluster.storage.space import Free, Space
@@ -211,7 +212,7 @@ def test_a_checkpoint_that_has_failed_on_a_full_disk_is_retried_after_more_comma
             await awaited(replica.disk.ask)
             for _ in range(12):
                 await add(replica, bytes(MIB // 4))
-            alone.disk.capacity = alone.disk.used + 6 * MIB
+            alone.disk.capacity = alone.disk.used - replica.storage.free_space.reserved_bytes + 6 * MIB
             await asyncio.sleep(5)
             assert replica.disk.status.is_full
             await add(replica, -8 * MIB)
@@ -350,15 +351,34 @@ def test_a_write_that_fails_for_space_corrects_the_estimate(caplog):
         alone = Alone(names="a")
         alone.machine, alone.disk.capacity = Filling, 32 * MIB
         overstate_free_space(alone.disk, by=1000 * MIB)
-        for amount in (10 * MIB, -9 * MIB):  # each stop writes a snapshot, and the older one can be deleted
+        for amount in (6 * MIB, 0):  # at first, there are no old files; then the start has forgotten the limit
             async with alone.running() as replica:
                 await add(replica, amount)
+                for _ in range(30):
+                    assert await add(replica, bytes(MIB)) == 6 * MIB
+                    await asyncio.sleep(0.1)
+                assert replica.disk.made
+        assert "disk full" not in caplog.text
+        assert caplog.text.count("free space that this member can't use") == 2
+
+    in_simulated_time(scenario())
+
+
+def test_the_reserve_comes_with_the_data_and_goes_when_space_is_short_and_at_a_stop():
+    async def scenario():
+        alone, reserve = Alone(names="a"), f"{WAL_DIR}/{RESERVE}"
+        alone.machine = Filling
         async with alone.running() as replica:
-            for _ in range(45):
-                await until(lambda: replica.disk.status.reason is None)
-                await add(replica, bytes(MIB))
-        assert caplog.text.count("disk full") == 1, "afterwards, each checkpoint comes in time"
-        assert "free space that this member can't use" in caplog.text
+            await add(replica, bytes(MIB))
+            await asyncio.sleep(1)
+            assert not alone.disk.exists(reserve)
+            await add(replica, 4 * MIB)
+            await awaited(replica.disk.ask)
+            for capacity, has_reserve in ((200 * MIB, True), (40 * MIB, False), (200 * MIB, True)):
+                alone.disk.capacity = capacity
+                await asyncio.sleep(2)
+                assert alone.disk.exists(reserve) is has_reserve
+        assert not alone.disk.exists(reserve)
 
     in_simulated_time(scenario())
 

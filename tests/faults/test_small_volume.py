@@ -204,3 +204,15 @@ def test_root_in_a_user_namespace_does_not_count_on_the_reserve_of_the_hosts_roo
         rewrite(member, 10, 100)
         assert "checkpoint made" in member.log_text
         assert "disk full" not in member.log_text
+
+
+def test_a_new_member_runs_on_under_a_limit_that_the_volume_does_not_show(tmp_path):
+    (tmp_path / "sitecustomize.py").write_text(
+        "import os\nos.statvfs = lambda path: os.statvfs_result([4096, 4096, *[1 << 20] * 6, 0, 255])"
+    )
+    with on_volumes(80) as (cluster, _):
+        (member,) = cluster.members
+        member.command[:0] = ["env", f"PYTHONPATH={tmp_path}:{ROOT}"]
+        cluster.start()
+        rewrite(member, 10, 80)
+        assert "free space that this member can't use" in member.log_text

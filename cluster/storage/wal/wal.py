@@ -136,6 +136,10 @@ class WAL:
         cls, disk: Disk, directory: str, replayed: ReplayedLog, tail: Tail, *, segment_bytes: int = SEGMENT_BYTES
     ) -> WAL:
         """Opens the log after `read_log`, and removes a torn write. Raises DiskFull, StorageFailed, OSError."""
+        for name in disk.listdir(directory):  # first, because the writes below may need their space
+            if name.endswith(TEMPORARY_SUFFIX):
+                with writing(os.path.join(directory, name)):
+                    disk.unlink(os.path.join(directory, name))
         path = os.path.join(directory, str(tail.segments[-1]))
         if tail.torn is not None:
             copy = cut_torn_tail(disk, path, tail.offset)
@@ -147,10 +151,6 @@ class WAL:
                 copy,
             )
         write_again(disk, path, tail.synced_end, tail.offset)
-        for name in disk.listdir(directory):
-            if name.endswith(TEMPORARY_SUFFIX):
-                with writing(os.path.join(directory, name)):
-                    disk.unlink(os.path.join(directory, name))
         with syncing(directory):
             disk.fsync_dir(directory)
         next_index = replayed.entries.last_index + 1

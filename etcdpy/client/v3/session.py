@@ -228,6 +228,9 @@ class Session(BaseSession):
                 return True
             self.manager.answered(endpoint, request.needs_leader)
             raise refusal
+        if status.text == statuses.DISK_IS_FULL:
+            search.refused(endpoint, status.text, status.code)
+            return False
         search.failed(endpoint, status.text, worth_waiting=True, is_lost=status.code == UNAVAILABLE)
         if not statuses.was_not_run(status):
             if request.writes:

@@ -10,6 +10,7 @@ from etcdpy.client.flow import Reply
 UNAUTHENTICATED: Final = 16
 LEASE_EXISTS: Final = "lease already exists"
 LEASE_NOT_FOUND: Final = "requested lease not found"
+DISK_IS_FULL: Final = "etcdserver: no space left on device"
 AUTH_IS_OFF: Final = "authentication is not enabled"
 
 _NEEDS_LOGIN: Final = (
@@ -18,7 +19,7 @@ _NEEDS_LOGIN: Final = (
     "revision of auth store is old",
     "revision in header is old",  # the same in etcd 3.4
 )
-_NOT_RUN: Final = ("etcdserver: no leader", "rpc not supported for learner")
+_NOT_RUN: Final = ("etcdserver: no leader", "rpc not supported for learner", DISK_IS_FULL)
 _UNCERTAIN: Final = (1, 2, 4, 13, 14)
 """CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL and UNAVAILABLE."""
 

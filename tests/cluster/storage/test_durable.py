@@ -168,6 +168,19 @@ def test_on_a_full_disk_a_save_waits_for_space() -> None:
     assert driver.storage.last_index == index + 1
 
 
+def test_space_is_prepared_again_after_an_unexpected_error() -> None:
+    driver = grown(3, DurableDriver(config=StorageConfig(segment_bytes=1 << 20)))
+    driver.disk.capacity = driver.disk.used
+    while driver.storage.has_room:
+        driver.save(HardState(1, 2, 0), [entry(driver.storage.last_index + 1, size=30_000)])
+    driver.disk.capacity, driver.disk.fail = 1 << 40, Mock(side_effect=MemoryError)
+    with pytest.raises(MemoryError):
+        driver.storage.prepare_room()
+    driver.disk.fail = lambda call, path: None
+    driver.storage.prepare_room()
+    assert driver.storage.has_room
+
+
 def test_a_save_also_waits_if_the_disk_is_full_within_the_prepared_space() -> None:
     """btrfs and ZFS copy on write: overwriting prepared zeros needs new space there."""
     driver = grown(3)

@@ -234,6 +234,14 @@ def test_a_torn_write_is_removed_and_a_copy_is_kept() -> None:
     assert [name for name in disk.paths() if ".torn-" in name] == [copy], "nothing of the torn tail is left in the log"
 
 
+def test_temporary_files_are_deleted_before_a_start_needs_their_space() -> None:
+    """On a copy-on-write file system, even the repetition of the last write needs space."""
+    disk = built(3)[0].clone()
+    disk.put(temporary := f"{DIR}/next.wal.tmp", b"x")
+    disk.fail = lambda call, path: errno.ENOSPC if call == "pwrite" and disk.exists(temporary) else None
+    assert open_wal(disk, DIR, segment_bytes=SEGMENT)[1].entries
+
+
 def test_the_data_of_a_torn_save_does_not_return() -> None:
     disk, starts = one_segment(4)
     path = last_path(disk)

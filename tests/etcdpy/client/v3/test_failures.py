@@ -47,6 +47,7 @@ def own_key(asked):
 NOT_RUN = {
     "REFUSED_STREAM": lambda asked: asked.reset(7),
     "above GOAWAY": lambda asked: asked.go_away(asked.stream - 2),
+    "a full disk": lambda asked: asked.status(14, "etcdserver: no space left on device"),
     "no leader": lambda asked: asked.status(14, "etcdserver: no leader"),
     "learner": lambda asked: asked.status(14, "etcdserver: rpc not supported for learner"),
     "learner of 3.4": lambda asked: asked.status(9, "etcdserver: rpc not supported for learner"),
@@ -68,6 +69,14 @@ def test_a_write_that_has_not_run_goes_to_the_next_member(make_client, fake, fai
     first = fake(urls=[second.url], Put=NOT_RUN[failure])
     assert make_client(first.url).put("/a", "1") == 9
     assert (len(first.calls("Put")), len(second.calls("Put"))) == (1, 1)
+
+
+def test_a_write_that_all_members_refuse_for_their_full_disks_is_known_to_have_had_no_effect(make_client, fake):
+    second = fake(Put=NOT_RUN["a full disk"])
+    first = fake(urls=[second.url], Put=NOT_RUN["a full disk"])
+    with pytest.raises(EtcdError, match="no space left on device") as raised:
+        make_client(first.url).put("/a", "1")
+    assert (raised.type, len(first.calls("Put")), len(second.calls("Put"))) == (EtcdError, 1, 1)
 
 
 @pytest.mark.parametrize("failure", UNKNOWN)
