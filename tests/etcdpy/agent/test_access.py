@@ -1,0 +1,212 @@
+"""What a token, a plain host and a stranger can get from a cluster of agents."""
+
+import asyncio
+import contextlib
+import json
+import socket
+import ssl
+from dataclasses import replace
+from unittest.mock import patch
+
+import pytest
+from cryptography import x509
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from etcdpy.agent import addresses, calls, credentials, wire
+from etcdpy.agent.addresses import AGENT_PORT, client_url, peer_url
+from etcdpy.agent.errors import AgentError, Removed, Unreachable
+from etcdpy.agent.store import TOKENS, Store
+from etcdpy.client import AsyncClient, EtcdError
+from etcdpy.client.http import Request
+from etcdpy.pki import certificates
+from etcdpy.pki.certificates import Kind, describe
+from etcdpy.pki.files import read_pair, write_pair
+
+
+async def ask(host, at, **request):
+    return await wire.call(at.address, calls.context_of(host.directory), request, 30)
+
+
+async def is_served(url, ca, files=(None, None)):
+    async with AsyncClient(url, ca=ca, cert=files[0], key=files[1], timeout=10, discover=False) as client:
+        with contextlib.suppress(EtcdError):
+            return bool(await client.run(client.session.ask(Request("GET", "/version"))))
+    return False
+
+
+def test_a_plain_host_gets_a_client_certificate_and_nothing_else(hosts):
+    async def scenario():
+        first, host = await hosts.first(), hosts.new("root")
+        token = await first.token()
+        await host.prepare(join=first.address, token=token)
+        names = {str(path.relative_to(host.directory.path)) for path in host.files()}
+        assert names == {"agent.json", "pki/ca.pem", "pki/client.pem", "pki/client-key.pem"}
+        assert not any(token.secret.encode() in content for one in (host, first) for content in one.files().values())
+        renewed = await ask(host, first, call="renew", name="first", address=first.address, role="member")
+        assert list(renewed) == ["certificate"]
+        for one in (host.certificate, x509.load_pem_x509_certificate(renewed["certificate"].encode())):
+            assert describe(one)[:3] == (Kind.CLIENT, "host-root", ())
+            assert one.public_key() == read_pair(host.directory.client).key.public_key()
+            assert [*one.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value] == [
+                ExtendedKeyUsageOID.CLIENT_AUTH
+            ]
+        assert "KEY" not in json.dumps(await ask(host, first, call="hosts", address=host.address))
+        with pytest.raises(AgentError, match="may not make this call"):
+            await ask(host, first, call="exchange", hosts=[])
+        with pytest.raises(AgentError, match="the token is wrong"):
+            await host.prepare(token=replace(token, is_for_member=True))
+
+        ca = host.directory.authority.certificate
+        assert await is_served(client_url(first.address), ca, host.directory.client)
+        assert not await is_served(client_url(first.address), ca)
+        assert await is_served(peer_url(first.address), ca, first.directory.peer)
+        assert not await is_served(peer_url(first.address), ca, host.directory.client)
+
+    hosts.run(scenario())
+
+
+def test_no_use_of_the_store_brings_a_rotated_token_back_or_redirects_a_host(hosts):
+    async def scenario():
+        first = await hosts.first()
+        plain, old = await hosts.join("plain", first), await first.token(member=True)
+        async with plain.store() as store:
+            value = (await store.v2.get(TOKENS)).value
+            await first.token(rotate=True)
+            for change in (
+                lambda: store.v2.set(TOKENS, value),
+                lambda: store.v2.delete("/_agent", recursive=True),
+                lambda: store.v2.mkdir(TOKENS),
+            ):
+                await change()
+                with pytest.raises(AgentError, match="has ended it"):
+                    await hosts.new("new").prepare(join=first.address, token=old)
+            await store.add_learner(plain.address)
+            with pytest.raises(EtcdError, match="in sync with leader"):
+                await store.promote(next(one for one in await store.members() if one.is_learner))
+        later = await hosts.join("later", first)
+        assert (later.state.voters, later.state.learners) == ([first.address], [])
+        assert (
+            describe(
+                x509.load_pem_x509_certificate((await ask(plain, first, call="renew"))["certificate"].encode())
+            ).kind
+            is Kind.CLIENT
+        )
+
+    hosts.run(scenario())
+
+
+def test_a_server_without_the_authoritys_key_never_sees_a_token(hosts):
+    """It has the authority's certificate, and that of a plain host."""
+
+    async def scenario():
+        first, plain, seen = await hosts.first(), hosts.new("plain"), []
+        token = await first.token()
+        await plain.prepare(join=first.address, token=token)
+
+        async def respond(request, _):
+            seen.append(request)
+            return {
+                "authority": plain.directory.authority.certificate.read_text(),
+                "time": credentials.now().timestamp(),
+            }
+
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(*plain.directory.client)
+        with socket.create_server((plain.address, AGENT_PORT)) as listening:
+            serving = asyncio.create_task(wire.Server(respond, tls).serve(listening))
+            with pytest.raises(AgentError, match="certificate purpose"):
+                await hosts.new("new").prepare(join=plain.address, token=token)
+            with pytest.raises(Unreachable, match="certificate purpose"):
+                await ask(first, plain, call="hosts")
+            serving.cancel()
+            await asyncio.wait([serving])
+        assert seen == [{"call": "hello"}]
+
+    hosts.run(scenario())
+
+
+def test_the_port_refuses_strangers_and_bad_requests_and_goes_on(hosts):
+    async def scenario():
+        first, user = await hosts.first(), hosts.new("user")
+        token = await first.token()
+        tls = await calls.verify_cluster(first.address, token)
+        valid = {"call": "join", "token": token.text, "name": "a", "address": "10.0.0.1"}
+        valid["key"] = credentials.signing_request(credentials.new_key())
+        for request, words in (
+            *(({"call": call}, "needs the certificate") for call in ("renew", "hosts", "leave", "exchange")),
+            ({}, "is invalid"),
+            *(
+                (valid | {field: bad}, "is invalid")
+                for field in ("name", "address", "key")
+                for bad in ("a\nb", 1, None)
+            ),
+            (valid | {"padding": " " * wire.STRANGER_BYTES}, "no agent responds"),
+        ):
+            with pytest.raises(AgentError, match=words):
+                await wire.call(first.address, tls, request, 30)
+
+        authority = read_pair(first.directory.authority)
+        pair = certificates.issue(authority, Kind.CLIENT, "root", (), credentials.AUTHORITY_PERIOD)
+        write_pair(user.directory.client, pair)
+        user.directory.authority.certificate.write_text(credentials.text_of(authority.certificate))
+        with pytest.raises(AgentError, match="needs the certificate of a host"):
+            await ask(user, first, call="exchange", hosts=[])
+
+        with patch.object(wire, "CONNECTIONS_OF_ADDRESS", 1), patch.object(wire, "TRANSFER_SECONDS", 0.2):
+            for _ in range(2):  # silent callers
+                reader, writer = await asyncio.open_connection(first.address, AGENT_PORT, local_addr=(user.address, 0))
+                with contextlib.closing(writer), contextlib.suppress(ConnectionResetError):
+                    assert await reader.read() == b""
+        assert "certificate" in await wire.call(first.address, tls, valid, 30)
+
+    hosts.run(scenario())
+
+
+def test_a_removed_host_is_locked_out_also_by_a_member_that_was_down(hosts):
+    async def scenario():
+        first, second, third = await hosts.members(3)
+        gone = hosts.new("gone")
+        await gone.prepare(join=first.address, token=await first.token())
+        await third.stop()
+        await second.command("remove", name="gone")
+        before = third.directory.revocations.read_bytes()
+        await third.start()
+        await third.until(lambda: third.server and third.directory.revocations.read_bytes() != before)
+        for member in (first, second, third):
+            url, ca = client_url(member.address), gone.directory.authority.certificate
+            assert await is_served(url, ca, first.directory.client)
+            assert not await is_served(url, ca, gone.directory.client)
+            with pytest.raises(Removed):
+                await ask(gone, member, call="renew")
+
+        await gone.launch()
+        with pytest.raises(AgentError, match="was removed from its cluster"):
+            await gone.task
+        assert not gone.directory.pki.exists()
+        await gone.start(token=await first.token(ttl=99))
+        assert "first" in await gone.members()
+
+    hosts.run(scenario())
+
+
+def test_with_users_a_plain_host_cannot_change_the_members_and_the_agents_go_on(hosts):
+    async def scenario():
+        first = await hosts.first()
+        async with first.store() as store:
+            await store.v3.call("Auth.UserAdd", name="root", options={"no_password": True})
+            await store.v3.call("Auth.UserGrantRole", user="root", role="root")
+            await store.v3.call("Auth.AuthEnable")
+            await store.v2.users.add("root", "secret")
+            await store.v2.auth.enable()
+        plain, second = await hosts.join("plain", first), await hosts.join("second", first, member=True)
+        async with Store(plain.directory, [first.address], 30) as store:
+            member = (await store.members())[0]
+            await store.v2.set("/a", "1")
+            with pytest.raises(EtcdError, match="permission denied|not found"):
+                await store.remove(member)
+            answer = await store.v2.run(store.v2.session.ask(Request("DELETE", f"/v2/members/{member.id:x}")))
+            assert answer.status == 401
+        await second.command("leave")
+        assert addresses.address_in((await plain.members())["first"].peer_urls[0]) == first.address
+
+    hosts.run(scenario())

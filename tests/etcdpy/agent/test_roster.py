@@ -1,0 +1,71 @@
+import random
+import time
+
+import pytest
+
+from cluster.tls.revocations import Revocations
+from etcdpy.agent import credentials
+from etcdpy.agent.directory import Directory
+from etcdpy.agent.errors import AgentError
+from etcdpy.agent.roster import REMEMBERED_SECONDS, Host, Roster
+from etcdpy.pki.certificates import make_authority
+
+AUTHORITY = make_authority("a", credentials.AUTHORITY_PERIOD)
+
+
+@pytest.fixture(autouse=True)
+def _without_fsync(monkeypatch):
+    monkeypatch.setattr("etcdpy.agent.directory.sync", lambda _: None)
+
+
+def revoked(path):
+    return Revocations.read(Directory(path).revocations.read_bytes()).serial_numbers
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_rosters_agree_after_any_exchanges_and_never_lose_a_removal(seed, tmp_path_factory):
+    dice, paths = random.Random(seed), [tmp_path_factory.mktemp("r") for _ in range(3)]
+    rosters, removed, old = [Roster(Directory(path), AUTHORITY) for path in paths], set(), [[]]
+    for _ in range(40):
+        number, id = dice.randrange(3), dice.choice("abcde")
+        match dice.randrange(8):
+            case 0:
+                rosters[number].remove(id)
+                removed.add(id)
+            case 1:
+                rosters[number] = Roster(Directory(paths[number]), AUTHORITY)
+            case 2 | 3 | 4:
+                rosters[number].record(id, id, f"10.0.0.{dice.randrange(3)}")
+            case _:
+                rosters[number].merge(dice.choice(old))
+        old.append(rosters[number].hosts)
+    for roster in rosters:
+        roster.merge([host for other in rosters for host in other.hosts])
+    assert len({frozenset(roster.hosts) for roster in rosters}) == 1
+    assert {id for id in "abcde" if rosters[0].is_removed(id)} == removed
+    assert {revoked(path) for path in paths} == {frozenset(n for id in removed for n in credentials.serial_numbers(id))}
+
+
+def test_a_removal_revokes_every_certificate_that_the_host_has_had(tmp_path):
+    key, certificates = credentials.new_key().public_key(), [None]
+    for _ in range(2 * credentials.SERIALS):
+        certificates.append(credentials.certify(AUTHORITY, "host-a", key, certificates[-1]))
+    Roster(Directory(tmp_path), AUTHORITY).remove(credentials.host_id(key))
+    assert {one.serial_number for one in certificates[1:]} == revoked(tmp_path)
+
+
+def test_a_name_is_taken_in_any_case_until_its_host_is_removed(tmp_path):
+    roster = Roster(Directory(tmp_path), AUTHORITY)
+    roster.record("a", "Web", "10.0.0.1")
+    roster.refuse_taken("a", "web")
+    with pytest.raises(AgentError, match="agent remove Web"):
+        roster.refuse_taken("b", "web")
+    roster.remove("a")
+    roster.refuse_taken("b", "web")
+
+
+def test_old_removals_are_forgotten_and_a_damaged_file_is_replaced(tmp_path):
+    Directory(tmp_path).roster.write_text("[[")
+    roster = Roster(Directory(tmp_path), AUTHORITY)
+    roster.merge([Host("a", int(time.time() - REMEMBERED_SECONDS - 60), 1, "a", ""), Host("b", 0, 1, "b", "")])
+    assert [host.id for host in Roster(Directory(tmp_path), AUTHORITY).hosts] == ["b"]

@@ -1,0 +1,61 @@
+import pytest
+
+from etcdpy.agent.addresses import peer_url
+from etcdpy.agent.roster import Host
+from etcdpy.agent.status import Facts, status_of
+from etcdpy.agent.store import Member
+
+
+def member(number, *, has_started=True, is_learner=False):
+    address = f"10.0.0.{number}"
+    return Member(number, f"m{number}" * has_started, (peer_url(address),), address * has_started, is_learner)
+
+
+def up(count):
+    return {f"10.0.0.{number}": {"leader": 1} for number in range(1, count + 1)}
+
+
+@pytest.mark.parametrize(
+    ("voters", "responding", "may_fail", "words"),
+    [
+        (1, 1, 0, "One voter survives no failure"),
+        (2, 2, 0, "Two voters survive no failure"),
+        (2, 1, 0, "no quorum"),
+        (3, 3, 1, "1 of 3 voters may fail"),
+        (3, 2, 0, "no more may fail"),
+        (4, 4, 1, "1 of 4 voters may fail"),
+        (5, 4, 1, "1 more may fail"),
+    ],
+)
+def test_only_voters_that_respond_count(voters, responding, may_fail, words):
+    members = [*map(member, range(1, voters + 1)), member(9, is_learner=True)]
+    status = status_of(Facts([], members, up(responding) | {"10.0.0.9": {"leader": 1}}, {}))
+    assert (status.voters, status.may_fail, status.has_quorum) == (voters, may_fail, words != "no quorum")
+    assert words in status.summary
+
+
+def test_each_host_has_its_role_its_health_and_the_reason():
+    members = [*map(member, (1, 2, 3)), *(member(one, has_started=False, is_learner=True) for one in (4, 255))]
+    hosts = [
+        Host("", 0, 1, name, f"10.0.0.{number}") for number, name in enumerate(("m1", "m2", "m3", "late", "a", "b"), 1)
+    ]
+    reports = {"m1": {"compiled": False}, "a": {"registrar": "no\x1b[2J\nDocker", "version": ["x"], "compiled": False}}
+    responses = up(1) | {"10.0.0.2": {"leader": 1, "errors": ["alarm:NOSPACE"]}}
+    rows = status_of(Facts(hosts, members, responses, reports)).hosts
+    assert [(row.name, row.role, row.healthy, row.leader, row.compiled, row.notes[0][-26:]) for row in rows] == [
+        ("ff", "learner", False, False, None, "etcdpyctl agent remove ff`"),
+        ("late", "learner", False, False, None, "cdpyctl agent remove late`"),
+        ("m1", "member", True, True, False, "all the wheel or the image"),
+        ("m2", "member", False, False, None, "alarm:NOSPACE"),
+        ("m3", "member", False, False, None, "the member doesn't respond"),
+        ("a", "plain", True, False, None, "registrar: no?[2J?Docker"),
+        ("b", "plain", False, False, None, "its agent doesn't report"),
+    ]
+
+
+def test_old_reports_prove_nothing_without_a_quorum():
+    rows = status_of(Facts([Host("", 0, 1, "a", "")], [member(1), member(2)], {"10.0.0.1": {}}, {"a": {}})).hosts
+    assert [(row.healthy, row.notes) for row in rows[::2]] == [
+        (False, ["no leader"]),
+        (False, ["unknown without a quorum"]),
+    ]

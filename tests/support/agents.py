@@ -1,0 +1,191 @@
+"""Hosts with an agent, each at its own loopback address. They and their members run in the test's event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import os
+import time
+from datetime import timedelta
+from pathlib import Path
+from unittest.mock import patch
+
+from cluster.bootstrap import CannotJoin
+from cluster.joining import NoPeerAnswers
+from cluster.storage.data_dir import DataDir
+from etcdpy.agent import credentials, wire
+from etcdpy.agent.agent import Restart, run_agent
+from etcdpy.agent.directory import Directory, Role
+from etcdpy.agent.starting import Options, start
+from etcdpy.agent.status import gather_facts, status_of
+from etcdpy.agent.store import Store
+from etcdpy.agent.tokens import make_token
+from etcdpy.config.config import Machine, parse
+from etcdpy.member.server import open_server
+from etcdpy.names.urls import known_addresses
+from etcdpy.pki.files import read_certificate, read_pair
+from tests.support.ports import free_ports
+from tests.support.waiting import until
+
+SECONDS = 60.0
+QUICK_MEMBER = {"ETCD_HEARTBEAT_INTERVAL": "50", "ETCD_ELECTION_TIMEOUT": "500", "ETCD_UNSAFE_NO_FSYNC": "true"}
+QUICK_AGENT = {
+    "agent.FOLLOW_SECONDS": 0.2,
+    "agent.JOINING_SECONDS": 0.05,
+    "agent.UPKEEP_SECONDS": 0.3,
+    "agent.CONTACT_SECONDS": 1.0,
+    "agent.FAREWELL_SECONDS": 0.2,
+    "supervisor.FIRST_BACKOFF_SECONDS": 0.05,
+    "supervisor.would_be_compiled": lambda: False,
+}
+
+_numbers = itertools.count()
+
+
+def new_address() -> str:
+    """The agent's ports are fixed, so each test process has its own addresses."""
+    number = next(_numbers)
+    return f"127.{1 + os.getpid() % 250}.{(os.getpid() // 250 + number // 250) % 256}.{2 + number % 250}"
+
+
+class Host:
+    def __init__(self, hosts: Hosts, name: str) -> None:
+        self.name, self.address = name, new_address()
+        self.directory = Directory(hosts.path / self.address)
+        self.options = Options(name=name, address=self.address)
+        self.task = None
+        self._hosts = hosts
+
+    @property
+    def state(self):
+        return self.directory.load()
+
+    @property
+    def certificate(self):
+        return read_certificate(self.directory.client.certificate)
+
+    @property
+    def server(self):
+        return self._hosts.servers.get(str(self.directory.data))
+
+    async def prepare(self, **flags):
+        """The part of the start that ends with a role. The flags stay for later starts."""
+        self.options = self.options._replace(**flags)
+        with self.directory.locked():
+            return await start(self.directory, self.options, lambda _: ())
+
+    async def launch(self, **flags) -> Host:
+        self.task = asyncio.create_task(self._run(await self.prepare(**flags)))
+        return self
+
+    async def _run(self, state) -> None:
+        while True:
+            with contextlib.suppress(Restart):
+                return await run_agent(self.directory, state, self.options, ())
+            state = await self.prepare()
+
+    async def start(self, **flags) -> Host:
+        await self.launch(**flags)
+        await self.until(lambda: self.state.role in (Role.PLAIN, Role.MEMBER) and self.directory.control.exists())
+        return self
+
+    async def until(self, condition) -> None:
+        await until(lambda: (self.task.done() and [self.task.result()]) or condition(), seconds=SECONDS)
+
+    async def stop(self) -> None:
+        if self.task is not None and self.task.cancel():
+            await asyncio.wait([self.task])
+
+    def store(self, *at: Host) -> Store:
+        store = Store(self.directory, [host.address for host in at] or self.state.voters, SECONDS / 2)
+        store.v3.session.waits = True
+        return store
+
+    async def members(self):
+        async with self.store() as store:
+            return {member.name: member for member in await store.members()}
+
+    async def token(self, *, member=False, rotate=False, ttl=3600):
+        async with self.store() as store:
+            generation = await store.generation_for_new_token(rotate=rotate)
+        return make_token(read_pair(self.directory.authority), generation, int(time.time() + ttl), is_for_member=member)
+
+    async def status(self):
+        return status_of(await gather_facts(self.directory, self.state))
+
+    async def command(self, call: str, *, force=False, **fields) -> str:
+        return (await wire.call_local(self.directory.control, {"call": call, "force": force, **fields}))["text"]
+
+    def age_certificates(self, days: int, issuer: Host) -> None:
+        """Replaces them by ones that were issued so long ago."""
+        authority, then = read_pair(issuer.directory.authority), credentials.now() - timedelta(days=days)
+        with patch.object(credentials, "now", lambda: then), patch.object(credentials, "is_due", lambda _: True):
+            if self.state.role.has_member:
+                credentials.renew_own(self.directory, self.state, authority)
+            else:
+                credentials.renew_client(self.directory, f"host-{self.name}", authority)
+
+    def files(self) -> dict[Path, bytes]:
+        return {path: path.read_bytes() for path in self.directory.path.rglob("*") if path.is_file()}
+
+
+class Hosts:
+    def __init__(self, path: Path, monkeypatch) -> None:
+        self.path, self.servers, self._hosts = path, {}, []
+        self.docker = path / "docker.sock"
+        monkeypatch.setenv("DOCKER_HOST", f"unix://{self.docker}")
+        monkeypatch.setattr("etcdpy.agent.supervisor.run_member", self._run_member)
+        client, peer = free_ports(2)
+        for name, value in {**QUICK_AGENT, "addresses.CLIENT_PORT": client, "addresses.PEER_PORT": peer}.items():
+            monkeypatch.setattr(f"etcdpy.agent.{name}", value)
+
+    def run(self, scenario) -> None:
+        async def whole() -> None:
+            try:
+                await scenario
+            finally:
+                for host in reversed(self._hosts):
+                    await host.stop()
+
+        asyncio.run(whole())
+
+    def new(self, name: str) -> Host:
+        self._hosts.append(Host(self, name))
+        return self._hosts[-1]
+
+    async def first(self) -> Host:
+        return await self.new("first").start(init=True)
+
+    async def join(self, name: str, through: Host, *, member=False) -> Host:
+        return await self.new(name).start(join=through.address, token=await through.token(member=member))
+
+    async def members(self, count: int) -> list[Host]:
+        """The others join at the same time."""
+        first = await self.first()
+        all = [first, *await asyncio.gather(*(self.join(f"m{one}", first, member=True) for one in range(1, count)))]
+        await until(lambda: all_know(all, all), seconds=SECONDS)
+        return all
+
+    async def _run_member(self, flags) -> int:
+        has_data = any(flags["data-dir"].glob("member/wal/*.wal"))
+        machine = Machine(lambda _: has_data, known_addresses, None, None)
+        config = parse([f"--{name}={value}" for name, value in flags.items()], QUICK_MEMBER, machine)
+        directory = DataDir.open(config.data_dir, config.wal_dir)
+        try:
+            server = await open_server(config, directory)
+            try:
+                await server.start()
+                self.servers[config.data_dir] = server
+                return await server.run_until_stopped()
+            finally:
+                self.servers.pop(config.data_dir, None)
+                await server.stop()
+        except (CannotJoin, NoPeerAnswers):
+            return 1
+        finally:
+            directory.close()
+
+
+def all_know(hosts, voters) -> bool:
+    return all(host.state.voters == sorted(voter.address for voter in voters) for host in hosts)
