@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from typing import Any, Final, TypeAlias
@@ -35,6 +36,7 @@ FOLLOW_SECONDS: Final = 1.0
 JOINING_SECONDS: Final = 0.2
 UPKEEP_SECONDS: Final = REPORT_TTL / 3
 CONTACT_SECONDS: Final = 30.0
+LOST_CONTACT_SECONDS: Final = 5.0
 FAREWELL_SECONDS: Final = 1.0
 MEMBER_START_SECONDS: Final = 15.0
 """For this long, a cluster that doesn't respond may only be waiting for this host's member."""
@@ -157,7 +159,8 @@ class Agent:
                     self._following.report(error)
             except OSError as error:
                 self._saving.report(error)
-            await asyncio.sleep(FOLLOW_SECONDS if self._is_ready else JOINING_SECONDS)
+            is_starting = not self._is_ready and self._clock() < quiet_until
+            await asyncio.sleep(JOINING_SECONDS if is_starting else FOLLOW_SECONDS)
 
     def _note(self, members: Sequence[Member]) -> None:
         started = [member for member in members if member.address]
@@ -203,13 +206,13 @@ class Agent:
         await self._store.report(self._state.name, {**report, "compiled": is_compiled})
 
     async def _keep_up(self) -> None:
-        contacts_at = 0.0
+        contacted_at = -math.inf
         while True:
             await self._restart_if_moved()
             try:
                 await self._renew()
-                if self._is_lost or self._clock() >= contacts_at:
-                    contacts_at = self._clock() + CONTACT_SECONDS
+                if self._clock() >= contacted_at + (LOST_CONTACT_SECONDS if self._is_lost else CONTACT_SECONDS):
+                    contacted_at = self._clock()
                     await self._contact()
                 self._saving.clear()
             except (OSError, PkiError) as error:  # a full disk must not end DNS
@@ -245,8 +248,8 @@ class Agent:
         with suppress(Unreachable):
             known = await self._ask({"call": "hosts", "address": self._state.address})
             if self._is_lost:
-                own = [self._state.address] if self._state.role is Role.MEMBER else []
-                self._use([*{*known["voters"], *own}], known["learners"])
+                # The other agent may know less than this one. The cluster's next response drops those that are gone.
+                self._use([*{*known["voters"], *self._state.voters}], [*{*known["learners"], *self._state.learners}])
 
     async def _ask(self, request: Message, seconds: float = calls.CALL_SECONDS) -> Message:
         """The host in `--join` comes last, because it may be long gone."""
@@ -282,7 +285,8 @@ class Agent:
             text = f"{self._state.name} has left by force. If other members remain, run `etcdpyctl agent remove` there."
         for routine in self._routines:
             await self._tasks.stop(routine)
-        await self._registrar.close()
+        with suppress(EtcdError):  # then their TTL ends them
+            await containers.remove_services(self._store.v2, self._state)
         try:
             await self._ask({"call": "leave"}, wire.TRANSFER_SECONDS)
         except Removed:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from typing import Final
 
 from etcdpy.agent.directory import State
 from etcdpy.agent.errors import AgentError
-from etcdpy.client import AsyncClient
+from etcdpy.client import AsyncClient, KeyNotFound
 from etcdpy.registry.containers.daemon import StaleSocket
 from etcdpy.registry.containers.entries import Layout
+from etcdpy.registry.containers.leftovers import read_claims, remove_claimed
 from etcdpy.registry.containers.registrar import Registrar
 from etcdpy.registry.containers.services import Rules
 from etcdpy.registry.formats import SERVICES, Format
@@ -30,3 +32,12 @@ async def register(registrar: Registrar) -> None:
         raise AgentError(str(error)) from None
     finally:
         await registrar.leave()
+
+
+async def remove_services(etcd: AsyncClient, state: State) -> None:
+    """By the registrar's claims, which also name what an earlier start of the agent has left."""
+    for key in await read_claims(etcd, SERVICES):
+        if key.endswith(f"@{state.address}"):
+            await remove_claimed(etcd, key, ())
+            with suppress(KeyNotFound):
+                await etcd.delete(key)

@@ -6,10 +6,13 @@ import asyncio
 import contextlib
 import itertools
 import os
+import sys
 import time
 from datetime import timedelta
 from pathlib import Path
 from unittest.mock import patch
+
+import pytest
 
 from cluster.bootstrap import CannotJoin
 from cluster.joining import NoPeerAnswers
@@ -26,15 +29,14 @@ from etcdpy.member.server import open_server
 from etcdpy.names.urls import known_addresses
 from etcdpy.pki.files import read_certificate, read_pair
 from tests.support.ports import free_ports
-from tests.support.waiting import until
 
 SECONDS = 60.0
-QUICK_MEMBER = {"ETCD_HEARTBEAT_INTERVAL": "50", "ETCD_ELECTION_TIMEOUT": "500", "ETCD_UNSAFE_NO_FSYNC": "true"}
+QUICK_MEMBER = {"ETCD_BCRYPT_COST": "4", "ETCD_UNSAFE_NO_FSYNC": "true"}
 QUICK_AGENT = {
-    "agent.FOLLOW_SECONDS": 0.2,
-    "agent.JOINING_SECONDS": 0.05,
-    "agent.UPKEEP_SECONDS": 0.3,
-    "agent.CONTACT_SECONDS": 1.0,
+    "agent.FOLLOW_SECONDS": 0.4,
+    "agent.JOINING_SECONDS": 0.1,
+    "agent.UPKEEP_SECONDS": 0.5,
+    "agent.LOST_CONTACT_SECONDS": 2.0,
     "agent.FAREWELL_SECONDS": 0.2,
     "supervisor.FIRST_BACKOFF_SECONDS": 0.05,
     "supervisor.would_be_compiled": lambda: False,
@@ -91,7 +93,11 @@ class Host:
         return self
 
     async def until(self, condition) -> None:
-        await until(lambda: (self.task.done() and [self.task.result()]) or condition(), seconds=SECONDS)
+        """Raises the agent's error if it ends meanwhile."""
+        async with asyncio.timeout(SECONDS):
+            while not condition():
+                if (await asyncio.wait([self.task], timeout=0.05))[0]:
+                    raise AssertionError(f"{self.name} has ended: {self.task.result()}")
 
     async def stop(self) -> None:
         if self.task is not None and self.task.cancel():
@@ -164,7 +170,7 @@ class Hosts:
         """The others join at the same time."""
         first = await self.first()
         all = [first, *await asyncio.gather(*(self.join(f"m{one}", first, member=True) for one in range(1, count)))]
-        await until(lambda: all_know(all, all), seconds=SECONDS)
+        await first.until(lambda: all_know(all, all))
         return all
 
     async def _run_member(self, flags) -> int:
@@ -185,6 +191,20 @@ class Hosts:
             return 1
         finally:
             directory.close()
+
+
+@pytest.fixture
+def hosts(tmp_path_factory, monkeypatch, caplog) -> Hosts:
+    if sys.platform != "linux":
+        pytest.skip("the agent needs Linux")
+    caplog.set_level("INFO", "etcdpy.agent")
+    return Hosts(tmp_path_factory.mktemp("a"), monkeypatch)  # a short path, for Docker's socket
+
+
+async def soon(question) -> None:
+    async with asyncio.timeout(SECONDS):
+        while not await question():  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
 
 
 def all_know(hosts, voters) -> bool:

@@ -202,7 +202,7 @@ def test_with_users_a_plain_host_cannot_change_the_members_and_the_agents_go_on(
         async with Store(plain.directory, [first.address], 30) as store:
             member = (await store.members())[0]
             await store.v2.set("/a", "1")
-            with pytest.raises(EtcdError, match="permission denied|not found"):
+            with pytest.raises(EtcdError, match=r"permission denied|not found"):
                 await store.remove(member)
             answer = await store.v2.run(store.v2.session.ask(Request("DELETE", f"/v2/members/{member.id:x}")))
             assert answer.status == 401

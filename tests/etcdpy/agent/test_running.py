@@ -13,14 +13,8 @@ from etcdpy.agent.directory import Role
 from etcdpy.agent.errors import AgentError
 from etcdpy.client import KeyNotFound
 from etcdpy.client.tls import make_context
-from tests.support.agents import SECONDS, all_know, new_address
+from tests.support.agents import all_know, new_address, soon
 from tests.support.fake_docker import FakeDocker
-
-
-async def soon(question):
-    async with asyncio.timeout(SECONDS):
-        while not await question():  # noqa: ASYNC110
-            await asyncio.sleep(0.05)
 
 
 async def services(host):
@@ -249,9 +243,8 @@ def test_a_host_that_loses_its_address_moves_only_when_it_has_a_route(hosts):
             await host.until(lambda: host.state.address == moved)
             await host.until(lambda: moved in first.directory.roster.read_text())
             await host.stop()
-        routes.clear()
-        with patch.object(addresses, "is_own", lambda _: False), patch.object(addresses, "next_address", next_address):
-            with pytest.raises(AgentError, match="Bring the network up"):
-                await host.prepare(address=None)
+            routes.clear()
+            with patch.object(addresses, "is_own", lambda _: False), pytest.raises(AgentError, match="network up"):
+                await host.prepare()
 
     hosts.run(scenario())
