@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
 from etcdpy import __version__
-from etcdpy.agent import addresses, calls, containers, credentials, starting, wire
+from etcdpy.agent import calls, containers, credentials, starting, wire
 from etcdpy.agent.directory import Directory, Role, State, replace_file
 from etcdpy.agent.errors import AgentError, Removed, Unreachable
 from etcdpy.agent.member_host import MemberHost, renew_at_start
@@ -220,10 +220,8 @@ class Agent:
             await asyncio.sleep(UPKEEP_SECONDS)
 
     async def _restart_if_moved(self) -> None:
-        if self._options.address is None and not addresses.is_own(self._state.address):
-            address = await addresses.next_address(self._state.others)
-            if address not in (None, self._state.address):
-                raise Restart
+        if not self._options.address and await starting.present_address(self._state) not in (None, self._state.address):
+            raise Restart
 
     async def _renew(self) -> None:
         if self._member:

@@ -13,6 +13,7 @@ from __future__ import annotations
 import logging
 import socket
 import ssl
+from collections.abc import Sequence
 from typing import Final
 
 from cryptography import x509
@@ -59,11 +60,13 @@ class AgentPort:
         with socket.create_server(address, family=address.family) as listening:
             await wire.Server(self.respond, self._tls).serve(listening)
 
-    async def exchange(self) -> None:
-        """Exchanges the roster with the other members' hosts that are up."""
+    async def exchange(self, others: Sequence[str] | None = None) -> list[str]:
+        """Exchanges the roster, by default with all other hosts that have a member. Returns those that are up."""
         request = {"call": "exchange", "hosts": self._roster.hosts}
-        for response in await calls.ask_all(self._directory, self._state.others, request):
+        responses = await calls.ask_all(self._directory, self._state.others if others is None else others, request)
+        for response in responses.values():
             self._roster.merge(hosts_in(response["hosts"]))
+        return [*responses]
 
     async def respond(self, request: Message, caller: x509.Certificate | None) -> Message:
         match request["call"]:
@@ -113,7 +116,6 @@ class AgentPort:
         verify_token(token, self._authority, generation, credentials.now().timestamp())
         name, address = parse_name(request["name"]), parse_address(request["address"])
         key = credentials.key_in_request(request["key"])
-        await self.exchange()
         if self._roster.is_removed(id := credentials.host_id(key)):
             raise Removed(REMOVED)
         self._roster.refuse_taken(id, name)
@@ -129,10 +131,11 @@ class AgentPort:
         """A repeated call has the same result. The new host adds its member itself."""
         await self._validate(request)  # a stranger must not get to hold the lock
         async with self._store.joining():
+            up = await self.exchange()
             token, key = await self._validate(request)
             name, address = request["name"], parse_address(request["address"])
             self._roster.record(credentials.host_id(key), name, address)
-            await self.exchange()
+            await self.exchange(up)
         log.info("%s at %s has joined, %s a member", name, address, "with" if token.is_for_member else "without")
         common_name = credentials.client_name(name, has_member=token.is_for_member)
         response = {

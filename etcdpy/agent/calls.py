@@ -84,7 +84,7 @@ async def ask_any(
     raise Unreachable(reason)
 
 
-async def ask_all(directory: Directory, hosts: Iterable[str], request: Message) -> list[Message]:
+async def ask_all(directory: Directory, hosts: Iterable[str], request: Message) -> dict[str, Message]:
     """The responses of those that are up, and don't refuse."""
 
     async def ask(host: str) -> Message | None:
@@ -92,5 +92,6 @@ async def ask_all(directory: Directory, hosts: Iterable[str], request: Message) 
             return await wire.call(host, tls, request, CALL_SECONDS)
         return None
 
-    tls = context_of(directory)
-    return [response for response in await asyncio.gather(*map(ask, set(hosts))) if response is not None]
+    tls, asked = context_of(directory), list(set(hosts))
+    responses = await asyncio.gather(*map(ask, asked))
+    return {host: response for host, response in zip(asked, responses, strict=True) if response is not None}

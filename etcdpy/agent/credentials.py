@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
@@ -158,5 +159,9 @@ def renew_client(directory: Directory, common_name: str, authority: KeyPair) -> 
 
 
 def write_revocations(directory: Directory, authority: KeyPair, hosts: Iterable[str]) -> None:
-    revoked = certificates.revocation_list(authority, (number for host in hosts for number in serial_numbers(host)))
-    replace_file(directory.revocations, revoked.public_bytes(_PEM))
+    """Only if they have changed, so that the agent also starts on a full disk."""
+    numbers = {number for host in hosts for number in serial_numbers(host)}
+    with suppress(FileNotFoundError, ValueError):
+        if {entry.serial_number for entry in x509.load_pem_x509_crl(directory.revocations.read_bytes())} == numbers:
+            return
+    replace_file(directory.revocations, certificates.revocation_list(authority, sorted(numbers)).public_bytes(_PEM))

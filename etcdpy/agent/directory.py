@@ -50,6 +50,8 @@ class State:
     learners: list[str] = field(default_factory=list)
     token: str = ""
     """The digest of the last token that was used."""
+    lost_address: str = ""
+    """The host goes back to it if it returns: at boot, another network may only have been faster."""
 
     @property
     def others(self) -> list[str]:

@@ -117,7 +117,8 @@ class MemberHost:
         try:
             members = await self._store.members()
         except EtcdError as error:
-            if not (force and hosts and self._state.role is Role.MEMBER):
+            is_voter = any(host.address in self._state.voters for host in hosts)
+            if not (force and is_voter and self._state.role is Role.MEMBER):
                 raise AgentError(
                     f"the cluster has no quorum: {error}. Start the members that are down. If most are gone for good,"
                     " name one of them with --force: this host's member then goes on alone"

@@ -105,8 +105,7 @@ class Roster:
         if merged == self._hosts:
             return
         replace_file(self._directory.roster, json.dumps(sorted(merged.values())).encode() + b"\n")
-        if (removed := _removed(merged.values())) != _removed(self._hosts.values()):
-            credentials.write_revocations(self._directory, self._authority, removed)
+        credentials.write_revocations(self._directory, self._authority, _removed(merged.values()))
         self._hosts = merged
 
 

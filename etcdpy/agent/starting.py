@@ -60,7 +60,8 @@ async def start(directory: Directory, options: Options, ports_at: Callable[[str]
     if address != state.address:
         log.warning("this host's address has changed from %s to %s", state.address, address)
         voters = [address if one == state.address and has_member else one for one in state.voters]
-        directory.save(state := replace(state, address=address, voters=voters))
+        lost = "" if options.address or address == state.lost_address else state.lost_address or state.address
+        directory.save(state := replace(state, address=address, voters=voters, lost_address=lost))
     if not has_member:
         directory.drop_member()  # a crash may have interrupted this
     return state
@@ -124,12 +125,18 @@ async def _address(state: State | None, options: Options) -> str:
         return options.address
     if state is None:
         return await addresses.first_address(options.join)
-    if addresses.is_own(state.address):
-        return state.address
-    address = await addresses.next_address(state.others)
+    address = await present_address(state)
     if address is None:
         raise AgentError(f"this host has lost the address {state.address}. Bring the network up, or give --address")
     return address
+
+
+async def present_address(state: State) -> str | None:
+    """For a host without `--address`. None while it has no network."""
+    for address in (state.lost_address, state.address):
+        if address and addresses.is_own(address):
+            return address
+    return await addresses.next_address(state.others)
 
 
 def _found(directory: Directory, state: State) -> State:

@@ -41,7 +41,7 @@ TRUSTED_BYTES: Final = 8 << 20
 """Enough for the roster of 50,000 hosts."""
 TRANSFER_SECONDS: Final = 10.0
 CONNECTIONS: Final = 128
-CONNECTIONS_OF_ADDRESS: Final = 16
+CONNECTIONS_OF_ADDRESS: Final = 32
 RETRY_SECONDS: Final = 0.5
 
 MALFORMED: Final = (ValueError, TypeError, LookupError, AttributeError, RecursionError)
@@ -155,8 +155,15 @@ class Server:
         await asyncio.gather(*self._calls, return_exceptions=True)
 
     async def _accept(self, listening: socket.socket) -> None:
+        """asyncio's `sock_accept` loses the connection if it is cancelled at the wrong moment."""
+        loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_reader(listening, is_readable.set)
         try:
-            connection, remote = await asyncio.get_running_loop().sock_accept(listening)
+            await is_readable.wait()
+        finally:
+            loop.remove_reader(listening)
+        try:
+            connection, remote = listening.accept()
         except OSError:  # there is no descriptor left
             await asyncio.sleep(RETRY_SECONDS)
             return
@@ -167,7 +174,7 @@ class Server:
             self._callers[caller] += 1
             self._calls.add(task := asyncio.create_task(self._serve(connection)))
             task.add_done_callback(partial(self._forget, caller))
-        await asyncio.sleep(0)  # DNS queries have a turn, however many connections wait
+        await asyncio.sleep(0)  # the task owns the connection before anything can cancel it
 
     def _forget(self, caller: str, task: asyncio.Task[None]) -> None:
         self._calls.discard(task)

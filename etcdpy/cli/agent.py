@@ -142,7 +142,7 @@ def _catalog_address(text: str) -> Address:
     return Address(Address.parse({"": "0.0.0.0", "localhost": "127.0.0.1"}.get(host, host)).host, port)
 
 
-@agent.command()
+@agent.command(context_settings={"allow_extra_args": True})  # click would show them, and one may be a token
 @_directory
 @click.option("--init", is_flag=True, help="Begin a new cluster, unless this host is in one.")
 @click.option("--join", metavar="HOST", callback=_parsed(read_address), help="Join through this host with a member.")
@@ -176,6 +176,8 @@ def run(
     It registers the host's containers, and serves DNS and the catalog. On the first host, and with a token for a
     member, it also runs a member. The same command line works for every later start.
     """
+    if click.get_current_context().args:
+        raise click.ClickException("`run` takes only flags. Give the host with --join, and the token with --token")
     if flags["init"] and (flags["join"] or token):
         raise click.ClickException("--init begins a new cluster, and --join with a token enters one. Give only one")
     token = token or (os.environ.get("ETCDPY_TOKEN") if flags["join"] else None)

@@ -17,13 +17,16 @@ import pytest
 from cluster.bootstrap import CannotJoin
 from cluster.joining import NoPeerAnswers
 from cluster.storage.data_dir import DataDir
-from etcdpy.agent import credentials, wire
+from etcdpy.agent import calls, credentials, wire
 from etcdpy.agent.agent import Restart, run_agent
 from etcdpy.agent.directory import Directory, Role
+from etcdpy.agent.errors import AgentError
 from etcdpy.agent.starting import Options, start
 from etcdpy.agent.status import gather_facts, status_of
 from etcdpy.agent.store import Store
 from etcdpy.agent.tokens import make_token
+from etcdpy.client import AsyncClient, EtcdError
+from etcdpy.client.http import Request
 from etcdpy.config.config import Machine, parse
 from etcdpy.member.server import open_server
 from etcdpy.names.urls import known_addresses
@@ -205,6 +208,24 @@ async def soon(question) -> None:
     async with asyncio.timeout(SECONDS):
         while not await question():  # noqa: ASYNC110
             await asyncio.sleep(0.1)
+
+
+async def refusal(host, **flags):
+    with pytest.raises(AgentError) as refused:
+        await host.prepare(**flags)
+    assert "\n" not in str(refused.value)
+    return str(refused.value)
+
+
+async def ask(host, at, **request):
+    return await wire.call(at.address, calls.context_of(host.directory), request, 30)
+
+
+async def is_served(url, ca, files=(None, None)):
+    async with AsyncClient(url, ca=ca, cert=files[0], key=files[1], timeout=10, discover=False) as client:
+        with contextlib.suppress(EtcdError):
+            return bool(await client.run(client.session.ask(Request("GET", "/version"))))
+    return False
 
 
 def all_know(hosts, voters) -> bool:

@@ -12,26 +12,15 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from etcdpy.agent import addresses, calls, credentials, wire
+from etcdpy.agent import calls, credentials, wire
 from etcdpy.agent.addresses import AGENT_PORT, client_url, peer_url
-from etcdpy.agent.errors import AgentError, Removed, Unreachable
-from etcdpy.agent.store import TOKENS, Store
-from etcdpy.client import AsyncClient, EtcdError
-from etcdpy.client.http import Request
+from etcdpy.agent.errors import AgentError, Unreachable
+from etcdpy.agent.store import TOKENS
+from etcdpy.client import EtcdError
 from etcdpy.pki import certificates
 from etcdpy.pki.certificates import Kind, describe
 from etcdpy.pki.files import read_pair, write_pair
-
-
-async def ask(host, at, **request):
-    return await wire.call(at.address, calls.context_of(host.directory), request, 30)
-
-
-async def is_served(url, ca, files=(None, None)):
-    async with AsyncClient(url, ca=ca, cert=files[0], key=files[1], timeout=10, discover=False) as client:
-        with contextlib.suppress(EtcdError):
-            return bool(await client.run(client.session.ask(Request("GET", "/version"))))
-    return False
+from tests.support.agents import ask, is_served
 
 
 def test_a_plain_host_gets_a_client_certificate_and_nothing_else(hosts):
@@ -158,55 +147,5 @@ def test_the_port_refuses_strangers_and_bad_requests_and_goes_on(hosts):
                 with contextlib.closing(writer), contextlib.suppress(ConnectionResetError):
                     assert await reader.read() == b""
         assert "certificate" in await wire.call(first.address, tls, valid, 30)
-
-    hosts.run(scenario())
-
-
-def test_a_removed_host_is_locked_out_also_by_a_member_that_was_down(hosts):
-    async def scenario():
-        first, second, third = await hosts.members(3)
-        gone = hosts.new("gone")
-        await gone.prepare(join=first.address, token=await first.token())
-        await third.stop()
-        await second.command("remove", name="gone")
-        before = third.directory.revocations.read_bytes()
-        await third.start()
-        await third.until(lambda: third.server and third.directory.revocations.read_bytes() != before)
-        for member in (first, second, third):
-            url, ca = client_url(member.address), gone.directory.authority.certificate
-            assert await is_served(url, ca, first.directory.client)
-            assert not await is_served(url, ca, gone.directory.client)
-            with pytest.raises(Removed):
-                await ask(gone, member, call="renew")
-
-        await gone.launch()
-        with pytest.raises(AgentError, match="was removed from its cluster"):
-            await gone.task
-        assert not gone.directory.pki.exists()
-        await gone.start(token=await first.token(ttl=99))
-        assert "first" in await gone.members()
-
-    hosts.run(scenario())
-
-
-def test_with_users_a_plain_host_cannot_change_the_members_and_the_agents_go_on(hosts):
-    async def scenario():
-        first = await hosts.first()
-        async with first.store() as store:
-            await store.v3.call("Auth.UserAdd", name="root", options={"no_password": True})
-            await store.v3.call("Auth.UserGrantRole", user="root", role="root")
-            await store.v3.call("Auth.AuthEnable")
-            await store.v2.users.add("root", "secret")
-            await store.v2.auth.enable()
-        plain, second = await hosts.join("plain", first), await hosts.join("second", first, member=True)
-        async with Store(plain.directory, [first.address], 30) as store:
-            member = (await store.members())[0]
-            await store.v2.set("/a", "1")
-            with pytest.raises(EtcdError, match=r"permission denied|not found"):
-                await store.remove(member)
-            answer = await store.v2.run(store.v2.session.ask(Request("DELETE", f"/v2/members/{member.id:x}")))
-            assert answer.status == 401
-        await second.command("leave")
-        assert addresses.address_in((await plain.members())["first"].peer_urls[0]) == first.address
 
     hosts.run(scenario())

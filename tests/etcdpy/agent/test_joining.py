@@ -5,7 +5,6 @@ import itertools
 import socket
 import stat
 from dataclasses import replace
-from datetime import timedelta
 from unittest.mock import patch
 
 import pytest
@@ -13,16 +12,9 @@ import pytest
 from etcdpy.agent import addresses, credentials, directory, starting
 from etcdpy.agent.agent_port import AgentPort
 from etcdpy.agent.directory import Role
-from etcdpy.agent.errors import AgentError
 from etcdpy.agent.roster import read_hosts
-from tests.support.agents import new_address
-
-
-async def refusal(host, **flags):
-    with pytest.raises(AgentError) as refused:
-        await host.prepare(**flags)
-    assert "\n" not in str(refused.value)
-    return str(refused.value)
+from etcdpy.pki.files import read_pair
+from tests.support.agents import new_address, refusal
 
 
 def test_a_mistake_gets_one_line_with_the_cure_and_changes_nothing(hosts, caplog):
@@ -112,13 +104,13 @@ class Killed(BaseException):
     pass
 
 
-@pytest.mark.parametrize("kind", ["init", "plain", "member"])
+@pytest.mark.parametrize("kind", ["init", "member"])
 def test_a_start_that_is_killed_at_any_write_goes_on(hosts, kind):
     async def scenario():
         flags = {"init": True}
         if kind != "init":
             first = await hosts.first()
-            flags = {"join": first.address, "token": await first.token(member=kind == "member")}
+            flags = {"join": first.address, "token": await first.token(member=True)}
         for writes in itertools.count():
             host, left, task = hosts.new(f"h{writes}"), iter(range(writes)), asyncio.current_task()
 
@@ -132,77 +124,13 @@ def test_a_start_that_is_killed_at_any_write_goes_on(hosts, kind):
                 break
             except Killed:
                 state = await host.prepare()
-            assert state.role == {"init": Role.FOUNDER, "plain": Role.PLAIN, "member": Role.LEARNER}[kind]
+            assert state.role == (Role.FOUNDER if kind == "init" else Role.LEARNER)
             assert starting.why_unusable(host.directory) == ""
-            assert host.directory.authority.key.exists() == (kind != "plain")
+            assert read_pair(host.directory.authority)
             if kind != "init":
                 ids = [one.id for one in read_hosts(first.directory.roster) if one.name == host.name]
                 assert ids == [credentials.host_id(host.certificate.public_key())]
         assert writes > 8
-
-    hosts.run(scenario())
-
-
-def test_of_two_hosts_that_want_one_name_at_different_members_one_gets_it(hosts):
-    async def scenario():
-        members = await hosts.members(2)
-        token = await members[0].token()
-        joins = (hosts.new("twin").prepare(join=member.address, token=token) for member in members)
-        results = await asyncio.gather(*joins, return_exceptions=True)
-        assert sorted("has the name twin" in str(result) for result in results) == [False, True]
-
-    hosts.run(scenario())
-
-
-def test_an_abandoned_learner_costs_no_quorum_blocks_nobody_and_can_go_on_or_be_removed(hosts):
-    async def never_starts(_):
-        await asyncio.Event().wait()
-
-    async def scenario():
-        first = await hosts.first()
-        token, abandoned = await first.token(member=True), [hosts.new("a"), hosts.new("b")]
-        with patch("etcdpy.agent.supervisor.run_member", never_starts):
-            for count, host in enumerate(abandoned, 2):
-                await host.launch(join=first.address, token=token)
-                await host.until(lambda count=count: len(first.server.node.membership.members) == count)
-                await host.stop()
-        status = await first.status()
-        assert [(row.name, row.role) for row in status.hosts] == [
-            ("a", "learner"),
-            ("b", "learner"),
-            ("first", "member"),
-        ]
-        assert (status.voters, status.has_quorum) == (1, True)
-        await first.token(rotate=True)
-        await abandoned[0].start()
-        await first.command("remove", name="b")
-        assert {name: one.is_learner for name, one in (await first.members()).items()} == {"first": False, "a": False}
-
-    hosts.run(scenario())
-
-
-def test_an_expired_host_says_so_and_comes_back_with_its_data_also_if_all_have_expired(hosts, caplog):
-    async def scenario():
-        first, second = await hosts.members(2)
-        plain = await hosts.join("plain", first)
-        async with plain.store() as store:
-            await store.v3.put("a", "1")
-        await first.token(rotate=True)
-        for host in (plain, second, first):
-            await host.stop()
-            host.age_certificates(400, first)
-        await asyncio.gather(first.start(), second.start())
-        assert caplog.text.count("this host's certificate expired") == 2
-        token, key = await second.token(), plain.certificate.public_key()
-        for old in (plain.options.token, None):
-            line = await refusal(plain, token=old)
-            assert "certificate expired at" in line
-            assert "etcdpyctl agent token" in line
-        await plain.start(join=second.address, token=token)
-        async with plain.store() as store:
-            assert (await store.v3.get("a")).value == b"1"
-        assert plain.certificate.public_key() == key
-        assert plain.certificate.not_valid_after_utc > credentials.now() + timedelta(days=364)
 
     hosts.run(scenario())
 

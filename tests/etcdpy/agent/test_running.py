@@ -1,19 +1,16 @@
-"""A running agent: containers, renewal, changes of the members, and leaving."""
+"""A running agent: containers, renewal, and its address. tests/faults/test_agent_members.py has several members."""
 
 import asyncio
-import shutil
 from unittest.mock import patch
 
 import pytest
 from cryptography import x509
 
 from etcdpy.agent import addresses, credentials
-from etcdpy.agent.agent import leave_while_stopped
-from etcdpy.agent.directory import Role
 from etcdpy.agent.errors import AgentError
 from etcdpy.client import KeyNotFound
 from etcdpy.client.tls import make_context
-from tests.support.agents import all_know, new_address, soon
+from tests.support.agents import new_address, soon
 from tests.support.fake_docker import FakeDocker
 
 
@@ -94,139 +91,6 @@ def test_a_running_plain_host_says_that_it_cannot_renew_and_goes_on(hosts, caplo
     hosts.run(scenario())
 
 
-def test_without_the_first_host_others_join_and_it_can_be_removed(hosts, caplog):
-    async def scenario():
-        first = await hosts.first()
-        plain, token = await hosts.join("plain", first), await first.token()
-        second, third = await asyncio.gather(*(hosts.join(name, first, member=True) for name in ("second", "third")))
-        await plain.until(lambda: all_know([plain, second], [first, second, third]))
-        assert (await plain.status())[1:4] == (3, True, 1)
-        await first.stop()
-        await plain.stop()
-        await plain.start()
-        await hosts.new("fourth").start(join=third.address, token=token)
-        status = await plain.status()
-        assert (status.may_fail, [row.name for row in status.hosts if row.role == "member" and not row.healthy]) == (
-            0,
-            ["first"],
-        )
-        with pytest.raises(AgentError, match="the cluster keeps this member"):
-            await second.command("leave")
-        for host, name, words in (
-            (plain, "first", "has no member"),
-            (second, "x", "no host named"),
-            (second, "second", "is this host"),
-        ):
-            with pytest.raises(AgentError, match=words):
-                await host.command("remove", name=name)
-        await second.command("remove", name="first")
-        await plain.until(lambda: all_know([plain], [second, third]) and "Two voters survive no failure" in caplog.text)
-        await first.launch()
-        with pytest.raises(AgentError, match="was removed from its cluster"):
-            await first.task  # its --init begins no second cluster
-        assert await leave_while_stopped(first.directory, force=False)
-        assert first.files() == {}
-
-    hosts.run(scenario())
-
-
-def test_the_leader_of_two_voters_leaves_and_the_last_member_needs_force(hosts):
-    async def scenario():
-        first = await hosts.first()
-        plain = hosts.new("plain")
-        await plain.prepare(join=first.address, token=await first.token())
-        second = await hosts.join("second", first, member=True)
-        assert first.server.node.is_leader
-        assert await first.command("leave") == "first has left the cluster."
-        assert (await first.task, first.files(), list(await second.members())) == (None, {}, ["second"])
-        await plain.start(join=second.address)  # it knows only the first one
-        await plain.until(lambda: all_know([plain], [second]))
-        with pytest.raises(AgentError, match="last member"):
-            await second.command("leave")
-        assert list(await plain.members()) == ["second"]
-        await second.command("leave", force=True)
-        with pytest.raises(AgentError, match="with --force"):
-            await plain.command("leave")
-        await plain.command("leave", force=True)
-        assert (second.files(), plain.files()) == ({}, {})
-
-    hosts.run(scenario())
-
-
-def test_a_stopped_host_can_leave_although_the_quorum_needs_it(hosts):
-    async def scenario():
-        first, second = await hosts.members(2)
-        await second.stop()
-        assert await leave_while_stopped(second.directory, force=False) == "m1 has left the cluster."
-        assert "no cluster" in await leave_while_stopped(second.directory, force=False)
-        assert (second.files(), list(await first.members())) == ({}, ["first"])
-
-    hosts.run(scenario())
-
-
-def test_the_survivor_of_two_goes_on_alone_only_by_force(hosts):
-    async def scenario():
-        first, second = await hosts.members(2)
-        async with second.store() as client:
-            await client.v3.put("a", "1")
-            await client.v3.get("a")
-        await first.stop()
-        with pytest.raises(AgentError, match="has no quorum"):
-            await second.command("remove", name="first")
-        await second.command("remove", name="first", force=True)
-        async with second.store(second) as client:
-            assert ([one.name for one in await client.members()], (await client.v3.get("a")).value) == (["m1"], b"1")
-
-    hosts.run(scenario())
-
-
-def test_a_member_comes_back_after_its_end_the_loss_of_its_data_and_a_move(hosts):
-    async def scenario():
-        first, second, third = await hosts.members(3)
-        server, id = third.server, (await first.members())["m2"].id
-        server.replica.ended.set()
-        await third.until(lambda: third.server not in (None, server))
-
-        await third.stop()
-        third.address = new_address()
-        await third.start(address=third.address)
-
-        async def has_moved():
-            return (await first.members())["m2"][::2] == (id, (addresses.peer_url(third.address),), False)
-
-        await soon(has_moved)
-        await third.until(lambda: all_know([first, third], [first, second, third]))
-
-        async def is_new_voter():
-            own = (await second.members()).get("first")
-            return own is not None and own.id != id and not own.is_learner
-
-        id = (await first.members())["first"].id
-        await first.stop()
-        shutil.rmtree(first.directory.data)
-        await first.start()
-        await soon(is_new_voter)
-
-    hosts.run(scenario())
-
-
-def test_a_plain_host_gets_a_member_with_a_token_and_loses_it_by_the_members_api(hosts):
-    async def scenario():
-        first = await hosts.first()
-        host = await hosts.join("host", first)
-        await host.stop()
-        await host.start(token=await first.token(member=True))
-        async with first.store(first) as client:
-            await client.remove((await first.members())["host"])
-        await host.until(lambda: host.state.role is Role.PLAIN)
-        assert sorted(path.name for path in host.directory.pki.iterdir()) == ["ca.pem", "client-key.pem", "client.pem"]
-        assert host.directory.removed_data.exists()
-        await host.stop()
-        assert (await host.prepare()).role is Role.PLAIN  # the same token adds no member again
-
-    hosts.run(scenario())
-
-
 def test_a_host_that_loses_its_address_moves_only_when_it_has_a_route(hosts):
     async def scenario():
         first = await hosts.first()
@@ -244,7 +108,14 @@ def test_a_host_that_loses_its_address_moves_only_when_it_has_a_route(hosts):
             await host.until(lambda: moved in first.directory.roster.read_text())
             await host.stop()
             routes.clear()
-            with patch.object(addresses, "is_own", lambda _: False), pytest.raises(AgentError, match="network up"):
-                await host.prepare()
+        await host.start()
+        assert (host.state.address, host.state.lost_address) == (host.address, "")
+        await host.stop()
+        with (
+            patch.object(addresses, "next_address", next_address),
+            patch.object(addresses, "is_own", lambda _: False),
+            pytest.raises(AgentError, match="network up"),
+        ):
+            await host.prepare()
 
     hosts.run(scenario())

@@ -1,0 +1,28 @@
+from pathlib import Path
+
+from etcdpy.agent.directory import Directory, Role, State
+from etcdpy.agent.member_process import environment_of, flags_of
+from etcdpy.config.config import Machine, parse
+from etcdpy.names.urls import known_addresses
+
+
+def config_of(role, inherited):
+    flags = flags_of(Directory(Path("/a")), State("a", "::1", role), {}, "cluster")
+    environment = environment_of(flags, inherited)
+    words = [f"--{name}={value}" for name, value in flags.items()]
+    return parse(words, environment, Machine(lambda _: True, known_addresses, None, None)), environment
+
+
+def test_the_member_gets_the_operators_settings_but_not_the_images_or_the_token():
+    image = {"ETCD_DATA_DIR": "/b", "ETCD_LISTEN_CLIENT_URLS": "https://0.0.0.0:2379", "ETCD_AUTO_TLS": "true"}
+    inherited = image | {"ETCD_CLIENT_CERT_AUTH": "false", "ETCDPY_TOKEN": "x", "ETCD_QUOTA_BACKEND_BYTES": "9000000"}
+    config, environment = config_of(Role.MEMBER, inherited)
+    assert (config.data_dir, [*map(str, config.listen_client_urls)]) == ("/a/data", ["https://[::1]:2379"])
+    assert (config.client_cert_auth, config.auto_tls, config.quota_backend_bytes) == (True, False, 9_000_000)
+    assert config.auto_compaction_retention[1] == 3600
+    assert "ETCDPY_TOKEN" not in environment
+
+
+def test_only_a_founder_may_create_a_cluster():
+    states = [config_of(role, {})[0].initial_cluster_state for role in (Role.FOUNDER, Role.LEARNER, Role.MEMBER)]
+    assert states == ["new", "existing", "existing"]
