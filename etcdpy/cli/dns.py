@@ -18,11 +18,13 @@ from etcdpy.cli.serving import collect_garbage, metrics_listen, monitored, until
 from etcdpy.client import AsyncClient
 from etcdpy.process import descriptors
 from etcdpy.registry.addresses import own_address, own_address_async
+from etcdpy.registry.copy import Encode
 from etcdpy.registry.dns.address import Address
 from etcdpy.registry.dns.client_limit import ClientLimit
 from etcdpy.registry.dns.entries import Encoder
 from etcdpy.registry.dns.forwarding import Forwarder
 from etcdpy.registry.dns.hidden import HiddenRecords
+from etcdpy.registry.dns.noted import NotedZone
 from etcdpy.registry.dns.responder import Responder
 from etcdpy.registry.dns.server import Server
 from etcdpy.registry.dns.upstreams import RESOLV_CONF, Upstreams
@@ -151,18 +153,21 @@ async def serve_dns(etcd: AsyncClient, settings: Settings) -> None:
             zone.set_addresses(hosts(await own_address_async(etcd.session)))
 
     zone = Zone(domain, serial=int(time.time()), ttl=ttl, addresses=hosts(own_address(etcd.session, 0)))
-    forwarder = Forwarder(Upstreams(settings.forward, settings.listen)) if settings.forward else None
+    # Without --forward, only the addresses of registered host names are asked for.
+    forwarder = Forwarder(Upstreams(settings.forward or [RESOLV_CONF], settings.listen))
     limit = ClientLimit(settings.client_limit) if settings.client_limit else None
     encoder = Encoder(domain, ttl, all=settings.all)
     hidden = HiddenRecords(etcd, zone, domain, encoder.encode)
-    server = Server(Responder(zone, forwards=bool(forwarder), refresh=hidden.refresh), forwarder, limit)
+    server = Server(Responder(zone, forwards=bool(settings.forward), refresh=hidden.refresh), forwarder, limit)
     for address in settings.listen:
         try:
             await server.listen(address)
         except OSError as error:
             raise click.ClickException(f"can't listen on {address}: {error.strerror}") from None
-    services = dict.fromkeys((settings.prefix, skydns_directory(domain)), encoder.encode)
-    loader = Loader(zone, {skydns_directory("arpa"): encoder.encode_reverse, **services}, maintained=services)
+    view = NotedZone(zone, encoder)
+    services = dict.fromkeys((settings.prefix, skydns_directory(domain)), view.encode)
+    directories: dict[str, Encode] = {skydns_directory("arpa"): encoder.encode_reverse, **services}
+    loader = Loader(view, directories, maintained=services, hidden=view.claims(services))
 
     def metrics() -> list[Metric]:
         return [

@@ -56,10 +56,11 @@ class Copy:
     def connect(self, session: Session, name: str | None = None) -> None:
         """Creates the `followings`. With a name, they follow only this service."""
         self._of_entries = [
-            Following(session, f"{one.path.rstrip('/')}/{name}" if name else one.path, one) for one in self.directories
+            Following(session, f"{one.path.rstrip('/')}/{name}" if name else one.path, one, expires=True)
+            for one in self.directories
         ]
         self._of_marks = [Following(session, one.marks.directory, one.marks) for one in self._maintained]
-        self._of_marks += [Following(session, one.path, one) for one in self._hidden]
+        self._of_marks += [Following(session, one.path, one, expires=True) for one in self._hidden]
         directories = self.directories + self._maintained + self._hidden
         self.followings = dict(zip(self._of_entries + self._of_marks, directories, strict=True))
 

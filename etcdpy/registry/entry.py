@@ -16,6 +16,7 @@ from etcdpy.client.errors import (
     EtcdError,
     KeyExists,
     KeyNotFound,
+    Unavailable,
     UnknownOutcome,
 )
 from etcdpy.client.flow import Flow, now
@@ -36,6 +37,10 @@ ATTEMPT_SECONDS: Final = 1.0
 
 FIRST_PAUSE_SECONDS: Final = 0.2
 """The pause after a failed attempt. It doubles after each further one, up to the time between two refreshes."""
+
+OUTAGE_PAUSE_SECONDS: Final = 2.0
+"""The longest pause while no member serves the request. An outage ends with the expiry of the entry, and only our own
+readers wait for its return."""
 
 
 class Entry:
@@ -89,6 +94,8 @@ class Entry:
                 log.warning("%s is not up to date in the registry: %s", self.key, error)
             self.error = error
             self._pause = min(2 * self._pause, self._every)
+            if isinstance(error, Unavailable | UnknownOutcome):
+                self._pause = min(self._pause, OUTAGE_PAUSE_SECONDS)
             return self._pause * random.uniform(0.5, 1.0)
         if self.error is not None:
             log.warning("%s is up to date in the registry again", self.key)

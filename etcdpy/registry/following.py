@@ -12,7 +12,8 @@ from etcdpy.client.http import ConnectionFailed
 from etcdpy.client.session import Session
 from etcdpy.client.values import Event, Node, Resync
 from etcdpy.client.watching import RETRY_SECONDS, Watching
-from etcdpy.registry.freshness import Freshness
+from etcdpy.registry.freshness import Due, Freshness
+from etcdpy.registry.outages import Grace
 from etcdpy.registry.reading import read_files
 
 REFUSED_SECONDS: Final = 5.0
@@ -35,13 +36,15 @@ class Contents(Protocol):
 class Following:
     """Run `next` again and again, and give its results to `apply`."""
 
-    def __init__(self, session: Session, directory: str, contents: Contents) -> None:
+    def __init__(self, session: Session, directory: str, contents: Contents, *, expires: bool = False) -> None:
+        """`expires` is for a directory whose keys are kept alive by refreshes: `outages.py` protects them."""
         self.error: EtcdError | None = None
         """The reason why there is no copy yet, or why it isn't followed any more."""
         self._session = session
         self.directory = directory
         self._contents = contents
-        self._freshness = Freshness(session, directory)
+        self._grace = Grace(session, directory) if expires else None
+        self._freshness = Freshness(session, directory, self._grace.note_outage if self._grace else lambda _: None)
         self._watching: Watching | None = None
         self._read_at = 0.0
         self._losses = 0
@@ -65,7 +68,7 @@ class Following:
         try:
             if self._watching:
                 with contextlib.suppress(ConnectionFailed):
-                    return (yield from self._freshness.observe(self._watching.next()))
+                    return (yield from self._watch(self._watching))
                 self.close()
                 # Usually there is no pause. But if the cluster is too busy to answer the questions of a thousand
                 # readers, it must not get a thousand large reads as well, again and again.
@@ -83,7 +86,10 @@ class Following:
         if isinstance(change, Resync):
             self._contents.replace(self.directory, change.node)
         else:
-            self._contents.apply(change)
+            if change.index:  # a held expiry has none, and proves nothing
+                self._freshness.heard()
+            if self._grace is None or self._grace.admits(change):
+                self._contents.apply(change)
         self._freshness.delivered(change.index)
 
     def close(self) -> None:
@@ -91,11 +97,27 @@ class Following:
             self._watching.close()
             self._watching = None
 
+    def _watch(self, watching: Watching) -> Flow[Event | Resync]:
+        while True:
+            if self._grace:
+                self._freshness.wakes_at = self._grace.due_at
+                if self.current_at >= self._freshness.wakes_at:
+                    return self._grace.next_expiry()
+            with contextlib.suppress(Due):
+                change = yield from self._freshness.observe(watching.next())
+                return (yield from self._completed(change)) if isinstance(change, Resync) else change
+
+    def _completed(self, present: Resync) -> Flow[Resync]:
+        has_waited = isinstance(self.error, Unavailable)
+        self._freshness.heard(after_error=has_waited)
+        return (yield from self._grace.complete(present, has_waited=has_waited)) if self._grace else present
+
     def _read(self) -> Flow[Resync]:
         self._read_at = asked = now()
         watching = Watching(self._session, self.directory, recursive=True, after=0)
         present = yield from watching.restart(read_files(self._session, self.directory))
         self._watching = watching
+        present = yield from self._completed(present)
         self._freshness.expects(asked, present.index)
         self.error = None
         return present

@@ -9,7 +9,9 @@ The question is about a key that doesn't exist, because this answer is small. Al
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Callable
 from dataclasses import dataclass
+from math import inf
 from typing import Final, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -23,6 +25,9 @@ T = TypeVar("T")
 
 ASK_SECONDS: Final = 2.0
 """The time between two questions."""
+
+LATE_SECONDS: Final = 1.0
+"""A proof that is this late shows an outage."""
 
 ANSWER_SECONDS: Final = 5.0
 """If the answer takes longer, the watch moves to another member. A busy member may need some seconds, and a
@@ -54,11 +59,20 @@ class _Proof:
 _proofs: Final[WeakKeyDictionary[Session, defaultdict[str, _Proof]]] = WeakKeyDictionary()
 
 
-class Freshness:
-    """`current_at` is the time at which the copy was last known to be current, or 0."""
+class Due(Exception):
+    """The copy is current up to `wakes_at`. The watch can go on."""
 
-    def __init__(self, session: Session, directory: str) -> None:
+
+class Freshness:
+    """`current_at` is the time at which the copy was last known to be current, or 0. `after_outage` gets the length of
+    each time without a proof that is longer than usual."""
+
+    def __init__(
+        self, session: Session, directory: str, after_outage: Callable[[float], None] = lambda _: None
+    ) -> None:
         self.current_at = 0.0
+        self.wakes_at = inf
+        self._after_outage = after_outage
         self._question = Request("GET", f"{path_of(directory)}/_?quorum=true")
         self._session = session
         self._proofs = _proofs.setdefault(session, defaultdict(_Proof))
@@ -72,7 +86,7 @@ class Freshness:
         """Runs the flow of a watch. While it waits for an event, the questions are asked.
 
         Raises ConnectionFailed if the stream ends. The watch would go on with another one. But meanwhile, the cluster
-        may have lost its data, and may have reached the same index again."""
+        may have lost its data, and may have reached the same index again. Raises Due after `wakes_at`."""
         try:
             effect = next(watching)
             while True:
@@ -97,9 +111,16 @@ class Freshness:
         """A member has answered a question, and this was the store's index."""
         self._claim = asked_at, index
 
+    def heard(self, *, after_error: bool = False) -> None:
+        """The cluster has shown that it works."""
+        seconds = now() - self.current_at
+        if self.current_at and (after_error or seconds > ASK_SECONDS + LATE_SECONDS):
+            self._after_outage(seconds)
+
     def delivered(self, index: int) -> None:
         """The copy contains all events up to this index."""
         if self._claim and index >= self._claim[1]:
+            self.heard()
             self.current_at, self._claim = self._claim[0], None
 
     def _receive(self, stream: Source) -> Flow[bytes | None]:
@@ -118,6 +139,8 @@ class Freshness:
                 return line
             if self._claim:
                 self.delivered(self._claim[1])
+            if self.current_at >= self.wakes_at:
+                raise Due
         return None
 
     def _ask(self, endpoint: Endpoint) -> Flow[None]:
@@ -131,7 +154,7 @@ class Freshness:
             raise ConnectionFailed("the member is out of contact", sent=True)
         if proof.asked_at > self.current_at:
             self.expects(proof.asked_at, proof.index)
-            self._asks_at = max(self._asks_at, proof.asked_at + ASK_SECONDS)
+            self._asks_at = max(self._asks_at, min(proof.asked_at + ASK_SECONDS, self.wakes_at))
 
     def _prove(self, endpoint: Endpoint, proof: _Proof) -> Flow[None]:
         asked = now()

@@ -4,11 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 Health: TypeAlias = Literal["passing", "critical"]
 PASSING: Final = "passing"
 CRITICAL: Final = "critical"
+
+
+class Notes(NamedTuple):
+    """What a registrar tells DNS about a container, beside its entry."""
+
+    ipv6: str = ""
+    """A second address, with the same port."""
+    names: tuple[str, ...] | None = None
+    """Its plain names. None stands for those that its id tells."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +40,8 @@ class Instance:
     """The names of the attributes that DNS and the catalog don't show."""
     maintenance: str | None = None
     """The reason why an operator has disabled the instance, which may be empty. None if it is enabled."""
+    notes: Notes = field(default=Notes(), compare=False, repr=False)
+    """Only a registrar has them."""
 
     @property
     def published_attributes(self) -> dict[str, str]:
@@ -40,7 +51,7 @@ class Instance:
 def fields_of(instance: Instance) -> dict[str, Any]:
     """The fields that `etcdpyctl service` and the web UI show. Only a disabled instance has `maintenance`."""
     fields = asdict(instance)
-    del fields["unpublished"]
+    del fields["unpublished"], fields["notes"]
     if instance.maintenance is None:
         del fields["maintenance"]
     return fields

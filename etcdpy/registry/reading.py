@@ -31,7 +31,7 @@ def read_files(session: Session, directory: str) -> Flow[Node]:
     decode = JSONDecoder().raw_decode
     for found in _FILE.finditer(text):
         file, _ = decode(text, found.start())
-        files.append(Node(file["key"], file["value"], ttl=file.get("ttl")))
+        files.append(Node(file["key"], file["value"], ttl=file.get("ttl", 0 if "expiration" in file else None)))
         if len(files) % PART == 0:
             yield Sleep(0)
     return Node(directory, dir=True, nodes=tuple(files), index=answer.store_index)

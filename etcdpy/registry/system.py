@@ -8,6 +8,7 @@ import struct
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
@@ -20,16 +21,35 @@ _DYNAMIC_PORTS: Final = range(49152, 65536)
 _SIOCGIFADDR: Final = 0x8915 if sys.platform == "linux" else 0xC0206921
 """The ioctl for the IPv4 address of a network interface. Both systems return it at the same offset."""
 
+IPV6_ADDRESSES_FILE: Final = Path("/proc/net/if_inet6")
+_UNSTABLE: Final = 0x01 | 0x08 | 0x20 | 0x40
+"""The flags there for a temporary, duplicate, deprecated or tentative address."""
+
 
 def interface_addresses() -> Iterator[str]:
     """The IPv4 address of each network interface that has one. None on Windows."""
+    return (address for address, _ in _interfaces())
+
+
+def ipv6_beside(address: str) -> str:
+    """A lasting, global IPv6 address of the network interface with this IPv4 address. Only Linux tells one."""
+    with suppress(OSError):
+        interface = dict(_interfaces()).get(address)
+        for digits, _, _, scope, flags, name in sorted(map(str.split, IPV6_ADDRESSES_FILE.read_text().splitlines())):
+            if name == interface and int(scope, 16) == 0 and not int(flags, 16) & _UNSTABLE:
+                return str(ip_address(bytes.fromhex(digits)))
+    return ""
+
+
+def _interfaces() -> Iterator[tuple[str, str]]:
     if not IS_UNIX:
         return
     import fcntl
 
     for _, interface in socket.if_nameindex():
         with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-            yield socket.inet_ntoa(fcntl.ioctl(probe, _SIOCGIFADDR, struct.pack("256s", interface.encode()))[20:24])
+            answer = fcntl.ioctl(probe, _SIOCGIFADDR, struct.pack("256s", interface.encode()))
+            yield socket.inet_ntoa(answer[20:24]), interface
 
 
 def client_ports() -> range:

@@ -2,33 +2,54 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
+from datetime import UTC, datetime
+from itertools import chain
 
+from etcdpy.client.values import Event, Node
 from etcdpy.registry.formats import DEFAULT_PREFIXES, read
 from etcdpy.registry.instance import fields_of
 from etcdpy.registry.maintenance import mark_key, marked, marks_directory, read_mark
+from etcdpy.registry.outages import UNKNOWN_TTL, expired_at, expired_by_outage
 from etcdpy.sorting import sorted_in_steps
+from etcdpy.v2.store.event import NodeView
 from etcdpy.v2.store.store import Store
 from etcdpy.web.keys import keys_below
 
 
-def instances(store: Store, may_read: Callable[[str], bool]) -> Generator[None, None, object]:
+def instances(store: Store, may_read: Callable[[str], bool], now_ns: int) -> Generator[None, None, object]:
     """All instances that the user may see, sorted by service and id. Disabled ones are critical."""
-    found = []
+    found = {}
     for prefix in DEFAULT_PREFIXES:
         marks = {}
         for node in keys_below(store, marks_directory(prefix)):
             yield None
             if node is not None and node.value is not None:
                 marks[node.key] = read_mark(node.value)
-        for node in keys_below(store, prefix):
+        files: Iterator[Node | NodeView | None] = chain(_awaited(store, prefix, now_ns), keys_below(store, prefix))
+        for file in files:
             yield None
-            if node is None or node.value is None:
+            if file is None or file.value is None:
                 continue
-            name, _, id = node.key.removeprefix(f"{prefix}/").rpartition("/")
-            if name and may_read(node.key) and (instance := read(name, id, node.value)):
+            name, _, id = file.key.removeprefix(f"{prefix}/").rpartition("/")
+            if name and may_read(file.key) and (instance := read(name, id, file.value)):
                 reason = marks[mark].reason(id) if (mark := mark_key(prefix, name)) in marks else None
                 instance = marked(instance, reason if reason is None or may_read(mark) else "")
-                found.append((instance.name, instance.id, fields_of(instance)))
-    ordered = yield from sorted_in_steps(found, lambda one: one[:2])
+                found[file.key] = instance.name, instance.id, fields_of(instance)
+    ordered = yield from sorted_in_steps([*found.values()], lambda one: one[:2])
     return [fields for _, _, fields in ordered]
+
+
+def _awaited(store: Store, prefix: str, now_ns: int) -> Iterator[Node]:
+    """The entries that an outage has just ended, and whose writers aren't back yet. Each request is a new reader."""
+    events = store.history.scan(prefix, True, store.history.oldest_index)
+    changes = (Event(one.action, _node(one.node), _node(one.prev_node) if one.prev_node else None) for one in events)
+    for expiry in expired_by_outage(changes):
+        if expiry.previous and expired_at(expiry) + UNKNOWN_TTL > now_ns / 1e9:
+            yield expiry.previous
+
+
+def _node(view: NodeView) -> Node:
+    """As a client gets it."""
+    expiration = None if view.expiration_ns is None else datetime.fromtimestamp(view.expiration_ns / 1e9, UTC)
+    return Node(view.key, view.value, view.dir, ttl=view.ttl, expiration=expiration)

@@ -19,7 +19,8 @@ from etcdpy.web.services import instances
 
 
 class V2Views:
-    def __init__(self, store: Store, access_control: AccessControl) -> None:
+    def __init__(self, store: Store, access_control: AccessControl, now_ns: Callable[[], int]) -> None:
+        self._now_ns = now_ns
         self._store = store
         self._access_control = access_control
 
@@ -47,7 +48,7 @@ class V2Views:
         return await viewer.in_steps(steps, self._store.bytes // 4)
 
     async def services(self, viewer: Viewer, query: Mapping[str, str]) -> object:
-        return await viewer.in_steps(instances(self._store, self._may_read(viewer)), self._store.bytes)
+        return await viewer.in_steps(instances(self._store, self._may_read(viewer), self._now_ns()), self._store.bytes)
 
     async def value(self, viewer: Viewer, query: Mapping[str, str]) -> object:
         """`?key=/a`. The API's JSON replaces bytes that are not UTF-8."""

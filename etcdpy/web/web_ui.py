@@ -44,7 +44,7 @@ class WebUi:
     ) -> None:
         self._overview = overview
         self._serves_v2 = serves_v2
-        self._v2 = V2Views(v2_store, v2_users)
+        self._v2 = V2Views(v2_store, v2_users, cluster.node.now_ns)
         self._v3 = V3Views(v3, v2_users.state, policy, cluster.node.now_ns)
         self._access = access = Access(policy, v2_users, v3.auth, is_right_in_v3)
         views: dict[str, View] = {

@@ -56,6 +56,8 @@ class Container:
     image_id: str = ""
     ingress: frozenset[str] = frozenset({"ingress"})
     """The names of the networks that belong to swarm's load balancer."""
+    ipv6: Mapping[str, str] = field(default_factory=dict)
+    """Its IPv6 address in each network in which it has both kinds."""
 
     @property
     def has_unnamed_image(self) -> bool:
@@ -129,6 +131,7 @@ def read_container(inspected: Mapping[str, Any]) -> Container:
     config, state, network = (_object(inspected.get(name)) for name in ("Config", "State", "NetworkSettings"))
     networks = {name: _object(one) for name, one in _object(network.get("Networks")).items()}
     addresses = {name: _address(one) for name, one in networks.items()}
+    ipv6 = {name: _first_address(one.get("GlobalIPv6Address")) for name, one in networks.items()}
     mode = _text(_object(inspected.get("HostConfig")).get("NetworkMode")) or "default"
     variables = map(_text, config["Env"] if isinstance(config.get("Env"), list) else ())
     return Container(
@@ -147,6 +150,7 @@ def read_container(inspected: Mapping[str, Any]) -> Container:
         frozenset({signal.SIGKILL, _signal(_text(config.get("StopSignal")) or "SIGTERM")}),
         float(_whole(config.get("StopTimeout"), int(DEFAULT_STOP_SECONDS))),
         _text(inspected.get("Image")),
+        ipv6={name: one for name, one in ipv6.items() if one and one != addresses[name]},
     )
 
 
@@ -174,7 +178,11 @@ def _time(text: str) -> int | None:
 def _address(network: Mapping[str, Any]) -> str:
     """A task of a swarm may have its address only in `IPAMConfig`."""
     planned = _object(network.get("IPAMConfig")).get("IPv4Address")
-    for text in map(_text, (network.get("IPAddress"), planned, network.get("GlobalIPv6Address"))):
+    return _first_address(network.get("IPAddress"), planned, network.get("GlobalIPv6Address"))
+
+
+def _first_address(*values: Any) -> str:
+    for text in map(_text, values):
         with contextlib.suppress(ValueError):
             return str(ip_address(text))
     return ""

@@ -10,12 +10,14 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
+from posixpath import dirname
 from typing import Final
 
 from etcdpy.client import AsyncClient, EtcdError, KeyNotFound
 from etcdpy.client.recipes.keeping import REFRESHES_PER_TTL
 from etcdpy.registry.containers import leftovers
 from etcdpy.registry.containers.kept import Kept, removed
+from etcdpy.registry.containers.notes import claimed_key, write_notes
 from etcdpy.registry.entry import LOOK_SECONDS, Entry
 from etcdpy.registry.formats import Format, entry_value, id_with, key_of, write
 from etcdpy.registry.instance import Instance
@@ -65,7 +67,7 @@ class Entries:
         self._inherited_at = 0
         """The store's index when they were read."""
         self._awaiting: set[str] = set()
-        """The inherited entries that `begin` has left for `update` to take over."""
+        """The inherited entries that `begin` has left for `update` to take over, or to remove after new ones."""
         self._spares: leftovers.Spares = lambda _: False
         self._spared: leftovers.Claims = {}
         """The inherited claims that stay until the next `begin`."""
@@ -106,7 +108,10 @@ class Entries:
         self._taken |= {self._key(one) for one in wanted if self._key(self._moved(one)) in self._inherited}
         self._spares = spares
         self._spared = {entry: place for entry, place in self._inherited.items() if spares(str(place))}
-        self._awaiting = (self._values(self.placed(wanted)).keys() & self._inherited.keys()) - self._kept.keys()
+        keys = self._values(self.placed(wanted)).keys()
+        growing = {dirname(key) for key in keys - self._inherited.keys() - self._kept.keys()}
+        replaced = {key for key in self._inherited.keys() - self._spared.keys() if dirname(key) in growing}
+        self._awaiting = ((keys & self._inherited.keys()) | replaced) - self._kept.keys()
         for name in own:
             await leftovers.remove_claimed(self._etcd, name, {*self._awaiting, *self._kept, *self._spared})
         if self._claims is None or self._claims.key != key:
@@ -128,17 +133,22 @@ class Entries:
         self._taken &= {self._key(one) for one in wanted}
         wanted = self.placed(wanted)
         values = self._values(wanted)
-        self._give_up(self._awaiting - values.keys(), host)
-        await self._claim({self._key(one): write(one, Format.REGISTRATOR) for one in wanted}, witnesses, host)
+        self._claimed |= {key: self._inherited[key] for key in self._awaiting - values.keys()}
+        claims = {self._key(one): write(one, Format.REGISTRATOR) for one in wanted}
+        notes = {name: text for one in wanted for name, text in write_notes(self._key(one), one).items()}
+        await self._claim(claims | notes, witnesses, host)
         self._kept = {key: kept for key, kept in self._kept.items() if not kept.has_ended}
-        for key in self._kept.keys() - values.keys():
-            self._kept[key].remove()
         for key, value in values.items():
             if key in self._kept:
                 self._kept[key].set(value)
             else:
                 log.info("%s: registered as %s", key, self._claimed[key])
                 self._add(key, value, host)
+        old = (self._kept.keys() | self._awaiting) - values.keys()
+        if old and await self._are_stored(values):
+            self._give_up(old & self._awaiting, host)
+            for key in old & self._kept.keys():
+                self._kept[key].remove()
 
     def leave(self, instances: Iterable[Instance]) -> None:
         """Leaves these entries to their TTL."""
@@ -167,6 +177,14 @@ class Entries:
         """The instances with the ids of their entries."""
         return [self._moved(one) if self._key(one) in self._taken else one for one in instances]
 
+    async def _are_stored(self, keys: Iterable[str]) -> bool:
+        """New entries are written before old ones go. Otherwise, a renamed container's service would be missing for a
+        moment, and resolvers would remember that. False if a key is taken: the next `update` writes another one."""
+        for key in keys:
+            if (kept := self._kept.get(key)) and not kept.is_stored:
+                await kept.stored()
+        return self._taken.isdisjoint(keys)
+
     def _add(self, key: str, value: str, host: str) -> None:
         self._awaiting.discard(key)
         self._kept[key] = self._keep(key, value, self._may_take)
@@ -185,10 +203,12 @@ class Entries:
         because the catalog would otherwise find two hosts for a container that has moved."""
         assert self._claims is not None
         kept = {key for key, one in self._kept.items() if not one.has_ended} - self._taken
-        new = self._spared | {key: place for key, place in self._claimed.items() if key in kept} | claims
+        kept = (kept | self._awaiting) - claims.keys()
+        new = self._spared | {name: text for name, text in self._claimed.items() if claimed_key(name) in kept} | claims
+        has_old_notes = any(claimed_key(name) in claims for name in self._claimed.keys() - claims.keys())
         if host:
             new[leftovers.HOST] = host
-        if new != self._claimed and (host or not claims.items() <= self._claimed.items()):
+        if new != self._claimed and (host or has_old_notes or not claims.items() <= self._claimed.items()):
             self._claimed = new
             self._claims.set(json.dumps(self._claimed | dict.fromkeys(witnesses, "")))
             await self._claims.stored()

@@ -8,7 +8,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
-from etcdpy.client import AsyncClient, ClientClosed, EtcdError, Unavailable, UnknownOutcome
+from etcdpy.client import AsyncClient, ClientClosed, EtcdError, PermissionDenied, Unavailable, UnknownOutcome
 from etcdpy.registry.entry import Entry
 
 log = logging.getLogger(__name__)
@@ -55,6 +55,10 @@ class Kept:
     def error(self) -> EtcdError | None:
         return self._entry.error or self._removal_error
 
+    @property
+    def is_stored(self) -> bool:
+        return self._is_stored.is_set()
+
     def set(self, value: str) -> None:
         if value != self._entry.value:
             self._change(value)
@@ -67,12 +71,13 @@ class Kept:
     def leave(self) -> None:
         """Leaves the key to its TTL."""
         self._task.cancel()
+        self._is_stored.set()
 
     def call_at_end(self, callback: Callable[[], None]) -> None:
         self._task.add_done_callback(lambda _: callback())
 
     async def stored(self) -> None:
-        """Waits until the store has the value, or has refused it."""
+        """Waits until the store has the value, or has refused it, or until the key is left."""
         await self._is_stored.wait()
 
     def _change(self, value: str | None) -> None:
@@ -119,7 +124,9 @@ class Kept:
         """Whether to write a key that somebody else had."""
         try:
             replaces = self._may_take is not None and await self._may_take(self.key) and not self._was_written
-        except EtcdError:  # for example because the key is gone now
+        except EtcdError as error:  # for example because the key is gone now
+            if isinstance(error, PermissionDenied):  # this lasts, so nobody must wait for the key
+                self._is_stored.set()
             await asyncio.sleep(AGAIN_SECONDS)
             self._entry.try_again(replaces=False)
             return True

@@ -31,8 +31,9 @@ HOST: Final = "host"
 """With `-internal`, the claims have the address of the host under this name."""
 
 Claims: TypeAlias = dict[str, str]
-"""For each key of an entry the address and the port in it. Other names than these and `HOST` are witnesses: they
-stand for running containers, by which a daemon recognises its claims under an earlier name."""
+"""For each key of an entry the address and the port in it. Other names than these, `HOST` and those of
+`notes.py` are witnesses: they stand for running containers, by which a daemon recognises its claims under an earlier
+name."""
 
 Spares: TypeAlias = Callable[[str], bool]
 """Whether an entry with this address and port must stay, because its container may still run."""

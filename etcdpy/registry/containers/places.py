@@ -18,10 +18,19 @@ class Place(NamedTuple):
     port: int
     problem: str = ""
     """Why nobody can be reached there."""
+    ipv6: str = ""
+    """A second address with the same port."""
 
 
 def place_of(
-    container: Container, port: Port, containers: Mapping[str, Container], host: str, *, internal: bool, network: str
+    container: Container,
+    port: Port,
+    containers: Mapping[str, Container],
+    host: str,
+    *,
+    internal: bool,
+    network: str,
+    host_ipv6: str = "",
 ) -> Place | None:
     """`host` is the address of this host, and `network` the user's choice for the container's own address. Returns None
     for a port that isn't published. The address is empty if the container has none."""
@@ -31,7 +40,7 @@ def place_of(
     if neighbour:  # it may have published the port
         port = neighbour.port(port.number, port.protocol) or port
     if port.published and not internal:
-        return _published(port, host)
+        return _with_ipv6(_published(port, host), port, host_ipv6 if (neighbour or container).ipv6 else "")
     return _own(neighbour or container, port.number, network) if neighbour or internal else None
 
 
@@ -51,18 +60,29 @@ def _published(port: Port, host: str) -> Place:
     return Place(host, bindings[0][1], f"it is published only on {published}, and can't be reached at {host}")
 
 
+def _with_ipv6(place: Place, port: Port, host_ipv6: str) -> Place:
+    """Docker publishes each port on `::`, too. That counts only for a container with IPv6, whose user has chosen it:
+    on other hosts, a firewall may well drop it. An entry has one port, so a binding with another one is of no use."""
+    if ":" in place.address:
+        return place
+    for address in (_ip(text or "::") for text, number in port.published if number == place.port):
+        if address and address.version == 6 and not (address.is_loopback or address.is_link_local):
+            place = place._replace(ipv6=place.ipv6 or (host_ipv6 if address.is_unspecified else str(address)))
+    return place
+
+
 def _own(container: Container, port: int, network: str) -> Place:
     """The address in the named network. Without a name, that in the default network, in the network with which the
     container was started, or in the first other one by name. Only swarm's load balancer can use its ingress network."""
     addresses = container.addresses
     others = sorted(addresses.keys() - container.ingress)
-    usual = next((addresses[name] for name in ("bridge", container.network_mode, *others) if name in others), "")
+    usual = next((name for name in ("bridge", container.network_mode, *others) if name in others), "")
     if not network:
-        return Place(usual, port)
+        return Place(addresses.get(usual, ""), port, ipv6=container.ipv6.get(usual, ""))
     for name in (network, *(f"{container.labels[one]}_{network}" for one in PROJECT_LABELS if one in container.labels)):
         if name in addresses:
-            return Place(addresses[name], port)
-    return Place(usual, port, f"the container is not in the network {network!r}")
+            return Place(addresses[name], port, ipv6=container.ipv6.get(name, ""))
+    return Place(addresses.get(usual, ""), port, f"the container is not in the network {network!r}")
 
 
 def _ip(text: str) -> IPv4Address | IPv6Address | None:

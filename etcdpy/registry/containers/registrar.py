@@ -29,6 +29,7 @@ from etcdpy.registry.containers.v3_entries import V3Entries
 from etcdpy.registry.formats import Format
 from etcdpy.registry.instance import CRITICAL, Instance, split_port
 from etcdpy.registry.monitoring import Metric
+from etcdpy.registry.system import ipv6_beside
 
 log = logging.getLogger(__name__)
 
@@ -195,6 +196,7 @@ class Registrar:
         if not self._rules.is_forced:
             address = await own_address_async(self._etcd.session)
             self._rules = replace(self._rules, address=address)
+        self._rules = replace(self._rules, ipv6=ipv6_beside(self._rules.address))
 
     def _services(self) -> Collection[Instance]:
         """Also starts and stops their checks."""

@@ -17,7 +17,7 @@ from etcdpy.registry.containers.places import Place, place_of
 from etcdpy.registry.containers.plans import Plan, read_plan
 from etcdpy.registry.containers.settings import ContainerSettings, Settings
 from etcdpy.registry.formats import id_with
-from etcdpy.registry.instance import CRITICAL, PASSING, Instance
+from etcdpy.registry.instance import CRITICAL, PASSING, Instance, Notes
 
 TAG: Final = re.compile(r"(?:\\,|[^,])+")
 """Commas separate tags. A backslash makes a comma part of a tag."""
@@ -57,6 +57,8 @@ class Rules:
     """The labels that begin with one of these words and a dot become tags."""
     stores_details: bool = True
     """Whether the entries have tags and attributes."""
+    ipv6: str = ""
+    """The host's IPv6 address beside `address`."""
 
 
 class _Service(NamedTuple):
@@ -156,12 +158,19 @@ def _services(
         ports.sort(key=lambda port: (not settings.names_port(port.number), port.protocol != "tcp"))
     if len(ports) > MOST_PORTS:
         warn(f"only {MOST_PORTS} of its {len(ports)} ports are registered")
+    if not ports and settings.wants_service({port.number for port in places}):
+        warn(f"not registered, because {_why_no_instance(container, places, rules)}")
     places = {port: places[port] for port in ports[:MOST_PORTS]}
+    names = {port: _names(container, port, settings.of(port.number), has_siblings) for port in places}
+    taken = {name for name, _ in names.values()}
     tags = {} if settings.of(0).get("ignore") else _label_tags(container, places, settings, rules, warn)
     checks = 0
     for port, place in places.items():
         own = settings.of(port.number)
-        instance = _instance(container, port, place, own, has_siblings, tags.get(port, ()), rules)
+        name, plain = names[port]
+        # A plain name that is also one of the container's services would answer while that service is critical.
+        notes = Notes(place.ipv6, tuple(sorted({container.name, plain} - taken)))
+        instance = replace(_instance(container, name, port, place, own, tags.get(port, ()), rules), notes=notes)
         if not _is_valid_key(instance.name, instance.id):
             warn(f"not registered: the name {instance.name[:80]!r} and the id {instance.id[:80]!r} make no valid key")
             continue
@@ -175,6 +184,18 @@ def _services(
         registered = {port.number for port in places}
         for line in ignored_settings(settings, offered, registered, rules.published if rules.stores_details else None):
             warn(line)
+
+
+def _why_no_instance(container: Container, places: Mapping[Port, Place], rules: Rules) -> str:
+    if not places and (rules.internal or container.network_mode == "host"):
+        return "it exposes no port. Start it with --expose PORT"
+    if not places:
+        return "it publishes no port. Start it with --publish PORT"
+    if not any(place.address for place in places.values()):
+        return "it has no address in any network"
+    if container.is_one_off and (rules.internal or not any(port.published for port in places)):
+        return "`compose run` has started it"
+    return f"it has no SERVICE_NAME, which {'-explicit' if rules.explicit else 'the infra container of a pod'} needs"
 
 
 def _limited(instance: Instance, siblings: int, warn: Callable[[str], None]) -> Instance:
@@ -219,8 +240,11 @@ def _places(
     places = {}
     for port in ports.values():
         chosen = settings.of(port.number).get("network") or network
-        if place := place_of(container, port, containers, rules.address, internal=rules.internal, network=chosen):
-            places[port] = place._replace(address=labelled) if ADDRESS.fullmatch(labelled) else place
+        place = place_of(
+            container, port, containers, rules.address, internal=rules.internal, network=chosen, host_ipv6=rules.ipv6
+        )
+        if place:
+            places[port] = place._replace(address=labelled, ipv6="") if ADDRESS.fullmatch(labelled) else place
     return places
 
 
@@ -238,28 +262,34 @@ def _label_tags(
         numbers = {(port.number, port.protocol): place.port for port, place in places.items()}
         is_named = any(settings.of(port.number).get("name") for port in places)
         try:
-            routed = traefik.tags_by_port(container.labels, numbers, is_named=is_named)
+            routed = traefik.tags_by_port(container.labels, numbers, is_named=is_named, warn=warn)
         except ValueError as error:
             warn(str(error))
     return {port: [*common, *routed.get((port.number, port.protocol), ())] for port in places}
 
 
+def _names(container: Container, port: Port, settings: Settings, has_siblings: bool) -> tuple[str, str]:
+    """The name of the service, and the same without the number of the port."""
+    plain = settings.get("name") or _default_name(container)
+    name = plain if "name" in settings.special or not has_siblings else f"{plain}-{port.number}"
+    return _relative(name), _relative(plain)
+
+
 def _instance(
     container: Container,
+    name: str,
     port: Port,
     place: Place,
     settings: Settings,
-    has_siblings: bool,
     label_tags: Collection[str],
     rules: Rules,
 ) -> Instance:
-    name = settings.get("name") or _default_name(container)
     is_udp = port.protocol == "udp"
     id = settings.get("id") or f"{rules.host}:{container.name}:{port.number}{':udp' if is_udp else ''}"
     tags = [*_tags(settings.get("tags")), *_tags(rules.tags), *(["udp"] if is_udp else []), *label_tags]
     attributes = settings.attributes
     return Instance(
-        _relative(name if "name" in settings.special or not has_siblings else f"{name}-{port.number}"),
+        name,
         _relative(id),
         place.address,
         place.port,

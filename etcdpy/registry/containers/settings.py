@@ -83,6 +83,11 @@ class ContainerSettings:
     def names_port(self, port: int) -> bool:
         return bool(self._values.get(str(port)))
 
+    def wants_service(self, ports: Collection[int]) -> bool:
+        """Whether it has settings, and they don't say to ignore the container, or all of these ports."""
+        asks = any(name != "ignore" for values in self._values.values() for name in values)
+        return asks and not all(self.of(port).get("ignore") for port in ports or (0,))
+
     def of(self, port: int) -> Settings:
         general, special = self._values[""], self._values.get(str(port), {})
         of_general = general.keys() - self._labelled[""] - special.keys()

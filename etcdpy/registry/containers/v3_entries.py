@@ -39,8 +39,8 @@ class V3Entries:
     async def begin(
         self, daemon: str, wanted: Collection[Instance], *, witnesses: Collection[str], spares: Spares
     ) -> None:
-        """Raises an EtcdError if the cluster can't be used. Outdated keys go first, so that their names are free. Those
-        of running containers are taken over without a gap, unless they are disabled."""
+        """Raises an EtcdError if the cluster can't be used. Outdated keys go after the new ones are written, unless
+        these need their names. Those of running containers are taken over without a gap, unless they are disabled."""
         if self._v2:
             await self._v2.begin(daemon, wanted, witnesses=witnesses, spares=spares)
         placed = self._placed(wanted)
@@ -50,12 +50,12 @@ class V3Entries:
             self._publication = Publication(
                 self._etcd, self._settings, replaces=False, may_renew=self.may_refresh.is_set, owner=owner
             )
-        await asyncio.to_thread(self._leftovers.remove, placed, spares)
+        await asyncio.to_thread(self._leftovers.make_room, placed, spares)
         self._publication.set(placed)
         await asyncio.to_thread(self._publication.wait, 2 * self._etcd.session.timeout)
         if not self._publication.is_current and self._publication.errors:
             raise self._publication.errors[0]
-        await asyncio.to_thread(self._leftovers.remove, (), spares)
+        await asyncio.to_thread(self._leftovers.remove, spares)
 
     async def remove_registrators(self, host: str) -> None:
         if self._v2:

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 
 from etcdpy.client.derived import AnyClient, v3_client_like
 from etcdpy.client.v3 import Client, Delete, Item, Key, PermissionDenied
@@ -34,12 +34,21 @@ class V3Leftovers:
         witnessed = {one.lease for one in items if (one.key, one.value) in entries}
         self._items = [one for one in items if one.lease in witnessed or Owner.of_lease(one.lease) == owner]
 
-    def remove(self, wanted: Collection[Instance], spares: Spares) -> None:
-        """Removes the other keys, unless somebody has written them since."""
-        entries, staying = self._entries(wanted), []
+    def make_room(self, wanted: Collection[Instance], spares: Spares) -> None:
+        """Removes the keys that these instances need for another value."""
+        entries = self._entries(wanted)
+        keys = {key for key, _ in entries}
+        self._remove(lambda item: item.key in keys and (item.key, item.value) not in entries, spares)
+
+    def remove(self, spares: Spares) -> None:
+        """Removes the keys that nobody has written since."""
+        self._remove(lambda _: True, spares)
+
+    def _remove(self, is_outdated: Callable[[Item], bool], spares: Spares) -> None:
+        staying = []
         with v3_client_like(self._model) as etcd:
             for item in self._items:
-                if (item.key, item.value) in entries or spares(place_in(item.value)):
+                if not is_outdated(item) or spares(place_in(item.value)):
                     staying.append(item)
                     continue
                 with contextlib.suppress(PermissionDenied):

@@ -16,9 +16,24 @@ class Answer:
 
     `chain` has the aliases that lead to the records, and `beyond` is the name of their last target, if it is outside
     the domain. A resolver must ask for the rest of such a chain. `hosts` has additional records, too, but each belongs
-    to one record of the answer, which is never sent without them."""
+    to one record of the answer, which is never sent without them.
 
-    __slots__ = ("_additional", "_authority", "_hosts", "_records", "beyond", "body", "chain", "exists", "head", "size")
+    With an `owner`, the addresses of `beyond` become those of this name, for at most `ttl` seconds."""
+
+    __slots__ = (
+        "_additional",
+        "_hosts",
+        "_records",
+        "authority",
+        "beyond",
+        "body",
+        "chain",
+        "exists",
+        "head",
+        "owner",
+        "size",
+        "ttl",
+    )
 
     def __init__(
         self,
@@ -29,15 +44,19 @@ class Answer:
         additional: Sequence[bytes] = (),
         hosts: Mapping[bytes, Sequence[bytes]] | None = None,
         beyond: bytes = b"",
+        owner: bytes = b"",
+        ttl: int = 0,
         exists: bool = True,
     ) -> None:
         self._records = list(records)
         self.chain = chain
-        self._authority = authority
+        self.authority = authority
         self._hosts = hosts or {}
         self._additional = additional
         additional = [*self._addresses(self._records), *additional]
         self.beyond = beyond
+        self.owner = owner
+        self.ttl = ttl
         self.exists = exists
         """Without records, it makes the difference between NODATA and NXDOMAIN."""
         self.head = struct.pack(">HHHH", 1, len(chain) + len(self._records), len(authority), len(additional))
@@ -48,7 +67,7 @@ class Answer:
     def shuffled(self) -> bytes:
         random.shuffle(self._records)
         additional = [*self._addresses(self._records), *self._additional] if self._hosts else self._additional
-        return b"".join([*self.chain, *self._records, *self._authority, *additional])
+        return b"".join([*self.chain, *self._records, *self.authority, *additional])
 
     def part(self, room: int) -> Part:
         """The part of the answer that fits into `room` bytes. The choice is random, so a client that can't use TCP gets
@@ -57,7 +76,7 @@ class Answer:
         sample = random.sample(self._records, min(len(self._records), room // smallest + 1))
         records, room = self._fitting([*self.chain, *sample], room)
         is_cut = len(records) < len(self.chain) + len(self._records)
-        authority, room = self._fitting(self._authority, room)
+        authority, room = self._fitting(self.authority, room)
         additional = [*self._addresses(records), *self._fitting(self._additional, room)[0]]
         head = struct.pack(">HHHH", 1, len(records), len(authority), len(additional))
         return head, b"".join([*records, *authority, *additional]), is_cut

@@ -23,6 +23,7 @@ from typing import Any, Final, NamedTuple
 
 from etcdpy.registry.dns.skydns import SkyRecords
 from etcdpy.registry.dns.wire import (
+    AAAA,
     CNAME,
     LONGEST_TTL,
     MX,
@@ -38,11 +39,13 @@ from etcdpy.registry.dns.wire import (
 )
 from etcdpy.registry.dns.zone import ADDRESSES, Entry, Fallback, Records
 from etcdpy.registry.formats import plain_names, read, skydns_fields
-from etcdpy.registry.instance import PASSING
+from etcdpy.registry.instance import PASSING, Notes
 
 PRIORITY: Final = 10
 WEIGHT: Final = 100
 """SkyDNS's defaults, for entries without a priority or a weight."""
+
+NO_NOTES: Final = Notes()
 
 
 class Service(NamedTuple):
@@ -100,7 +103,13 @@ class Encoder:
         self._all = all
 
     def encode(
-        self, path: Sequence[str], value: str, *, key_ttl: int | None = None, maintenance: str | None = None
+        self,
+        path: Sequence[str],
+        value: str,
+        *,
+        key_ttl: int | None = None,
+        maintenance: str | None = None,
+        notes: Notes = NO_NOTES,
     ) -> Entry:
         """Returns an empty entry if DNS can't tell anything about it."""
         service = read_service(path, value, all=self._all)
@@ -121,17 +130,21 @@ class Encoder:
         target = self._target(path, service, host)
         records[kind_of(where)] = [where]
         records[SRV] = [service_record(service.priority, service.weight, service.port, target, ttl)]
+        second = _ip_address(notes.ipv6) if notes.ipv6 and isinstance(address, IPv4Address) else None
+        if isinstance(second, IPv6Address):
+            records[AAAA] = [address_record(second, ttl)]
         if service.is_mail:
             records[MX] = [record(MX, ttl, service.priority.to_bytes(2) + target)]
         if path[1:] and not _hidden_parts(path):
-            plain = plain_names(_service_name(path), path[-1])
+            plain = plain_names(_service_name(path), path[-1]) if notes.names is None else notes.names
             names = self._encoded([*plain, *(f"_{one}._{service.protocol}" for one in plain)])
             entry = dict.fromkeys(names, Fallback(records)) | entry
         if address:
             entry[host] = {kind_of(where): [where]}
         if address and not _hidden_parts(path):
             back = [record(PTR, ttl, one) for one in self._encoded([_service_name(path)])]
-            entry[encode_name(address.reverse_pointer)] = {PTR: back[-1:]}
+            for own in (address, second or address):
+                entry[encode_name(own.reverse_pointer)] = {PTR: back[-1:]}
         return entry
 
     def encode_reverse(

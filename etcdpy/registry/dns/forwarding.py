@@ -20,6 +20,7 @@ from etcdpy.registry.dns.address import Address
 from etcdpy.registry.dns.answer import Answer
 from etcdpy.registry.dns.query import (
     FORMERR,
+    IS_AUTHORITATIVE,
     IS_RESPONSE,
     IS_TRUNCATED,
     NOERROR,
@@ -51,7 +52,7 @@ class Forwarder:
     def __init__(self, servers: Iterable[Address]) -> None:
         """`servers` is read again for each question, because the host's own ones change."""
         self._configured = servers
-        self._servers = list(servers)
+        self._servers: list[Address] = []
         """A server that doesn't answer moves to the end."""
         self._clients: set[asyncio.Task[None]] = set()
         self._questions: dict[tuple[bytes, bool], asyncio.Task[bytes | None]] = {}
@@ -87,8 +88,9 @@ class Forwarder:
         found = await self._ask(packet, len(packet), with_tcp=False)
         if found and int.from_bytes(found[2:4]) & IS_TRUNCATED:
             found = await self._ask(packet, len(packet), with_tcp=True)
-        code, answer = _joined(alias, found)
-        return query.respond(answer, code, RECURSION_AVAILABLE, limit)
+        code, answer = _joined(alias, found, query.kind)
+        flags = RECURSION_AVAILABLE | (IS_AUTHORITATIVE if alias.owner and code == NOERROR else 0)
+        return query.respond(answer, code, flags, limit)
 
     async def _ask(self, packet: bytes, end: int, *, with_tcp: bool) -> bytes | None:
         """`end` is the end of the question. Returns None if no server answered."""
@@ -173,7 +175,7 @@ def _is_answer(found: bytes, packet: bytes, end: int) -> bool:
     return found[4:6] == packet[4:6] and found[HEADER_BYTES:end].lower() == packet[HEADER_BYTES:end].lower()
 
 
-def _joined(alias: Answer, found: bytes | None) -> tuple[int, Answer]:
+def _joined(alias: Answer, found: bytes | None, asked: int) -> tuple[int, Answer]:
     """The code and the records of a response with the alias and the records that another server has found."""
     try:
         message = dns.message.from_wire(found or b"")
@@ -181,6 +183,11 @@ def _joined(alias: Answer, found: bytes | None) -> tuple[int, Answer]:
         return SERVFAIL, NOTHING
     if message.rcode() not in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
         return SERVFAIL, NOTHING
+    if alias.owner:  # this name exists, also if its host doesn't
+        ttl = min([alias.ttl, *(rrset.ttl for rrset in message.answer)])
+        addresses = [one for rrset in message.answer if rrset.rdtype == asked for one in rrset]
+        own = [alias.owner + record(asked, ttl, one.to_wire() or b"") for one in addresses]
+        return NOERROR, Answer(own, chain=alias.chain, authority=() if own else alias.authority)
     records = [
         (one.rdtype, (rrset.name.to_wire() or b"") + record(one.rdtype, rrset.ttl, one.to_wire() or b""))
         for rrset in message.answer

@@ -65,6 +65,14 @@ def kind_of(record: bytes) -> int:
     return int.from_bytes(record[:2])
 
 
+def ttl_of(record: bytes) -> int:
+    return int.from_bytes(record[4:8])
+
+
+def with_ttl(record: bytes, ttl: int) -> bytes:
+    return record[:4] + ttl.to_bytes(4) + record[8:]
+
+
 def address_record(address: IPv4Address | IPv6Address, ttl: int) -> bytes:
     return record(A if address.version == 4 else AAAA, ttl, address.packed)
 

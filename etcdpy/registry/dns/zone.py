@@ -20,6 +20,7 @@ from etcdpy.registry.dns.wire import (
     HEADER_BYTES,
     HTTPS,
     IN,
+    LONGEST_TTL,
     MX,
     NS,
     POINTER,
@@ -37,6 +38,8 @@ from etcdpy.registry.dns.wire import (
     labels_of,
     record,
     target_of,
+    ttl_of,
+    with_ttl,
 )
 
 Records: TypeAlias = Mapping[int, Sequence[bytes]]
@@ -59,6 +62,9 @@ ENTRIES: Final = 4_000
 
 ROOM: Final = TCP_BYTES - 512
 """The bytes that the largest packet has for records, after any question."""
+
+PORT: Final = slice(14, 16)
+"""Its place in an SRV record."""
 
 KEPT_PATTERNS: Final = 100
 ADDRESSES: Final = "addr"
@@ -109,9 +115,17 @@ class Name:
         kinds = dict.fromkeys(kind for entry in self.entries.values() for kind in entry if kind != CNAME)
         return [record for kind in kinds for record in self.records(kind)]
 
+    @property
+    def is_alias(self) -> bool:
+        """Whether it only stands for other names. A name with a CNAME record can have no other (RFC 2181, 10.1): a
+        resolver that has seen it asks the target for the SRV records, too. So a name with a port is never an alias."""
+        if not any(CNAME in one for one in self.entries.values()):
+            return False
+        has_port = any(one[PORT] != bytes(2) for one in self.records(SRV))
+        return not has_port and not any(self.records(kind) for kind in (A, AAAA, SOA, TXT, MX))
+
     def alias(self, visited: Container[bytes]) -> list[bytes]:
-        """One of the registered host names, without those that lead back to a visited name. DNS allows a name only one
-        alias, and no other records such as addresses."""
+        """One of the registered host names, without those that lead back to a visited name. Addresses win over them."""
         if any(self.records(kind) for kind in (A, AAAA, SOA)):
             return []
         aliases = [one for one in self.records(CNAME) if target_of(one) not in visited]
@@ -188,39 +202,51 @@ class Zone:
         question = struct.pack(">HH", kind, IN)
         if kept := found.answers.get(question):
             return kept
-        if kind == ANY:
-            records = found.all_records()
-        elif kind == CNAME:
-            records = found.alias({name})
+        is_alias = found.is_alias
+        if kind == CNAME or (kind == ANY and is_alias):
+            records = found.alias({name}) if is_alias else []
+        elif is_alias:
+            return self._follow(found, name, kind)
         else:
-            records = found.records(kind)
+            records = found.all_records() if kind == ANY else found.records(kind)
         if not records and not self.contains(name):
             return None
-        if not records and kind in (A, AAAA) and (alias := found.alias({name})):
-            return self._follow(alias, name, kind)
+        # Resolvers ask `_web._tcp` for an address on their way to its SRV records. That must not need other servers.
+        if not records and kind in (A, AAAA) and not name.startswith(b"_", 1) and found.alias({name}):
+            return self._follow(found, name, kind)
         answer = self._with_hosts(records, name) if records else Answer(authority=self._no_records)
         if kind in KEPT_KINDS and not self._has_hosts(records):
             found.answers[question] = answer
         return answer
 
-    def _follow(self, alias: list[bytes], name: bytes, kind: int) -> Answer:
-        """Follows the alias, which may lead to another one, to its addresses."""
+    def _follow(self, found: Name, name: bytes, kind: int) -> Answer:
+        """Follows registered host names, which may lead to further ones. Each alias adds a CNAME record. The first name
+        that is none ends the chain: it gets the addresses of its host as its own."""
         chain: list[bytes] = []
-        owner = SAME_NAME
+        owner, ttl, has_ended = SAME_NAME, LONGEST_TTL, False
         visited = {name}
-        while alias and len(chain) < LONGEST_CHAIN:
+        for _ in range(LONGEST_CHAIN):
+            has_ended = has_ended or not found.is_alias
+            alias = found.alias(visited)
+            if not alias or (has_ended and kind not in (A, AAAA)):
+                break
             target = target_of(alias[0])
             visited.add(target)
-            chain.append(owner + alias[0])
-            owner = self._shortened(target, name)
-            found = self._find(target)
-            if found is None and not self.contains(target):
-                return Answer(chain=chain, beyond=target)
-            if found is None:
-                return Answer(chain=chain, authority=self._no_records, exists=False)
-            if records := found.records(kind):
-                return Answer([owner + one for one in records], chain=chain)
-            alias = found.alias(visited)
+            if has_ended:
+                ttl = min(ttl, ttl_of(alias[0]))
+            else:
+                chain.append(owner + alias[0])
+                owner = self._shortened(target, name)
+            following = self._find(target)
+            if following is None and self.contains(target):
+                return Answer(chain=chain, authority=self._no_records, exists=has_ended)
+            if following is None and has_ended:
+                return Answer(chain=chain, authority=self._no_records, beyond=target, owner=owner, ttl=ttl)
+            if following is None:
+                return Answer(chain=chain, beyond=target if kind in (A, AAAA) else b"")
+            found = following
+            if not found.is_alias and (records := found.records(kind)):
+                return Answer([owner + with_ttl(one, min(ttl, ttl_of(one))) for one in records], chain=chain)
         return Answer(chain=chain, authority=self._no_records)
 
     def _has_hosts(self, records: list[bytes]) -> bool:

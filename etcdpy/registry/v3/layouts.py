@@ -69,9 +69,10 @@ class V3Layout:
             return
         if Format.COREDNS in self.formats:
             # The keys of `admin.web` are below those of `web`. The group keeps them out of its answers.
-            place = {"host": instance.address, "port": instance.port}
-            record = {**place, "ttl": RECORD_TTL, "group": dns_name(instance.name)}
-            yield self.key(Format.COREDNS, instance.name, instance.id), json.dumps(record, separators=(",", ":"))
+            for id, host in ((instance.id, instance.address), (f"{instance.id}:ipv6", instance.notes.ipv6)):
+                record = {"host": host, "port": instance.port, "ttl": RECORD_TTL, "group": dns_name(instance.name)}
+                if host:
+                    yield self.key(Format.COREDNS, instance.name, id), json.dumps(record, separators=(",", ":"))
         if Format.GRPC in self.formats and instance.protocol == "tcp":
             # Go's gRPC compares metadata with `==`, which panics for a JSON object. So there are no tags.
             update = {"Op": 0, "Addr": with_port(instance.address, instance.port), "Metadata": None}

@@ -70,7 +70,8 @@ class LeasedKeys:
                 self._grant()
             placed = self._placed(wanted)
             changed = [key for key, one in placed.items() if self._settled.get(key) != one.value]
-            keys = [key for key in (*self._settled.keys() - placed.keys(), *changed) if key not in self.refused]
+            old = self._settled.keys() - placed.keys() - self.refused.keys()
+            keys = [key for key in changed if key not in self.refused] or [*old]  # a service never lacks both keys
             if not keys:
                 return
             try:

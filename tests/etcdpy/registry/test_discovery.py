@@ -328,8 +328,8 @@ def test_a_copy_is_as_old_as_its_oldest_directory(
     class Stopped(Following):
         current_at = 0.0
 
-        def __init__(self, *arguments: Any) -> None:
-            super().__init__(*arguments)
+        def __init__(self, *arguments: Any, **options: Any) -> None:
+            super().__init__(*arguments, **options)
             self.current_at = next(times)
 
         def next(self) -> NoReturn:

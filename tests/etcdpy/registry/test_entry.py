@@ -144,7 +144,7 @@ def test_while_no_member_answers_the_pauses_grow_and_there_is_one_warning(caplog
     entry.value = "10.0.0.1:80"
     pauses = [Script(lambda url: REFUSED).play(entry.update()) for _ in range(10)]
     assert pauses[0] < 0.5
-    assert 2.5 <= pauses[-1] <= 5
+    assert 1 <= pauses[-1] <= 2, "the entry is back soon after the cluster"
     written = answer({"action": "set", "node": {"key": KEY, "modifiedIndex": 7, "createdIndex": 7}}, 201)
     Script(lambda url: written).play(entry.update())
     warnings = [record.message for record in caplog.records if record.levelno >= logging.WARNING]

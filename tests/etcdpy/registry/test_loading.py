@@ -136,7 +136,7 @@ def test_two_directories_may_have_the_same_names() -> None:
 def scripted(monkeypatch: pytest.MonkeyPatch, **scripts: list[EtcdError | None]) -> Mock:
     """A client. Each attempt to follow a directory ends with the next error, or with a change for None."""
 
-    def following(session: object, path: str, contents: object) -> Mock:
+    def following(session: object, path: str, contents: object, **_: object) -> Mock:
         made = Mock(error=None, current_at=0, directory=path, script=iter(scripts[path.strip("/")]))
         made.next.return_value = made
         return made

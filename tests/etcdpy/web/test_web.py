@@ -45,7 +45,7 @@ def test_a_member_tells_the_others_its_figures() -> None:
 def test_only_valid_entries_of_a_service_are_instances() -> None:
     valid = {f"/services/{key}": "10.0.0.1:80" for key in ("web/b", "web/a", "db/eu/c", "no-service")}
     store = store_with({**valid, "/services/web/c": "no address"})
-    found = finished(instances(store, lambda key: True))
+    found = finished(instances(store, lambda key: True, 0))
     assert [(one["name"], one["id"]) for one in found] == [("db/eu", "c"), ("web", "a"), ("web", "b")]
     assert (found[0]["address"], found[0]["port"]) == ("10.0.0.1", 80)
 
@@ -73,5 +73,5 @@ def test_disabled_instances_are_critical() -> None:
     mark = '{"service": null, "instances": {"a": "new disk"}}'
     entries = {"/services/web/a": "10.0.0.1:80", "/services/web/b": "10.0.0.2:80", "/services/_maintenance/web": mark}
     for may_read, reason in ((lambda _: True, "new disk"), (lambda key: key.startswith("/services/web/"), "")):
-        listed = finished(instances(store_with(entries), may_read))
+        listed = finished(instances(store_with(entries), may_read, 0))
         assert [(one["health"], one.get("maintenance")) for one in listed] == [("critical", reason), ("passing", None)]

@@ -49,6 +49,7 @@ def test_the_answer_of_docker() -> None:
         1797536475,
         frozenset({3, 9}),
         0.0,
+        ipv6={"bridge": "fd00::2"},
     )
 
 

@@ -7,6 +7,7 @@ import json
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from itertools import islice
 from unittest.mock import Mock
 
 import pytest
@@ -55,6 +56,25 @@ def test_entries_are_written_changed_removed_and_written_again(member: Cluster, 
         await until(lambda: stored(etcd) == {"b": "10.0.0.1:80"})
 
     run(member, scenario, A, B, C)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_new_entry_is_written_before_the_old_one_goes(member, etcd, restarts):
+    async def renames(entries):
+        await until(lambda: stored(etcd).keys() == {"a"})
+        if not restarts:
+            await entries.update([B])
+            await is_renamed(entries)
+
+    async def is_renamed(_):
+        await until(lambda: stored(etcd).keys() == {"b"})
+
+    with etcd.watch("/registry/web", recursive=True, after=etcd.get("/").index, timeout=30) as events:
+        run(member, renames, A)
+        if restarts:
+            run(member, is_renamed, B)
+        changes = [(one.node.key[-1], one.node.value is not None) for one in islice(events, 3)]
+    assert changes == [("a", True), ("b", True), ("a", False)]
 
 
 def test_the_end_removes_the_claims_and_all_entries_except_those_left_to_their_ttl(

@@ -44,6 +44,26 @@ def instances(*documents, rules=RULES):
     return [*found(*documents, rules=rules).plans]
 
 
+@pytest.mark.parametrize(
+    ("document", "rules", "reason"),
+    [
+        ({"ports": {}}, RULES, "it publishes no port"),
+        ({"ports": {"80/tcp": []}}, RULES, "it publishes no port"),
+        ({"ports": {}, "mode": "host"}, RULES, "it exposes no port"),
+        ({"ports": {}}, INTERNAL, "it exposes no port"),
+        ({"networks": {"none": ""}}, INTERNAL, "it has no address"),
+        ({"labels": {"com.docker.compose.oneoff": "True"}}, INTERNAL, "`compose run`"),
+        ({}, replace(RULES, explicit=True), "it has no SERVICE_NAME"),
+    ],
+)
+def test_a_line_says_why_a_container_with_settings_has_no_instance(document, rules, reason):
+    setting = "SERVICE_TAGS=a" if rules.explicit else "SERVICE_NAME=web"
+    (line,) = found(inspected(env=[setting], **document), rules=rules).warnings
+    assert line.startswith(f"container web: not registered, because {reason}")
+    for env in ([], [setting, "SERVICE_IGNORE=1"]):
+        assert not found(inspected(env=env, **document), rules=rules).warnings
+
+
 def test_a_range_of_exposed_ports():
     exposed = inspected(ExposedPorts={"21100-21102/tcp": {}, "0/tcp": {}, "70000/tcp": {}, "/tcp": {}, "x": {}})
     assert [one.name for one in instances(exposed)] == ["web"]

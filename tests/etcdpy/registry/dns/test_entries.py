@@ -111,10 +111,9 @@ def test_services_without_a_possible_name_do_no_harm(service: str) -> None:
     assert answers(zone, "web.services.internal") == {"10.0.0.2", "10.0.0.3"}
 
 
-def test_a_host_name_is_an_alias_and_the_target_of_srv() -> None:
+def test_a_host_name_is_the_target_of_srv() -> None:
     zone = zone_with({"db/1": {"address": "db.example.org", "port": 5432}})
-    assert answers(zone, "db.services.internal") == {"db.example.org."}
-    assert answers(zone, "db.services.internal", "CNAME") == {"db.example.org."}
+    assert answers(zone, "db.services.internal", "CNAME") == set()
     assert answers(zone, "db.services.internal", "SRV") == {"10 100 5432 db.example.org."}
 
 
@@ -125,7 +124,7 @@ def test_an_address_leads_back_to_one_name_that_programs_accept(service: str, na
 
 def test_all_records_of_a_skydns_entry_have_its_ttl() -> None:
     fields = {"ttl": 86_400, "text": "hello"}
-    zone = zone_with({"web/1": {"host": "10.0.0.1", **fields}, "db/1": {"host": "example.org", **fields}})
+    zone = zone_with({"web/1": {"host": "10.0.0.1", **fields}, "db/1": {"host": "example.org", "ttl": 86_400}})
     questions = ((f"web.{DOMAIN}", "ANY"), (f"db.{DOMAIN}", "CNAME"), ("1.0.0.10.in-addr.arpa", "PTR"))
     assert [found.ttl for question in questions for found in ask(zone, *question).answer] == [86_400] * 5
 

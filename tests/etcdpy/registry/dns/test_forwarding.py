@@ -24,7 +24,14 @@ from tests.etcdpy.registry.dns.upstream import Reply, failure, found, truncated,
 from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 
-ZONE = zone_with({"web/1": "10.0.0.1:80", "db/1": "db.example.org:5432", "sql/1": "db.services.internal:5432"})
+ZONE = zone_with(
+    {
+        "web/1": "10.0.0.1:80",
+        "db/1": {"host": "db.example.org"},
+        "sql/1": {"host": "db.services.internal"},
+        "pg/1": "db.example.org:5432",
+    }
+)
 
 
 def ask(port: int, name: str, kind: str = "A", **options: Any) -> dns.message.Message:
@@ -367,6 +374,19 @@ def test_the_addresses_of_a_host_outside_are_added() -> None:
         asked = {(one.question[0].to_text(), one.flags) for one in other.queries}
         assert asked == {(f"db.example.org. IN {kind}", dns.flags.RD) for kind in ("A", "AAAA")}
         assert not other.used_tcp
+
+
+def test_a_service_with_a_host_name_and_a_port_has_the_addresses_as_its_own():
+    def reply(query):
+        return [found(query, "CNAME real.example.org.", "A 192.0.2.1")]
+
+    with upstream(reply) as other, running(ZONE, forward=[other.address]) as port:
+        (addresses,) = ask(port, "pg.services.internal").answer
+        assert addresses.to_text() == "pg.services.internal. 5 IN A 192.0.2.1"
+        other.reply = lambda query: [failure(query, dns.rcode.NXDOMAIN)]
+        response = ask(port, "pg.services.internal")
+        assert (response.rcode(), response.answer, len(response.authority)) == (dns.rcode.NOERROR, [], 1)
+        assert records(ask(port, "pg.services.internal", "SRV")) == ["10 100 5432 db.example.org."]
 
 
 def test_a_truncated_answer_about_a_host_outside_is_asked_for_again_with_tcp() -> None:

@@ -49,7 +49,7 @@ def test_a_service_and_a_tag_with_the_same_name_both_answer() -> None:
 
 
 def test_an_alias_for_another_service_is_followed() -> None:
-    zone = zone_with({"db/1": {"address": "web.services.internal.", "port": 1}, "web/1": "10.0.0.1:80"})
+    zone = zone_with({"db/1": {"address": "web.services.internal.", "port": 0}, "web/1": "10.0.0.1:80"})
     response = ask(zone, "db.services.internal")
     assert [found.to_text() for found in response.answer] == [
         "db.services.internal. 5 IN CNAME web.services.internal.",
@@ -59,7 +59,7 @@ def test_an_alias_for_another_service_is_followed() -> None:
 
 
 def test_only_one_alias_is_given_and_none_beside_an_address() -> None:
-    zone = zone_with({"db/1": {"address": "a.example", "port": 1}, "db/2": {"address": "b.example", "port": 1}})
+    zone = zone_with({"db/1": {"address": "a.example", "port": 0}, "db/2": {"address": "b.example", "port": 0}})
     for kind in ("A", "CNAME"):
         found = {frozenset(answers(zone, "db.services.internal", kind)) for _ in range(100)}
         assert found == {frozenset({"a.example."}), frozenset({"b.example."})}
@@ -70,13 +70,13 @@ def test_only_one_alias_is_given_and_none_beside_an_address() -> None:
     assert answers(zone, "db.services.internal") == set()
 
 
-def test_an_alias_is_followed_only_for_addresses_and_hidden_at_the_domain() -> None:
+def test_a_host_name_is_followed_only_for_addresses_and_hidden_at_the_domain() -> None:
     zone = zone_with({"db/1": "example.org:1", "top": {"host": "example.org"}})
     assert answers(zone, f"db.{DOMAIN}", "TXT") == answers(zone, DOMAIN) == set()
 
 
 def test_an_alias_may_have_wildcards_and_needs_no_other_server() -> None:
-    zone = zone_with({"db/1": f"any.web.{DOMAIN}:1", "web/1": "10.0.0.1:80"})
+    zone = zone_with({"db/1": f"any.web.{DOMAIN}:0", "web/1": "10.0.0.1:80"})
     assert answers(zone, f"db.{DOMAIN}", forwards=True) == {f"any.web.{DOMAIN}.", "10.0.0.1"}
 
 
@@ -98,9 +98,9 @@ def test_the_additional_address_of_a_host_in_the_domain_follows_its_changes(kind
 def test_aliases_in_a_circle_end() -> None:
     zone = zone_with(
         {
-            "a/1": {"address": "b.services.internal", "port": 1},
-            "b/1": {"address": "a.services.internal", "port": 1},
-            "c/1": {"address": "gone.services.internal", "port": 1},
+            "a/1": {"address": "b.services.internal", "port": 0},
+            "b/1": {"address": "a.services.internal", "port": 0},
+            "c/1": {"address": "gone.services.internal", "port": 0},
         }
     )
     assert len(ask(zone, "a.services.internal").answer) <= 8
@@ -111,14 +111,28 @@ def test_aliases_in_a_circle_end() -> None:
 def test_an_alias_that_leads_back_never_hides_another_one() -> None:
     zone = zone_with(
         {
-            "a/1": {"address": "a.services.internal", "port": 1},
-            "a/2": {"address": "a.example", "port": 1},
-            "b/1": {"address": "a.services.internal", "port": 1},
+            "a/1": {"address": "a.services.internal", "port": 0},
+            "a/2": {"address": "a.example", "port": 0},
+            "b/1": {"address": "a.services.internal", "port": 0},
         }
     )
     for _ in range(100):
         assert answers(zone, "a.services.internal") == answers(zone, "a.services.internal", "CNAME") == {"a.example."}
         assert answers(zone, "b.services.internal") == {"a.services.internal.", "a.example."}
+
+
+@pytest.mark.parametrize("name", ["db", "1.db", "_db._tcp"])
+def test_a_name_with_a_port_is_no_alias(name):
+    """RFC 2181, 10.1. Unbound would ask the target of the CNAME record for the SRV record."""
+    zone = zone_with({"db/1": f"alias.{DOMAIN}:5432", "alias": {"host": f"web.{DOMAIN}"}, "web/1": "10.0.0.1:80"})
+    found = [one for kind in ("A", "AAAA", "CNAME", "SRV") for one in ask(zone, f"{name}.{DOMAIN}", kind).answer]
+    records = ["A 10.0.0.1", f"SRV 10 100 5432 alias.{DOMAIN}."][name.startswith("_") :]
+    assert [one.to_text() for one in found] == [f"{name}.{DOMAIN}. 5 IN {one}" for one in records]
+
+
+@pytest.mark.parametrize("kind", ["A", "CNAME", "SRV", "TXT", "ANY"])
+def test_an_alias_has_no_other_records(kind):
+    assert answers(zone_with({"db/1": {"host": "example.org"}}), f"db.{DOMAIN}", kind) == {"example.org."}
 
 
 # SkyDNS records
@@ -341,9 +355,11 @@ def all_answers(zone: Zone) -> dict[tuple[str, int], object]:
     found: dict[tuple[str, int], object] = {}
     for name in NAMES:
         for kind in (A, SRV, PTR):
-            answer = zone.answer(encode_name(f"{name}.services.internal"), kind)
+            encoded = encode_name(f"{name}.services.internal")
+            answer, entries = zone.answer(encoded, kind), zone._find(encoded)
             assert answer is not None
-            found[name, kind] = bool(answer.chain) or (answer.exists, answer.size, {*answer.part(TCP_BYTES)[1]})
+            has_host = kind == A and bool(entries and entries.alias({encoded}))
+            found[name, kind] = has_host or (answer.exists, answer.size, {*answer.part(TCP_BYTES)[1]})
     return found
 
 
@@ -367,13 +383,13 @@ def test_changes_leave_no_trace(changes: list[tuple[str, Any]]) -> None:
 
 
 def test_a_long_chain_of_aliases_is_cut_and_may_be_remembered() -> None:
-    zone = zone_with({f"s{n}/1": {"address": f"s{n + 1}.{DOMAIN}", "port": 1} for n in range(10)})
+    zone = zone_with({f"s{n}/1": {"address": f"s{n + 1}.{DOMAIN}", "port": 0} for n in range(10)})
     response = ask(zone, f"s0.{DOMAIN}", limit=TCP_BYTES)
     assert (len(response.answer), [one.rdtype.name for one in response.authority]) == (8, ["SOA"])
 
 
 def test_a_chain_ends_before_a_circle_that_begins_later() -> None:
-    zone = zone_with({f"{name}/1": {"address": f"{to}.{DOMAIN}", "port": 1} for name, to in ("ab", "bc", "cb")})
+    zone = zone_with({f"{name}/1": {"address": f"{to}.{DOMAIN}", "port": 0} for name, to in ("ab", "bc", "cb")})
     assert answers(zone, f"a.{DOMAIN}") == {f"b.{DOMAIN}.", f"c.{DOMAIN}."}
     assert len(ask(zone, f"a.{DOMAIN}").answer) == 2
 

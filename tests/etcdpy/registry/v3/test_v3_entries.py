@@ -158,6 +158,16 @@ def test_hundreds_of_entries_return_after_a_lost_lease_and_after_a_deletion(memb
         assert len(leases(store)) == 1
 
 
+def test_new_keys_are_written_before_old_ones_go(store):
+    leased = LeasedKeys(store, 60, 20)
+    leased.update({"services/old": Wanted("a", False)})
+    leased.update({f"services/new{number}": Wanted("a", False) for number in range(129)})
+    last = max(item.mod_revision for item in store.get_prefix("services/"))
+    assert "services/old" not in keys(store)
+    assert store.get("services/old", revision=last)
+    leased.update({})
+
+
 def test_a_successor_keeps_its_keys_when_the_old_lease_ends(member, store):
     with published(member, WEB, replace(WEB, id="ended")):
         [old] = leases(store)

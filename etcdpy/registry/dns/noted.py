@@ -1,0 +1,91 @@
+"""Joins the entries of containers with the notes of their registrars. Each of the two may arrive first."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+from etcdpy.registry.containers.leftovers import DIRECTORY, claims_in
+from etcdpy.registry.containers.notes import read_notes
+from etcdpy.registry.copy import Encode
+from etcdpy.registry.dns.entries import Encoder
+from etcdpy.registry.dns.zone import Entry, Zone
+from etcdpy.registry.formats import read
+from etcdpy.registry.instance import Notes, with_port
+
+
+class _Stored(NamedTuple):
+    """An entry that can be encoded again, with other notes."""
+
+    path: Sequence[str]
+    value: str
+    encode: Callable[..., Entry]
+
+
+class _Registrar(NamedTuple):
+    notes: dict[tuple[str, str], Notes]
+
+
+class NotedZone:
+    """The view for a `Loader`. Follow the services with `encode`, and the `claims` as hidden directories."""
+
+    def __init__(self, zone: Zone, encoder: Encoder) -> None:
+        self._zone = zone
+        self._encoder = encoder
+        self._stored: dict[str, _Stored] = {}
+        self._of_registrar: dict[str, dict[tuple[str, str], Notes]] = {}
+        self._of_entry: dict[str, dict[tuple[str, str], Notes]] = {}
+        """For the key of an entry, by its registrar and by the place that this one claims."""
+
+    @property
+    def is_complete(self) -> bool:
+        return self._zone.is_complete
+
+    @is_complete.setter
+    def is_complete(self, value: bool) -> None:
+        self._zone.is_complete = value
+
+    def encode(self, path: Sequence[str], value: str, **details: Any) -> _Stored:
+        return _Stored(path, value, partial(self._encoder.encode, **details))
+
+    def claims(self, prefixes: Iterable[str]) -> dict[str, Encode]:
+        parents = (f"/{prefix.strip('/')}".rstrip("/") for prefix in prefixes)
+        return {f"{parent}/{DIRECTORY}": partial(_read_claims, f"{parent}/") for parent in parents}
+
+    def put(self, key: str, entry: _Stored | _Registrar | Entry | None) -> None:
+        if isinstance(entry, _Stored):
+            self._stored[key] = entry
+            self._encode(key)
+        elif isinstance(entry, _Registrar):
+            self._put_notes(key, entry.notes)
+        elif key in self._of_registrar:
+            self._put_notes(key, {})
+        else:
+            self._stored.pop(key, None)
+            self._zone.put(key, entry)
+
+    def _put_notes(self, registrar: str, new: dict[tuple[str, str], Notes]) -> None:
+        old = self._of_registrar.pop(registrar, {})
+        if new:
+            self._of_registrar[registrar] = new
+        for key, place in old.keys() - new.keys():
+            del self._of_entry[key][registrar, place]
+            if not self._of_entry[key]:
+                del self._of_entry[key]
+        for (key, place), notes in new.items():
+            self._of_entry.setdefault(key, {})[registrar, place] = notes
+        for key in {key for (key, _), _ in old.items() ^ new.items()} & self._stored.keys():
+            self._encode(key)
+
+    def _encode(self, key: str) -> None:
+        path, value, encode = self._stored[key]
+        notes = Notes()
+        if key in self._of_entry and (instance := read("", "", value)):
+            own = with_port(instance.address, instance.port)
+            notes = next((one for (_, place), one in self._of_entry[key].items() if place == own), notes)
+        self._zone.put(key, encode(path, value, notes=notes))
+
+
+def _read_claims(below: str, path: Sequence[str], value: str, **_: object) -> _Registrar:
+    return _Registrar(read_notes(claims_in(value), below))
