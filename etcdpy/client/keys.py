@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from etcdpy.client.errors import from_body
+from etcdpy.client.errors import CompareFailed, KeyNotFound, from_body
 from etcdpy.client.flow import Flow
 from etcdpy.client.http import FORM, Answer, Request
 from etcdpy.client.session import Session
@@ -125,3 +126,10 @@ def _body(answer: Answer) -> dict[str, Any]:
     if answer.status >= 400 or not isinstance(body, dict) or "node" not in body:
         raise from_body(answer.status, body)
     return body
+
+
+def await_earlier_writes(session: Session, key: str, timeout: float | None) -> Flow[None]:
+    """Even a quorum read can overtake a write whose response is missing. This deletion of `key` comes after the write
+    in the log, and its condition is never true."""
+    with contextlib.suppress(KeyNotFound, CompareFailed):
+        yield from delete(session, key, timeout, prevIndex=str(2**63 - 1))

@@ -20,7 +20,7 @@ from etcdpy.client.errors import (
     UnknownOutcome,
 )
 from etcdpy.client.flow import Flow, now
-from etcdpy.client.keys import checked_ttl, delete, get, put, refresh
+from etcdpy.client.keys import await_earlier_writes, checked_ttl, delete, get, put, refresh
 from etcdpy.client.recipes.keeping import REFRESHES_PER_TTL
 from etcdpy.client.session import Session
 
@@ -75,7 +75,7 @@ class Entry:
     @property
     def may_exist(self) -> bool:
         """False if the entry surely doesn't exist, or belongs to a successor."""
-        return self._modified > 0 or self._may_exist
+        return self._may_exist or self._modified > 0
 
     def try_again(self, *, replaces: bool) -> None:
         """The next `update` tries to write a key that is taken. With `replaces`, it takes it over."""
@@ -150,8 +150,9 @@ class Entry:
             self._may_exist = isinstance(error, UnknownOutcome)
             raise
         else:
-            self._created, self._replaces, self._may_exist = event.index, False, False
+            self._created = event.index
             self._lives_from(asked, event.index)
+            self._replaces, self._may_exist = False, False  # last, because another thread may be removing the entry
 
     def _keep(self, value: str) -> Flow[None]:
         """Refreshes the entry, or gives it another value. `_modified` is 0 afterwards if the entry is lost."""
@@ -208,6 +209,7 @@ class Entry:
 
     def _remove(self, timeout: float | None = None) -> Flow[None]:
         if self._may_exist:
+            yield from await_earlier_writes(self._session, self.key, timeout)
             yield from self._adopt(timeout)
             self._may_exist = False
         while self._modified:

@@ -16,6 +16,7 @@ from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, ClassVar, Final, Generic, Self, TypeVar, cast
 
 from etcdpy.client.aio.client import AsyncClient
+from etcdpy.client.aio.removals import remove_despite_cancel
 from etcdpy.client.blocking.client import Client
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.errors import ClientClosed, InvalidRequest, NotADirectory, NotAFile, PermissionDenied
@@ -23,10 +24,11 @@ from etcdpy.client.flow import Flow, now
 from etcdpy.client.session import Session
 from etcdpy.registry.addresses import SLOW_DNS_SECONDS, own_address, own_address_async
 from etcdpy.registry.checks import make_check
-from etcdpy.registry.entry import REMOVE_SECONDS, Entry
+from etcdpy.registry.entry import Entry
 from etcdpy.registry.formats import Format, Formats, checked_part, default_prefix, entry_value, key_of
 from etcdpy.registry.health import Checking, Policy
 from etcdpy.registry.instance import CRITICAL, Instance
+from etcdpy.registry.registered_keys import RegisteredKeys
 from etcdpy.registry.sigterm import before_sigterm
 from etcdpy.registry.v3.layouts import v3_settings
 
@@ -120,12 +122,12 @@ class _Registered(Generic[AnyClient]):
         self._checking = Checking(described, self._check, self._policy)
         self._publication: Publication | None = None
 
-    def _begin_v3(self, stack: ExitStack | AsyncExitStack) -> None:
+    def _begin_keys(self) -> RegisteredKeys:
         if self._v3:
             from etcdpy.registry.v3.publication import Publication
 
             self._publication = Publication(self._etcd, self._v3)
-            stack.callback(self._publication.leave)
+        return RegisteredKeys(self._etcd.candidates, self._entry, self._publication)
 
     def _publish(self) -> None:
         if self._publication:
@@ -143,44 +145,36 @@ class _Registered(Generic[AnyClient]):
         return self._entry.update()
 
     def _raise_mistake(self) -> None:
+        self._etcd.candidates.require_open()
         for error in (self._entry.error, *(self._publication.errors if self._publication else ())):
             if isinstance(error, MISTAKES):
                 raise error
 
-    def _remove_on_sigterm(self, seconds: float) -> None:
+    def _remove_on_sigterm(self, keys: RegisteredKeys, seconds: float) -> None:
         """Uses connections of its own: the interrupted code may hold locks of the others, and an event loop that waits
         for this function can't send anything."""
-        self._remove_all(seconds, self._run_apart)
+        keys.remove(seconds, self._run_apart)
         self._checking.stop()
 
     def _run_apart(self, flow: Flow[None]) -> None:
         with contextlib.closing(Connections(self._etcd.session.credentials, self._etcd.tls)) as connections:
             connections.run(flow)
 
-    def _remove_all(self, seconds: float, run: Callable[[Flow[None]], None]) -> None:
-        """The keys of v2 and of v3, at the same time."""
-        deadline = now() + seconds
-        if self._publication:
-            self._publication.end()
-        if self._format:
-            run(self._entry.remove(seconds))
-        if self._publication:
-            self._publication.remove(deadline - now())
-
 
 class Registration(_Registered[Client]):
     """Inside the `with` block, others find this instance by the name of its service.
 
-    A thread refreshes the entry, and writes it again if it was lost. The entry is removed at the end of the block, and
-    when SIGTERM arrives. If the program dies, the entry ends after `ttl` seconds. While the cluster is unreachable,
-    the program goes on, and the entry is updated when the cluster is back."""
+    A thread refreshes the entry, and writes it again if it was lost. The entry is removed at the end of the block,
+    when the client is closed, and when SIGTERM arrives. If the program dies, the entry ends after `ttl` seconds. While
+    the cluster is unreachable, the program goes on, and the entry is updated when the cluster is back."""
 
     def __enter__(self) -> Self:
         self._begin()
         with ExitStack() as stack:
-            self._begin_v3(stack)
-            stack.enter_context(before_sigterm(self._remove_on_sigterm))
-            stack.callback(self._remove_all, REMOVE_SECONDS, self._etcd.run)
+            keys = self._begin_keys()
+            stack.enter_context(before_sigterm(partial(self._remove_on_sigterm, keys)))
+            stack.callback(keys.end, self._etcd.run)
+            self._etcd.candidates.add(keys)
             self._checking.run_once()
             self._publish()
             deadline = now() + self._etcd.session.timeout
@@ -219,9 +213,10 @@ class AsyncRegistration(_Registered[AsyncClient]):
             self._place_at(await own_address_async(self._etcd.session))
         self._begin()
         async with AsyncExitStack() as stack:
-            self._begin_v3(stack)
-            stack.enter_context(before_sigterm(self._remove_on_sigterm))
-            stack.push_async_callback(self._remove)
+            keys = self._begin_keys()
+            stack.enter_context(before_sigterm(partial(self._remove_on_sigterm, keys)))
+            stack.push_async_callback(lambda: remove_despite_cancel(keys.end_async(self._etcd.run)))
+            self._etcd.candidates.add(keys)
             await asyncio.to_thread(self._checking.run_once)
             self._publish()
             deadline = now() + self._etcd.session.timeout
@@ -250,15 +245,6 @@ class AsyncRegistration(_Registered[AsyncClient]):
                         await news.wait()
                 news.clear()
                 seconds = await self._etcd.run(self._update())
-
-    async def _remove(self) -> None:
-        deadline = now() + REMOVE_SECONDS
-        if self._publication:
-            self._publication.end()
-        if self._format:
-            await self._etcd.run(self._entry.remove())
-        if self._publication:
-            await asyncio.to_thread(self._publication.remove, deadline - now())
 
 
 def _take(news: SimpleQueue[bool], seconds: float) -> bool:

@@ -51,6 +51,8 @@ class AsyncClient:
         self._connections = Connections(self.session.credentials, self.tls)
         self.run = self._connections.run
         """Runs a flow."""
+        self.candidates = self._connections.candidates
+        """The keys that `close` removes, also those of other packages."""
         self.users = AsyncUsers(self.session, self._connections)
         self.roles = AsyncRoles(self.session, self._connections)
         self.auth = AsyncAuth(self.session, self._connections)

@@ -14,6 +14,7 @@ from typing import Final, TypeVar, cast
 from weakref import WeakKeyDictionary
 
 from etcdpy.client.aio.pools import Pool, Pools
+from etcdpy.client.aio.removals import remove_despite_cancel
 from etcdpy.client.aio.sockets import connect
 from etcdpy.client.aio.timeouts import Timeouts, wake
 from etcdpy.client.candidates import Candidates
@@ -272,15 +273,19 @@ class Connections:
 
     async def close(self) -> None:
         """Closes all connections, also those of streams. Then it removes the keys of the candidates."""
+        withdrawal = self.candidates.close()
         self._close_pools()
-        if withdrawal := self.candidates.withdraw():
-            spare = copy.copy(self)
-            spare._start()
-            try:
-                await spare.run(withdrawal)
-            finally:
-                spare._close_pools()
+        if withdrawal:
+            await remove_despite_cancel(self._run_on_new_connections(withdrawal))
         await asyncio.sleep(0)  # asyncio closes the sockets in the next iteration of its loop
+
+    async def _run_on_new_connections(self, flow: Flow[None]) -> None:
+        spare = copy.copy(self)
+        spare._start()
+        try:
+            await spare.run(flow)
+        finally:
+            spare._close_pools()
 
     def _close_pools(self) -> None:
         self._is_closed = True

@@ -7,21 +7,16 @@ import contextlib
 import os
 from collections.abc import Callable
 from types import TracebackType
-from typing import Final, Generic, Self, TypeVar
+from typing import Generic, Self, TypeVar
 
 from etcdpy.client.aio.connections import Connections
+from etcdpy.client.aio.removals import remove_after_cancel
 from etcdpy.client.errors import ClientClosed, EtcdError, LeaseLost
 from etcdpy.client.recipes import counter, queue
 from etcdpy.client.recipes.keeping import Keeping
 from etcdpy.client.recipes.lock import Lock
 
 Kept = TypeVar("Kept", bound=Keeping)
-
-REMOVING_SECONDS: Final = 1.0
-"""The time that a cancelled task waits until its key is removed. Then this goes on in the background."""
-
-_removing: Final[set[asyncio.Task[None]]] = set()
-"""References to the running tasks, because the event loop keeps only weak ones."""
 
 
 class AsyncHeld(Generic[Kept]):
@@ -69,12 +64,12 @@ class AsyncHeld(Generic[Kept]):
         assert self._task is not None
         self._task.cancel()
         try:
-            await self._connections.run(self._keeping.end())
-        except LeaseLost:
+            await self._end(self._keeping)
+        except (LeaseLost, ClientClosed):
             if error is None:
                 raise
         except asyncio.CancelledError:
-            await self._remove_after_cancel(self._keeping)
+            await remove_after_cancel(self._give_up(self._keeping))
             raise
         finally:
             self._end_turn()
@@ -89,32 +84,31 @@ class AsyncHeld(Generic[Kept]):
         candidates.add(keeping)
         try:
             await self._connections.run(keeping.begin())
+            candidates.require_open()
         except asyncio.CancelledError:
-            await self._remove_after_cancel(keeping)
+            await remove_after_cancel(self._give_up(keeping))
             raise
-        except Exception as error:
-            if not isinstance(error, ClientClosed):  # `close` removes the key
-                candidates.take(keeping)
+        except Exception:
+            keeping.disown()
+            candidates.forget(keeping)
             raise
-        if not candidates.take(keeping):
-            self._keeping = self._make()
-            raise ClientClosed("this client is closed")
         self._task = asyncio.create_task(self._keep(keeping))
 
     async def _keep(self, keeping: Kept) -> None:
         with contextlib.suppress(ClientClosed):
             await self._connections.run(keeping.keep())
 
-    async def _remove_after_cancel(self, keeping: Kept) -> None:
-        removing = asyncio.create_task(self._give_up(keeping))
-        _removing.add(removing)
-        removing.add_done_callback(_removing.discard)
-        await asyncio.wait([removing], timeout=REMOVING_SECONDS)
+    async def _end(self, keeping: Kept) -> None:
+        try:
+            await self._connections.run(keeping.end())
+        except LeaseLost:
+            self._connections.candidates.forget(keeping)
+            raise
+        self._connections.candidates.forget(keeping)
 
     async def _give_up(self, keeping: Kept) -> None:
         with contextlib.suppress(EtcdError):
-            await self._connections.run(keeping.end())
-        self._connections.candidates.take(keeping)
+            await self._end(keeping)
 
 
 class AsyncHeldLock(AsyncHeld[Lock]):

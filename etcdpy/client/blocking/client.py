@@ -50,6 +50,8 @@ class Client:
         self._connections = Connections(self.session.credentials, self.tls)
         self.run = self._connections.run
         """Runs a flow."""
+        self.candidates = self._connections.candidates
+        """The keys that `close` removes, also those of other packages."""
         self.users = Users(self.session, self._connections)
         self.roles = Roles(self.session, self._connections)
         self.auth = Auth(self.session, self._connections)

@@ -230,6 +230,7 @@ class Connections:
     def close(self) -> None:
         """Closes all connections, also those that other threads use. Then it removes the keys of the candidates."""
         self.forget_inherited()
+        withdrawal = self.candidates.close()
         with self._all_lock:
             self._is_closed = True
             connections = [*self._all]
@@ -239,7 +240,7 @@ class Connections:
             with contextlib.suppress(IndexError):  # another thread may take the last one
                 while True:
                     idle.pop().close()
-        if withdrawal := self.candidates.withdraw():
+        if withdrawal:
             with contextlib.closing(copy.copy(self)) as spare:
                 spare._start()
                 spare.run(withdrawal)

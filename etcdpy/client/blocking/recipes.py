@@ -58,8 +58,8 @@ class Held(Generic[Kept]):
             return
         self._ended.set()
         try:
-            self._connections.run(self._keeping.end())
-        except LeaseLost:
+            self._end()
+        except (LeaseLost, ClientClosed):
             if error is None:
                 raise
         finally:
@@ -75,18 +75,23 @@ class Held(Generic[Kept]):
         candidates.add(self._keeping)
         try:
             self._connections.run(self._keeping.begin())
-        except ClientClosed:  # `close` removes the key
-            raise
+            candidates.require_open()
         except BaseException as error:
             if not isinstance(error, Exception) or is_from_signal_handler(error):  # such as Ctrl-C
                 with contextlib.suppress(EtcdError):
-                    self._connections.run(self._keeping.end())
-            candidates.take(self._keeping)
+                    self._end()
+            self._keeping.disown()
+            candidates.forget(self._keeping)
             raise
-        if not candidates.take(self._keeping):
-            self._keeping = self._make()
-            raise ClientClosed("this client is closed")
         start_thread(f"etcdpy keeps {self._keeping.key}", partial(self._keep, self._keeping, self._ended))
+
+    def _end(self) -> None:
+        try:
+            self._connections.run(self._keeping.end())
+        except LeaseLost:
+            self._connections.candidates.forget(self._keeping)
+            raise
+        self._connections.candidates.forget(self._keeping)
 
     def _keep(self, keeping: Kept, ended: threading.Event) -> None:
         with contextlib.suppress(Interrupted, ClientClosed):

@@ -58,9 +58,13 @@ class Keeping:
     def _remove(self) -> Flow[None]:
         """Raises KeyNotFound if the key is lost."""
 
+    def disown(self) -> None:
+        """Makes `held` false, before the key is withdrawn and another client can get it."""
+        self._is_owner = False
+
+    @abstractmethod
     def withdraw(self, timeout: float) -> Flow[None]:
-        """One attempt to remove the key of an unfinished `begin`, if others would wait for it."""
-        yield from ()
+        """One attempt to remove the key, also that of an unfinished `begin`."""
 
     def keep(self) -> Flow[None]:
         """Refreshes the key until it is lost."""

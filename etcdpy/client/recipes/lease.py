@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from etcdpy.client.errors import CompareFailed, KeyNotFound, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, now
-from etcdpy.client.keys import delete, get, put, refresh
+from etcdpy.client.keys import await_earlier_writes, delete, get, put, refresh
 from etcdpy.client.recipes.keeping import Keeping
 from etcdpy.client.session import Session
 
@@ -51,13 +51,26 @@ class Lease(Keeping):
                 self._modified = event.index
                 return
 
-    def _find(self) -> Flow[None]:
+    def _find(self, timeout: float | None = None) -> Flow[None]:
         """Raises KeyNotFound if the key doesn't belong to this client any more."""
-        node = yield from get(self._session, self._key, quorum=True)
+        node = yield from get(self._session, self._key, quorum=True, timeout=timeout)
+        if not self._created and node.value == self._value:  # the response to `begin` is missing
+            self._created = node.created_index
         if (node.created_index, node.value) != (self._created, self._value):
             raise KeyNotFound("the key belongs to somebody else now", cause=self._key)
         self._modified = node.modified_index
 
     def _remove(self) -> Flow[None]:
-        yield from self._find()
-        yield from delete(self._session, self._key, prevIndex=str(self._modified))
+        return self._delete(None)
+
+    def withdraw(self, timeout: float) -> Flow[None]:
+        try:
+            yield from self._delete(timeout)
+        except CompareFailed:  # a last refresh was under way
+            yield from self._delete(timeout)
+
+    def _delete(self, timeout: float | None) -> Flow[None]:
+        if not self._created:
+            yield from await_earlier_writes(self._session, self._key, timeout)
+        yield from self._find(timeout)
+        yield from delete(self._session, self._key, timeout, prevIndex=str(self._modified))

@@ -14,7 +14,7 @@ from typing import Final
 
 from etcdpy.client.errors import EtcdError, KeyNotFound, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, Sleep, now
-from etcdpy.client.keys import delete, get, post, refresh
+from etcdpy.client.keys import await_earlier_writes, delete, get, post, refresh
 from etcdpy.client.recipes.keeping import RETRY_SECONDS, Keeping
 from etcdpy.client.session import Session
 from etcdpy.client.values import Node
@@ -115,6 +115,7 @@ class Lock(Keeping):
 
     def withdraw(self, timeout: float) -> Flow[None]:
         if self._may_have_doubles:
+            yield from await_earlier_writes(self._session, f"{self._path}/_", min(timeout, self._request_timeout))
             for node in (yield from self._line(min(timeout, self._request_timeout))):
                 if node.value == self._value and node.key != self._entry:
                     with contextlib.suppress(KeyNotFound):

@@ -17,7 +17,7 @@ from typing import Final
 
 from etcdpy.client.derived import AnyClient, settings_of, v2_client_like, v3_client_like
 from etcdpy.client.errors import EtcdError, Unavailable, UnknownOutcome
-from etcdpy.client.flow import now
+from etcdpy.client.flow import Flow, Sleep, now
 from etcdpy.client.recipes.keeping import REFRESHES_PER_TTL
 from etcdpy.daemon_threads import start_thread
 from etcdpy.registry.entry import FIRST_PAUSE_SECONDS, REMOVE_SECONDS
@@ -31,6 +31,7 @@ log = logging.getLogger(__name__)
 
 SHORTEST_WAIT: Final = 0.1
 """In seconds. A writer that has nothing left to do needs only a moment to say so."""
+POLL_SECONDS: Final = 0.005
 
 
 class Publication:
@@ -69,6 +70,8 @@ class Publication:
 
     def wait(self, seconds: float) -> None:
         """Returns after the writer's next attempt, whose result is in `errors`."""
+        if self._has_left:
+            return
         attempts: SimpleQueue[None] = SimpleQueue()
         self._writer.wake(attempts)
         try:
@@ -81,10 +84,29 @@ class Publication:
         deadline = now() + seconds
         self.end()
         self.wait(seconds)
-        while now() < deadline and any(isinstance(error, UnknownOutcome) for error in self.errors):
+        while now() < deadline and self._may_retry:
             self.wait(deadline - now())
         if self.errors:
             log.warning("the v3 entries stay for up to %s s: %s", self.settings.ttl, self.errors[0])
+
+    def await_removal(self, seconds: float) -> Flow[None]:
+        """Waits after `end` as `remove` does, but blocks no event loop."""
+        deadline = now() + max(seconds, SHORTEST_WAIT)
+        while True:
+            attempts: SimpleQueue[None] = SimpleQueue()
+            self._writer.wake(attempts)
+            while attempts.empty() and now() < deadline and not self._has_left:
+                yield Sleep(POLL_SECONDS)
+            if now() >= deadline or not self._may_retry:
+                return
+
+    @property
+    def _may_retry(self) -> bool:
+        return not self._has_left and any(isinstance(error, UnknownOutcome) for error in self.errors)
+
+    @property
+    def _has_left(self) -> bool:
+        return self not in self._writer.publications
 
     def leave(self) -> None:
         """Call it at the end. The last publication of a writer leaves what it hasn't removed to the lease."""

@@ -157,7 +157,7 @@ def test_the_refreshing_task_ends_with_the_block_and_quietly_with_its_client(
 def test_a_cancelled_task_does_not_wait_for_a_silent_member_and_frees_its_lock_object(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("etcdpy.client.aio.recipes.REMOVING_SECONDS", 0)
+    monkeypatch.setattr("etcdpy.client.aio.removals.REMOVING_SECONDS", 0)
     monkeypatch.setattr("etcdpy.client.candidates.REQUEST_SECONDS", 0.01)
 
     async def work(member: Listener) -> None:

@@ -23,6 +23,8 @@ from tests.support.cluster import eventually
 
 KEY = "/services/web/1"
 OTHER_URL = "http://a:2379"
+AFTER_THE_WRITE = f"DELETE prevIndex={2**63 - 1}"
+"""It deletes nothing, and returns when an earlier write has taken effect."""
 
 
 @pytest.fixture
@@ -292,7 +294,7 @@ def test_a_write_without_an_answer_that_had_no_effect_is_repeated_and_removes_no
     for one in (going_on, ending):
         one.update(BROKEN)
     assert going_on.update(found, OURS) == [READ, WRITE]
-    assert ending.remove(found) == [READ]
+    assert ending.remove(MISSING, found) == [AFTER_THE_WRITE, READ]
 
 
 def test_a_refused_write_needs_no_removal_but_a_cancelled_one_does(new: Scripted) -> None:
@@ -301,7 +303,7 @@ def test_a_refused_write_needs_no_removal_but_a_cancelled_one_does(new: Scripted
     update = new.entry.update()
     next(update)
     update.close()
-    assert new.remove(OURS, OURS) == [READ, "DELETE prevIndex=5"]
+    assert new.remove(MISSING, OURS, OURS) == [AFTER_THE_WRITE, READ, "DELETE prevIndex=5"]
 
 
 def test_after_a_success_the_pauses_are_short_again_and_differ_between_programs(new: Scripted) -> None:

@@ -53,6 +53,8 @@ class AsyncClient:
         self._connections = Channels(self.tls)
         self.run = self._connections.run
         """Runs a flow."""
+        self.candidates = self._connections.candidates
+        """The keys that `close` removes, also those of other packages."""
         self.leases = AsyncLeases(self.session, self._connections)
 
     async def close(self) -> None:

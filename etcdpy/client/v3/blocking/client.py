@@ -51,6 +51,8 @@ class Client:
         self._connections = Channels(self.tls)
         self.run = self._connections.run
         """Runs a flow."""
+        self.candidates = self._connections.candidates
+        """The keys that `close` removes, also those of other packages."""
         self.leases = Leases(self.session, self._connections)
 
     def close(self) -> None:

@@ -198,6 +198,10 @@ class Contender(Dialogue):
         return [line for line in self.requests if line.startswith("DELETE")]
 
 
+AFTER_THE_POST = f"DELETE /l/_?prevIndex={2**63 - 1}"
+"""It deletes nothing, and returns when an earlier POST has taken effect."""
+
+
 def entry(number: int) -> Reply:
     return found(file(f"/l/{number}", ""))
 
@@ -217,7 +221,8 @@ def test_a_waiting_client_watches_the_entry_before_its_own_and_refreshes_its_own
 def test_an_entry_that_arrives_after_its_repetition_is_removed_too() -> None:
     client = Contender()
     client.begin(BROKEN, GONE, entry(2), client.line(own=(2,)))
-    assert client.end(client.line(3, own=(2, 4, 5)), GONE, entry(5), entry(2)) == [f"DELETE /l/{n}" for n in (4, 5, 2)]
+    removals = client.end(GONE, client.line(3, own=(2, 4, 5)), GONE, entry(5), entry(2))
+    assert removals == [AFTER_THE_POST, *(f"DELETE /l/{n}" for n in (4, 5, 2))]
 
 
 def test_of_two_own_entries_the_older_one_counts() -> None:
@@ -225,7 +230,7 @@ def test_of_two_own_entries_the_older_one_counts() -> None:
     line = client.line(2, own=(3, 1))
     client.begin(BROKEN, GONE, entry(3), line)
     assert client.lock.token == 1
-    assert client.end(line, entry(3), entry(1)) == ["DELETE /l/3", "DELETE /l/1"]
+    assert client.end(GONE, line, entry(3), entry(1)) == [AFTER_THE_POST, "DELETE /l/3", "DELETE /l/1"]
 
 
 def test_the_ttl_of_an_entry_begins_when_it_is_sent() -> None:
@@ -278,5 +283,5 @@ def test_an_interrupted_client_removes_its_entry_or_looks_for_it(before: list[St
     with pytest.raises(KeyboardInterrupt):
         client.begin(*before, Mock(side_effect=KeyboardInterrupt))
     with pytest.raises(LeaseLost, match="/l"):
-        client.end(GONE)
+        client.end(*[GONE] * (2 - len(before)))
     assert client.requests[-1] == request_
