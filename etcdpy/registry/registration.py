@@ -230,6 +230,7 @@ class AsyncRegistration(_Registered[AsyncClient]):
             wake = partial(asyncio.get_running_loop().call_soon_threadsafe, news.set)
             self._checking.start(partial(self._changed, wake))
             stack.push_async_callback(asyncio.to_thread, self._checking.stop)
+            stack.callback(self._checking.cancel)  # if the task is cancelled, `stop` may never get a thread
             self._resources = stack.pop_all()
         return self
 
