@@ -73,9 +73,10 @@ async def open_connection(host: str, port: int, **options: Any) -> tuple[asyncio
 
 class Dialler:
     """Opens all connections to other members: streams, snapshots and questions. `connect` takes the arguments of
-    `asyncio.open_connection`, and is called for each of them."""
+    `asyncio.open_connection`, and is called for each of them. With `requires_tls`, other URLs count as unreachable."""
 
-    def __init__(self, tls: Tls | None = None, connect: Connect = open_connection) -> None:
+    def __init__(self, tls: Tls | None = None, connect: Connect = open_connection, requires_tls: bool = False) -> None:
+        self._requires_tls = requires_tls
         self._tls = tls
         self._connect = connect
 
@@ -87,7 +88,7 @@ class Dialler:
     def at(self, address: str) -> Dialler:
         """A dialler that connects to this address instead of a URL's host. TLS still verifies that host."""
         connect = self._connect
-        return Dialler(self._tls, lambda _, port, **options: connect(address, port, **options))
+        return Dialler(self._tls, lambda _, port, **options: connect(address, port, **options), self._requires_tls)
 
     def identifies(self, certificate: Certificate, urls: Iterable[str], remote: str) -> bool:
         """Whether a caller from `remote` with this verified certificate may be the member with these URLs."""
@@ -137,6 +138,8 @@ class Dialler:
             is_tls = parts.scheme in ("https", "unixs")
             if is_tls and tls is None:
                 raise DialError("https peer URL, but no TLS configured")
+            if self._requires_tls and not is_tls:
+                raise DialError("the peer URL has no TLS, which --peer-require-tls forbids")
             options: dict[str, Any] = {"limit": MAX_HEAD_BYTES}
             host = host_of(parts) or "localhost"
             if tls and is_tls:

@@ -92,6 +92,7 @@ class Agent:
         self._voters = 0
         self._is_ready = False
         self._is_lost = False
+        self._is_saved = True
         self._following = Problem("the cluster doesn't respond", "the cluster responds again")
         self._renewing = Problem("can't renew the certificate")
         self._saving = Problem("can't use the agent's files")
@@ -175,7 +176,10 @@ class Agent:
             state.voters, state.learners = sorted(voters), sorted(learners)
             self._changed_at = self._clock()
             self._store.use(voters)
+            self._is_saved = False
+        if not self._is_saved:  # also after a failure
             self._directory.save(state)
+            self._is_saved = True
 
     async def _become_ready(self) -> None:
         await self._report()
@@ -194,8 +198,7 @@ class Agent:
         try:
             while True:
                 await asyncio.sleep(UPKEEP_SECONDS)
-                with suppress(EtcdError):  # `_follow` logs it
-                    await self._report()
+                await self._report()
         finally:
             with suppress(EtcdError, TimeoutError):
                 await asyncio.wait_for(self._store.withdraw_report(self._state.name), FAREWELL_SECONDS)
@@ -203,7 +206,8 @@ class Agent:
     async def _report(self) -> None:
         report = {"version": __version__, "registrar": self._registrar.why_not_ready() or ""}
         is_compiled = self._member.supervisor.is_compiled if self._member else None
-        await self._store.report(self._state.name, {**report, "compiled": is_compiled})
+        with suppress(EtcdError):  # `_follow` logs a lost cluster, and a full store must not keep it from being ready
+            await self._store.report(self._state.name, {**report, "compiled": is_compiled})
 
     async def _keep_up(self) -> None:
         contacted_at = -math.inf
@@ -273,8 +277,7 @@ class Agent:
         """The member goes first, because only its removal can be refused. The certificate goes last."""
         text = f"{self._state.name} has left the cluster."
         try:
-            await self._ask({"call": "hosts", "address": self._state.address}, wire.TRANSFER_SECONDS)
-            await self._remove_member()
+            await self._prepare_to_leave()
         except Removed:
             pass
         except (AgentError, EtcdError) as error:
@@ -301,8 +304,14 @@ class Agent:
         log.info("%s", text)
         return text
 
-    async def _remove_member(self) -> None:
+    async def _prepare_to_leave(self) -> None:
+        """All that can be refused. An agent must be there to revoke the certificate afterwards."""
         if self._member:
+            self._note(await self._store.members())
+        if self._member is None or self._state.voters != [self._state.address]:
+            await self._ask({"call": "hosts", "address": self._state.address}, wire.TRANSFER_SECONDS)
+        if self._member:
+            # Plain hosts must first learn of a member that has just joined.
             await asyncio.sleep(self._changed_at + 2 * FOLLOW_SECONDS - self._clock())
             await self._member.remove_own_member()
 

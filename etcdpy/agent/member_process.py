@@ -52,6 +52,7 @@ def flags_of(directory: Directory, state: State, peers: Mapping[str, str], clust
         "peer-trusted-ca-file": directory.authority.certificate,
         "peer-client-cert-auth": "true",
         "peer-cert-allowed-cn": PEER,
+        "peer-require-tls": "true",
         "enable-v2": "true",
         "max-learners": MAX_LEARNERS,
     }

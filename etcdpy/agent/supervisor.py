@@ -17,6 +17,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from etcdpy.agent.addresses import peer_url
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.member_process import flags_of, run_member, would_be_compiled
 from etcdpy.agent.problems import Problem
@@ -46,6 +47,7 @@ class Supervisor:
         self._store = store
         self._cluster = cluster
         self._adding = Problem("can't add this host's member yet")
+        self._moving = Problem("can't update the member's peer URL")
         self._goes_on_alone = False
         self.is_compiled = False
 
@@ -103,18 +105,22 @@ class Supervisor:
         for member in members:
             if member.name == state.name or member.is_at(state.address):
                 await store.remove(member)
-            elif member.name:
-                peers[member.name] = member.peer_urls[0]
+            elif member.address:
+                peers[member.name] = peer_url(member.address)  # any client can change the listed one
         await store.add_learner(state.address)
         return peers
 
     async def reconcile(self, members: Sequence[Member]) -> bool:
-        """Takes the next step. Returns whether the member votes, at this host's address. Raises EtcdError."""
+        """Takes the next step. Returns whether the member votes, at this host's address."""
         own = own_member(members, self._state)
         if own is None or not own.name or not self._directory.has_data:
             return False
         if not own.is_at(self._state.address):
-            await self._store.move(own, self._state.address)
+            try:
+                await self._store.move(own, self._state.address)
+            except EtcdError as error:
+                self._moving.report(error)
+                return False
             log.info("the member has told the others its address %s", self._state.address)
         if own.is_learner:
             with suppress(EtcdError):  # it has not caught up yet

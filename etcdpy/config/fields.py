@@ -268,6 +268,9 @@ class Config:
     peer_skip_client_san_verification: bool = _peer_tls(
         "false", boolean, "Accept a calling member whose certificate is not valid for its host."
     )
+    peer_require_tls: bool = _peer_tls(
+        "false", boolean, "Never connect to a peer URL without TLS, even if a client has given one to a member."
+    )
     peer_auto_tls: bool = _peer_tls(
         "false", boolean, "Encrypt traffic between members with generated, self-signed certificates."
     )

@@ -113,7 +113,7 @@ async def open_server(config: Config, directory: DataDir, connect: Connect = ope
         directory,
         InitialCluster(config.name, config.initial_cluster, config.initial_cluster_token),
         tuple(map(str, config.initial_advertise_peer_urls)),
-        Dialler(tls.peers, connect),
+        Dialler(tls.peers, connect, config.peer_require_tls),
         _replica_config(config),
         StorageConfig(segments_kept=config.max_wals, snapshots_kept=config.max_snapshots),
     )

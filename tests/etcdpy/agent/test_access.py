@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import select
 import socket
 import ssl
 from dataclasses import replace
@@ -80,6 +81,23 @@ def test_no_use_of_the_store_brings_a_rotated_token_back_or_redirects_a_host(hos
             ).kind
             is Kind.CLIENT
         )
+
+    hosts.run(scenario())
+
+
+def test_a_member_never_talks_to_a_peer_url_without_tls(hosts, caplog):
+    """Any client can add one. The program there could tell a member that it was removed, or has lost its data."""
+
+    async def scenario():
+        first, plain = await hosts.first(), hosts.new("plain")
+        await plain.prepare(join=first.address, token=await first.token())
+        with socket.create_server((plain.address, 0)) as listening:
+            url = f"http://{plain.address}:{listening.getsockname()[1]}"
+            async with plain.store() as store:
+                await store.v3.call("Cluster.MemberAdd", peerURLs=[url])
+            await first.until(lambda: url in caplog.text)
+            assert select.select([listening], [], [], 0)[0] == []
+        assert "--peer-require-tls" in caplog.text
 
     hosts.run(scenario())
 

@@ -1,6 +1,7 @@
 """A running agent: containers, renewal, and its address. tests/faults/test_agent_members.py has several members."""
 
 import asyncio
+import socket
 from unittest.mock import patch
 
 import pytest
@@ -8,8 +9,10 @@ from cryptography import x509
 
 from etcdpy.agent import addresses, credentials
 from etcdpy.agent.errors import AgentError
+from etcdpy.agent.store import REPORTS
 from etcdpy.client import KeyNotFound
 from etcdpy.client.tls import make_context
+from etcdpy.monitoring import health_socket
 from tests.support.agents import new_address, soon
 from tests.support.fake_docker import FakeDocker
 
@@ -46,6 +49,27 @@ def test_containers_are_registered_when_docker_starts_stay_over_a_restart_and_go
         finally:
             fake.end()
             await runner.cleanup()
+
+    hosts.run(scenario())
+
+
+def test_systemd_and_the_image_learn_the_health_of_a_plain_host(hosts, monkeypatch):
+    async def is_healthy():
+        return await asyncio.to_thread(health_socket.main) == health_socket.HEALTHY
+
+    async def scenario():
+        first = await hosts.first()
+        async with first.store() as store:
+            await store.v2.mkdir(f"{REPORTS}/plain")  # so it can't write its report
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as systemd:
+            systemd.bind(str(hosts.path / "notify"))
+            monkeypatch.setenv("NOTIFY_SOCKET", systemd.getsockname())
+            monkeypatch.setenv(health_socket.VARIABLE, first.address)
+            await hosts.join("plain", first)
+            assert await asyncio.get_running_loop().sock_recv(systemd, 100) == b"READY=1"
+        await soon(is_healthy)
+        await first.stop()
+        assert not await is_healthy()
 
     hosts.run(scenario())
 
