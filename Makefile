@@ -168,6 +168,7 @@ check: .venv/ready-dev
 	$(BIN)/ruff format --check
 	$(BIN)/ruff check
 	$(BIN)/mypy
+	$(BIN)/mypy --platform darwin --cache-dir $(MYPY_CACHE_DIR)-darwin raft cluster etcdpy examples
 	PYTHONDONTWRITEBYTECODE=1 $(BIN)/lint-imports --no-cache
 
 fix: .venv/ready-dev

@@ -6,6 +6,8 @@ descriptors of its parent: ports, connections, and the lock of the data director
 
 The child uses little processor time and disk time, so that it doesn't slow down requests, also those of other members
 on this machine. See `with_pauses`.
+
+`run_in_child` needs Linux (`system.FORKS_SAFELY`).
 """
 
 from __future__ import annotations
@@ -21,6 +23,8 @@ import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from pathlib import Path
 from typing import Any
+
+from cluster.system import wait_for_exit
 
 _PR_SET_PDEATHSIG = 1
 _FIRST_DESCRIPTOR, _MOST_DESCRIPTORS = 3, 1 << 20
@@ -79,7 +83,7 @@ def with_pauses(pieces: Iterable[bytes], pause_factor: float = _PAUSE_FACTOR) ->
 
 async def _wait_for(pid: int) -> None:
     # The thread only waits. The child's process id stays valid until `_reap`, so it is safe to kill it.
-    ended = asyncio.get_running_loop().run_in_executor(None, os.waitid, os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+    ended = asyncio.get_running_loop().run_in_executor(None, wait_for_exit, pid)
     try:
         await asyncio.shield(ended)
     except asyncio.CancelledError:

@@ -10,6 +10,7 @@ import fcntl
 import os
 import signal
 import socket
+import sys
 from functools import cache
 from typing import Final
 
@@ -18,6 +19,9 @@ _ALL_USER_IDS: Final = [b"0", b"0", b"4294967295"]  # the `uid_map` outside of u
 
 FDATASYNC_IS_DURABLE: Final = _FULL_FSYNC is None and hasattr(os, "fdatasync")
 """False on macOS. There, a library that syncs for us, such as caio, leaves the data in the drive's cache."""
+
+FORKS_SAFELY: Final = sys.platform == "linux" and hasattr(os, "waitid")
+"""On macOS, the system's libraries may crash in a forked child, and nothing would end it together with its parent."""
 
 
 def sync_data(handle: int) -> None:
@@ -66,6 +70,13 @@ def _has_user_ids_of_host() -> bool:
             return ids.read().split() == _ALL_USER_IDS
     except OSError:
         return False
+
+
+def wait_for_exit(pid: int) -> None:
+    """Waits for a child process, which keeps its id until `os.waitpid`."""
+    if sys.platform != "linux":
+        raise OSError(errno.ENOTSUP, "forked children need Linux")
+    os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
 
 
 def limit_unacknowledged_time(connection: socket.socket, milliseconds: int) -> None:

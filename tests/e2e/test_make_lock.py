@@ -17,7 +17,7 @@ def read(name: str) -> str:
 
 
 def pinned(name: str) -> dict[str, str]:
-    return dict(re.findall(r"^([a-z0-9._-]+)==(\S+) \\$", read(name), re.MULTILINE))
+    return dict(re.findall(r"^([a-z0-9._-]+)==(\S+) (?:; .* )?\\$", read(name), re.MULTILINE))
 
 
 def declared(*extras: str) -> set[str]:
@@ -31,7 +31,7 @@ def declared(*extras: str) -> set[str]:
 
 @pytest.mark.parametrize("name", LOCKS)
 def test_each_line_is_a_version_a_hash_or_a_comment(name: str) -> None:
-    line = re.compile(r"[a-z0-9._-]+==[0-9][0-9a-z.]* \\|    --hash=sha256:[0-9a-f]{64}( \\)?|\s*#.*|")
+    line = re.compile(r"[a-z0-9._-]+==[0-9][0-9a-z.]* (; .* )?\\|    --hash=sha256:[0-9a-f]{64}( \\)?|\s*#.*|")
     assert [each for each in read(name).split("\n") if not line.fullmatch(each)] == []
     assert len(re.findall("--hash", read(name))) >= len(pinned(name)) > 5
 
