@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any, NamedTuple, Protocol
 
 from cluster.forked import run_in_child, with_pauses
+from cluster.system import FORKS_SAFELY
 
 
 class Timer(Protocol):
@@ -61,6 +62,6 @@ def real_runtime(loop: asyncio.AbstractEventLoop) -> Runtime:
         random.Random(),  # seeded by the operating system, because members must not have the same seed
         loop.call_later,
         loop.create_task,
-        run_in_child,
+        run_in_child if FORKS_SAFELY else None,
         with_pauses,
     )

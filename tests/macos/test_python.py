@@ -67,6 +67,11 @@ def test_the_fixtures_work(mac):
     assert "3 passed" in mac.run(sys.executable, "-m", "pytest", "-p", "etcdpy.testing.plugin", "test_user.py")
 
 
+def test_the_lower_level_of_the_library_does_not_fork(mac):
+    program = "import asyncio, cluster; print(cluster.real_runtime(asyncio.new_event_loop()).run_in_child)"
+    assert mac.python(program) == "None\n"
+
+
 def test_the_library_makes_snapshots_and_starts_from_them(mac):
     assert mac.python(COUNTER, f"http://127.0.0.1:{free_port()}") == "True True\n"
     assert any(".snap" in path.name for path in mac.synced())
