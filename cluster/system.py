@@ -49,7 +49,7 @@ def refuse_if_open_elsewhere(handle: int) -> None:
     """Raises OSError if another process has the file open, and also where the system can't tell, as on macOS.
 
     Linux grants a write lease (fcntl(2)) only for a file that is open nowhere else."""
-    if not (hasattr(fcntl, "F_SETLEASE") and hasattr(fcntl, "F_SETSIG")):
+    if sys.platform != "linux" or not hasattr(fcntl, "F_SETLEASE"):
         raise OSError(errno.ENOTSUP, "this system has no file leases")
     # If another process opens the file during the lease, the kernel sends a signal. The default, SIGIO, would kill us.
     fcntl.fcntl(handle, fcntl.F_SETSIG, signal.SIGURG)

@@ -59,5 +59,5 @@ def lower_thread_priority(niceness: int) -> None:
 
 def schedule_when_idle() -> None:
     """Gives this process only CPU time that no other one needs. On macOS, its nice value must do."""
-    if hasattr(os, "sched_setscheduler") and hasattr(os, "SCHED_IDLE"):
+    if sys.platform == "linux" and hasattr(os, "sched_setscheduler"):
         os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))

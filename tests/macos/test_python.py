@@ -26,11 +26,11 @@ def test_a_member_gets_its_port_and_its_data_again():
         assert etcd.get("/key").text == "value"
 """
 COUNTER = """
-import asyncio, pathlib, sys, cluster
+import asyncio, sys, cluster
 
 class Counter:
     value = 0
-    is_loaded = False
+    loaded = None
     def apply(self, commands, position):
         for amount in commands:
             self.value += amount
@@ -38,20 +38,21 @@ class Counter:
     def dump(self):
         yield str(self.value).encode()
     def load(self, pieces):
-        self.value = self.is_loaded = int(b"".join(pieces))
+        self.value = self.loaded = int(b"".join(pieces))
 
 def opened(counter):
-    config = cluster.ReplicaConfig(snapshot_count=5)
-    return cluster.open_member(counter, name="a", peers={"a": sys.argv[1]}, data_dir="a", config=config)
+    return cluster.open_member(counter, name="a", peers={"a": sys.argv[1]}, data_dir="a")
 
 async def main():
     async with opened(Counter()) as member:
         await member.ready()
-        while len(list(pathlib.Path("a").rglob("*.snap"))) < 2 or value < 50:
-            value = await member.propose(1)
+        for _ in range(3):
+            await member.propose(1)
+            await member.snapshot()
+        await member.propose(1)
     async with opened(counter := Counter()) as member:
         await member.ready()
-        print((await member.read()).value == value, counter.is_loaded > 0)
+        print((await member.read()).value, counter.loaded)
 
 asyncio.run(main())
 """
@@ -73,5 +74,5 @@ def test_the_lower_level_of_the_library_does_not_fork(mac):
 
 
 def test_the_library_makes_snapshots_and_starts_from_them(mac):
-    assert mac.python(COUNTER, f"http://127.0.0.1:{free_port()}") == "True True\n"
+    assert mac.python(COUNTER, f"http://127.0.0.1:{free_port()}") == "4 3\n"
     assert any(".snap" in path.name for path in mac.synced())
