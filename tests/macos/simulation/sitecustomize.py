@@ -180,8 +180,13 @@ def _bind(original, one, address):
             fail(errno.EINVAL)
     elif address[0].startswith("127.") and address[0] != "127.0.0.1":
         fail(errno.EADDRNOTAVAIL)
-    original(one, address)
-    one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
+    reuses = one.getsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR)
+    one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)  # so that no later socket can share the port
+    try:
+        original(one, address)
+    except OSError:  # perhaps only ended connections have the port
+        one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, reuses)
+        original(one, address)
 
 
 @replaces(socket.socket, "listen")
