@@ -55,6 +55,8 @@ sysconfig.get_config_vars()  # the name of their file depends on the platform
 sys.platform = "darwin"
 sys.modules["_scproxy"] = types.SimpleNamespace(_get_proxies=dict, _get_proxy_settings=dict)  # for urllib
 socket.TCP_KEEPALIVE = socket.TCP_KEEPIDLE
+if hasattr(os, "process_cpu_count"):  # on Linux, it calls `sched_getaffinity`
+    os.process_cpu_count = os.cpu_count
 for module, names in ONLY_ON_LINUX.items():
     for name in names.split():
         vars(module).pop(name, None)
