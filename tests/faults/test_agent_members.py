@@ -42,6 +42,7 @@ def test_the_leader_of_two_voters_leaves_and_the_last_member_needs_force(hosts):
     hosts.run(scenario())
 
 
+@pytest.mark.long
 def test_an_expired_host_says_so_and_comes_back_with_its_data_also_if_all_have_expired(hosts, caplog):
     async def scenario():
         first, second = await hosts.members(2)
@@ -68,6 +69,7 @@ def test_an_expired_host_says_so_and_comes_back_with_its_data_also_if_all_have_e
     hosts.run(scenario())
 
 
+@pytest.mark.long
 def test_an_abandoned_learner_costs_no_quorum_blocks_nobody_and_can_go_on_or_be_removed(hosts):
     async def never_starts(_):
         await asyncio.Event().wait()
