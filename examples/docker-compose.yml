@@ -74,7 +74,7 @@ services:
     image: etcdpy
     restart: always
     network_mode: host  # the host's resolver may be at 127.0.0.53
-    user: root  # for port 53
+    user: "0"  # root, for port 53
     cap_drop: [ALL]
     cap_add: [NET_BIND_SERVICE, DAC_OVERRIDE]
     command: >-
