@@ -518,8 +518,8 @@ EDITS = [
         "snapshots_forget_the_time",
         "a snapshot lacks the time",
         "cluster.applier:Applier.header",
-        "self.stamp_ns, *version]",
-        "0, *version]",
+        "self.stamp_ns, *version",
+        "0, *version",
     ),
     Edit(
         "snapshots_forget_deadlines",
