@@ -17,12 +17,13 @@ import subprocess
 import sys
 import threading
 from collections.abc import Mapping, Sequence
+from subprocess import Popen  # a later test may mock `subprocess.Popen`
 from typing import Final
 
 SERVER: Final = ("etcdpy.member.main", "etcdpy.member.server", "uvloop", "encodings.idna")
 """The modules of a member's template."""
 READ_AT_START: Final = (
-    *("PYTHON", "LANG", "LC_", "LD_", "DYLD_", "GLIBC_", "MALLOC_", "OPENSSL_"),
+    *("PYTHON", "LANG=", "LC_", "LD_", "DYLD_", "GLIBC_", "MALLOC_", "OPENSSL_"),
     *("AIOHTTP_", "CAIO_", "MSGPACK_", "MULTIDICT_", "PROTOCOL_BUFFERS_"),
 )
 """The prefixes of variables that the loader, Python or an import reads. In a fork, they would come too late."""
@@ -85,15 +86,19 @@ class Template:
         self._requests, theirs = _socket_pair()
         command = [sys.executable, "-P", "-m", "etcdpy.testing.template", *modules]
         with theirs:  # the streams of this process may belong to one test's capture
-            self._process = subprocess.Popen(
-                command, stdin=theirs.fileno(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
-            )
+            self._process = Popen(command, stdin=theirs.fileno(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.modules = modules
+        self._forks: list[Fork] = []
         atexit.register(self.close)
         os.register_at_fork(after_in_child=self._leave_to_parent)
 
     @property
     def is_running(self) -> bool:
         return self._process.poll() is None
+
+    @property
+    def is_idle(self) -> bool:
+        return all(fork.poll() is not None for fork in self._forks)
 
     def fork(
         self,
@@ -116,7 +121,9 @@ class Template:
             channel.sendall(request)
             channel.shutdown(socket.SHUT_WR)
             on_failure.pop_all()
-        return Fork(command, pid, channel)
+        fork = Fork(command, pid, channel)
+        self._forks = [*(one for one in self._forks if one.returncode is None), fork]
+        return fork
 
     def _receive_pid(self, channel: socket.socket) -> int:
         channel.settimeout(POLL_SECONDS)
@@ -148,8 +155,16 @@ def template(modules: tuple[str, ...]) -> Template:
     if key in _templates and not _templates[key].is_running:
         _templates.pop(key).close()
     if key not in _templates:
+        _close_idle_templates(modules)
         _templates[key] = Template(modules)
     return _templates[key]
+
+
+def _close_idle_templates(modules: tuple[str, ...]) -> None:
+    """Each test may have its own PYTHONPATH, and would leave a whole process. The first one serves all other tests."""
+    for key in [key for key, one in _templates.items() if one.modules == modules][1:]:
+        if _templates[key].is_idle:
+            _templates.pop(key).close()
 
 
 def can_fork(environment: Mapping[str, str]) -> bool:
@@ -158,7 +173,7 @@ def can_fork(environment: Mapping[str, str]) -> bool:
 
 
 def _read_at_start(environment: Mapping[str, str]) -> frozenset[tuple[str, str]]:
-    return frozenset((name, environment[name]) for name in environment if name.startswith(READ_AT_START))
+    return frozenset((name, environment[name]) for name in environment if f"{name}=".startswith(READ_AT_START))
 
 
 def _socket_pair() -> tuple[socket.socket, socket.socket]:

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 import psutil
 import pytest
@@ -104,6 +105,30 @@ def test_an_ended_template_is_replaced():
     template(()).close()
     assert template(()).is_running
     template(()).close()
+
+
+def test_templates_do_not_pile_up_if_each_test_has_its_own_environment(tmp_path, monkeypatch):
+    (script := tmp_path / "script.py").write_text("import signal; signal.pause()")
+    templates = []
+    for number in range(4):
+        monkeypatch.setenv("PYTHON_TEST_NUMBER", str(number))
+        templates.append(template(("errno",)))
+        if number == 1:
+            fork = templates[-1].fork([script], {}, [2] * 3)
+    assert [one.is_running for one in templates] == [True, True, False, True]
+    assert fork.poll() is None
+    monkeypatch.setenv("LANGCHAIN_PROJECT", "no locale")
+    assert template(("errno",)) is templates[-1]
+    for one in templates:
+        one.close()
+    fork.wait()
+
+
+def test_a_mock_of_popen_sees_nothing_of_a_template():
+    with mock.patch("subprocess.Popen") as popen:
+        own = Template(())
+    assert not popen.called
+    own.close()
 
 
 def test_the_template_of_members_has_no_thread():
