@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable
+from functools import partial
 from types import TracebackType
 from typing import Generic, Self, TypeVar
 
@@ -63,6 +64,7 @@ class AsyncHeld(Generic[Kept]):
             return
         assert self._task is not None
         self._task.cancel()
+        self._keeping.on_disowned = None  # the task's exception refers to it, which would be a cycle
         try:
             await self._end(self._keeping)
         except (LeaseLost, ClientClosed):
@@ -93,6 +95,7 @@ class AsyncHeld(Generic[Kept]):
             candidates.forget(keeping)
             raise
         self._task = asyncio.create_task(self._keep(keeping))
+        keeping.on_disowned = partial(_cancel_soon, self._task)
 
     async def _keep(self, keeping: Kept) -> None:
         with contextlib.suppress(ClientClosed):
@@ -109,6 +112,12 @@ class AsyncHeld(Generic[Kept]):
     async def _give_up(self, keeping: Kept) -> None:
         with contextlib.suppress(EtcdError):
             await self._end(keeping)
+
+
+def _cancel_soon(task: asyncio.Task[None]) -> None:
+    """The client may be closed in another event loop, also after the end of the task's."""
+    with contextlib.suppress(RuntimeError):
+        task.get_loop().call_soon_threadsafe(task.cancel)
 
 
 class AsyncHeldLock(AsyncHeld[Lock]):

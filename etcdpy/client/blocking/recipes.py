@@ -71,6 +71,7 @@ class Held(Generic[Kept]):
 
     def _begin(self) -> None:
         self._keeping, self._ended = self._make(), threading.Event()
+        self._keeping.on_disowned = self._ended.set
         candidates = self._connections.candidates
         candidates.add(self._keeping)
         try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from abc import abstractmethod
+from collections.abc import Callable
 from typing import Final
 
 from etcdpy.client.errors import CompareFailed, EtcdError, KeyNotFound, LeaseLost, Unavailable, UnknownOutcome
@@ -23,6 +24,8 @@ class Keeping:
     def __init__(self, session: BaseSession, ttl: int, wait: float | None = None) -> None:
         self.wait = wait
         """The time in seconds to wait for other owners. None is for ever."""
+        self.on_disowned: Callable[[], object] | None = None
+        """Ends `keep`, which wakes an owner that waits for the loss."""
         self._session = session
         self._ttl = checked_ttl(ttl)
         self._every = ttl / REFRESHES_PER_TTL
@@ -61,6 +64,8 @@ class Keeping:
     def disown(self) -> None:
         """Makes `held` false, before the key is withdrawn and another client can get it."""
         self._is_owner = False
+        if (wake := self.on_disowned) is not None:
+            wake()
 
     @abstractmethod
     def withdraw(self, timeout: float) -> Flow[None]:

@@ -5,6 +5,7 @@
 import asyncio
 import itertools
 import random
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -159,6 +160,35 @@ def test_a_holder_learns_that_its_client_has_given_the_lock_up(cluster, keys_of,
     assert (lock.held, keys_of(name)) == (False, [])
     with pytest.raises(ClientClosed):
         lock.__exit__(None, None, None)
+
+
+def test_close_wakes_a_thread_that_waits_for_the_loss(cluster, monkeypatch):
+    """Otherwise, it would go on with its work for a second, beside the next holder."""
+    monkeypatch.setattr("etcdpy.client.v3.leases.LONGEST_WAIT_SECONDS", TTL)
+    waits = threading.Event()
+    with ThreadPoolExecutor(1) as threads, cluster.client_v3(timeout=60) as etcd:
+        lock = etcd.lock(new_name(), ttl=TTL).__enter__()
+        wait = lock._ended.wait
+        lock._ended.wait = lambda seconds: (seconds > TTL / 2 and waits.set()) or wait(seconds)
+        lost = threads.submit(lock.wait_lost)
+        waits.wait()
+        etcd.close()
+        try:
+            assert lost.result(30)
+        finally:
+            lock._ended.set()
+
+
+def test_close_wakes_a_task_that_waits_for_the_loss(cluster, monkeypatch):
+    async def main():
+        async with cluster.async_client_v3(timeout=60) as etcd:
+            lock = await etcd.lock(new_name(), ttl=TTL).__aenter__()
+            lost = asyncio.create_task(lock.wait_lost())
+            await asyncio.sleep(0)
+        assert lost.done()
+
+    monkeypatch.setattr("etcdpy.client.v3.leases.LONGEST_WAIT_SECONDS", TTL)
+    asyncio.run(main())
 
 
 def test_a_client_has_nothing_to_remove_after_its_blocks(cluster):
