@@ -174,8 +174,25 @@ class Applier:
                 return
 
     def _begin_term(self) -> None:
-        if self._term_began is not None:
+        if self.first_state.is_open:
+            self.first_state.deferred.append(str(self._version.current))
+        elif self._term_began is not None:
             self._term_began(self._version.current)
+
+    def _membership_changed(self, position: Position) -> None:
+        if self.first_state.is_open:
+            self.first_state.deferred.append(list(position))
+        else:
+            self._state_machine.membership_changed(position)
+
+    def _report_deferred(self) -> None:
+        """Call it when the first state is settled."""
+        events, self.first_state.deferred = self.first_state.deferred, []
+        for event in events:
+            if not isinstance(event, str):
+                self._membership_changed(Position(event[0], event[1], event[2]))
+            elif self._term_began is not None:
+                self._term_began(Version.parse(event))
 
     def _apply_proposal(self, entry: Entry, ends_ns: int) -> bool:
         """Returns False if it pauses within the entry."""
@@ -187,6 +204,7 @@ class Applier:
         if kind == Kind.COMMANDS:
             if self.first_state.is_open:  # a member of release 0.5 doesn't wait for it
                 self.first_state.settle()
+                self._report_deferred()
             try:
                 results = self._apply_commands(body, position, ends_ns)
             except UnknownCommand as unknown:
@@ -198,7 +216,7 @@ class Applier:
             self.applied_commands += len(body)
         elif kind == Kind.ATTRIBUTES:
             self._membership.publish(body.id, body.name, body.client_urls)
-            self._state_machine.membership_changed(position)
+            self._membership_changed(position)
         elif kind == Kind.VERSION:
             results = [self._apply_version(body)]
         else:
@@ -212,7 +230,10 @@ class Applier:
         self._version.change(text)
         if self._version.current != before:
             self._begin_term()
-        return self.first_state.apply(text) or None
+        counts = self.first_state.apply(text)
+        if not self.first_state.is_open:
+            self._report_deferred()
+        return counts or None
 
     def _apply_commands(self, commands: list[Any], position: Position, ends_ns: int) -> Sequence[Any]:
         """Returns the results so far."""
@@ -253,7 +274,7 @@ class Applier:
         is_promotion = change.type == ConfChangeType.ADD_VOTER and self._membership.get(change.node_id) is not None
         self._membership.apply(change, member)
         if not is_promotion:  # in etcd, a new member votes immediately, so there are no promotions
-            self._state_machine.membership_changed(Position(entry.index, entry.term, self.stamp_ns))
+            self._membership_changed(Position(entry.index, entry.term, self.stamp_ns))
         return None
 
     def header(self) -> bytes:

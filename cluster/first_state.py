@@ -7,7 +7,8 @@ through the log, and all members load it.
 
 The dump travels in parts, one entry each. A part counts only if it has the number `step`, so of two members that send
 at once, one wins. If a sender fails halfway, another one begins again. The last part or the first command settles the
-state, and later parts are ignored.
+state, and later parts are ignored. Until then, the state machine hears of no term and no change of the members, because
+the dump would overwrite their effects.
 
 A part is the text of a `Kind.VERSION` entry, `0.1.0+state-BASE64`. Release 0.5 would stop at a new kind of entry, but
 this one tells it only to keep its version. It also ignores what `pack` adds to the header of a snapshot.
@@ -42,6 +43,7 @@ class FirstState:
         """Without `load`, the founders are known to be equal, as the server's are."""
         self.is_open = load is not None
         self.step = 0
+        self.deferred: list[Any] = []  # the applier's events for the state machine, as msgpack values
         self._load = load
         self._received = bytearray()
 
@@ -66,8 +68,9 @@ class FirstState:
 
     def pack(self) -> list[Any]:
         """For the header of a snapshot. It is empty once the state is settled."""
-        return [self.step, bytes(self._received)] if self.is_open else []
+        return [self.step, bytes(self._received), self.deferred] if self.is_open else []
 
     def restore(self, snapshot_index: int, packed: list[Any]) -> None:
         self.is_open = self._load is not None and (snapshot_index <= 1 or bool(packed))
-        self.step, self._received = (packed[0], bytearray(packed[1])) if packed else (0, bytearray())
+        self.step, received, deferred = packed or (0, b"", ())
+        self._received, self.deferred = bytearray(received), list(deferred)

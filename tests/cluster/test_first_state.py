@@ -41,3 +41,12 @@ def test_nothing_is_loaded_after_a_command_or_a_snapshot_of_an_older_release():
     (part,) = parts_of([b"late"], 0)
     assert not after_command.apply(part)
     assert not after_snapshot.apply(part)
+
+
+def test_a_snapshot_has_the_deferred_events():
+    state, restored = FirstState(pytest.fail), FirstState(pytest.fail)
+    state.deferred += ["0.1.0", [2, 1, 5]]
+    restored.restore(2, state.pack())
+    assert restored.deferred == state.deferred
+    restored.restore(9, [])
+    assert not restored.deferred
