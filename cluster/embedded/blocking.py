@@ -26,9 +26,13 @@ class AsyncRequests(Protocol[State_co]):
 class BlockingMember(Generic[State]):
     """`member.blocking`. Any thread may use it, except that of the member's event loop. The errors are the member's."""
 
-    def __init__(self, member: AsyncRequests[State], timeout_seconds: float) -> None:
-        """Requests time out by themselves. `timeout_seconds` ends the wait for an event loop that hangs."""
+    def __init__(
+        self, member: AsyncRequests[State], running: asyncio.Task[Exception | None], timeout_seconds: float
+    ) -> None:
+        """`running` ends with the member, and returns its error. Requests time out by themselves. `timeout_seconds`
+        ends the wait for an event loop that hangs."""
         self._member = member
+        self._running = running
         self._timeout_seconds = timeout_seconds
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -54,17 +58,23 @@ class BlockingMember(Generic[State]):
         try:
             self._loop.call_soon_threadsafe(self._start, request, result)
         except RuntimeError:  # the event loop is closed
-            raise Stopped from None
+            raise self._reason_of_end()  # noqa: B904 - keeps the cause of ApplyFailed
         deadline = time.monotonic() + self._timeout_seconds
         try:
             while not concurrent.futures.wait([result], POLL_SECONDS).done:
-                if self._loop.is_closed() and not result.done():  # it drops the calls that it has not begun
-                    raise Stopped
+                # After the member's end, the program may close its event loop, or block it to wait for this thread.
+                if (self._running.done() or self._loop.is_closed()) and not result.done():
+                    raise self._reason_of_end()
                 if time.monotonic() >= deadline:
                     raise RequestTimeout
             return result.result()
         finally:
             result.cancel()
+
+    def _reason_of_end(self) -> Exception:
+        has_result = self._running.done() and not self._running.cancelled() and not self._running.exception()
+        failure = self._running.result() if has_result else None
+        return Stopped() if failure is None else failure.with_traceback(None)
 
     def _start(self, request: Callable[[], Awaitable[Result]], result: concurrent.futures.Future[Result]) -> None:
         """Unlike `run_coroutine_threadsafe`, this leaves no coroutine unawaited if the event loop ends first."""

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Generic, TypeVar
 
 from cluster.codec import pack_commands, pack_value, unpack_value
+from cluster.embedded.advice import advise_program
 from cluster.embedded.blocking import BlockingMember
 from cluster.embedded.callbacks import Request, result_of
 from cluster.embedded.founding import settle_first_state
@@ -41,13 +42,13 @@ class LocalMember(Generic[Machine]):
         self._loop = asyncio.get_running_loop()
         self._has_first_state = asyncio.Event()  # also set when the member ends, so that nobody waits for it then
         self._observers: set[Callable[[], object]] = {self._observe_first_state}
-        # A first request waits once for the first state, and once for its result.
-        self.blocking: BlockingMember[Machine] = BlockingMember(self, 3 * self._node.request_timeout)
         replica.after_each_ready(self._notify)
         replica.at_each_tick(self._notify)  # no Ready comes while the disk hangs
         self._notify()
         replica.start()
         self._running = asyncio.create_task(self._run())
+        # A first request waits once for the first state, and once for its result.
+        self.blocking: BlockingMember[Machine] = BlockingMember(self, self._running, 3 * self._node.request_timeout)
 
     @property
     def is_leader(self) -> bool:
@@ -111,11 +112,12 @@ class LocalMember(Generic[Machine]):
                 self._observers.add(cancel_if_lost)
                 yield term
         except TimeoutError:
-            if scope.expired():
-                raise LeadershipLost from None
-            raise
+            if not scope.expired():
+                raise
         finally:
             self._observers.discard(cancel_if_lost)
+        if scope.expired():  # also if the block has swallowed its cancellation
+            raise LeadershipLost
 
     async def snapshot(self) -> None:
         """Writes this member's state to its disk, and deletes the older snapshots and the log. It needs no quorum.
@@ -240,6 +242,7 @@ class LocalMember(Generic[Machine]):
             if founding.done() and (damage := founding.result()):
                 raise damage
         except Exception as failure:
+            advise_program(failure)
             log.error("member stopped: %s", failure, exc_info=failure.__cause__)
             return failure
         finally:

@@ -7,15 +7,18 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing
 
 from cluster.assembly import Assembly
-from cluster.bootstrap import InitialCluster
+from cluster.bootstrap import CannotJoin, InitialCluster
+from cluster.embedded.advice import advise_program
 from cluster.embedded.machine import CheckedMachine
 from cluster.embedded.member import LocalMember, Machine
 from cluster.embedded.peer_port import PeerPort, checked_urls, valid_urls
+from cluster.joining import NoPeerAnswers
 from cluster.replica import ReplicaConfig
 from cluster.state_machine import DumpFailed
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
 from cluster.storage.durable import StorageConfig
+from cluster.storage.failures import DataLost
 from cluster.storage.syncer import WorkerThread
 from cluster.tls.contexts import Tls, TlsConfig
 from cluster.transport.dial import Dialler
@@ -57,9 +60,12 @@ async def open_member(
         assembly = Assembly(directory, initial, urls, Dialler(contexts), config, StorageConfig())
         try:
             await assembly.ensure_files(machine.dump, joins=join)
+            replica, transport = assembly.open_replica(assembly.open_files(RealDisk(), WorkerThread()), machine)
         except DumpFailed as failure:  # this one has a caller, who gets the program's own exception
             raise failure.__cause__ or failure from None
-        replica, transport = assembly.open_replica(assembly.open_files(RealDisk(), WorkerThread()), machine)
+        except (CannotJoin, DataLost, NoPeerAnswers) as failure:
+            advise_program(failure)
+            raise
         port = PeerPort(transport, replica.membership, contexts)
         try:
             own = replica.membership.get(replica.id)

@@ -53,6 +53,43 @@ def test_founders_agree_also_with_a_late_one_and_after_a_restart(tmp_path, first
     asyncio.run(scenario())
 
 
+class Observer(Counter):
+    """Counts the terms in thousands, and the changes of the members in ones."""
+
+    def term_began(self, version):
+        self.value += 1000
+
+    def membership_changed(self, position):
+        self.value += 1
+
+
+def test_the_first_state_loses_no_earlier_term_or_change_of_the_members(tmp_path):
+    async def scenario():
+        async with Members(tmp_path, "ab") as members:
+            states = {name: Observer() for name in "ab"}
+            running = [await members.open(name, state) for name, state in states.items()]
+            assert min(await values(running)) >= 1000
+            await until(lambda: all(state.value % 1000 >= 2 for state in states.values()))  # both publish their names
+
+    asyncio.run(scenario())
+
+
+def test_a_member_that_has_lost_its_data_is_not_sent_to_etcdpyctl(tmp_path):
+    async def scenario():
+        async with Members(tmp_path, "ab") as members:
+            a, b = await members.open_all()
+            await until(lambda: all(one.has_started for one in a._node.membership.members))
+            await b.close()
+            with pytest.raises(cluster.CannotJoin, match=r"has no data: .*remove_member.*join=True$"):
+                await members.open("b", data_dir=tmp_path / "joins", join=True)
+            for _ in ("its peer tells it", "it remembers"):
+                with pytest.raises(cluster.DataLost, match=r"vote again: .*remove_member.*join=True$"):
+                    async with Members(tmp_path, "") as again:
+                        await (await again.open("b", peers=members.peers, data_dir=tmp_path / "founds")).wait()
+
+    asyncio.run(scenario())
+
+
 def test_a_snapshot_before_the_first_quorum_does_not_settle_the_state(tmp_path):
     async def scenario():
         members = Members(tmp_path, "ab")

@@ -1,6 +1,7 @@
 """`leadership()` runs a block while the member leads."""
 
 import asyncio
+import contextlib
 
 import pytest
 
@@ -83,5 +84,22 @@ def test_other_cancellations_and_timeouts_pass_through_the_block(tmp_path):
             async with a.leadership() as term:
                 assert (term > 0, a.leader, await a.propose(1)) == (True, "a", 1)
         assert not asyncio.current_task().cancelling(), "the end of the member concerns no block that has ended"
+
+    asyncio.run(scenario())
+
+
+def test_a_block_that_swallows_its_cancellation_still_ends_with_the_loss(tmp_path):
+    async def swallow(member, tasks):
+        async with member.leadership():
+            tasks.create_task(member.close())
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Future()
+
+    async def scenario():
+        async with Members(tmp_path, "a") as members, asyncio.TaskGroup() as tasks:
+            a = await members.open("a")
+            with pytest.raises(cluster.LeadershipLost):
+                await swallow(a, tasks)
+            assert not asyncio.current_task().cancelling()
 
     asyncio.run(scenario())

@@ -66,3 +66,13 @@ def test_a_thread_times_out_while_the_event_loop_hangs(tmp_path):
                 threads.submit(a.blocking.propose, 1).result()
 
     asyncio.run(scenario())
+
+
+def test_a_closed_member_needs_no_event_loop_to_refuse_a_thread(tmp_path):
+    async def scenario():
+        async with Members(tmp_path, "a") as members:
+            a = await members.open("a")
+        with ThreadPoolExecutor(1) as threads, pytest.raises(cluster.Stopped):
+            threads.submit(a.blocking.propose, 1).result()
+
+    asyncio.run(scenario())
