@@ -17,6 +17,7 @@ import json
 from collections.abc import Collection, Iterable
 from contextlib import closing, suppress
 from dataclasses import replace
+from datetime import datetime
 from math import inf
 from typing import Final, NamedTuple
 
@@ -47,6 +48,12 @@ OLD_EVENT_SECONDS: Final = 0.25
 class _Outage(NamedTuple):
     seconds: float
     ended_at: float
+
+
+class _Election(NamedTuple):
+    ago: float = inf
+    cluster_time: float = -inf
+    """The present one, in seconds since the Unix epoch."""
 
 
 class Grace:
@@ -115,11 +122,12 @@ class Grace:
     def _find_outage(self, files: dict[str, Node], index: int, has_waited: bool) -> Flow[None]:
         """For the first copy: a host that boots with the cluster has seen nothing of the outage."""
         is_over_now = has_waited or any(map(_is_late, files.values()))
-        ago = 0.0 if is_over_now else (yield from _since_election(self._session))
+        election = yield from _last_election(self._session)
+        ago = 0.0 if is_over_now else election.ago
         if ago >= UNKNOWN_TTL:
             return
         events = yield from _history(self._session, self._directory, max(index - HISTORY, 0), index)
-        expired = [one.previous for one in expired_by_outage(events) if one.previous]
+        expired = [one.previous for one in expired_by_outage(events, election.cluster_time) if one.previous]
         if expired or is_over_now:
             self.note_outage(inf, ago)
             written = {one.node.key: one.node.ttl for one in events if (one.node.ttl or 0) > 0}
@@ -152,8 +160,9 @@ class Grace:
             self._held.pop(key, None)
 
 
-def expired_by_outage(events: Iterable[Event]) -> list[Event]:
-    """The expiries of files at the end of the last outage and since, unless the key was written again."""
+def expired_by_outage(events: Iterable[Event], cluster_time: float) -> list[Event]:
+    """The expiries of files at the end of the last outage and since, unless the key was written again. Only recent ones
+    count, because the history of a quiet store may reach back to an outage of last week."""
     last: dict[str, Event] = {}
     ended_at = -inf
     for event in events:
@@ -164,7 +173,8 @@ def expired_by_outage(events: Iterable[Event]) -> list[Event]:
             last[event.node.key] = event
             if _is_late(event.previous):
                 ended_at = expired_at(event)
-    return [one for one in last.values() if expired_at(one) >= ended_at - LATE_SECONDS > -inf]
+    since = max(ended_at - LATE_SECONDS, cluster_time - UNKNOWN_TTL)
+    return [one for one in last.values() if ended_at > -inf and expired_at(one) >= since]
 
 
 def expired_at(expiry: Event) -> float:
@@ -197,19 +207,20 @@ def _deleted(keys: Collection[str], events: Iterable[Event]) -> list[str]:
     return [key for key in keys if deleted.get(key)]
 
 
-def _since_election(session: Session) -> Flow[float]:
-    """The seconds since the cluster has its leader. Infinite if that is unknown, or if no key has expired anyway. This
-    spares most new readers the history."""
+def _last_election(session: Session) -> Flow[_Election]:
+    """`ago` is infinite if it is unknown, or if no key has expired anyway. This spares most new readers the history."""
+    election = _Election()
     try:
-        own = yield from session.ask_json(Request("GET", "/v2/stats/self"))
-        seconds = parse_duration(own["leaderInfo"]["uptime"])
+        leader = (yield from session.ask_json(Request("GET", "/v2/stats/self")))["leaderInfo"]
+        seconds = parse_duration(leader["uptime"])
+        election = _Election(inf, datetime.fromisoformat(leader["startTime"]).timestamp() + seconds)
         if seconds < UNKNOWN_TTL and (yield from session.ask_json(Request("GET", "/v2/stats/store")))["expireCount"]:
-            return seconds
+            return election._replace(ago=seconds)
     except ClientClosed:
         raise
     except (EtcdError, LookupError, TypeError, ValueError):
         pass
-    return inf
+    return election
 
 
 def _history(session: Session, directory: str, after: int, until: int) -> Flow[list[Event]]:

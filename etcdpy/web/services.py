@@ -10,7 +10,7 @@ from etcdpy.client.values import Event, Node
 from etcdpy.registry.formats import DEFAULT_PREFIXES, read
 from etcdpy.registry.instance import fields_of
 from etcdpy.registry.maintenance import mark_key, marked, marks_directory, read_mark
-from etcdpy.registry.outages import UNKNOWN_TTL, expired_at, expired_by_outage
+from etcdpy.registry.outages import expired_by_outage
 from etcdpy.sorting import sorted_in_steps
 from etcdpy.v2.store.event import NodeView
 from etcdpy.v2.store.store import Store
@@ -44,8 +44,8 @@ def _awaited(store: Store, prefix: str, now_ns: int) -> Iterator[Node]:
     """The entries that an outage has just ended, and whose writers aren't back yet. Each request is a new reader."""
     events = store.history.scan(prefix, True, store.history.oldest_index)
     changes = (Event(one.action, _node(one.node), _node(one.prev_node) if one.prev_node else None) for one in events)
-    for expiry in expired_by_outage(changes):
-        if expiry.previous and expired_at(expiry) + UNKNOWN_TTL > now_ns / 1e9:
+    for expiry in expired_by_outage(changes, now_ns / 1e9):
+        if expiry.previous:
             yield expiry.previous
 
 

@@ -39,9 +39,9 @@ class Stats:
     async def of_self(self, request: Request) -> Response:
         node, peers, now_ns = self._cluster.node, self._peers, self._wall_ns()
         status = node.status
-        since_ns = self._started_ns
+        uptime_ns = max(0, now_ns - self._started_ns)
         if node.leader_changes:
-            since_ns = now_ns - int((self._monotonic() - node.lead_elected_at) * 1e9)
+            uptime_ns = max(0, int((self._monotonic() - node.lead_elected_at) * 1e9))
         return json_response(
             {
                 "name": self._name,
@@ -50,8 +50,9 @@ class Stats:
                 "startTime": expiration(self._started_ns),
                 "leaderInfo": {
                     "leader": f"{status.lead:x}" if status.lead else "",
-                    "uptime": go_duration(max(0, now_ns - since_ns)),
-                    "startTime": expiration(since_ns),
+                    "uptime": go_duration(uptime_ns),
+                    # In cluster time, so that the registry's readers can compare it with the expiry of keys.
+                    "startTime": expiration(node.now_ns() - uptime_ns),
                 },
                 "recvAppendRequestCnt": peers.received.count,
                 **self._rates("recv", peers.received),

@@ -2,6 +2,7 @@
 
 import time
 from datetime import UTC, datetime
+from unittest.mock import Mock
 
 import pytest
 
@@ -21,9 +22,12 @@ class Reader:
         self.time, self.history = 0.0, []
         monkeypatch.setattr(outages, "now", lambda: self.time)
         monkeypatch.setattr(outages, "_history", lambda *_: returning(self.history))
-        monkeypatch.setattr(outages, "_since_election", lambda _: returning(1000.0))
-        self.grace = Grace(None, "/services")
+        self.stats = {"leaderInfo": {"uptime": "1000s", "startTime": "1970-01-01T00:00:00Z"}, "expireCount": 1}
+        self.start()
         self.read(A, B)
+
+    def start(self):
+        self.grace = Grace(Mock(ask_json=lambda _: returning(self.stats)), "/services")
 
     def read(self, *keys, ttl=60, has_waited=False):
         """The keys that the view gets."""
@@ -80,17 +84,25 @@ def test_what_was_deleted_while_the_reader_was_away_goes_at_once(reader):
 
 
 def test_a_new_reader_that_is_faster_than_the_expiry_keeps_the_overdue_entries(reader):
-    reader.grace = Grace(None, "/services")
+    reader.start()
     reader.read(A, ttl=-10)
     assert not reader.grace.admits(expiry(A, late=10))
     assert reader.grace.due_at == outages.UNKNOWN_TTL
 
 
+@pytest.mark.parametrize("has_waited", [False, True])
+@pytest.mark.parametrize(("elected", "shown"), [("1970-01-01T00:16:40Z", {B}), ("1970-01-08T00:00:00Z", set())])
+def test_a_new_reader_brings_back_nothing_from_an_outage_of_long_ago(reader, elected, shown, has_waited):
+    reader.start()
+    reader.history, reader.stats["leaderInfo"] = [expiry(B, late=30)], {"uptime": "2s", "startTime": elected}
+    assert reader.read(has_waited=has_waited) == shown
+
+
 def test_the_history_tells_which_entries_the_last_outage_has_ended():
     before = [expiry("/earlier-outage", at=500, late=9), expiry("/ordinary", at=900)]
     since = [expiry("/late", late=9), expiry("/back", late=9), Event("create", Node("/back")), expiry("/soon", at=1001)]
-    assert [one.node.key for one in expired_by_outage(before + since)] == ["/late", "/soon"]
-    assert expired_by_outage(before[1:]) == []
+    assert [one.node.key for one in expired_by_outage(before + since, 1005)] == ["/late", "/soon"]
+    assert expired_by_outage(before[1:], 905) == []
 
 
 @pytest.mark.long

@@ -85,8 +85,9 @@ def test_the_uptime_begins_at_the_election_or_else_at_the_start(
     assert json.loads(asyncio.run(stats.of_self(Mock())).body)["leaderInfo"]["uptime"] == uptime
 
 
-def test_the_member_and_the_leader_have_their_own_start_times() -> None:
-    node, wall_ns = FakeNode(Store()), Mock(side_effect=[10 * 10**9, 15 * 10**9])
+def test_the_member_starts_by_its_own_clock_and_the_leader_by_that_of_the_cluster() -> None:
+    node, wall_ns = FakeNode(Store()), Mock(side_effect=[10 * 10**9, 500 * 10**9])
+    node.now_ns = lambda: 15 * 10**9
     node.leader_changes, node.lead_elected_at = 1, 48.0
     stats = Stats(ClusterService(node, lambda: 1.0), Store(), "name", TransportStats(), lambda: 50.0, wall_ns)
     shown = json.loads(asyncio.run(stats.of_self(Mock())).body)
