@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import socket
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from ipaddress import ip_address
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
@@ -81,13 +81,24 @@ def member_ports(address: str) -> list[Port]:
     return [Port(Address(address, number), purpose, "--address") for number, purpose in purposes.items()]
 
 
-def require_free(port: Port) -> None:
-    """Raises AgentError. A host finds this out before it asks the cluster for anything."""
+def require_free(ports: Sequence[Port]) -> None:
+    """Raises AgentError. A host finds this out before it asks the cluster for anything. It holds all ports at once,
+    because two flags may name the same one."""
+    with ExitStack() as held:
+        for port in ports:
+            _hold(port, held)
+
+
+def _hold(port: Port, held: ExitStack) -> None:
     for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM)[: 1 + port.has_udp]:
         try:
-            with socket.socket(port.address.family, kind) as probe:
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
-                probe.bind(port.address)
+            probe = held.enter_context(socket.socket(port.address.family, kind))
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
+            if port.address.family == socket.AF_INET6:
+                probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, True)  # as the servers do
+            probe.bind(port.address)
+            if kind == socket.SOCK_STREAM:
+                probe.listen()
         except OSError as error:
             cure = _CURES.get(error.errno or 0, "Choose another {}").format(port.flag)
             raise AgentError(f"can't listen on {port.address} for {port.purpose}: {error.strerror}. {cure}") from None

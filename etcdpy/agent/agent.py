@@ -9,6 +9,8 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
+from cryptography import x509
+
 from etcdpy import __version__
 from etcdpy.agent import calls, containers, credentials, starting, wire
 from etcdpy.agent.directory import Directory, Role, State, replace_file
@@ -230,7 +232,7 @@ class Agent:
     async def _renew(self) -> None:
         if self._member:
             self._member.renew()
-        elif credentials.is_due(read_certificate(self._directory.client.certificate)):
+        elif credentials.is_due(present := read_certificate(self._directory.client.certificate)):
             if problem := starting.why_unusable(self._directory):
                 self._renewing.report(f"{problem}. {starting.JOIN_AGAIN}")
                 return
@@ -239,9 +241,20 @@ class Agent:
             except Unreachable as error:
                 self._renewing.report(error)
                 return
-            replace_file(self._directory.client.certificate, renewed.encode())
+            self._accept_renewal(present, x509.load_pem_x509_certificate(renewed.encode()))
+
+    def _accept_renewal(self, present: x509.Certificate, renewed: x509.Certificate) -> None:
+        """If the clocks differ by more than a month, each new certificate is due at once."""
+        if credentials.is_due(renewed):
+            issued = renewed.not_valid_after_utc - credentials.LIFETIME
+            clocks = f"this host's clock says {credentials.now():%F}, and that of a member's host {issued:%F}"
+            self._renewing.report(f"{clocks}. Set the clocks, as with NTP")
+            if renewed.not_valid_after_utc - present.not_valid_after_utc < credentials.RENEW_AFTER:
+                return
+        else:
             self._renewing.clear()
-            log.info("the certificate was renewed")
+        replace_file(self._directory.client.certificate, credentials.text_of(renewed).encode())
+        log.info("the certificate was renewed")
 
     async def _contact(self) -> None:
         """Another agent knows whether this host was removed, and where the members are if all have changed."""
@@ -298,7 +311,6 @@ class Agent:
             )
         if self._member:
             await self._member.stop()
-        starting.mark_container(self._directory)
         self._directory.clear(self._state)
         self._tasks.end()
         log.info("%s", text)

@@ -135,6 +135,9 @@ class AgentPort:
             token, key = await self._validate(request)
             name, address = request["name"], parse_address(request["address"])
             self._roster.record(credentials.host_id(key), name, address)
+            if self._state.is_address_provisional:
+                self._state.is_address_provisional = False
+                self._directory.save(self._state)
             await self.exchange(up)
         log.info("%s at %s has joined, %s a member", name, address, "with" if token.is_for_member else "without")
         common_name = credentials.client_name(name, has_member=token.is_for_member)

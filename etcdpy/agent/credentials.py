@@ -27,7 +27,7 @@ LIFETIME: Final = timedelta(days=365)
 RENEW_AFTER: Final = timedelta(days=30)
 """So a host may be off for eleven months."""
 BACKDATING: Final = timedelta(days=1)
-"""A new certificate also works on a host whose clock has fallen behind."""
+"""A first certificate also works on a host whose clock has fallen behind."""
 AUTHORITY_PERIOD: Final = Period(datetime(2000, 1, 1, tzinfo=UTC), datetime(2200, 1, 1, tzinfo=UTC))
 """A renewal would keep the authority's key, so an expiry would protect nothing, and stop a cluster that nobody
 watches. Fixed dates also survive a wrong clock at `--init`."""
@@ -106,11 +106,14 @@ def certify(
     authority: KeyPair, common_name: str, key: ec.EllipticCurvePublicKey, replaces: x509.Certificate | None = None
 ) -> x509.Certificate:
     serial_number = serial_numbers(host_id(key))[(replaces.serial_number + 1) % SERIALS if replaces else 0]
-    return certificates.certify_client(authority, common_name, key, _period(), serial_number)
+    return certificates.certify_client(authority, common_name, key, _period(replaces), serial_number)
 
 
-def _period() -> Period:
-    return Period(now() - BACKDATING, now() + LIFETIME)
+def _period(replaces: x509.Certificate | None) -> Period:
+    """A renewal never moves the beginning forward. Otherwise, an issuer whose clock is days ahead would replace a
+    working certificate by one that no other host accepts yet."""
+    begin = now() - BACKDATING
+    return Period(min(begin, replaces.not_valid_before_utc) if replaces else begin, now() + LIFETIME)
 
 
 def is_valid(certificate: x509.Certificate) -> bool:
@@ -118,8 +121,8 @@ def is_valid(certificate: x509.Certificate) -> bool:
 
 
 def is_due(certificate: x509.Certificate) -> bool:
-    """Also if it is from the future, because the clock was wrong."""
-    return not is_valid(certificate) or certificate.not_valid_after_utc - now() < LIFETIME - RENEW_AFTER
+    """Also if it is from the future, because a clock was wrong."""
+    return not is_valid(certificate) or abs(now() + LIFETIME - certificate.not_valid_after_utc) > RENEW_AFTER
 
 
 def create_authority(directory: Directory) -> None:
@@ -138,7 +141,8 @@ def renew_own(directory: Directory, state: State, authority: KeyPair) -> bool:
         except PkiError:
             present = None
         if present is None or is_due(present) or describe(present).hosts != (state.address,):
-            write_pair(files, certificates.issue(authority, kind, name, [state.address], _period()), replace=True)
+            renewed = certificates.issue(authority, kind, name, [state.address], _period(present))
+            write_pair(files, renewed, replace=True)
             is_renewed = True
     return is_renewed
 

@@ -52,6 +52,8 @@ class State:
     """The digest of the last token that was used."""
     lost_address: str = ""
     """The host goes back to it if it returns: at boot, another network may only have been faster."""
+    is_address_provisional: bool = False
+    """The first host began without a default route, perhaps at boot, and no other host depends on its address yet."""
 
     @property
     def others(self) -> list[str]:
@@ -65,7 +67,7 @@ class Directory:
         self.state = path / "agent.json"
         self.roster = path / "hosts.json"
         self.control = path / "control.sock"
-        self.left = path / "left"
+        self.starter = path / "started-by"
         self.data = path / "data"
         self.removed_data = path / "data.removed"
         self.pki = path / "pki"
@@ -126,7 +128,7 @@ class Directory:
                 raise AgentError(f"{path} exists, but no {self.state.name}. Choose another --dir, or empty this one")
 
     def save(self, state: State) -> None:
-        if {path.name for path in self.path.iterdir()} <= {"lost+found", self.left.name}:
+        if {path.name for path in self.path.iterdir()} <= {"lost+found", self.starter.name}:
             with suppress(PermissionError):  # a new volume is open to all; a directory with other files is not ours
                 self.path.chmod(DIRECTORY_MODE)
         replace_file(self.state, json.dumps(asdict(state), indent=2).encode() + b"\n")
@@ -150,7 +152,7 @@ class Directory:
         _delete(self.pki)
 
     def clear(self, state: State) -> None:
-        """Deletes all that the agent has written."""
+        """Deletes all that the agent has written, except `starter`."""
         self.save(State(state.name, state.address))
         for path in (self.pki, self.data, self.removed_data, self.roster, self.state):
             _delete(path)

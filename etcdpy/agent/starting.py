@@ -22,12 +22,16 @@ from etcdpy.agent.directory import Directory, Role, State, replace_file
 from etcdpy.agent.errors import AgentError, Removed, Unreachable
 from etcdpy.agent.roster import parse_name
 from etcdpy.agent.tokens import GET_ANOTHER, Token
+from etcdpy.names import aio
+from etcdpy.names.resolver import DnsError
 from etcdpy.pki.certificates import PkiError
 from etcdpy.pki.files import read_certificate, read_pair
 
 log = logging.getLogger(__name__)
 
 JOIN_SECONDS: Final = 60.0
+NAME_SECONDS: Final = 25.0
+"""Enough for a look-up that begins with dead name servers."""
 JOIN_AGAIN: Final = f"{GET_ANOTHER}, and start this one with --join and the new token"
 
 
@@ -43,25 +47,38 @@ class Options(NamedTuple):
 
 async def start(directory: Directory, options: Options, ports_at: Callable[[str], Sequence[Port]]) -> State:
     """`ports_at` gives the ports that the caller needs on a host with this address. Raises AgentError."""
+    state = await _enter(directory, options, ports_at)
+    _note_starter(directory, options)
+    return state
+
+
+async def _enter(directory: Directory, options: Options, ports_at: Callable[[str], Sequence[Port]]) -> State:
     saved = directory.load()
     if saved is None:
         directory.refuse_foreign_files()
-        _refuse_restarted_container(directory)
     state = saved if saved is not None and saved.role is not Role.NEW else None
+    if state is None:
+        _refuse_old_starter(directory, options)
     token = _token_to_use(directory, state, options)
+    if token is not None and options.join is not None:
+        await _await_name(options.join)
     name, address = _name(directory, state, options), await _address(state, options)
     has_member = token.is_for_member if token else state is None or state.role.has_member
-    for port in (*ports_at(address), *(addresses.member_ports(address) if has_member else ())):
-        addresses.require_free(port)
+    addresses.require_free([*(addresses.member_ports(address) if has_member else ()), *ports_at(address)])
     if token is not None:
         return await _join(directory, replace(state or State("", ""), name=name, address=address), options, token)
     if state is None:
-        return _found(directory, State(name, address))
+        is_provisional = not options.address and await addresses.next_address(()) is None
+        if is_provisional:
+            log.warning("this host has no default route. It uses %s, until it gets one before a host joins", address)
+        return _found(directory, State(name, address, is_address_provisional=is_provisional))
     if address != state.address:
         log.warning("this host's address has changed from %s to %s", state.address, address)
         voters = [address if one == state.address and has_member else one for one in state.voters]
-        lost = "" if options.address or address == state.lost_address else state.lost_address or state.address
-        directory.save(state := replace(state, address=address, voters=voters, lost_address=lost))
+        is_final = options.address or state.is_address_provisional or address == state.lost_address
+        lost = "" if is_final else state.lost_address or state.address
+        state = replace(state, address=address, voters=voters, lost_address=lost, is_address_provisional=False)
+        directory.save(state)
     if not has_member:
         directory.drop_member()  # a crash may have interrupted this
     return state
@@ -118,6 +135,14 @@ def _name(directory: Directory, state: State | None, options: Options) -> str:
         raise AgentError(f"the host name {error}. Give another one with --name") from None
 
 
+async def _await_name(host: str) -> None:
+    """Without its address, this host would take that of its default route, which may not lead to the cluster."""
+    try:
+        await aio.resolve(host, NAME_SECONDS)
+    except (DnsError, ValueError) as error:
+        raise AgentError(f"--join {host}: {error}. Check the name, or give the host's IP address") from None
+
+
 async def _address(state: State | None, options: Options) -> str:
     if options.address is not None:
         if not addresses.is_own(options.address):
@@ -133,6 +158,8 @@ async def _address(state: State | None, options: Options) -> str:
 
 async def present_address(state: State) -> str | None:
     """For a host without `--address`. None while it has no network."""
+    if state.is_address_provisional and (routed := await addresses.next_address(())):
+        return routed
     for address in (state.lost_address, state.address):
         if address and addresses.is_own(address):
             return address
@@ -188,20 +215,36 @@ def _accept(directory: Directory, state: State, token: Token, granted: wire.Mess
     role = Role.LEARNER if token.is_for_member else Role.PLAIN
     state = State(state.name, state.address, role, granted["voters"], granted["learners"], token.digest)
     directory.save(state)
-    directory.left.unlink(missing_ok=True)
     return state
 
 
-def mark_container(directory: Directory) -> None:
-    """After `leave`, Docker's restart policy starts the same container again, whose command line would join again."""
-    if container := _container():
-        replace_file(directory.left, container)
-
-
-def _refuse_restarted_container(directory: Directory) -> None:
+def _refuse_old_starter(directory: Directory, options: Options) -> None:
+    """After `leave`, Docker's restart policy or the next boot runs the old command line again. It would join again, or
+    begin a second cluster. A person who types it means that."""
     with suppress(FileNotFoundError):
-        if directory.left.read_bytes() == _container():
-            raise AgentError("this host has left its cluster. Remove this container; a new one can join again")
+        if directory.starter.read_bytes() == _starter(options):
+            cure = (
+                "Remove this container; a new one can join again"
+                if _container()
+                else f"Disable its unit. To begin anew, give it a new token, or delete {directory.starter}"
+            )
+            raise AgentError(f"this host has left its cluster. {cure}")
+
+
+def _note_starter(directory: Directory, options: Options) -> None:
+    starter = _starter(options)
+    with suppress(OSError):  # the agent also starts on a full disk
+        if not starter:
+            directory.starter.unlink()
+        elif not directory.starter.exists() or directory.starter.read_bytes() != starter:
+            replace_file(directory.starter, starter)
+
+
+def _starter(options: Options) -> bytes:
+    """Stands for the container, or for the settings of systemd's unit. Empty if neither has started this process."""
+    if os.environ.get("SYSTEMD_EXEC_PID") == str(os.getpid()):
+        return f"systemd {options.token.digest if options.token else 'init' if options.init else ''}\n".encode()
+    return _container()
 
 
 def _container() -> bytes:

@@ -24,6 +24,8 @@ PREFIX: Final = "etcdpy1-"
 GET_ANOTHER: Final = "Run `etcdpyctl agent token` on a host with a member"
 
 _FORM: Final = re.compile(rf"{PREFIX}(plain|member)-([0-9a-f]{{64}})-([1-9][0-9]{{0,10}})-([0-9a-f]{{32}})")
+_PASTED: Final = re.compile(r"""[\s"'`]""")
+"""A terminal breaks the long line, and Docker's `--env-file` keeps quotes."""
 
 
 @dataclass(frozen=True)
@@ -37,7 +39,7 @@ class Token:
     @classmethod
     def parse(cls, text: str) -> Self:
         """Raises AgentError, without the text: a damaged token still has most of its secret."""
-        found = _FORM.fullmatch(text.strip())
+        found = _FORM.fullmatch(_PASTED.sub("", text))
         if found is None:
             raise AgentError(f"the token is damaged or incomplete. {GET_ANOTHER}, and copy the whole line")
         return cls(found[1] == "member", found[2], int(found[3]), found[4])

@@ -2,8 +2,10 @@
 
 import asyncio
 import itertools
+import os
 import socket
 import stat
+import threading
 from dataclasses import replace
 from unittest.mock import patch
 
@@ -12,9 +14,11 @@ import pytest
 from etcdpy.agent import addresses, credentials, directory, starting
 from etcdpy.agent.agent_port import AgentPort
 from etcdpy.agent.directory import Role
+from etcdpy.agent.errors import AgentError
 from etcdpy.agent.roster import read_hosts
 from etcdpy.pki.files import read_pair
-from tests.support.agents import new_address, refusal
+from etcdpy.registry.dns.address import Address
+from tests.support.agents import SECONDS, new_address, refusal
 
 
 def test_a_mistake_gets_one_line_with_the_cure_and_changes_nothing(hosts, caplog):
@@ -135,14 +139,82 @@ def test_a_start_that_is_killed_at_any_write_goes_on(hosts, kind):
     hosts.run(scenario())
 
 
-def test_the_container_that_has_left_does_not_join_again(hosts):
+@pytest.mark.parametrize("starter", ["Docker", "systemd"])
+def test_a_host_that_has_left_is_not_brought_back_by_a_restart_policy_or_a_boot(hosts, monkeypatch, starter):
     async def scenario():
         host = hosts.new("a")
-        host.directory.path.mkdir()
-        with patch.object(starting, "_container", lambda: b"1"):
-            starting.mark_container(host.directory)
-            assert "Remove this container" in await refusal(host, init=True)
-        with patch.object(starting, "_container", lambda: b"2"):
-            assert (await host.prepare()).role is Role.FOUNDER
+        with monkeypatch.context() as started:
+            if starter == "Docker":
+                started.setattr(starting, "_container", lambda: b"1")
+            else:
+                started.setenv("SYSTEMD_EXEC_PID", str(os.getpid()))
+            host.directory.clear(await host.prepare(init=True))
+            assert "has left its cluster" in await refusal(host)
+            assert host.state is None
+            if starter == "Docker":
+                started.setattr(starting, "_container", lambda: b"2")
+                host.directory.clear(await host.prepare())
+            else:
+                token = starting.Token(False, "0" * 64, 1, "0" * 32)
+                assert "no agent responds" in await refusal(host, init=False, join=new_address(), token=token)
+        monkeypatch.setenv("SYSTEMD_EXEC_PID", str(os.getppid()))  # a shell inherits it
+        for _ in range(2):
+            host.directory.clear(await host.prepare(init=True, join=None, token=None))
 
     hosts.run(scenario())
+
+
+def test_the_address_is_the_one_that_leads_to_a_name_also_if_dns_is_slow(hosts, monkeypatch):
+    async def scenario():
+        first, host, answers, look_up = await hosts.first(), hosts.new("a"), threading.Event(), socket.getaddrinfo
+
+        def slowly(name, *rest, **options):
+            if name == "slow.test":
+                answers.wait(SECONDS)
+                name = first.address
+            return look_up(name, *rest, **options)
+
+        async def first_address(_):
+            return host.address if answers.is_set() else new_address()  # that of the default route
+
+        token = await first.token()
+        monkeypatch.setattr(socket, "getaddrinfo", slowly)
+        monkeypatch.setattr(addresses, "first_address", first_address)
+        asyncio.get_running_loop().call_later(0.2, answers.set)
+        assert (await host.prepare(join="slow.test", token=token, address=None)).address == host.address
+
+    hosts.run(scenario())
+
+
+def test_a_first_host_that_began_without_a_network_moves_to_it_unless_another_has_joined(hosts, monkeypatch):
+    async def scenario():
+        route = None
+
+        async def next_address(_):
+            return route
+
+        async def first_address(_):
+            return new_address()  # such as that of Docker's bridge
+
+        monkeypatch.setattr(addresses, "next_address", next_address)
+        monkeypatch.setattr(addresses, "first_address", first_address)
+        alone, joined = hosts.new("alone"), await hosts.new("joined").start(init=True, address=None)
+        joined.address = joined.state.address
+        await hosts.new("plain").prepare(join=joined.address, token=await joined.token())
+        await alone.start(init=True, address=None)
+        route = alone.address
+        assert await starting.present_address(joined.state) == joined.address
+        await alone.until(lambda: alone.state.voters == [alone.address])
+        assert await hosts.new("later").prepare(join=alone.address, token=await alone.token())
+        route = new_address()
+        assert await starting.present_address(alone.state) == alone.address
+
+    hosts.run(scenario())
+
+
+def test_a_port_that_is_given_twice_is_refused_before_the_first_write(hosts):
+    host = hosts.new("a")
+    port = addresses.Port(Address(host.address, addresses.AGENT_PORT), "the catalog", "--catalog-listen")
+    with pytest.raises(AgentError, match="choose another --catalog-listen"), host.directory.locked():
+        asyncio.run(starting.start(host.directory, host.options._replace(init=True), lambda _: [port]))
+    assert not host.directory.path.exists()

@@ -2,17 +2,20 @@
 
 import asyncio
 import socket
+from datetime import timedelta
 from unittest.mock import patch
 
 import pytest
 from cryptography import x509
 
 from etcdpy.agent import addresses, credentials
+from etcdpy.agent.agent_port import AgentPort
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.store import REPORTS
 from etcdpy.client import KeyNotFound
 from etcdpy.client.tls import make_context
 from etcdpy.monitoring import health_socket
+from etcdpy.pki.files import read_certificate
 from tests.support.agents import new_address, soon
 from tests.support.fake_docker import FakeDocker
 
@@ -88,7 +91,7 @@ def test_all_certificates_are_renewed_without_a_restart(hosts):
         plain, server = await hosts.join("plain", first), first.server
         ports = (addresses.CLIENT_PORT, addresses.PEER_PORT, addresses.AGENT_PORT)
         before = [await shown_at(first, port, first.directory.peer) for port in ports]
-        for host, days in ((first, 31), (plain, 31), (first, -10)):
+        for host, days in ((first, 31), (plain, 31), (first, -40)):
             host.age_certificates(days, first)
             await host.until(lambda host=host: not credentials.is_due(host.certificate))
         after = [await shown_at(first, port, first.directory.peer) for port in ports]
@@ -96,6 +99,40 @@ def test_all_certificates_are_renewed_without_a_restart(hosts):
         assert not set(before) & set(after)
         assert first.server is server
         assert list(await plain.members()) == ["first"]
+
+    hosts.run(scenario())
+
+
+def test_a_certificate_that_was_renewed_by_a_fast_clock_works_at_once(hosts):
+    async def scenario():
+        host = hosts.new("a")
+        await host.prepare(init=True)
+        for days in (-3, -40):
+            host.age_certificates(days, host)
+            for files in (host.directory.client, host.directory.server, host.directory.peer):
+                assert credentials.is_valid(read_certificate(files.certificate))
+
+    hosts.run(scenario())
+
+
+def test_a_plain_host_with_a_fast_clock_says_so_and_renews_only_once(hosts, caplog, monkeypatch):
+    async def scenario():
+        first, respond, renewals = await hosts.first(), AgentPort.respond, []
+
+        async def forty_days_behind(port, request, caller):
+            if request["call"] != "renew":
+                return await respond(port, request, caller)
+            renewals.append(caller)
+            with patch.object(credentials, "now", lambda then=credentials.now() - timedelta(days=40): then):
+                return await respond(port, request, caller)
+
+        await first.stop()
+        monkeypatch.setattr(AgentPort, "respond", forty_days_behind)
+        plain = await hosts.join("plain", await first.start())
+        plain.age_certificates(80, first)
+        await plain.until(lambda: len(renewals) >= 3)
+        assert renewals[0] != renewals[1] == renewals[2]
+        assert caplog.text.count("Set the clocks") == 1
 
     hosts.run(scenario())
 

@@ -51,3 +51,9 @@ def test_any_damage_is_refused_without_the_text(place, letters):
         with pytest.raises(AgentError) as refusal:
             verify_token(Token.parse(text), AUTHORITY, 7, 0)
         assert text[-20:] not in str(refusal.value)
+
+
+@pytest.mark.parametrize("pasted", ["{}{}\r\n", '"{}{}"', " '{}{}' ", "{}\n  {}", "`{}{}`"])
+def test_a_token_survives_quotes_and_the_line_break_of_a_terminal(pasted):
+    token = Token(False, "0" * 64, 1, "f" * 32)
+    assert Token.parse(pasted.format(token.text[:80], token.text[80:])) == token
