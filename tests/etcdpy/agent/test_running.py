@@ -3,7 +3,7 @@
 import asyncio
 import socket
 from datetime import timedelta
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 from cryptography import x509
@@ -123,7 +123,7 @@ def test_a_plain_host_with_a_fast_clock_says_so_and_renews_only_once(hosts, capl
             if request["call"] != "renew":
                 return await respond(port, request, caller)
             renewals.append(caller)
-            with patch.object(credentials, "now", lambda then=credentials.now() - timedelta(days=40): then):
+            with patch.object(credentials, "now", Mock(return_value=credentials.now() - timedelta(days=40))):
                 return await respond(port, request, caller)
 
         await first.stop()
