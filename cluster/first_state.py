@@ -71,6 +71,7 @@ class FirstState:
         return [self.step, bytes(self._received), self.deferred] if self.is_open else []
 
     def restore(self, snapshot_index: int, packed: list[Any]) -> None:
+        """Without `load`, the rest of the header is not ours: the server's archive keeps its own fields there."""
         self.is_open = self._load is not None and (snapshot_index <= 1 or bool(packed))
-        self.step, received, deferred = packed or (0, b"", ())
+        self.step, received, deferred = packed if self.is_open and packed else (0, b"", ())
         self._received, self.deferred = bytearray(received), list(deferred)
