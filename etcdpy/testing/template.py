@@ -104,6 +104,7 @@ def run(descriptors: Sequence[int]) -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     *streams, channel = descriptors
+    os.set_blocking(channel, True)  # under gevent, the test's sockets only pretend to block
     with open(channel, "rb") as request:
         words, environment, directory = marshal.loads(request.read())
     _use_streams(streams)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -155,3 +157,21 @@ def test_a_killed_test_run_leaves_neither_template_nor_forks(tmp_path):
         tests.kill()
     assert len(descendants) == 2
     eventually(lambda: all(is_gone(one.pid) for one in descendants), "end of the processes")
+
+
+def test_it_waits_for_its_command_under_gevent(start, monkeypatch):
+    """The descriptors of gevent's sockets never block, whatever `setblocking` says."""
+
+    def send_as_gevent(sock, buffers, descriptors, send=socket.send_fds):
+        os.set_blocking(descriptors[-1], False)
+        return send(sock, buffers, descriptors)
+
+    def let_the_fork_read_first(self, channel, receive=Template._receive_pid):
+        pid = receive(self, channel)
+        with contextlib.suppress(psutil.NoSuchProcess):
+            eventually(lambda: psutil.Process(pid).status() == psutil.STATUS_SLEEPING, "waiting fork")
+        return pid
+
+    monkeypatch.setattr(socket, "send_fds", send_as_gevent)
+    monkeypatch.setattr(Template, "_receive_pid", let_the_fork_read_first)
+    assert start("pass").wait(50) == 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib.util
 import os
 import subprocess
 import sys
@@ -66,6 +67,21 @@ def test_the_other_fixtures_have_other_members(etcd_cluster, etcd_v3):
     assert etcd_v3.count("") == 0
 """
 
+WITH_FAKE_FILES = """
+import os, sys
+
+def test_before(fs, etcd_v3):
+    assert etcd_v3.put("/a", "1") == 2
+    assert not os.path.exists(sys.executable)
+
+def test_after(etcd_v3, fs):
+    assert etcd_v3.put("/a", "1") == 2
+
+def test_for_the_session(fs_session, etcd_cluster):
+    assert etcd_cluster.leader.is_running
+    assert not os.path.exists(sys.executable)
+"""
+
 ON_WINDOWS = """
 import os, signal, socket, sys
 
@@ -125,3 +141,11 @@ def test_on_windows_other_tests_run_and_the_fixtures_say_what_they_need(tmp_path
     report = run_pytest(tmp_path)
     assert "1 passed, 3 errors" in report, report
     assert report.count("_\netcdpy's fixtures and test clusters need Linux, macOS or WSL\n") == 3, report
+
+
+def test_the_members_have_real_files_under_pyfakefs(tmp_path):
+    if importlib.util.find_spec("pyfakefs") is None:
+        pytest.skip("needs pyfakefs")
+    (tmp_path / "test_mine.py").write_text(WITH_FAKE_FILES)
+    report = run_pytest(tmp_path)
+    assert "3 passed in" in report, report
