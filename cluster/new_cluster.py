@@ -20,9 +20,12 @@ from raft.messages import ConfChange, ConfChangeType, ConfState, Entry, EntryTyp
 log = get_logger(__name__)
 
 
-async def force_new_cluster(files: OpenedStorage, state_machine: StateMachine, version: ClusterVersion) -> None:
-    """Rewrites the files of a stopped member, and closes them. Changes nothing if it is already the only member, or
-    has never had data. `state_machine` can't be used afterwards. Raises the storage's errors and ProgramTooOld."""
+async def force_new_cluster(
+    files: OpenedStorage, state_machine: StateMachine, version: ClusterVersion, peer_urls: tuple[str, ...] = ()
+) -> None:
+    """Rewrites the files of a stopped member, and closes them. `peer_urls` replace its own. Changes nothing if it is
+    already the only member with these, or has never had data. `state_machine` can't be used afterwards. Raises the
+    storage's errors and ProgramTooOld."""
     storage, own_id = files.storage, files.metadata.member_id
     if has_no_data(files):
         log.warning("--force-new-cluster is ignored, because this member has no data")
@@ -31,8 +34,11 @@ async def force_new_cluster(files: OpenedStorage, state_machine: StateMachine, v
     entries = entries_after(files.snapshot, storage, storage.last_index)
     kept = (entry for entry in entries if not _removes(own_id, entry))
     applier, membership = replay(files.snapshot, kept, state_machine, version)
-    if [member.id for member in membership.members] != [own_id]:
-        _remove_others(membership, own_id)
+    before = list(membership.members)
+    _remove_others(membership, own_id)
+    if peer_urls and membership.get(own_id) is not None:
+        membership.apply(ConfChange(ConfChangeType.UPDATE, own_id), Member(own_id, "", peer_urls))
+    if list(membership.members) != before:
         applier.stamp_ns += 1  # the old cluster may have reached the same index and term (`committed_log`)
         term = storage.initial_state()[0].term + 1
         snapshot = Snapshot(storage.last_index + 1, term, ConfState((own_id,)))

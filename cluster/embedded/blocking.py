@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import os
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -35,6 +36,7 @@ class BlockingMember(Generic[State]):
         self._running = running
         self._timeout_seconds = timeout_seconds
         self._loop = asyncio.get_running_loop()
+        self._pid = os.getpid()
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def propose(self, command: Any) -> Any:
@@ -52,6 +54,8 @@ class BlockingMember(Generic[State]):
         return function(await self._member.read())
 
     def _call(self, request: Callable[[], Awaitable[Result]]) -> Result:
+        if os.getpid() != self._pid:  # the thread of its event loop was not copied, so nobody would respond
+            raise RuntimeError(f"the member runs in process {self._pid}, and this is a fork: open it after the fork")
         if _running_loop() is self._loop:
             raise RuntimeError("member.blocking would block the member's own event loop: await the member's method")
         result: concurrent.futures.Future[Result] = concurrent.futures.Future()

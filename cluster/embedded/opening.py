@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager, closing
+from contextlib import ExitStack, asynccontextmanager, closing
 
 from cluster.assembly import Assembly
 from cluster.bootstrap import CannotJoin, InitialCluster
 from cluster.embedded.advice import advise_program
+from cluster.embedded.forks import withheld_from_forks
 from cluster.embedded.machine import CheckedMachine
 from cluster.embedded.member import LocalMember, Machine
 from cluster.embedded.peer_port import PeerPort, checked_urls, valid_urls
@@ -56,7 +57,8 @@ async def open_member(
     listened = urls if listen is None else checked_urls("listen", listen, has_tls=tls is not None)
     # Only published client URLs prove that a member has run, and so must not vote with an empty directory.
     config = config._replace(name=name, client_urls=config.client_urls or urls)
-    with closing(DataDir.open(os.fspath(data_dir))) as directory:
+    with closing(DataDir.open(os.fspath(data_dir))) as directory, ExitStack() as withheld:
+        withheld.enter_context(withheld_from_forks(directory.descriptors))
         assembly = Assembly(directory, initial, urls, Dialler(contexts), config, StorageConfig())
         try:
             await assembly.ensure_files(machine.dump, joins=join)
@@ -67,6 +69,7 @@ async def open_member(
             advise_program(failure)
             raise
         port = PeerPort(transport, replica.membership, contexts)
+        withheld.enter_context(withheld_from_forks(port.descriptors))
         try:
             own = replica.membership.get(replica.id)
             if own is not None and (own.name != name or await _differ(own.peer_urls, urls)):

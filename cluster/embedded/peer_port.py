@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
+from cluster.logs import get_logger
 from cluster.members.json_form import for_peers
 from cluster.members.membership import Membership
 from cluster.tls.contexts import HANDSHAKE_SECONDS, Tls
@@ -19,6 +20,8 @@ from etcdpy.names.aio import patiently
 from etcdpy.names.spelling import host_of
 from etcdpy.names.urls import known_addresses
 
+log = get_logger(__name__)
+
 CLOSE_SECONDS: Final = 1.0
 
 
@@ -26,7 +29,11 @@ def valid_urls(name: str, urls: str | Sequence[str], *, has_tls: bool) -> tuple[
     """A member's peer URLs. Raises ValueError."""
     if not (isinstance(name, str) and name):
         raise ValueError(f"a member's name is {name!r}: expected a non-empty string")
-    return checked_urls(f"the URL of {name!r}", urls, has_tls=has_tls)
+    checked = checked_urls(f"the URL of {name!r}", urls, has_tls=has_tls)
+    for url in checked:
+        if urlsplit(url).hostname in ("0.0.0.0", "::"):  # no error, because it works while all share one host
+            log.warning("other hosts cannot reach %r at %s: give it its own address, and set listen=%s", name, url, url)
+    return checked
 
 
 def checked_urls(field: str, urls: str | Sequence[str], *, has_tls: bool) -> tuple[str, ...]:
@@ -71,6 +78,13 @@ class PeerPort:
             start_serving=False,
         )
         self._listeners.append(listener)
+
+    def descriptors(self) -> list[int]:
+        """Those of the listening sockets, and of the accepted connections."""
+        transports = [connection.transport for connection in self._http.connections]
+        sockets = [one.get_extra_info("socket") for one in transports if one is not None and not one.is_closing()]
+        sockets += [listening for listener in self._listeners for listening in listener.sockets]
+        return [one.fileno() for one in sockets if one is not None and one.fileno() >= 0]
 
     async def listen(self) -> None:
         for listener in self._listeners:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from contextlib import closing
 
 from cluster import new_cluster
 from cluster.embedded.machine import CheckedMachine, Replicable
+from cluster.embedded.peer_port import checked_urls
 from cluster.members.cluster_version import ClusterVersion
 from cluster.replica import ReplicaConfig
 from cluster.storage.data_dir import DataDir
@@ -19,14 +21,17 @@ async def force_new_cluster(
     state_machine: Replicable,
     *,
     data_dir: str | os.PathLike[str],
+    url: str | Sequence[str] | None = None,
     config: ReplicaConfig = ReplicaConfig(),  # noqa: B008 - immutable
 ) -> None:
-    """Makes the stopped member in `data_dir` the only one of its cluster. Afterwards, open it as usual.
+    """Makes the stopped member in `data_dir` the only one of its cluster. Afterwards, open it as usual. `url`
+    replaces its URL, for data that has moved to another host.
 
     Commands that never reached this member are lost. The other members must never run again with their data. It is no
     argument of `open_member`, because a forgotten one would remove the new members at each restart.
     """
     machine, path = CheckedMachine(state_machine), os.fspath(data_dir)
+    urls = () if url is None else checked_urls("url", url, has_tls="https://" in str(url))
     no_data = ValueError(f"data_dir {path} has no data: expected the directory of a member that has run")
     if not RealDisk().exists(path):
         raise no_data
@@ -37,7 +42,7 @@ async def force_new_cluster(
         try:
             if new_cluster.has_no_data(files):
                 raise no_data
-            await new_cluster.force_new_cluster(files, machine, ClusterVersion(config.version, config.since))
+            await new_cluster.force_new_cluster(files, machine, ClusterVersion(config.version, config.since), urls)
         except BaseException:
             files.storage.close()
             raise

@@ -79,6 +79,10 @@ class DataDir:
             _make_private(directory)
         return places
 
+    def descriptors(self) -> list[int]:
+        """Those that hold the lock. A fork's copies of them hold it, too."""
+        return list(self._locks)
+
     def close(self) -> None:
         _unlock(self._locks)
         self._locks = []

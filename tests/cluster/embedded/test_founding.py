@@ -147,6 +147,38 @@ def test_one_member_goes_on_after_the_quorum_is_lost(tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.parametrize("names", ["a", "ab"])
+def test_the_survivor_can_have_a_new_url(tmp_path, names):
+    async def scenario():
+        async with Members(tmp_path, names) as members:
+            a, *_ = await members.open_all()
+            await a.ready()
+            await a.propose(5)
+        members.peers = {name: members.url() for name in "ab"}
+        with pytest.raises(ValueError, match="url is 'a:1'"):
+            await cluster.force_new_cluster(Counter(), data_dir=tmp_path / "a", url="a:1")
+        await cluster.force_new_cluster(Counter(), data_dir=tmp_path / "a", url=members.peers["a"])
+        async with members:
+            a = await members.open("a")
+            await a.add_member("b", members.peers["b"])
+            b = await members.open("b", data_dir=tmp_path / "new", join=True)
+            await b.ready()
+            assert (await b.propose(1), b.peers["a"]) == (6, (members.peers["a"],))
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize(("host", "warns"), [("0.0.0.0", True), ("[::]", True), ("127.0.0.1", False)])
+def test_a_wildcard_address_as_a_members_url_gets_a_warning(tmp_path, caplog, host, warns):
+    async def scenario():
+        async with Members(tmp_path, "") as members:
+            port = free_port()
+            await members.open("a", peers={"a": f"http://{host}:{port}"}, listen=f"http://127.0.0.1:{port}")
+
+    asyncio.run(scenario())
+    assert ("other hosts cannot reach" in caplog.text) == warns
+
+
 def test_no_new_cluster_is_forced_without_data(tmp_path):
     async def scenario():
         async with Members(tmp_path, "ab") as members:
