@@ -27,6 +27,7 @@ from etcdpy.monitoring.health_socket import serve_health
 from etcdpy.pki.certificates import PkiError
 from etcdpy.pki.files import read_certificate
 from etcdpy.process.systemd import notify
+from etcdpy.registry.monitoring import Metric, Monitor
 
 log = logging.getLogger(__name__)
 
@@ -48,14 +49,17 @@ class Restart(Exception):
     """The host has changed so much that the agent must begin anew, with the same command line."""
 
 
-async def run_agent(directory: Directory, state: State, options: Options, services: Sequence[Service]) -> None:
+async def run_agent(
+    directory: Directory, state: State, options: Options, services: Sequence[Service], monitor: Monitor
+) -> None:
     """Returns when the host has left its cluster. Raises Restart and AgentError."""
     if state.role.has_member:
         renew_at_start(directory, state)
     async with Store(directory, state.voters) as store:
         agent = Agent(directory, state, options, store)
         try:
-            await agent.run(services)
+            async with monitor(agent.metrics, agent.why_not_ready):
+                await agent.run(services)
         except Removed:
             state.role = Role.REMOVED
             directory.save(state)
@@ -128,6 +132,23 @@ class Agent:
                     break
                 await asyncio.sleep(JOINING_SECONDS)
             return await self._leave(force=force)
+
+    def why_not_ready(self) -> str | None:
+        """The registrar doesn't count, because a host needs no Docker."""
+        if self._is_lost:
+            return "the cluster doesn't respond"
+        return None if self._is_ready else "it is starting, or its member doesn't vote yet"
+
+    def metrics(self) -> list[Metric]:
+        expiry = 0.0
+        with suppress(PkiError):
+            expiry = read_certificate(self._directory.client.certificate).not_valid_after_utc.timestamp()
+        return [
+            Metric("etcdpy_agent_ready", "1 while the cluster responds to a host in it.", self.why_not_ready() is None),
+            Metric("etcdpy_agent_voters", "Voting members, as last seen.", self._voters),
+            Metric("etcdpy_agent_certificate_expiry_timestamp_seconds", "0 if it can't be read.", expiry),
+            *self._registrar.metrics(),
+        ]
 
     def _start_member(self) -> None:
         if self._state.role.has_member:

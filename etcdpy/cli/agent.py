@@ -13,6 +13,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -33,7 +34,7 @@ from etcdpy.agent.tokens import PREFIX, Token, make_token
 from etcdpy.cli.catalog import serve_catalog
 from etcdpy.cli.dns import Settings, serve_dns
 from etcdpy.cli.service.flags import read_address
-from etcdpy.cli.serving import until_stopped
+from etcdpy.cli.serving import monitored, until_stopped
 from etcdpy.client import AsyncClient, EtcdError
 from etcdpy.golang.duration import parse_duration
 from etcdpy.pki.certificates import PkiError
@@ -42,7 +43,7 @@ from etcdpy.process import descriptors
 from etcdpy.registry.dns.address import PORT, Address
 from etcdpy.registry.dns.upstreams import RESOLV_CONF
 from etcdpy.registry.formats import DOMAIN, SERVICES, skydns_directory
-from etcdpy.registry.monitoring import Listen
+from etcdpy.registry.monitoring import Listen, Monitor, Parts
 
 CATALOG_PORT: Final = 8500
 DNS_TTL: Final = 5
@@ -107,24 +108,28 @@ def _failures() -> Iterator[None]:
 
 
 class Servers(NamedTuple):
-    """The DNS server and the catalog, with the places that the user has chosen."""
+    """The DNS server, the catalog and the metrics, with the places that the user has chosen."""
 
     dns: Address | None
     catalog: Address | None
+    metrics: Address | None = None
 
-    def ports_at(self, address: str) -> tuple[Port, Port]:
+    def ports_at(self, address: str) -> list[Port]:
         """The catalog has no users, so other hosts and containers can't reach it by default."""
         catalog = self.catalog or Address(address if ip_address(address).is_loopback else "127.0.0.1", CATALOG_PORT)
         dns = self.dns or Address(address, PORT)
-        return Port(dns, "DNS", "--dns-listen", has_udp=True), Port(catalog, "the catalog", "--catalog-listen")
+        ports = [Port(dns, "DNS", "--dns-listen", has_udp=True), Port(catalog, "the catalog", "--catalog-listen")]
+        return [*ports, Port(self.metrics, "the metrics", "--metrics-listen")] if self.metrics else ports
 
-    async def serve_dns(self, etcd: AsyncClient, address: str) -> None:
+    async def serve_dns(self, monitor: Monitor, etcd: AsyncClient, address: str) -> None:
         listen = self.ports_at(address)[0].address
         click.echo(_advice_for_docker(Address(address, listen.port) if listen.is_any else listen))
-        await serve_dns(etcd, Settings([listen], DOMAIN, [RESOLV_CONF], SERVICES, DNS_TTL, client_limit=0, all=False))
+        settings = Settings([listen], DOMAIN, [RESOLV_CONF], SERVICES, DNS_TTL, client_limit=0, all=False)
+        await serve_dns(etcd, settings, monitor)
 
-    async def serve_catalog(self, etcd: AsyncClient, address: str) -> None:
-        await serve_catalog(etcd, [Listen(*self.ports_at(address)[1].address)], (SERVICES, skydns_directory(DOMAIN)))
+    async def serve_catalog(self, monitor: Monitor, etcd: AsyncClient, address: str) -> None:
+        listen = Listen(*self.ports_at(address)[1].address)
+        await serve_catalog(etcd, [listen], (SERVICES, skydns_directory(DOMAIN)), monitor)
 
 
 def _advice_for_docker(dns: Address) -> str:
@@ -137,7 +142,7 @@ def _advice_for_docker(dns: Address) -> str:
     return "\n".join(lines)
 
 
-def _catalog_address(text: str) -> Address:
+def _http_address(text: str) -> Address:
     host, port = Listen.parse(text)
     return Address(Address.parse({"": "0.0.0.0", "localhost": "127.0.0.1"}.get(host, host)).host, port)
 
@@ -165,11 +170,19 @@ def _catalog_address(text: str) -> Address:
 @click.option(
     "--catalog-listen",
     metavar="IP:PORT",
-    callback=_parsed(_catalog_address),
+    callback=_parsed(_http_address),
     help=f"Serve Consul's catalog here.  [default: 127.0.0.1:{CATALOG_PORT}]",
 )
+@click.option(
+    "--metrics-listen", metavar="IP:PORT", callback=_parsed(_http_address), help="Serve /metrics and /readyz here."
+)
 def run(
-    directory: Directory, token: str | None, dns_listen: Address | None, catalog_listen: Address | None, **flags: Any
+    directory: Directory,
+    token: str | None,
+    dns_listen: Address | None,
+    catalog_listen: Address | None,
+    metrics_listen: Address | None,
+    **flags: Any,
 ) -> None:
     """Run this host's part of a cluster, until Ctrl-C or SIGTERM.
 
@@ -189,7 +202,7 @@ def run(
     try:
         with _failures():
             options = Options(token=Token.parse(token) if token else None, **flags)
-            asyncio.run(until_stopped(_run(directory, options, Servers(dns_listen, catalog_listen))))
+            asyncio.run(until_stopped(_run(directory, options, Servers(dns_listen, catalog_listen, metrics_listen))))
     except Restart:
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
 
@@ -200,7 +213,10 @@ async def _run(directory: Directory, options: Options, servers: Servers) -> None
         raise AgentError(extras.advice("a host with a member", "server", ModuleNotFoundError(name=missing[0])))
     with directory.locked():
         state = await start(directory, options, servers.ports_at)
-        await run_agent(directory, state, options, (servers.serve_dns, servers.serve_catalog))
+        parts = Parts()
+        services = (partial(servers.serve_dns, parts.add), partial(servers.serve_catalog, parts.add))
+        async with monitored(Listen(*servers.metrics) if servers.metrics else None, parts.metrics, parts.why_not_ready):
+            await run_agent(directory, state, options, services, parts.add)
 
 
 @agent.command()

@@ -21,7 +21,7 @@ from etcdpy.registry.consul.hosts import claims_directories
 from etcdpy.registry.consul.state import State
 from etcdpy.registry.formats import skydns_directory
 from etcdpy.registry.loading import Loader
-from etcdpy.registry.monitoring import Listen, Metric, copy_metrics
+from etcdpy.registry.monitoring import Listen, Metric, Monitor, copy_metrics
 
 
 @click.command()
@@ -51,12 +51,10 @@ def catalog(target: Target, listen: Sequence[Listen], prefix: str, domain: str, 
 
 async def _run(target: Target, listen: Sequence[Listen], prefixes: Sequence[str], monitor: Listen | None) -> None:
     async with async_client_of(target) as etcd:
-        await serve_catalog(etcd, listen, prefixes, monitor)
+        await serve_catalog(etcd, listen, prefixes, partial(monitored, monitor))
 
 
-async def serve_catalog(
-    etcd: AsyncClient, listen: Sequence[Listen], prefixes: Sequence[str], monitor: Listen | None = None
-) -> None:
+async def serve_catalog(etcd: AsyncClient, listen: Sequence[Listen], prefixes: Sequence[str], monitor: Monitor) -> None:
     """Never ends. The agent runs it, too."""
     state = State()
     loader = Loader(
@@ -72,6 +70,6 @@ async def serve_catalog(
             *copy_metrics("etcdpy_catalog", loader),
         ]
 
-    async with listening(api.application(), listen), monitored(monitor, metrics, loader.why_not_ready):
+    async with listening(api.application(), listen), monitor(metrics, loader.why_not_ready):
         click.echo(f"etcdpyctl: serving the catalog at {', '.join(map(str, listen))}", err=True)
         await asyncio.gather(collect_garbage(loader), loader.follow(etcd))

@@ -32,7 +32,7 @@ from etcdpy.registry.dns.wire import LONGEST_TTL, encode_name
 from etcdpy.registry.dns.zone import Zone
 from etcdpy.registry.formats import DOMAIN, SERVICES, skydns_directory
 from etcdpy.registry.loading import Loader
-from etcdpy.registry.monitoring import Listen, Metric, copy_metrics
+from etcdpy.registry.monitoring import Listen, Metric, Monitor, copy_metrics
 
 
 class _AddressType(click.ParamType[Address]):
@@ -136,10 +136,10 @@ def dns(target: Target, **options: Any) -> None:
 
 async def _run(target: Target, settings: Settings) -> None:
     async with async_client_of(target) as etcd:
-        await serve_dns(etcd, settings)
+        await serve_dns(etcd, settings, partial(monitored, settings.metrics_listen))
 
 
-async def serve_dns(etcd: AsyncClient, settings: Settings) -> None:
+async def serve_dns(etcd: AsyncClient, settings: Settings, monitor: Monitor) -> None:
     """Never ends. The agent runs it, too."""
     domain, ttl = settings.domain, settings.ttl
 
@@ -178,6 +178,6 @@ async def serve_dns(etcd: AsyncClient, settings: Settings) -> None:
             *copy_metrics("etcdpy_dns", loader),
         ]
 
-    async with monitored(settings.metrics_listen, metrics, loader.why_not_ready):
+    async with monitor(metrics, loader.why_not_ready):
         click.echo(f"etcdpyctl: answering queries for {domain} at {', '.join(map(str, settings.listen))}", err=True)
         await asyncio.gather(collect_garbage(loader), loader.follow(etcd), correct_own_address())

@@ -1,4 +1,4 @@
-"""`/metrics` and `/readyz` of the registrar, the DNS server and the catalog."""
+"""`/metrics` and `/readyz` of the registrar, the DNS server, the catalog and the agent."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import socket
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from typing import Final, NamedTuple, Self
+from typing import Final, NamedTuple, Self, TypeAlias
 
 from aiohttp import web
 from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, CollectorRegistry, ProcessCollector, generate_latest
@@ -52,6 +52,35 @@ class Metric(NamedTuple):
     name: str
     help: str
     value: float
+
+
+Monitor: TypeAlias = Callable[
+    [Callable[[], Iterable[Metric]], Callable[[], str | None]], contextlib.AbstractAsyncContextManager[None]
+]
+"""Shows a server's metrics, and why it isn't ready, inside a block."""
+
+
+class Parts:
+    """The servers of one process, which share its `/metrics` and `/readyz`. `add` is their `Monitor`."""
+
+    def __init__(self) -> None:
+        self._parts: dict[Callable[[], Iterable[Metric]], Callable[[], str | None]] = {}
+
+    @contextlib.asynccontextmanager
+    async def add(
+        self, metrics: Callable[[], Iterable[Metric]], why_not_ready: Callable[[], str | None]
+    ) -> AsyncIterator[None]:
+        self._parts[metrics] = why_not_ready
+        try:
+            yield
+        finally:
+            del self._parts[metrics]
+
+    def metrics(self) -> list[Metric]:
+        return [metric for metrics in self._parts for metric in metrics()]
+
+    def why_not_ready(self) -> str | None:
+        return next(filter(None, (why() for why in self._parts.values())), None) if self._parts else "it is starting"
 
 
 def copy_metrics(prefix: str, loader: Loader) -> list[Metric]:

@@ -27,6 +27,7 @@ from tests.support.hosts import Host, Network, why_no_namespaces
 
 SECONDS = 90
 DNS_PORT = 8653
+METRICS_PORT = 8654
 
 pytestmark = [pytest.mark.skipif(not psutil.LINUX, reason="the agent needs Linux"), pytest.mark.timeout(400)]
 
@@ -117,16 +118,21 @@ def addresses_of(name, server, port=DNS_PORT):
     return []
 
 
-def catalog_at(address):
-    with closing(HTTPConnection(address, 8500, timeout=SECONDS)) as connection:
-        connection.request("GET", "/v1/catalog/services")
+def page(address, port, path):
+    with closing(HTTPConnection(address, port, timeout=SECONDS)) as connection:
+        connection.request("GET", path)
         return connection.getresponse().read().decode()
+
+
+def catalog_at(address):
+    return page(address, 8500, "/v1/catalog/services")
 
 
 def test_two_hosts_from_init_to_leave(agents):
     first = agents("first").start("--init")
     token = first.ask("token")
-    plain = agents("plain").start("--join", first.address, token=token)
+    plain = agents("plain")
+    plain.start("--join", first.address, "--metrics-listen", f"{plain.address}:{METRICS_PORT}", token=token)
     lines = re.search(r"(?ms)^\{.*?^\}", plain.log.read_text())[0]
     assert json.loads(lines) == {"dns": [plain.address], "dns-search": ["services.internal"]}
 
@@ -135,11 +141,16 @@ def test_two_hosts_from_init_to_leave(agents):
     assert eventually(lambda: addresses_of("web", plain.address), "the name", SECONDS) == ["10.1.1.1"]
     eventually(lambda: "web" in catalog_at(plain.address), "the service", SECONDS)
     assert psutil.Process(plain.process.pid).memory_info().rss < 90e6
+    eventually(lambda: page(plain.address, METRICS_PORT, "/readyz") == "ok\n", "readiness without Docker", SECONDS)
+    metrics = page(plain.address, METRICS_PORT, "/metrics")
+    for line in ("agent_voters 1", "registrar_ready 0", "catalog_instances 1", "dns_forwarded_total 0"):
+        assert f"\netcdpy_{line}" in metrics
 
     (killed := first.member).kill()
     first.wait_for("the member has ended with code -9")
     eventually(lambda: first.member not in (None, killed), "a new member", SECONDS)
     first.end()
+    eventually(lambda: "doesn't respond" in page(plain.address, METRICS_PORT, "/readyz"), "unreadiness", SECONDS)
     assert addresses_of("web", plain.address) == ["10.1.1.1"]
     first.start()
     assert plain.ask("leave") == "plain has left the cluster."

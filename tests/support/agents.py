@@ -31,6 +31,7 @@ from etcdpy.config.config import Machine, parse
 from etcdpy.member.server import open_server
 from etcdpy.names.urls import known_addresses
 from etcdpy.pki.files import read_certificate, read_pair
+from etcdpy.registry.monitoring import Parts
 from tests.support.ports import free_ports
 
 SECONDS = 60.0
@@ -87,7 +88,7 @@ class Host:
     async def _run(self, state) -> None:
         while True:
             with contextlib.suppress(Restart):
-                return await run_agent(self.directory, state, self.options, ())
+                return await run_agent(self.directory, state, self.options, (), Parts().add)
             state = await self.prepare()
 
     async def start(self, **flags) -> Host:

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpy.agent.tokens import Token
-from etcdpy.cli.agent import Servers, _catalog_address
+from etcdpy.cli.agent import Servers, _http_address
 from etcdpy.cli.more import commands
 from etcdpy.registry.dns.address import Address
 from tests.support.etcdctl import etcdpyctl
@@ -66,7 +66,7 @@ def test_the_catalog_is_local_and_dns_is_at_the_address_unless_the_user_says_oth
 
     assert places(Servers(None, None), "10.0.0.1") == ["10.0.0.1:53", "127.0.0.1:8500"]
     assert places(Servers(None, None), "127.0.0.2") == ["127.0.0.2:53", "127.0.0.2:8500"]
-    assert places(Servers(Address("::1", 54), _catalog_address(":80")), "10.0.0.1") == ["[::1]:54", "0.0.0.0:80"]
+    assert places(Servers(Address("::1", 54), _http_address(":80")), "10.0.0.1") == ["[::1]:54", "0.0.0.0:80"]
 
 
 def test_token_status_env_and_leave(hosts):
