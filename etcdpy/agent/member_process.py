@@ -26,7 +26,9 @@ DEFAULTS: Final = {"ETCD_AUTO_COMPACTION_RETENTION": "1h"}
 NOT_INHERITED: Final = (
     *("ETCDPY_TOKEN", "ETCDPY_HEALTH_SOCKET", "NOTIFY_SOCKET"),
     *("ETCD_AUTO_TLS", "ETCD_CONFIG_FILE", "ETCD_FORCE_NEW_CLUSTER", "ETCD_WAL_DIR"),
+    *("ETCD_CA_FILE", "ETCD_CLIENT_", "ETCD_LISTEN_CLIENT_", "ETCD_PEER_", "ETCD_EXPERIMENTAL_PEER_"),
 )
+"""The beginnings of names. A variable that is left over from another member must not change who may connect."""
 
 
 def flags_of(directory: Directory, state: State, peers: Mapping[str, str], cluster: str) -> dict[str, object]:
@@ -60,8 +62,8 @@ def flags_of(directory: Directory, state: State, peers: Mapping[str, str], clust
 
 def environment_of(flags: Mapping[str, object], inherited: Mapping[str, str]) -> dict[str, str]:
     """A member refuses a variable beside its flag, and the image sets some."""
-    dropped = {*NOT_INHERITED, *(f"ETCD_{flag.upper().replace('-', '_')}" for flag in flags)}
-    return {name: value for name, value in {**DEFAULTS, **inherited}.items() if name not in dropped}
+    dropped = (*NOT_INHERITED, *(f"ETCD_{flag.upper().replace('-', '_')}" for flag in flags))
+    return {name: value for name, value in {**DEFAULTS, **inherited}.items() if not name.startswith(dropped)}
 
 
 async def run_member(flags: Mapping[str, object]) -> int:

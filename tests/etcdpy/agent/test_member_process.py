@@ -1,5 +1,7 @@
 from pathlib import Path
 
+import pytest
+
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.member_process import environment_of, flags_of
 from etcdpy.config.config import Machine, parse
@@ -21,6 +23,21 @@ def test_the_member_gets_the_operators_settings_but_not_the_images_or_the_token(
     assert (config.client_cert_auth, config.auto_tls, config.quota_backend_bytes) == (True, False, 9_000_000)
     assert config.auto_compaction_retention[1] == 3600
     assert "ETCDPY_TOKEN" not in environment
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("ETCD_CA_FILE", "/other.pem"),
+        ("ETCD_PEER_CA_FILE", "/other.pem"),
+        ("ETCD_LISTEN_CLIENT_HTTP_URLS", "http://0.0.0.0:2378"),
+        ("ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION", "true"),
+        ("ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION", "true"),
+        ("ETCD_CLIENT_CERT_ALLOWED_CN", "other"),
+    ],
+)
+def test_no_variable_changes_who_may_connect(name, value):
+    assert config_of(Role.MEMBER, {name: value})[0] == config_of(Role.MEMBER, {})[0]
 
 
 def test_only_a_founder_may_create_a_cluster():
