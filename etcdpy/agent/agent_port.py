@@ -58,7 +58,10 @@ class AgentPort:
         """Never ends."""
         address = Address(self._state.address, AGENT_PORT)
         with socket.create_server(address, family=address.family) as listening:
-            await wire.Server(self.respond, self._tls).serve(listening)
+            await wire.Server(self.respond, self._tls, self._has_member).serve(listening)
+
+    def _has_member(self, address: str) -> bool:
+        return address in (*self._state.voters, *self._state.learners)
 
     async def exchange(self, others: Sequence[str] | None = None) -> list[str]:
         """Exchanges the roster, by default with all other hosts that have a member. Returns those that are up."""
@@ -89,10 +92,13 @@ class AgentPort:
             raise AgentError("this call needs the certificate of a host")  # such as one from `etcdpyctl pki issue`
         if self._roster.is_removed(id):
             raise Removed(REMOVED)
+        if not self._roster.name_of(id) and common_name != credentials.ROOT:
+            # The roster was lost. A host without an entry could renew for ever, and `remove` would not find it.
+            self._roster.record(id, common_name.removeprefix(credentials.PLAIN_PREFIX), "")
         match request["call"], common_name == credentials.ROOT:
             case "hosts", _:
-                if known := next((host for host in self._roster.present if host.id == id), None):
-                    self._roster.record(id, known.name, parse_address(request["address"]))
+                if name := self._roster.name_of(id):
+                    self._roster.record(id, name, parse_address(request["address"]))
                 return {"hosts": self._roster.present, **self._members()}
             case "renew", False:
                 renewed = credentials.certify(self._authority, common_name, key, caller)
@@ -118,6 +124,7 @@ class AgentPort:
         key = credentials.key_in_request(request["key"])
         if self._roster.is_removed(id := credentials.host_id(key)):
             raise Removed(REMOVED)
+        self._roster.refuse_second_name(id, name)
         self._roster.refuse_taken(id, name)
         for member in await self._store.members() if token.is_for_member else ():
             if member.name not in ("", name) and member.is_at(address):

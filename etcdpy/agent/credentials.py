@@ -162,10 +162,20 @@ def renew_client(directory: Directory, common_name: str, authority: KeyPair) -> 
     return True
 
 
+def revoked_hosts(directory: Directory) -> set[str]:
+    return {f"{number // SERIALS:032x}" for number in _revoked_numbers(directory) or ()}
+
+
+def _revoked_numbers(directory: Directory) -> set[int] | None:
+    """None without a valid file."""
+    with suppress(FileNotFoundError, ValueError):
+        return {entry.serial_number for entry in x509.load_pem_x509_crl(directory.revocations.read_bytes())}
+    return None
+
+
 def write_revocations(directory: Directory, authority: KeyPair, hosts: Iterable[str]) -> None:
     """Only if they have changed, so that the agent also starts on a full disk."""
     numbers = {number for host in hosts for number in serial_numbers(host)}
-    with suppress(FileNotFoundError, ValueError):
-        if {entry.serial_number for entry in x509.load_pem_x509_crl(directory.revocations.read_bytes())} == numbers:
-            return
+    if _revoked_numbers(directory) == numbers:
+        return
     replace_file(directory.revocations, certificates.revocation_list(authority, sorted(numbers)).public_bytes(_PEM))

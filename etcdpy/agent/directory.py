@@ -10,6 +10,7 @@ import fcntl
 import json
 import os
 import shutil
+import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field
@@ -122,13 +123,18 @@ class Directory:
         return state
 
     def refuse_foreign_files(self) -> None:
-        """Before the first `save`, because `leave` would delete them."""
+        """Before the first `save`, because `leave` would delete them. `save` closes only an empty directory."""
         for path in (self.pki, self.data, self.removed_data, self.roster):
             if os.path.lexists(path):
                 raise AgentError(f"{path} exists, but no {self.state.name}. Choose another --dir, or empty this one")
+        if self.path.stat().st_mode & stat.S_IWOTH and not self._is_empty():
+            raise AgentError(f"every user can write to {self.path}, and so replace its keys. Choose a new --dir")
+
+    def _is_empty(self) -> bool:
+        return {path.name for path in self.path.iterdir()} <= {"lost+found", self.starter.name}
 
     def save(self, state: State) -> None:
-        if {path.name for path in self.path.iterdir()} <= {"lost+found", self.starter.name}:
+        if self._is_empty():
             with suppress(PermissionError):  # a new volume is open to all; a directory with other files is not ours
                 self.path.chmod(DIRECTORY_MODE)
         replace_file(self.state, json.dumps(asdict(state), indent=2).encode() + b"\n")
@@ -162,7 +168,8 @@ def replace_file(path: Path, content: bytes) -> None:
     """Only the owner can read it. It survives a power cut when this returns."""
     path.parent.mkdir(DIRECTORY_MODE, exist_ok=True)
     staged = path.with_name(f".{path.name}.new")
-    with open(os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
+    staged.unlink(missing_ok=True)  # it may be a link, or have another owner
+    with open(os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "wb") as file:
         file.write(content)
         file.flush()
         sync(file.fileno())

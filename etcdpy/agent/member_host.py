@@ -127,7 +127,7 @@ class MemberHost:
         theirs = [
             member
             for member in members
-            if name.lower() in (member.name.lower() or None, f"{member.id:x}")
+            if name.lower() == (member.name.lower() or f"{member.id:x}")  # a plain host may have an id as its name
             or (not member.name and any(member.is_at(host.address) for host in hosts))
         ]
         if not hosts and not theirs:

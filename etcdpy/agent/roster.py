@@ -63,6 +63,9 @@ class Roster:
         self._directory = directory
         self._authority = authority
         self._hosts = {host.id: host for host in read_hosts(directory.roster)}
+        # If the only member has lost the file, the CRL is all that keeps removed hosts out.
+        now = int(credentials.now().timestamp())
+        self.merge(Host(id, now, 0, "", "") for id in credentials.revoked_hosts(directory) if not self.is_removed(id))
         credentials.write_revocations(directory, authority, _removed(self._hosts.values()))
 
     @property
@@ -76,6 +79,10 @@ class Roster:
     def is_removed(self, id: str) -> bool:
         return id in self._hosts and bool(self._hosts[id].removed_at)
 
+    def name_of(self, id: str) -> str:
+        """Empty if the host is unknown."""
+        return self._hosts[id].name if id in self._hosts else ""
+
     def named(self, name: str) -> list[Host]:
         return [host for host in self.present if host.name.lower() == name.lower()]
 
@@ -86,6 +93,11 @@ class Roster:
                     f"the host at {other.address} has the name {other.name}. Choose another --name, or, if that host"
                     f" is gone for good, run `etcdpyctl agent remove {other.name}` on a host with a member"
                 )
+
+    def refuse_second_name(self, id: str, name: str) -> None:
+        """The certificate for the first name would stay valid, and make it the user of a later host with that name."""
+        if (first := self.name_of(id)) not in ("", name):
+            raise AgentError(f"this host has begun to join as {first}. Start it with --name {first}")
 
     def record(self, id: str, name: str, address: str) -> None:
         known = self._hosts.get(id)

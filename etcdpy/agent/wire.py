@@ -2,7 +2,7 @@
 object with its length in front.
 
 Any container can reach the agent's port. So the size and the time of a request, and the number of connections, are
-limited before the caller is known.
+limited before the caller is known. A removed host still has its certificate, so only a member's host may send more.
 """
 
 from __future__ import annotations
@@ -23,10 +23,12 @@ from typing import Any, Final, TypeAlias
 from cryptography import x509
 
 from etcdpy.agent.addresses import AGENT_PORT
+from etcdpy.agent.credentials import ROOT
 from etcdpy.agent.errors import AgentError, Removed, Unreachable
 from etcdpy.client import EtcdError
 from etcdpy.golang.openssl import describe
 from etcdpy.names import aio
+from etcdpy.pki import certificates
 from etcdpy.pki.files import FILE_MODE
 from etcdpy.registry.instance import with_port
 
@@ -133,9 +135,13 @@ def local_socket(path: Path) -> Iterator[socket.socket]:
 
 
 class Server:
-    def __init__(self, handler: Handler, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(
+        self, handler: Handler, tls: ssl.SSLContext | None = None, has_member: Callable[[str], bool] = lambda _: False
+    ) -> None:
+        """An address that `has_member` is served while others fill the port: it may bring the news of their removal."""
         self._handler = handler
         self._tls = tls
+        self._has_member = has_member
         self._calls: set[asyncio.Task[None]] = set()
         self._callers: Counter[str] = Counter()
 
@@ -168,7 +174,8 @@ class Server:
             await asyncio.sleep(RETRY_SECONDS)
             return
         caller = remote[0] if remote else ""
-        if len(self._calls) >= CONNECTIONS or self._callers[caller] >= CONNECTIONS_OF_ADDRESS:
+        is_full = len(self._calls) >= CONNECTIONS and not self._has_member(caller)
+        if is_full or self._callers[caller] >= CONNECTIONS_OF_ADDRESS:
             connection.close()
         else:
             self._callers[caller] += 1
@@ -189,7 +196,8 @@ class Server:
                     loop = asyncio.get_running_loop()
                     transport, _ = await loop.connect_accepted_socket(protocol, connection, ssl=self._tls)
                     caller = _certificate_of(transport)
-                    request = await _read(reader, STRANGER_BYTES if caller is None else TRUSTED_BYTES)
+                    is_root = caller is not None and certificates.describe(caller).common_name == ROOT
+                    request = await _read(reader, TRUSTED_BYTES if is_root else STRANGER_BYTES)
                 transport.write(_encoded(await self._respond(request, caller)))
                 async with asyncio.timeout(TRANSFER_SECONDS):
                     await reader.read(1)  # the caller closes when it has the response

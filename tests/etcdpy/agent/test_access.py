@@ -21,7 +21,7 @@ from etcdpy.client import EtcdError
 from etcdpy.pki import certificates
 from etcdpy.pki.certificates import Kind, describe
 from etcdpy.pki.files import read_pair, write_pair
-from tests.support.agents import ask, is_served
+from tests.support.agents import ask, is_served, refusal
 
 
 def test_a_plain_host_gets_a_client_certificate_and_nothing_else(hosts):
@@ -165,5 +165,70 @@ def test_the_port_refuses_strangers_and_bad_requests_and_goes_on(hosts):
                 with contextlib.closing(writer), contextlib.suppress(ConnectionResetError):
                     assert await reader.read() == b""
         assert "certificate" in await wire.call(first.address, tls, valid, 30)
+
+    hosts.run(scenario())
+
+
+def test_a_plain_host_has_one_name_by_which_it_alone_can_be_removed(hosts):
+    async def scenario():
+        first = await hosts.first()
+        token, member = await first.token(), (await first.members())["first"]
+        plain = hosts.new(f"{member.id:x}")
+        await plain.prepare(join=first.address, token=token)
+
+        # The first certificate would go on making it the user of a name that is free again.
+        request = {"call": "join", "token": token.text, "name": "other", "address": plain.address}
+        request["key"] = credentials.signing_request(read_pair(plain.directory.client).key)
+        with pytest.raises(AgentError, match=f"--name {plain.name}"):
+            await ask(plain, first, **request)
+
+        await first.stop()
+        first.directory.roster.unlink()
+        await first.start()
+        assert "certificate" in await ask(plain, first, call="renew")
+        await first.command("remove", name=plain.name)
+        assert await first.members() == {"first": member}
+        assert not await is_served(
+            client_url(first.address), first.directory.authority.certificate, plain.directory.client
+        )
+
+    hosts.run(scenario())
+
+
+def test_other_hosts_cannot_keep_the_port_from_the_members(hosts):
+    """Otherwise a removed host could keep the news of its removal from them."""
+
+    async def scenario():
+        first, plain = await hosts.first(), hosts.new("plain")
+        await plain.prepare(join=first.address, token=await first.token())
+        large = {"call": "hosts", "padding": " " * wire.STRANGER_BYTES}
+        assert await ask(first, first, **large, address=first.address)
+        with pytest.raises(Unreachable):
+            await ask(plain, first, **large, address=plain.address)
+
+        async def connect(host):
+            tls = {"ssl": calls.context_of(host.directory), "server_hostname": ""}
+            _, writer = await asyncio.open_connection(first.address, AGENT_PORT, local_addr=(host.address, 0), **tls)
+            writer.transport.abort()
+
+        with patch.object(wire, "CONNECTIONS", 0):
+            await connect(first)
+            with pytest.raises(ConnectionError):
+                await connect(plain)
+
+    hosts.run(scenario())
+
+
+def test_another_user_cannot_prepare_the_agents_files(hosts):
+    async def scenario():
+        host, theirs = hosts.new("a"), hosts.path / "theirs"
+        theirs.write_text("theirs")
+        host.directory.path.mkdir()
+        (host.directory.path / ".agent.json.new").symlink_to(theirs)
+        host.directory.path.chmod(0o1777)
+        assert "every user can write" in await refusal(host, init=True)
+        host.directory.path.chmod(0o755)
+        await host.prepare()
+        assert (theirs.read_text(), host.directory.state.is_symlink()) == ("theirs", False)
 
     hosts.run(scenario())

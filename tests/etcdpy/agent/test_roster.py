@@ -11,6 +11,7 @@ from etcdpy.agent.roster import REMEMBERED_SECONDS, Host, Roster
 from etcdpy.pki.certificates import make_authority
 
 AUTHORITY = make_authority("a", credentials.AUTHORITY_PERIOD)
+IDS = [32 * digit for digit in "abcde"]
 
 
 @pytest.fixture(autouse=True)
@@ -27,7 +28,7 @@ def test_rosters_agree_after_any_exchanges_and_never_lose_a_removal(seed, tmp_pa
     dice, paths = random.Random(seed), [tmp_path_factory.mktemp("r") for _ in range(3)]
     rosters, removed, old = [Roster(Directory(path), AUTHORITY) for path in paths], set(), [[]]
     for _ in range(40):
-        number, id = dice.randrange(3), dice.choice("abcde")
+        number, id = dice.randrange(3), dice.choice(IDS)
         match dice.randrange(8):
             case 0:
                 rosters[number].remove(id)
@@ -42,7 +43,7 @@ def test_rosters_agree_after_any_exchanges_and_never_lose_a_removal(seed, tmp_pa
     for roster in rosters:
         roster.merge([host for other in rosters for host in other.hosts])
     assert len({frozenset(roster.hosts) for roster in rosters}) == 1
-    assert {id for id in "abcde" if rosters[0].is_removed(id)} == removed
+    assert {id for id in IDS if rosters[0].is_removed(id)} == removed
     assert {revoked(path) for path in paths} == {frozenset(n for id in removed for n in credentials.serial_numbers(id))}
 
 
@@ -69,3 +70,11 @@ def test_old_removals_are_forgotten_and_a_damaged_file_is_replaced(tmp_path):
     roster = Roster(Directory(tmp_path), AUTHORITY)
     roster.merge([Host("a", int(time.time() - REMEMBERED_SECONDS - 60), 1, "a", ""), Host("b", 0, 1, "b", "")])
     assert [host.id for host in Roster(Directory(tmp_path), AUTHORITY).hosts] == ["b"]
+
+
+def test_a_removal_outlasts_the_loss_of_the_file(tmp_path):
+    id = credentials.host_id(credentials.new_key().public_key())
+    Roster(Directory(tmp_path), AUTHORITY).remove(id)
+    Directory(tmp_path).roster.unlink()
+    assert Roster(Directory(tmp_path), AUTHORITY).is_removed(id)
+    assert revoked(tmp_path) == set(credentials.serial_numbers(id))
