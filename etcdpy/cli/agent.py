@@ -41,6 +41,7 @@ from etcdpy.pki.certificates import PkiError
 from etcdpy.pki.files import read_pair
 from etcdpy.process import descriptors
 from etcdpy.registry.dns.address import PORT, Address
+from etcdpy.registry.dns.nearby import is_nearby
 from etcdpy.registry.dns.upstreams import RESOLV_CONF
 from etcdpy.registry.formats import DOMAIN, SERVICES, skydns_directory
 from etcdpy.registry.monitoring import Listen, Monitor, Parts
@@ -125,7 +126,7 @@ class Servers(NamedTuple):
         listen = self.ports_at(address)[0].address
         click.echo(_advice_for_docker(Address(address, listen.port) if listen.is_any else listen))
         settings = Settings([listen], DOMAIN, [RESOLV_CONF], SERVICES, DNS_TTL, client_limit=0, all=False)
-        await serve_dns(etcd, settings, monitor)
+        await serve_dns(etcd, settings._replace(forwards_for=partial(is_nearby, (address, listen.host))), monitor)
 
     async def serve_catalog(self, monitor: Monitor, etcd: AsyncClient, address: str) -> None:
         listen = Listen(*self.ports_at(address)[1].address)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -82,6 +82,7 @@ class Settings(NamedTuple):
     client_limit: int
     all: bool
     metrics_listen: Listen | None = None
+    forwards_for: Callable[[str], bool] = lambda _: True
 
 
 @click.command()
@@ -158,7 +159,8 @@ async def serve_dns(etcd: AsyncClient, settings: Settings, monitor: Monitor) -> 
     limit = ClientLimit(settings.client_limit) if settings.client_limit else None
     encoder = Encoder(domain, ttl, all=settings.all)
     hidden = HiddenRecords(etcd, zone, domain, encoder.encode)
-    server = Server(Responder(zone, forwards=bool(settings.forward), refresh=hidden.refresh), forwarder, limit)
+    responder = Responder(zone, forwards=bool(settings.forward), refresh=hidden.refresh)
+    server = Server(responder, forwarder, limit, settings.forwards_for)
     for address in settings.listen:
         try:
             await server.listen(address)

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 from etcdpy.registry.dns.address import Address
 from etcdpy.registry.dns.client_limit import ClientLimit
 from etcdpy.registry.dns.forwarding import Forwarder
-from etcdpy.registry.dns.query import PLAIN_UDP_BYTES, UDP_BYTES
+from etcdpy.registry.dns.query import NOTHING, PLAIN_UDP_BYTES, REFUSED, UDP_BYTES
 from etcdpy.registry.dns.responder import Later, Outside, Responder
 from etcdpy.registry.dns.wire import TCP_BYTES
 
@@ -33,7 +33,14 @@ Client = TypeVar("Client")
 
 
 class Server:
-    def __init__(self, responder: Responder, forwarder: Forwarder | None, limit: ClientLimit | None) -> None:
+    def __init__(
+        self,
+        responder: Responder,
+        forwarder: Forwarder | None,
+        limit: ClientLimit | None,
+        forwards_for: Callable[[str], bool] = lambda _: True,
+    ) -> None:
+        """`forwards_for` gets a client's address. The others get only the names of the domain."""
         self.queries = 0
         """The number of packets that have arrived. The next two count some of them."""
         self.forwarded = 0
@@ -41,6 +48,7 @@ class Server:
         self._respond = responder.respond
         self._resume = responder.resume
         self._forwarder = forwarder
+        self._forwards_for = forwards_for
         self._limit = limit
         self._udp_ports: list[socket.socket] = []
         self._tcp_ports: list[asyncio.Server] = []
@@ -117,6 +125,8 @@ class Server:
         response = self._respond(packet, limit)
         if isinstance(response, bytes):
             send(response, client)
+        elif isinstance(response, Outside) and response.alias is None and not self._forwards_for(host):
+            send(response.query.respond(NOTHING, REFUSED, 0, limit), client)
         elif response is not None:
             self._complete(response, limit, lambda response: send(response, client))
 
