@@ -13,7 +13,7 @@ from etcdpy.client.search import BaseSession
 from etcdpy.names import aio
 from etcdpy.names.resolver import DnsError, Lookup, look_up_all
 from etcdpy.names.urls import patiently
-from etcdpy.registry.system import interface_addresses
+from etcdpy.registry.system import avoid_temporary_address, interface_addresses
 
 ELSEWHERE: Final = ("192.0.2.1", "2001:db8::1")
 """Addresses for documentation (RFC 5737, RFC 3849). No network contains them, so their route is the default route."""
@@ -65,5 +65,6 @@ def _sources(lookups: list[Lookup]) -> Iterator[str]:
     for lookup in lookups:
         for target in sorted(lookup.addresses, key=lambda address: address.family != socket.AF_INET):
             with suppress(OSError), socket.socket(target.family, socket.SOCK_DGRAM) as probe:
+                avoid_temporary_address(probe)
                 probe.connect(target.with_port(9))
                 yield probe.getsockname()[0]

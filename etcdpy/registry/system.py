@@ -24,6 +24,17 @@ _SIOCGIFADDR: Final = 0x8915 if sys.platform == "linux" else 0xC0206921
 IPV6_ADDRESSES_FILE: Final = Path("/proc/net/if_inet6")
 _UNSTABLE: Final = 0x01 | 0x08 | 0x20 | 0x40
 """The flags there for a temporary, duplicate, deprecated or tentative address."""
+_ADDR_PREFERENCES: Final = 72
+_PREFER_SRC_PUBLIC: Final = 2
+"""Linux's numbers for the socket option of RFC 5014. Python has no names for them."""
+
+
+def avoid_temporary_address(probe: socket.socket) -> None:
+    """With privacy extensions (RFC 8981), the kernel sends from an IPv6 address that it replaces every day. Others must
+    get the lasting one."""
+    if sys.platform == "linux" and probe.family == socket.AF_INET6:
+        with suppress(OSError):
+            probe.setsockopt(socket.IPPROTO_IPV6, _ADDR_PREFERENCES, _PREFER_SRC_PUBLIC)
 
 
 def interface_addresses() -> Iterator[str]:

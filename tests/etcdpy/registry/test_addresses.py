@@ -31,6 +31,14 @@ ip link set eth1 up
 ip -6 address add fd00::7/64 dev eth1 nodad
 """
 
+TEMPORARY = """
+echo 2 > /proc/sys/net/ipv6/conf/eth0/use_tempaddr
+echo 0 > /proc/sys/net/ipv6/conf/eth0/accept_dad
+ip -6 address add fd01::7/64 dev eth0 nodad mngtmpaddr
+until ip -6 route get fd01::1 | grep 'src fd01' | grep -qv 'src fd01::7 '; do sleep 0.1; done
+"""
+"""Privacy extensions (RFC 8981): the kernel sends from an address that it replaces every day."""
+
 HERE = "http://127.0.0.1:2379"
 
 
@@ -50,6 +58,7 @@ def in_own_network(commands: str) -> str:
         (NETWORKS + "ip -6 route add default via fd00::1", HERE, "fd00::7"),
         (NETWORKS, "http://silent:2379,http://both:2379", "10.2.0.7"),
         (NETWORKS, "http://only-six-has-a-route:2379", "fd00::7"),
+        (NETWORKS + TEMPORARY, "http://[fd01::1]:2379", "fd01::7"),
         (NETWORKS, HERE, "10.1.0.7"),
         ("ip link set lo up", HERE, "127.0.0.1"),
         ("", "http://no-such-host.invalid:2379", "127.0.0.1"),
@@ -59,7 +68,7 @@ def test_the_address_suits_the_network(commands: str, endpoints: str, address: s
     if commands and shutil.which("ip") is None:
         pytest.skip("no `ip`: apt-get install iproute2")
     try:
-        in_own_network("true")
+        in_own_network("echo 2 > /proc/sys/net/ipv6/conf/lo/use_tempaddr" if TEMPORARY in commands else "true")
     except (OSError, subprocess.CalledProcessError) as error:
-        pytest.skip(f"this machine allows no network namespaces: {error}")
+        pytest.skip(f"this machine allows no network namespaces, or not their settings: {error}")
     assert in_own_network(f"{commands}\n{shlex.join([sys.executable, '-c', PROGRAM, endpoints])}") == address
