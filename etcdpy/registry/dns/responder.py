@@ -126,6 +126,8 @@ class Responder:
         if not self._zone.is_complete and self._zone.contains(query.name):
             return query.respond(NOTHING, SERVFAIL, self._flags, limit)
         answer = self._zone.answer(query.name, query.kind)
+        if answer is None and self._forwards:  # only then can this server be a container's resolver
+            answer = self._zone.answer_plain(query.name, query.kind)
         if (self._forwards and (answer is None or answer.beyond)) or (answer and answer.owner):
             return Outside(query, answer)
         if answer is None:

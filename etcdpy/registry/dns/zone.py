@@ -219,11 +219,26 @@ class Zone:
             found.answers[question] = answer
         return answer
 
-    def _follow(self, found: Name, name: bytes, kind: int) -> Answer:
+    def answer_plain(self, name: bytes, kind: int) -> Answer | None:
+        """The addresses of `web.DOMAIN` for the name `web`, or None. On a container's own network, Docker sets
+        `ndots:0`, and musl then never adds the search domain.
+
+        A service may be named like a top-level domain, such as `app`. Those have no addresses, but an alias or any
+        other type of record would hide theirs."""
+        if kind not in (A, AAAA) or len(labels_of(name)) != 1:
+            return None
+        found = self.names.get(name[:-1] + self._domain)
+        if found is None or not found.entries:
+            return None
+        if records := found.records(kind):
+            return Answer([SAME_NAME + one for one in records])
+        return self._follow(found, name, kind, has_ended=True)
+
+    def _follow(self, found: Name, name: bytes, kind: int, *, has_ended: bool = False) -> Answer:
         """Follows registered host names, which may lead to further ones. Each alias adds a CNAME record. The first name
         that is none ends the chain: it gets the addresses of its host as its own."""
         chain: list[bytes] = []
-        owner, ttl, has_ended = SAME_NAME, LONGEST_TTL, False
+        owner, ttl = SAME_NAME, LONGEST_TTL
         visited = {name}
         for _ in range(LONGEST_CHAIN):
             has_ended = has_ended or not found.is_alias
