@@ -26,7 +26,8 @@ from etcdpy.pki.certificates import CLOCK_SKEW
 
 CALL_SECONDS: Final = 3.0
 CHECK_JOIN: Final = (
-    "Check that --join names a host with a member, whose agent is running, and that no firewall blocks it"
+    "Check that --join names a host with a member, at the address that `etcdpyctl agent status` shows there (its"
+    " --address chooses another), that its agent is running, and that no firewall blocks it"
 )
 
 

@@ -22,7 +22,7 @@ import click
 
 from etcdpy import extras
 from etcdpy.agent import wire
-from etcdpy.agent.addresses import Port, client_url, parse_address
+from etcdpy.agent.addresses import AGENT_PORT, Port, client_url, parse_address
 from etcdpy.agent.agent import Restart, leave_while_stopped, run_agent
 from etcdpy.agent.directory import Directory, Role
 from etcdpy.agent.errors import AgentError, Unreachable
@@ -44,6 +44,7 @@ from etcdpy.registry.dns.address import PORT, Address
 from etcdpy.registry.dns.nearby import is_nearby
 from etcdpy.registry.dns.upstreams import RESOLV_CONF
 from etcdpy.registry.formats import DOMAIN, SERVICES, skydns_directory
+from etcdpy.registry.instance import split_port
 from etcdpy.registry.monitoring import Listen, Monitor, Parts
 
 CATALOG_PORT: Final = 8500
@@ -72,6 +73,18 @@ def _directory_at(text: str) -> Directory:
     if sys.platform != "linux":
         raise click.ClickException("the agent needs Linux. On this system, `etcdpyctl dev` runs a cluster")
     return Directory(Path(text).expanduser().absolute())
+
+
+def _host_to_join(text: str) -> str:
+    """Also as the agent's messages and other programs write it: `[fd00::1]` and `10.0.0.1:2382`."""
+    for spelling in (text, f"{text}:{AGENT_PORT}"):
+        host, port = split_port(spelling) or ("", 0)
+        if host and port == AGENT_PORT:
+            return read_address(host)
+    try:
+        return read_address(text)
+    except click.BadParameter as error:
+        raise ValueError(f"{error} Give it without a port or a scheme, such as 10.0.0.1") from None
 
 
 def _seconds(text: str) -> float:
@@ -151,7 +164,7 @@ def _http_address(text: str) -> Address:
 @agent.command(context_settings={"allow_extra_args": True})  # click would show them, and one may be a token
 @_directory
 @click.option("--init", is_flag=True, help="Begin a new cluster, unless this host is in one.")
-@click.option("--join", metavar="HOST", callback=_parsed(read_address), help="Join through this host with a member.")
+@click.option("--join", metavar="HOST", callback=_parsed(_host_to_join), help="Join through this host with a member.")
 @click.option(
     "--token", metavar="TOKEN", help="For --join. The variable ETCDPY_TOKEN keeps it out of the process list."
 )

@@ -35,6 +35,7 @@ def test_a_mistake_gets_one_line_with_the_cure_and_changes_nothing(hosts, caplog
             "the token expired": {"token": await first.token(ttl=-5)},
             "so it was not sent": {"token": replace(plain, authority="0" * 64)},
             "Check that --join names a host with a member": {"join": new_address()},
+            "at the address that `etcdpyctl agent status` shows there": {"join": new_address()},
             "this host doesn't have it": {"address": "192.0.2.1"},
             "Choose another --name": {"name": "FIRST"},
             "Stop the program that uses this port": {"token": member, "address": busy},
