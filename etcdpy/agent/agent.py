@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 from cryptography import x509
 
 from etcdpy import __version__
-from etcdpy.agent import calls, containers, credentials, starting, wire
+from etcdpy.agent import addresses, calls, containers, credentials, starting, wire
 from etcdpy.agent.directory import Directory, Role, State, replace_file
 from etcdpy.agent.errors import AgentError, Removed, Unreachable
 from etcdpy.agent.member_host import MemberHost, renew_at_start
@@ -75,6 +75,8 @@ async def leave_while_stopped(directory: Directory, *, force: bool) -> str:
     if not state.role.is_in_cluster:
         directory.clear(state)
         return f"{directory.path} belongs to no cluster now."
+    if not addresses.is_own(state.address):
+        await starting.refuse_copy(directory, state)
     if state.role.has_member:
         renew_at_start(directory, state)
     async with Store(directory, state.voters) as store:

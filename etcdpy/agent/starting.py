@@ -7,6 +7,7 @@ is found out before the first write.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import logging
 import os
@@ -21,7 +22,9 @@ from etcdpy.agent.addresses import Port
 from etcdpy.agent.directory import Directory, Role, State, replace_file
 from etcdpy.agent.errors import AgentError, Removed, Unreachable
 from etcdpy.agent.roster import parse_name
+from etcdpy.agent.store import REPORT_TTL, Store
 from etcdpy.agent.tokens import GET_ANOTHER, Token
+from etcdpy.client import EtcdError
 from etcdpy.names import aio
 from etcdpy.names.resolver import DnsError
 from etcdpy.pki.certificates import PkiError
@@ -32,6 +35,9 @@ log = logging.getLogger(__name__)
 JOIN_SECONDS: Final = 60.0
 NAME_SECONDS: Final = 25.0
 """Enough for a look-up that begins with dead name servers."""
+ORIGINAL_SECONDS: Final = REPORT_TTL / 2
+"""A running agent reports again within this time."""
+POLL_SECONDS: Final = 0.2
 JOIN_AGAIN: Final = f"{GET_ANOTHER}, and start this one with --join and the new token"
 
 
@@ -65,6 +71,8 @@ async def _enter(directory: Directory, options: Options, ports_at: Callable[[str
     name, address = _name(directory, state, options), await _address(state, options)
     has_member = token.is_for_member if token else state is None or state.role.has_member
     addresses.require_free([*(addresses.member_ports(address) if has_member else ()), *ports_at(address)])
+    if state is not None and address != state.address:
+        await refuse_copy(directory, state)
     if token is not None:
         return await _join(directory, replace(state or State("", ""), name=name, address=address), options, token)
     if state is None:
@@ -109,6 +117,22 @@ def _token_to_use(directory: Directory, state: State | None, options: Options) -
             raise AgentError(f"{problem}. {JOIN_AGAIN}")
         return token
     return token if is_new and token is not None and token.is_for_member else None
+
+
+async def refuse_copy(directory: Directory, state: State) -> None:
+    """A cloned machine looks like a host that has moved, and would fight with the original for its member and its
+    services. But the original goes on reporting, whereas the report of a crashed agent only grows old."""
+    if not state.role.is_in_cluster or why_unusable(directory):
+        return
+    with suppress(EtcdError, TimeoutError):
+        async with Store(directory, state.voters, ORIGINAL_SECONDS / 3) as store, asyncio.timeout(ORIGINAL_SECONDS):
+            first = await store.report_index(state.name)
+            while await store.report_index(state.name) == first:  # noqa: ASYNC110
+                await asyncio.sleep(POLL_SECONDS)
+            raise AgentError(
+                f"{directory.path} is a copy of the directory of {state.name}, whose agent is running elsewhere."
+                " Delete this copy, and join with a token and another name"
+            )
 
 
 def why_unusable(directory: Directory) -> str:

@@ -123,6 +123,10 @@ class Store:
     async def report(self, name: str, report: dict[str, Any]) -> None:
         await self.v2.set(f"{REPORTS}/{name}", json.dumps(report), ttl=REPORT_TTL)
 
+    async def report_index(self, name: str) -> int:
+        """It rises with each report. Raises KeyNotFound without one."""
+        return (await self.v2.get(f"{REPORTS}/{name}")).modified_index
+
     async def withdraw_report(self, name: str) -> None:
         await self.v2.delete(f"{REPORTS}/{name}")
 
