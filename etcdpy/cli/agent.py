@@ -24,7 +24,7 @@ from etcdpy import extras
 from etcdpy.agent import wire
 from etcdpy.agent.addresses import AGENT_PORT, Port, client_url, parse_address
 from etcdpy.agent.agent import Restart, leave_while_stopped, run_agent
-from etcdpy.agent.directory import Directory, Role
+from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.errors import AgentError, Unreachable
 from etcdpy.agent.roster import parse_name
 from etcdpy.agent.starting import Options, start, why_unusable
@@ -51,6 +51,7 @@ CATALOG_PORT: Final = 8500
 DNS_TTL: Final = 5
 LONGEST_TTL: Final = 100 * 365 * 86_400
 FOUNDING_SECONDS: Final = 30.0
+STARTING_SECONDS: Final = 5.0
 
 agent = click.Group("agent")
 
@@ -247,11 +248,21 @@ def token(directory: Directory, member: bool, ttl: float, rotate: bool) -> None:
             return await store.generation_for_new_token(rotate=rotate)
 
     with _failures():
-        state = directory.joined()
+        state = _wait_until_joined(directory)
         if not state.role.has_member:
             raise AgentError("this host has no member, so it can't make tokens. Run this on a host that has one")
         authority, current = read_pair(directory.authority), asyncio.run(generation())
         click.echo(make_token(authority, current, math.ceil(time.time() + ttl), is_for_member=member).text)
+
+
+def _wait_until_joined(directory: Directory) -> State:
+    """`docker run --detach` returns before the agent has founded its cluster, and `token` is the next command."""
+    deadline = time.monotonic() + STARTING_SECONDS
+    while directory.path.exists() and time.monotonic() < deadline:
+        if (state := directory.load()) and state.role is not Role.NEW:
+            break
+        time.sleep(0.1)
+    return directory.joined()
 
 
 @agent.command()

@@ -4,6 +4,8 @@ import asyncio
 import json
 import re
 import shlex
+import threading
+import time
 from unittest.mock import Mock
 
 import pytest
@@ -69,6 +71,20 @@ def test_the_catalog_is_local_and_dns_is_at_the_address_unless_the_user_says_oth
     assert places(Servers(None, None), "10.0.0.1") == ["10.0.0.1:53", "127.0.0.1:8500"]
     assert places(Servers(None, None), "127.0.0.2") == ["127.0.0.2:53", "127.0.0.2:8500"]
     assert places(Servers(Address("::1", 54), _http_address(":80")), "10.0.0.1") == ["[::1]:54", "0.0.0.0:80"]
+
+
+def test_token_waits_for_an_agent_that_is_starting(hosts, monkeypatch):
+    async def scenario():
+        host, waiting = hosts.new("first"), threading.Event()
+        host.directory.path.mkdir()
+        monkeypatch.setattr("etcdpy.cli.agent.STARTING_SECONDS", 60)
+        monkeypatch.setattr("etcdpy.cli.agent.time", Mock(wraps=time, sleep=lambda s: (waiting.set(), time.sleep(s))))
+        asking = asyncio.create_task(asyncio.to_thread(agent, host.directory.path, "token"))
+        assert await asyncio.to_thread(waiting.wait, 30)
+        await host.start(init=True)
+        assert not Token.parse((await asking).stdout.strip()).is_for_member
+
+    hosts.run(scenario())
 
 
 def test_token_status_env_and_leave(hosts):
