@@ -18,8 +18,8 @@ from etcdpy.registry.instance import with_port
 
 CLIENT_PORT: Final = 2379
 PEER_PORT: Final = 2380
-AGENT_PORT: Final = 2382
-"""2381 is the usual port for a member's metrics."""
+AGENT_PORT: Final = 2383
+"""2381 is the usual port for a member's metrics, and the example unit of the continuous backup has 2382."""
 
 
 class Port(NamedTuple):

@@ -41,7 +41,7 @@ def agent(directory, line):
         (f"run --join 127.0.0.1 {TOKEN.text}", "takes only flags"),
         ("run --join https://a:2379", "--join 'https://a:2379' is neither"),
         ("run --join a:2379", "Give it without a port"),
-        *((f"run --join {host}", "Give --init") for host in ("[::1]", "[::1]:2382", "127.0.0.1:2382")),
+        *((f"run --join {host}", "Give --init") for host in ("[::1]", "[::1]:2383", "127.0.0.1:2383")),
         ("run --init --name a/b", "--name 'a/b': expected"),
         ("run --init --address 0.0.0.0", "--address '0.0.0.0': expected"),
         ("run --init --dns-listen a:53", "--dns-listen 'a:53': expected"),
