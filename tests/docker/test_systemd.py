@@ -19,8 +19,11 @@ ROOT = Path(__file__).parents[2]
 SERVICES = ("etcdpy-member", "etcdpy-registrar", "etcdpy-dns", "etcdpy-catalog")
 PROGRAMS = "/opt/etcdpy"
 PACKAGES = ("systemd", "dash", "coreutils", "passwd", "python3", "dbus", "sed")
-SYSTEMD = ("--cap-add=SYS_ADMIN", "--security-opt=seccomp=unconfined", "--tmpfs=/run:exec", "--env=container=docker")
-"""What systemd needs in a container."""
+SYSTEMD = (
+    *("--cap-add=SYS_ADMIN", "--security-opt=seccomp=unconfined", "--tmpfs=/run:exec", "--env=container=docker"),
+    "--sysctl=net.ipv4.ip_unprivileged_port_start=1024",
+)
+"""What systemd needs in a container. As on a real machine, and unlike in Docker, port 53 needs a capability."""
 SOCKET = "/run/docker.sock"
 GROUPS = Path("/sys/fs/cgroup/systemd")
 ONE_MEMBER = "s/10.0.0.1/127.0.0.1/g; s/,infra2=.*//; s/,https:.*//"
@@ -35,7 +38,7 @@ EXPOSURE = 20
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no `systemd-analyze` on PATH")
-@pytest.mark.parametrize("service", [*SERVICES, "etcdpy-archive"])
+@pytest.mark.parametrize("service", [*SERVICES, "etcdpy-archive", "etcdpy-agent"])
 def test_the_units_are_valid_and_have_few_rights(tmp_path: Path, service: str) -> None:
     shutil.copytree(ROOT / "examples" / "systemd", tmp_path / "etc" / "systemd" / "system")
     shutil.copytree("/lib/systemd/system", tmp_path / "lib" / "systemd" / "system", symlinks=True)
