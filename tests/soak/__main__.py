@@ -22,7 +22,7 @@ from tests.soak.deployment import Deployment, deployed
 from tests.soak.drawing import draw
 from tests.soak.run import Run
 from tests.soak.traffic import CONNECTIONS, WATCHES
-from tests.soak.verdict import FIGURES, MEMORY, Record, judge, trend
+from tests.soak.verdict import FIGURES, IDLE_AGENT_MEMORY, MEMORY, Record, judge, trend
 from tests.support.named_hosts import why_impossible
 
 OUTPUT: Final = Path("build/soak")
@@ -118,6 +118,8 @@ def _figures(record: Record) -> Iterator[str]:
     for member, peaks in record.peaks.items():
         sizes = map(MEMORY.show, (peaks.memory, peaks.limit, peaks.db_size))
         yield "{}: at most {} of the sizing table's {}, for a dbSize of {}".format(member, *sizes)
+    if record.idle_agent_memory:
+        yield f"the idle agent: at most {MEMORY.show(record.idle_agent_memory)} of {MEMORY.show(IDLE_AGENT_MEMORY)}"
 
 
 def _samples(record: Record) -> dict:

@@ -1,4 +1,5 @@
-"""The processes of a run: three members on hosts of their own, and all other programs on a fourth host."""
+"""The processes of a run: three members on hosts of their own, and all other programs on a fourth host. Three more
+hosts have an agent each, and form a second cluster."""
 
 from __future__ import annotations
 
@@ -15,9 +16,9 @@ from typing import Final
 from etcdpy import compiled
 from etcdpy.compile import copy_sources
 from etcdpy.testing.process import Process
-from tests.soak.pacing import PASSWORD, TICK, USER, Settings
+from tests.soak.pacing import PASSWORD, TICK, USER, AgentSettings, Settings
 from tests.support.certificates import CLIENT
-from tests.support.named_hosts import NamedCluster, NamedNetwork
+from tests.support.named_hosts import NamedCluster, NamedHost, NamedNetwork
 
 PYTHON: Final = (sys.executable, "-P", "-m")
 START_SECONDS: Final = 180.0
@@ -30,6 +31,7 @@ MEMBER_FLAGS: Final = (
     "--bcrypt-cost=4",
 )
 """Snapshots and tokens come and go many times in a run."""
+FIRST_AGENT, BUSY_AGENT, IDLE_AGENT = "agent-member", "agent-plain", "agent-idle"
 
 
 class Deployment:
@@ -62,15 +64,23 @@ class Deployment:
             self._etcdpyctl("catalog", "catalog", f"--listen=127.0.0.1:{CATALOG_PORT}"),
             self._etcdpyctl("follow", "snapshot", "follow", "--keep=20s", "archive"),
         ]
-        self.judged = [*cluster.members, *self.programs, self.clients]
-        self.processes = [*self.judged, self.traffic]
+        names = (FIRST_AGENT, BUSY_AGENT, IDLE_AGENT) if (sources / "etcdpy" / "agent").is_dir() else ()
+        self._agent_hosts = {name: network.add_host(name) for name in names}
+        self.agents = {name: self._agent(name, host) for name, host in self._agent_hosts.items()}
+        """None in a checkout from before 0.6.0. The first one's member is an ordinary one, and is not measured."""
+        self.judged = [*cluster.members, *self.programs, self.clients, *self.agents.values()]
+        self._loads = [self.traffic, self.clients]
+
+    @property
+    def processes(self) -> list[Process]:
+        return [*self.judged, *(load for load in self._loads if load not in self.judged)]
 
     def folder(self, process: Process) -> Path:
         return self._network.directory / process.name
 
     def loads(self) -> dict[str, tuple[float, int, dict[str, int]]]:
         """The rate, the successes and the failures of each load."""
-        reports = (self._report(process.name) for process in (self.traffic, self.clients))
+        reports = (self._report(process.name) for process in self._loads)
         return {name: load for report in reports for name, load in json.loads(report.read_text()).items()}
 
     def start(self) -> None:
@@ -82,7 +92,9 @@ class Deployment:
         for process in self.programs:
             process.start()
             self.wait_for(process, lambda process=process: process.log_text)
-        for process in (self.clients, self.traffic):
+        if self.agents:
+            self._start_agents()
+        for process in reversed(self._loads):
             process.start()
             self.wait_for(process, self._report(process.name).exists)
 
@@ -95,6 +107,35 @@ class Deployment:
             time.sleep(0.5)
         if not process.is_running:
             raise RuntimeError(f"{process.name} has ended at its start")
+
+    def _start_agents(self) -> None:
+        """The loads need the token, so they are made here."""
+        first, token = self._agent_hosts[FIRST_AGENT], ""
+        for name, agent in self.agents.items():
+            agent.command.append(f"--join={first.address}" if token else "--init")
+            agent.environment["ETCDPY_TOKEN"] = token
+            agent.start()
+            self.wait_for(agent, lambda agent=agent: " is ready at " in agent.log_text)
+            if not token:
+                command = (*PYTHON, "etcdpy.cli", "agent", "token", "--ttl=8760h", f"--dir={self.folder(agent)}/agent")
+                token = first.run(*command, env=agent.environment, timeout=START_SECONDS, check=True).stdout.strip()
+            host = self._agent_hosts[name]
+            guest_address = host.fixed_address if name == IDLE_AGENT else ""
+            settings = AgentSettings(
+                name, self._socket(name), DNS_PORT, CATALOG_PORT, host.name, first.address, token, guest_address
+            )
+            load = f"traffic-{name}"
+            arguments = json.dumps(settings), self._report(load)
+            self._loads.append(self._program(load, "tests.soak.agent_traffic", *arguments, host=host))
+
+    def _agent(self, name: str, host: NamedHost) -> Process:
+        flags = "--dir=agent", f"--address={host.address}", f"--dns-listen=127.0.0.1:{DNS_PORT}"
+        process = self._program(name, "etcdpy.cli", "agent", "run", *flags, host=host)
+        process.environment |= {"DOCKER_HOST": f"unix://{self._socket(name)}", "ETCD_SNAPSHOT_COUNT": "500"}
+        return process
+
+    def _socket(self, agent: str) -> str:
+        return str(self._network.directory / f"{agent}.sock")
 
     def _enable_authentication(self) -> None:
         with self.cluster.client_v3(timeout=START_SECONDS) as v3, self.cluster.client(timeout=START_SECONDS) as v2:
@@ -120,11 +161,12 @@ class Deployment:
         process.environment["DOCKER_HOST"] = f"unix://{self._settings.docker}"
         return process
 
-    def _program(self, name: str, *arguments: str | Path) -> Process:
-        process = self._host.process(name)
+    def _program(self, name: str, *arguments: str | Path, host: NamedHost | None = None) -> Process:
+        host = host or self._host
+        process = host.process(name)
         process.command += [*PYTHON, *map(str, arguments)]
         process.environment["OPENSSL_CONF"] = str(Path(__file__).with_name("openssl.cnf"))
-        self._settle(process, at=len(self._host.command()))
+        self._settle(process, at=len(host.command()))
         return process
 
     def _settle(self, process: Process, at: int = 0) -> None:

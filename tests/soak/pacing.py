@@ -39,6 +39,19 @@ class Settings(NamedTuple):
     forwarded_name: str
 
 
+class AgentSettings(NamedTuple):
+    """The same on the host of an agent. Only the idle host has a `guest_address`."""
+
+    name: str
+    docker: str
+    dns_port: int
+    catalog_port: int
+    forwarded_name: str
+    join: str
+    token: str
+    guest_address: str
+
+
 class Refused(Exception):
     """The response was not the one that the load wants."""
 

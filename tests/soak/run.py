@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from etcdpy.client import EtcdError, v3
-from tests.soak.deployment import START_SECONDS, Deployment
+from tests.soak.deployment import FIRST_AGENT, IDLE_AGENT, START_SECONDS, Deployment
 from tests.soak.sampling import peak_memory, sample
 from tests.soak.verdict import WINDOWS, Load, Peaks, Record, judge_log
 from tests.support.named_hosts import NamedMember
@@ -34,15 +34,15 @@ class Run:
         self._figures = {process.name: defaultdict(list) for process in deployment.judged}
         self._db_size = 0
         self._peak_memory = {member.name: 0 for member in deployment.cluster.members}
+        self._idle_memory = 0
         self._loads: dict[str, Load] = {}
         self._began = time.monotonic()
 
     @property
     def record(self) -> Record:
         peaks = {name: Peaks(self._db_size, memory) for name, memory in self._peak_memory.items()}
-        return Record(
-            self._seconds, self._figures, peaks, self._loads, [self._restarted.name] if self.restarts > 1 else []
-        )
+        restarted = [self._restarted.name] if self.restarts > 1 else []
+        return Record(self._seconds, self._figures, peaks, self._loads, restarted, self._idle_memory)
 
     @property
     def elapsed(self) -> float:
@@ -70,6 +70,8 @@ class Run:
                 time.sleep(SAMPLE_SECONDS)
         for process in self._deployment.processes:
             self.failures += judge_log(process.name, process.log_text)
+            if process.name == FIRST_AGENT and process.log_text.count("member started") > 1:
+                self.failures.append(f"{process.name} had to restart its member")
 
     def _sample(self, absent: NamedMember | None) -> None:
         at = self.elapsed
@@ -83,6 +85,8 @@ class Run:
                     self._figures[process.name][figure].append((at, value))
         for member in self._deployment.cluster.members:
             self._peak_memory[member.name] = max(self._peak_memory[member.name], peak_memory(member.pid))
+        if idle := self._deployment.agents.get(IDLE_AGENT):
+            self._idle_memory = max(self._idle_memory, peak_memory(idle.pid))
         for name, (rate, done, _) in self._deployment.loads().items():
             self._loads.setdefault(name, Load(rate, [])).done.append((at, done))
 

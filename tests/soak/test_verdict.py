@@ -113,6 +113,11 @@ def test_a_member_stays_within_the_sizing_table(peak, word):
     assert judge(Record(1800, {}, {"m1": Peaks(10 * MB, peak * MB)}, {})).word == word
 
 
+@pytest.mark.parametrize(("peak", "word"), [(89, "passed"), (90, "failed")])
+def test_an_idle_agent_needs_less_than_90_mb(peak, word):
+    assert judge(Record(1800, {}, {}, {}, idle_agent_memory=peak * MB)).word == word
+
+
 @pytest.mark.parametrize(("ends_at", "word"), [(1800, "passed"), (1000, "void"), (0, "void")])
 def test_a_run_is_void_if_a_load_did_too_little_in_the_second_half(ends_at, word):
     load = Load(2, series(lambda at: 1.5 * min(at, ends_at)))

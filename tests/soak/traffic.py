@@ -30,7 +30,7 @@ from etcdpy.http.direct import MAX_REMEMBERED
 from etcdpy.protocol.methods import METHODS
 from etcdpy.registry.dns.wire import encode_name
 from tests.soak import pacing
-from tests.soak.pacing import PASSWORD, TICK, USER, Load, Refused, Settings
+from tests.soak.pacing import PASSWORD, TICK, USER, AgentSettings, Load, Refused, Settings
 from tests.support import http2
 from tests.support.fake_docker import FakeDocker
 
@@ -322,7 +322,7 @@ class MemberTraffic:
 
 
 class RegistryTraffic:
-    def __init__(self, settings: Settings, docker: FakeDocker) -> None:
+    def __init__(self, settings: Settings | AgentSettings, docker: FakeDocker) -> None:
         self._settings, self._docker = settings, docker
 
     def loads(self) -> list[Load]:

@@ -59,6 +59,8 @@ WARM_SECONDS: Final = 600
 """In a shorter run, the warm-up goes on in the second half. So the allowances are larger there."""
 RESTARTED_ALLOWANCES: Final = 4
 """For the memory of a member that restarts: it depends on how much of its WAL the member has read at its start."""
+IDLE_AGENT_MEMORY: Final = 90 * MB
+"""An idle host without a member needs less, as docs/install.md says."""
 
 
 class Load(NamedTuple):
@@ -94,6 +96,8 @@ class Record(NamedTuple):
     loads: Mapping[str, Load]
     restarted: Sequence[str] = ()
     """The members that have a new life in each window."""
+    idle_agent_memory: float = 0
+    """The highest resident memory of an idle agent without a member, with all pages."""
 
 
 class Trend(NamedTuple):
@@ -168,6 +172,9 @@ def judge(record: Record) -> Verdict:
         if peaks.memory > peaks.limit:
             used, limit = MEMORY.show(peaks.memory), MEMORY.show(peaks.limit)
             verdict.failures.append(f"{member}: {used} of memory are more than the sizing table's {limit}")
+    if record.idle_agent_memory >= IDLE_AGENT_MEMORY:
+        used, limit = MEMORY.show(record.idle_agent_memory), MEMORY.show(IDLE_AGENT_MEMORY)
+        verdict.failures.append(f"the idle agent: {used} of memory are not less than {limit}")
     for name, load in record.loads.items():
         if (reached := load.reached(record.seconds)) < LEAST_SHARE * load.rate:
             verdict.gaps.append(f"the load `{name}` reached {reached:.2g} of {load.rate:.2g} a second")
