@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -36,7 +37,7 @@ COUNT: Final = 'number=0; until [ -e "$1" ]; do "$0" set /count $number >&2; num
 
 
 class Machines:
-    """Containers with the addresses of the guide. They have a checkout, and Python packages for pip."""
+    """Containers with the addresses of the guide. They have the wheel, the examples, and Python packages for pip."""
 
     def __init__(self, host: Daemon, files: Path) -> None:
         self.host = host
@@ -54,11 +55,11 @@ class Machines:
     def execute(self, name: str, script: str) -> str:
         return self.host.docker("exec", "--workdir=/checkout", name, "sh", "-ec", script)
 
-    def follow(self, name: str, chapter: int, part: str) -> str:
+    def follow(self, name: str, chapter: int, part: str, token: str = "") -> str:
         """Executes the only example in this chapter that contains `part`, in a terminal that knows the cluster."""
         example = Page(PAGE, CHAPTERS[chapter - 1]).example(part)
         self.executed.add(example)
-        return self.execute(name, f"{TERMINAL}\n{example}")
+        return self.execute(name, f"{TERMINAL}\n{example.replace('PASTE_IT', token)}")
 
     def install(self, name: str) -> None:
         """A machine on which the first chapter was followed up to the start of the member."""
@@ -89,6 +90,9 @@ def machines(source: Path, tmp_path: Path) -> Iterator[Machines]:
     pip = [sys.executable, "-m", "pip", "download", "--quiet", *requirements, f"--dest={tmp_path}/wheels"]
     subprocess.run(pip, cwd=source, check=True)
     (tmp_path / "pip.conf").write_text(PIP)
+    checkout = shutil.copytree(source, tmp_path / "checkout", symlinks=True, ignore=shutil.ignore_patterns("dist"))
+    wheel = ["wheel", "--quiet", "--no-deps", "--no-build-isolation", "--wheel-dir=dist", "."]
+    subprocess.run([sys.executable, "-m", "pip", *wheel], cwd=checkout, check=True)  # `make wheel` takes too long
     with Network() as network, Daemon(network, "operations", "--storage-driver=overlay2") as host:
         make_image("systemd", (*PACKAGES, "python3-venv", "grep"), docker=host.url)
         machines = Machines(host, tmp_path)
@@ -97,9 +101,29 @@ def machines(source: Path, tmp_path: Path) -> Iterator[Machines]:
             "exec", "empty", "sh", "-c", "mkdir -p /root /usr/local/bin /var/backups; touch /etc/passwd /etc/group"
         )
         machines.host.docker("cp", str(tmp_path / "pip.conf"), "empty:/etc/pip.conf")
-        machines.host.docker("cp", str(source), "empty:/checkout")
+        machines.host.docker("exec", "empty", "mkdir", "/checkout")
+        for folder in ("dist", "examples"):
+            machines.host.docker("cp", str(checkout / folder), "empty:/checkout")
         machines.host.docker("commit", "empty", "machine")
         yield machines
+
+
+def follow_the_way_with_the_agent(machines: Machines) -> None:
+    """With two machines, of which the first is installed. They have no Docker. Both are gone afterwards."""
+    machines.start("infra2", "installed")
+    token = machines.follow("infra1", 1, "--init").splitlines()[-1]
+    machines.follow("infra2", 1, "--join", token)
+    shown = machines.follow("infra2", 1, "agent status")
+    assert "Two voters survive no failure" in shown
+    assert shown.endswith("hello")
+    machines.follow("infra2", 1, "s/^export //")
+    assert "TOTAL KEYS" in machines.follow("infra2", 2, "snapshot status")
+    machines.execute("infra1", "systemctl restart etcdpy-agent")
+    assert machines.execute("infra2", f"{TERMINAL}; etcdpyctl get --quorum /greeting") == "hello"
+    for name in ("infra2", "infra1"):
+        result = machines.execute(name, "systemctl stop etcdpy-agent; systemctl show --property=Result etcdpy-agent")
+        assert result == "Result=success", machines.execute(name, "journalctl --unit=etcdpy-agent")
+    machines.lose("infra1", "infra2")
 
 
 @pytest.mark.timeout(900)
@@ -110,6 +134,8 @@ def test_from_three_empty_machines_to_a_recovered_cluster(machines: Machines, tm
     machines.start("infra1", "machine")
     machines.follow("infra1", 1, "pip install")
     machines.host.docker("commit", "infra1", "installed")
+    follow_the_way_with_the_agent(machines)
+    machines.start("infra1", "installed")
     machines.follow("infra1", 1, "pki init")
     machines.host.docker("cp", "infra1:/etc/etcdpy/pki", str(tmp_path))
     assert not (tmp_path / "pki" / "ca-key.pem").exists()
@@ -119,9 +145,9 @@ def test_from_three_empty_machines_to_a_recovered_cluster(machines: Machines, tm
     starting = [
         subprocess.Popen(["docker", "--host", machines.host.url, "exec", name, "sh", "-ec", example])
         for name in NAMES
-        for example in [Page(PAGE, CHAPTERS[0]).example("enable --now")]
+        for example in [Page(PAGE, CHAPTERS[0]).example("--now etcdpy-member")]
     ]
-    machines.executed.add(Page(PAGE, CHAPTERS[0]).example("enable --now"))
+    machines.executed.add(Page(PAGE, CHAPTERS[0]).example("--now etcdpy-member"))
     assert [process.wait() for process in starting] == [0, 0, 0]
     assert machines.follow("infra2", 1, "cluster-health").endswith("hello")
 

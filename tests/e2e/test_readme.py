@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import documentation
 from tests.support.cluster import clean_environment, eventually, reserved_ports
 
 ROOT = Path(__file__).parents[2]
@@ -118,7 +119,9 @@ def press_ctrl_c(terminal: subprocess.Popen[str]) -> int:
 
 
 def examples(language: str) -> list[str]:
-    return re.findall(rf"```{language}\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
+    """`tests/docker/test_several_hosts.py` runs those for several hosts."""
+    elsewhere = documentation.examples("README.md", language, chapter="On several hosts")
+    return [example for example in documentation.examples("README.md", language) if example not in elsewhere]
 
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")

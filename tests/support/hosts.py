@@ -51,6 +51,10 @@ class Host:
     def __exit__(self, *_: object) -> None:
         self.cut_power()
 
+    @property
+    def is_on(self) -> bool:
+        return self._process.returncode is None
+
     def command(self, *command: str) -> list[str]:
         """The command line that runs a command on this host."""
         return ["nsenter", f"--target={self.pid}", *NAMESPACES, "--", *command]
@@ -66,7 +70,7 @@ class Host:
 
     def cut_power(self) -> None:
         """Kills all processes on the host, and returns when they have ended."""
-        if self._process.returncode is None:
+        if self.is_on:
             os.kill(self.pid, signal.SIGTERM)
         for process in (*self._started, self._process):
             process.wait()
