@@ -29,7 +29,7 @@ from etcdpy.agent.errors import AgentError, Unreachable
 from etcdpy.agent.roster import parse_name
 from etcdpy.agent.starting import Options, start, why_unusable
 from etcdpy.agent.status import Status, gather_facts, status_of
-from etcdpy.agent.store import TIMEOUT_SECONDS, Store
+from etcdpy.agent.store import Store
 from etcdpy.agent.tokens import PREFIX, Token, make_token
 from etcdpy.cli.catalog import serve_catalog
 from etcdpy.cli.dns import Settings, serve_dns
@@ -243,8 +243,7 @@ def token(directory: Directory, member: bool, ttl: float, rotate: bool) -> None:
     """Print a token with which other hosts can join. It works on each host with a member."""
 
     async def generation() -> int:
-        seconds = FOUNDING_SECONDS if state.role is Role.FOUNDER else TIMEOUT_SECONDS
-        async with Store(directory, state.voters, seconds) as store:
+        async with Store(directory, state.voters) as store:
             return await store.generation_for_new_token(rotate=rotate)
 
     with _failures():
@@ -257,9 +256,11 @@ def token(directory: Directory, member: bool, ttl: float, rotate: bool) -> None:
 
 def _wait_until_joined(directory: Directory) -> State:
     """`docker run --detach` returns before the agent has founded its cluster, and `token` is the next command."""
-    deadline = time.monotonic() + STARTING_SECONDS
-    while directory.path.exists() and time.monotonic() < deadline:
-        if (state := directory.load()) and state.role is not Role.NEW:
+    patience = {Role.NEW: STARTING_SECONDS, Role.FOUNDER: FOUNDING_SECONDS}
+    began = time.monotonic()
+    while directory.path.exists():
+        state = directory.load()
+        if time.monotonic() >= began + patience.get(state.role if state else Role.NEW, 0):
             break
         time.sleep(0.1)
     return directory.joined()

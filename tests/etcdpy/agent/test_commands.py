@@ -77,12 +77,15 @@ def test_token_waits_for_an_agent_that_is_starting(hosts, monkeypatch):
     async def scenario():
         host, waiting = hosts.new("first"), threading.Event()
         host.directory.path.mkdir()
-        monkeypatch.setattr("etcdpy.cli.agent.STARTING_SECONDS", 60)
+        for name in ("STARTING_SECONDS", "FOUNDING_SECONDS"):
+            monkeypatch.setattr(f"etcdpy.cli.agent.{name}", 60)
         monkeypatch.setattr("etcdpy.cli.agent.time", Mock(wraps=time, sleep=lambda s: (waiting.set(), time.sleep(s))))
         asking = asyncio.create_task(asyncio.to_thread(agent, host.directory.path, "token"))
         assert await asyncio.to_thread(waiting.wait, 30)
         await host.start(init=True)
-        assert not Token.parse((await asking).stdout.strip()).is_for_member
+        asked = await asking
+        assert asked.exit_code == 0, asked.stderr
+        assert not Token.parse(asked.stdout.strip()).is_for_member
 
     hosts.run(scenario())
 
