@@ -77,7 +77,7 @@ def _directory_at(text: str) -> Directory:
 
 
 def _host_to_join(text: str) -> str:
-    """Also as the agent's messages and other programs write it: `[fd00::1]` and `10.0.0.1:2382`."""
+    """Also as the agent's messages and other programs write it: `[fd00::1]` and `10.0.0.1:2383`."""
     for spelling in (text, f"{text}:{AGENT_PORT}"):
         host, port = split_port(spelling) or ("", 0)
         if host and port == AGENT_PORT:
