@@ -73,7 +73,7 @@ async def leave_while_stopped(directory: Directory, *, force: bool) -> str:
     if state is None:
         return f"{directory.path} belongs to no cluster."
     if not state.role.is_in_cluster:
-        directory.clear(state)
+        directory.clear()
         return f"{directory.path} belongs to no cluster now."
     if not addresses.is_own(state.address):
         await starting.refuse_copy(directory, state)
@@ -334,7 +334,7 @@ class Agent:
             )
         if self._member:
             await self._member.stop()
-        self._directory.clear(self._state)
+        self._directory.clear()
         self._tasks.end()
         log.info("%s", text)
         return text

@@ -66,6 +66,7 @@ class Directory:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.state = path / "agent.json"
+        self._former_state = path / "agent.json.left"
         self.roster = path / "hosts.json"
         self.control = path / "control.sock"
         self.starter = path / "started-by"
@@ -111,7 +112,7 @@ class Directory:
             known = {name: value for name, value in fields.items() if name in State.__annotations__}
             return State(**known | {"role": Role(fields["role"])})
         except FileNotFoundError:
-            return None
+            return State("", "") if self._former_state.exists() else None
         except (ValueError, TypeError, KeyError, AttributeError):
             raise AgentError(f"{self.state} is damaged. Restore it, or delete {self.path} and join again") from None
 
@@ -138,6 +139,7 @@ class Directory:
             with suppress(PermissionError):  # a new volume is open to all; a directory with other files is not ours
                 self.path.chmod(DIRECTORY_MODE)
         replace_file(self.state, json.dumps(asdict(state), indent=2).encode() + b"\n")
+        self._former_state.unlink(missing_ok=True)
 
     @property
     def has_data(self) -> bool:
@@ -157,10 +159,13 @@ class Directory:
         self.drop_member()
         _delete(self.pki)
 
-    def clear(self, state: State) -> None:
-        """Deletes all that the agent has written, except `starter`."""
-        self.save(State(state.name, state.address))
-        for path in (self.pki, self.data, self.removed_data, self.roster, self.state):
+    def clear(self) -> None:
+        """Deletes all that the agent has written, except `starter`. A rename gives up the role, because the disk may be
+        full, and the cluster has already revoked this host's certificate."""
+        with suppress(FileNotFoundError):
+            self.state.rename(self._former_state)
+        _sync_folder(self.path)
+        for path in (self.pki, self.data, self.removed_data, self.roster, self._former_state):
             _delete(path)
 
 
@@ -169,12 +174,21 @@ def replace_file(path: Path, content: bytes) -> None:
     path.parent.mkdir(DIRECTORY_MODE, exist_ok=True)
     staged = path.with_name(f".{path.name}.new")
     staged.unlink(missing_ok=True)  # it may be a link, or have another owner
-    with open(os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "wb") as file:
-        file.write(content)
-        file.flush()
-        sync(file.fileno())
+    try:
+        with open(os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "wb") as file:
+            file.write(content)
+            file.flush()
+            sync(file.fileno())
+    except OSError as error:  # that of a write has no name
+        with suppress(OSError):
+            staged.unlink()
+        raise OSError(error.errno, error.strerror, str(path)) from None
     staged.replace(path)
-    folder = os.open(path.parent, os.O_RDONLY)
+    _sync_folder(path.parent)
+
+
+def _sync_folder(path: Path) -> None:
+    folder = os.open(path, os.O_RDONLY)
     try:
         sync(folder)
     finally:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
 import logging
 import math
@@ -119,7 +120,9 @@ def _failures() -> Iterator[None]:
         cure = "Run this as root, or give a --dir that is yours"
         raise click.ClickException(f"{error.filename or 'the directory'}: {error.strerror}. {cure}") from None
     except OSError as error:
-        raise click.ClickException(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from None
+        text = f"{error.filename}: {error.strerror}" if error.filename else str(error)
+        is_full = error.errno in (errno.ENOSPC, errno.EDQUOT)
+        raise click.ClickException(f"{text}. Free some space, and try again" if is_full else text) from None
 
 
 class Servers(NamedTuple):

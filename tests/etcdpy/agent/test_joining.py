@@ -1,6 +1,7 @@
 """The start of a host: what is refused, and what goes on after a crash."""
 
 import asyncio
+import errno
 import itertools
 import os
 import socket
@@ -149,18 +150,21 @@ def test_a_host_that_has_left_is_not_brought_back_by_a_restart_policy_or_a_boot(
                 started.setattr(starting, "_container", lambda: b"1")
             else:
                 started.setenv("SYSTEMD_EXEC_PID", str(os.getpid()))
-            host.directory.clear(await host.prepare(init=True))
+            await host.prepare(init=True)
+            host.directory.clear()
             assert "has left its cluster" in await refusal(host)
             assert host.state is None
             if starter == "Docker":
                 started.setattr(starting, "_container", lambda: b"2")
-                host.directory.clear(await host.prepare())
+                await host.prepare()
+                host.directory.clear()
             else:
                 token = starting.Token(False, "0" * 64, 1, "0" * 32)
                 assert "no agent responds" in await refusal(host, init=False, join=new_address(), token=token)
         monkeypatch.setenv("SYSTEMD_EXEC_PID", str(os.getppid()))  # a shell inherits it
         for _ in range(2):
-            host.directory.clear(await host.prepare(init=True, join=None, token=None))
+            await host.prepare(init=True, join=None, token=None)
+            host.directory.clear()
 
     hosts.run(scenario())
 
@@ -219,3 +223,24 @@ def test_a_port_that_is_given_twice_is_refused_before_the_first_write(hosts):
     with pytest.raises(AgentError, match="choose another --catalog-listen"), host.directory.locked():
         asyncio.run(starting.start(host.directory, host.options._replace(init=True), lambda _: [port]))
     assert not host.directory.path.exists()
+
+
+def test_a_full_disk_is_named_at_the_start_and_keeps_no_host_from_leaving(hosts):
+    def no_room(descriptor):
+        if stat.S_ISREG(os.fstat(descriptor).st_mode):
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+    async def scenario():
+        host = hosts.new("a")
+        with patch.object(directory, "sync", no_room), pytest.raises(OSError, match=str(host.directory.state)):
+            await host.prepare(init=True)
+        assert not host.directory.path.exists()
+        await host.prepare()
+        with patch.object(directory, "sync", no_room):
+            with patch.object(directory.shutil, "rmtree", side_effect=Killed), pytest.raises(Killed):
+                host.directory.clear()
+            assert host.state.role is Role.NEW
+            host.directory.clear()
+        assert host.files() == {}
+
+    hosts.run(scenario())
