@@ -27,6 +27,7 @@ class DiskFull(Fault):
     def __init__(self) -> None:
         super().__init__()
         self._victims: Sequence[Member] = ()
+        self._notices_before = 0
         self._files = ExitStack()
 
     @staticmethod
@@ -36,13 +37,13 @@ class DiskFull(Fault):
     async def start(self, cluster: Cluster, draw: random.Random) -> dict[str, Any]:
         await cluster.wait_for_all()
         self._victims = await cluster.draw_victims(draw)
+        self._notices_before = self._notices()  # a member may notice it before `observe` begins
         for member in self._victims:
             self._files.enter_context(filled(cluster.disks[member.name]))
         return value_of(self._victims)
 
     async def observe(self, cluster: Cluster) -> None:
-        before = self._notices()
-        self.had_effect |= await cluster.write_until(lambda: self._notices() > before)
+        self.had_effect |= await cluster.write_until(lambda: self._notices() > self._notices_before)
         with self.demanding():
             for member in cluster.members:
                 if member not in self._victims:
