@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import os
 import subprocess
 import sys
@@ -144,8 +143,6 @@ def test_on_windows_other_tests_run_and_the_fixtures_say_what_they_need(tmp_path
 
 
 def test_the_members_have_real_files_under_pyfakefs(tmp_path):
-    if importlib.util.find_spec("pyfakefs") is None:
-        pytest.skip("needs pyfakefs")
     (tmp_path / "test_mine.py").write_text(WITH_FAKE_FILES)
     report = run_pytest(tmp_path)
     assert "3 passed in" in report, report
