@@ -285,7 +285,8 @@ class DurableStorage:
         except OSError as error:
             is_full = error.errno in NO_SPACE_ERRORS
             self._release_reserve(after_failure=is_full)
-            if not is_full and error.errno not in (errno.ENOENT, *_NO_DAMAGE):  # each tick would meet it again
+            is_passing = is_full or error.errno == errno.ENOENT or error.errno in _NO_DAMAGE
+            if not is_passing:  # each tick would meet it again
                 self._can_reserve = False
                 log.warning("no disk space is reserved until the next start", extra={"fields": {"reason": str(error)}})
 
