@@ -17,9 +17,9 @@ import json
 from collections.abc import Collection, Iterable
 from contextlib import closing, suppress
 from dataclasses import replace
-from datetime import datetime
+from datetime import UTC, datetime
 from math import inf
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from etcdpy.client.errors import ClientClosed, EtcdError, HistoryCleared, from_body
 from etcdpy.client.flow import Flow, Receive, now
@@ -175,6 +175,17 @@ def expired_by_outage(events: Iterable[Event], cluster_time: float) -> list[Even
                 ended_at = expired_at(event)
     since = max(ended_at - LATE_SECONDS, cluster_time - UNKNOWN_TTL)
     return [one for one in last.values() if ended_at > -inf and expired_at(one) >= since]
+
+
+def awaited_by_member(history: Iterable[Any], cluster_time: float) -> list[Any]:
+    """The nodes of the same expiries, for the web UI. It has the events as its member's store keeps them."""
+    events = (Event(one.action, _as_sent(one.node), one.prev_node and _as_sent(one.prev_node)) for one in history)
+    return [one.previous for one in expired_by_outage(events, cluster_time)]
+
+
+def _as_sent(stored: Any) -> Node:
+    expiration = None if stored.expiration_ns is None else datetime.fromtimestamp(stored.expiration_ns / 1e9, UTC)
+    return Node(stored.key, stored.value, stored.dir, ttl=stored.ttl, expiration=expiration)
 
 
 def expired_at(expiry: Event) -> float:

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator
-from datetime import UTC, datetime
+from collections.abc import Callable, Generator
 from itertools import chain
 
-from etcdpy.client.values import Event, Node
 from etcdpy.registry.formats import DEFAULT_PREFIXES, read
 from etcdpy.registry.instance import fields_of
 from etcdpy.registry.maintenance import mark_key, marked, marks_directory, read_mark
-from etcdpy.registry.outages import expired_by_outage
+from etcdpy.registry.outages import awaited_by_member
 from etcdpy.sorting import sorted_in_steps
-from etcdpy.v2.store.event import NodeView
 from etcdpy.v2.store.store import Store
 from etcdpy.web.keys import keys_below
 
@@ -26,8 +23,8 @@ def instances(store: Store, may_read: Callable[[str], bool], now_ns: int) -> Gen
             yield None
             if node is not None and node.value is not None:
                 marks[node.key] = read_mark(node.value)
-        files: Iterator[Node | NodeView | None] = chain(_awaited(store, prefix, now_ns), keys_below(store, prefix))
-        for file in files:
+        history = store.history.scan(prefix, True, store.history.oldest_index)
+        for file in chain(awaited_by_member(history, now_ns / 1e9), keys_below(store, prefix)):
             yield None
             if file is None or file.value is None:
                 continue
@@ -38,18 +35,3 @@ def instances(store: Store, may_read: Callable[[str], bool], now_ns: int) -> Gen
                 found[file.key] = instance.name, instance.id, fields_of(instance)
     ordered = yield from sorted_in_steps([*found.values()], lambda one: one[:2])
     return [fields for _, _, fields in ordered]
-
-
-def _awaited(store: Store, prefix: str, now_ns: int) -> Iterator[Node]:
-    """The entries that an outage has just ended, and whose writers aren't back yet. Each request is a new reader."""
-    events = store.history.scan(prefix, True, store.history.oldest_index)
-    changes = (Event(one.action, _node(one.node), _node(one.prev_node) if one.prev_node else None) for one in events)
-    for expiry in expired_by_outage(changes, now_ns / 1e9):
-        if expiry.previous:
-            yield expiry.previous
-
-
-def _node(view: NodeView) -> Node:
-    """As a client gets it."""
-    expiration = None if view.expiration_ns is None else datetime.fromtimestamp(view.expiration_ns / 1e9, UTC)
-    return Node(view.key, view.value, view.dir, ttl=view.ttl, expiration=expiration)
