@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import gc
+import os
 import signal
 import sys
 import zlib
@@ -19,7 +20,12 @@ from tests.support.fake_dns import FakeDns
 sys.modules["eventlet"] = None
 
 # On a busy machine, any example can be slow.
-settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "untimed",
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    derandomize="EXAMPLES" not in os.environ,  # only the long searches, such as `make fuzz`, draw new inputs each time
+)
 settings.load_profile("untimed")
 
 # `nohup` and a shell's `&` ignore these signals, and the programs that tests send them to would inherit that.

@@ -75,7 +75,8 @@ def test_what_a_client_has_read_of_a_stream_earns_that_stream_a_pause(monkeypatc
             link.read(3)
             assert await link.status(resumed) == 200
             assert json.loads(resumed.body)
-            await periods.pass_(8, other)
+            for _ in range(3):  # a late acknowledgement of TCP is progress, and begins the count again
+                await periods.pass_(0 if abandoned.reset else 8, other)
             await until(lambda: abandoned.reset == CANCEL)
             link.transport.abort()
             other.transport.abort()

@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import Any
 
 import pytest
-from hypothesis import assume, given, settings
+from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 
 from tests.jepsen.checks import judge
@@ -179,11 +179,14 @@ def _with(history: History, old: Operation, new: Operation) -> History:
 
 
 @given(seed=SEEDS)
+@example(seed=385490)
 @settings(max_examples=40)
 def test_what_the_certificate_proves_the_search_confirms(seed: int) -> None:
-    """Some reads are wrong. The search must find an order whenever the indexes name one."""
+    """Some reads are wrong. The search must find an order whenever the indexes name one. They name no place for a
+    refused write, so only the search judges those."""
     draw = random.Random(seed)
     history = history_of(simulate("register", seed, count=10))
+    history = history._replace(operations=[op for op in history.operations if op.outcome != "fail"])
     writes = _known(history.operations, "write", "create")
     assume(writes and _known(history.operations, "read"))
     for read in draw.sample(_known(history.operations, "read"), 1):
