@@ -17,7 +17,7 @@ JOBS ?= 4
 SUITE ?= trixie
 FAULT_TESTS := tests/faults tests/security tests/jepsen/faults
 BIN := .venv/bin
-PYTEST := $(BIN)/python -m pytest -rsfE --durations=10
+PYTEST := $(BIN)/python -m pytest -rfE --durations=10
 USUAL_TESTS := -n $(JOBS) --dist loadfile $(addprefix --ignore=,$(FAULT_TESTS) tests/docker tests/programs tests/etcd)
 MEMBERS := infra1 infra2 infra3
 HAS_GO := $(shell command -v go)

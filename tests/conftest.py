@@ -15,6 +15,7 @@ from etcdpy.names import resolver
 from etcdpy.testing import Member
 from tests.support import tiers
 from tests.support.fake_dns import FakeDns
+from tests.support.skips import pytest_terminal_summary as pytest_terminal_summary
 
 # etcd3gw imports eventlet if it is installed, and eventlet changes dnspython and `fork` for the whole process.
 sys.modules["eventlet"] = None
