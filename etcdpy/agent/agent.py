@@ -148,7 +148,11 @@ class Agent:
         return [
             Metric("etcdpy_agent_ready", "1 while the cluster responds to a host in it.", self.why_not_ready() is None),
             Metric("etcdpy_agent_voters", "Voting members, as last seen.", self._voters),
-            Metric("etcdpy_agent_certificate_expiry_timestamp_seconds", "0 if it can't be read.", expiry),
+            Metric(
+                "etcdpy_agent_certificate_expiry_timestamp_seconds",
+                "When this host's certificate expires, since the Unix epoch. 0 if it can't be read.",
+                expiry,
+            ),
             *self._registrar.metrics(),
         ]
 

@@ -62,7 +62,7 @@ class KeyNotFound(EtcdError):
 
 
 class CompareFailed(EtcdError):
-    """The key has another value or index than expected."""
+    """The key has another value or index than expected, or other writers have kept `modify` from finishing."""
 
 
 class NotAFile(EtcdError):
@@ -90,7 +90,7 @@ class PermissionDenied(EtcdError):
 
 
 class HistoryCleared(EtcdError):
-    """The history of the members begins after that index."""
+    """The requested index or revision is too old. v2 keeps the last 1,000 events, and v3 those since a compaction."""
 
 
 class InvalidRequest(EtcdError):
@@ -98,7 +98,7 @@ class InvalidRequest(EtcdError):
 
 
 class LeaseLost(EtcdError):
-    """A lock, an election or a lease ended before its holder released it."""
+    """A lock, an election or a lease ended before its holder released it, or a request names a lease that is gone."""
 
 
 BY_CODE: dict[int, type[EtcdError]] = {

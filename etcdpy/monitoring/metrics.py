@@ -46,20 +46,28 @@ class MemberMetrics(Collector):
         node = self._cluster.node
         status = node.status
         own = node.membership.get(status.member_id)
-        yield GaugeMetricFamily("etcd_server_has_leader", "1 is existence, 0 is not.", int(status.lead != 0))
+        yield GaugeMetricFamily(
+            "etcd_server_has_leader", "1 if this member knows a leader, and 0 if not.", int(status.lead != 0)
+        )
         yield GaugeMetricFamily("etcd_server_is_leader", "Whether this member is leader.", int(self._cluster.is_leader))
         yield GaugeMetricFamily(
             "etcd_server_is_learner", "Whether this member is a learner.", int(own is not None and own.is_learner)
         )
         yield GaugeMetricFamily(
-            "etcd_server_proposals_committed_total", "Consensus proposals committed.", status.raft_index
+            "etcd_server_proposals_committed_total", "The Raft index of the last committed entry.", status.raft_index
         )
         yield GaugeMetricFamily(
-            "etcd_server_proposals_applied_total", "Consensus proposals applied.", status.applied_index
+            "etcd_server_proposals_applied_total", "The Raft index of the last applied entry.", status.applied_index
         )
-        yield GaugeMetricFamily("etcd_server_proposals_pending", "Proposals that wait.", node.proposals_pending)
+        yield GaugeMetricFamily(
+            "etcd_server_proposals_pending",
+            "Writes that this member has proposed, and that wait for their result.",
+            node.proposals_pending,
+        )
         yield CounterMetricFamily("etcd_server_proposals_failed", "Proposals that failed.", node.proposals_failed)
-        yield CounterMetricFamily("etcd_server_leader_changes_seen", "Leader changes seen.", node.leader_changes)
+        yield CounterMetricFamily(
+            "etcd_server_leader_changes_seen", "Times that this member has seen a new leader.", node.leader_changes
+        )
 
     def _of_corruption_checks(self) -> Iterator[Family]:
         yield GaugeMetricFamily(
@@ -74,9 +82,16 @@ class MemberMetrics(Collector):
     def _of_versions(self) -> Iterator[Family]:
         node = self._cluster.node
         yield labelled("etcd_server_id", "Server ID in hexadecimal.", "server_id", f"{node.status.member_id:x}")
-        yield labelled("etcd_server_version", "Which version is running.", "server_version", ETCD_VERSION)
+        yield labelled(
+            "etcd_server_version",
+            "The version of etcd whose behaviour this member has.",
+            "server_version",
+            ETCD_VERSION,
+        )
         minor = self._cluster.etcd_version.rpartition(".")[0]
-        yield labelled("etcd_cluster_version", "Which version the cluster has.", "cluster_version", minor)
+        yield labelled(
+            "etcd_cluster_version", "The version of etcd that the cluster reports.", "cluster_version", minor
+        )
         family = GaugeMetricFamily(
             "etcdpy_member_version", "Which version of etcdpy each connected member runs.", labels=["member", "version"]
         )

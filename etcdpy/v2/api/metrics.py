@@ -42,12 +42,12 @@ class V2Metrics(Collector):
     def _of_requests(self) -> Iterator[CounterMetricFamily | HistogramMetricFamily]:
         requests = self._requests
         received = CounterMetricFamily(
-            "etcd_http_received", "Counter of requests received into the system.", labels=["method"]
+            "etcd_http_received", "Requests for v2 keys that have arrived.", labels=["method"]
         )
         for method, count in requests.received.items():
             received.add_metric([method], count)
         failed = CounterMetricFamily(
-            "etcd_http_failed", "Counter of handle failures of requests.", labels=["method", "code"]
+            "etcd_http_failed", "Requests for v2 keys that have failed.", labels=["method", "code"]
         )
         for (method, status), count in requests.failed.items():
             failed.add_metric([method, str(status)], count)
@@ -58,7 +58,7 @@ class V2Metrics(Collector):
             durations.add_metric([method], histogram.cumulative(), histogram.sum)
         yield from (received, failed, durations)
         yield CounterMetricFamily(
-            "etcd_server_slow_apply", "Requests for keys that took too long.", requests.slow.count
+            "etcd_server_slow_apply", "Requests for v2 keys that took longer than 0.1 s.", requests.slow.count
         )
 
     def _of_actions(self) -> Iterator[CounterMetricFamily | GaugeMetricFamily]:
@@ -78,13 +78,19 @@ class V2Metrics(Collector):
 
     def _of_store(self) -> Iterator[GaugeMetricFamily]:
         size = self._quota.used_bytes()
-        yield GaugeMetricFamily("etcd_mvcc_db_total_size_in_bytes", "Size of the store.", size)
-        yield GaugeMetricFamily("etcd_mvcc_db_total_size_in_use_in_bytes", "The same, for etcd's dashboards.", size)
         yield GaugeMetricFamily(
-            "etcd_server_quota_backend_bytes", "Maximum size of the store.", self._quota.limit_bytes
+            "etcd_mvcc_db_total_size_in_bytes", "Size of both stores (dbSize), which the quota limits.", size
+        )
+        yield GaugeMetricFamily(
+            "etcd_mvcc_db_total_size_in_use_in_bytes",
+            "Always equal to dbSize, because there is no database file.",
+            size,
+        )
+        yield GaugeMetricFamily(
+            "etcd_server_quota_backend_bytes", "The quota: the maximum size of both stores.", self._quota.limit_bytes
         )
         deadline = self._store.next_deadline_ns()
         lag_ns = 0 if deadline is None else max(self._now_ns() - deadline, 0)
         yield GaugeMetricFamily(
-            "etcdpy_expiry_lag_seconds", "How late the oldest expired key is that still exists.", lag_ns / 1e9
+            "etcdpy_expiry_lag_seconds", "How long ago the TTL of the most overdue v2 key ended.", lag_ns / 1e9
         )
