@@ -34,7 +34,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled guided wheel sim sim-mutants check fix clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-calls bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz soak
+.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled guided wheel sim sim-mutants check fix docs reference clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-calls bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz soak
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
@@ -44,6 +44,8 @@ help:
 	@echo 'make test-unit           run only the tests that start no process'
 	@echo 'make check               check format, style, types and imports, without changing files'
 	@echo 'make fix                 correct format and style where possible'
+	@echo 'make docs                build the manual as a site in build/docs/site, and fail on a broken link'
+	@echo 'make reference           rewrite docs/reference from the code'
 	@echo 'make install             install everything into .venv'
 	@echo 'make clean               delete .venv, build/ and caches, but keep ./data and ./pki'
 	@echo 'make compiled            compile the performance-critical modules into build/'
@@ -175,6 +177,18 @@ fix: .venv/ready-dev
 	$(BIN)/ruff check --fix
 	$(BIN)/ruff format
 
+reference: .venv/ready
+	$(BIN)/python -m docs.tools.reference
+
+docs: .venv/docs/ready
+	.venv/docs/bin/python -m docs.tools.site
+
+# Its own environment, because nothing else needs these packages.
+.venv/docs/ready: requirements-docs.txt
+	test -x $(@D)/bin/python || $(PYTHON) -m venv $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps -r $<
+	@touch $@
+
 conformance: .venv/ready-dev
 	$(BIN)/python -m tests.conformance.differential --seeds $(SEEDS) --requests $(REQUESTS)
 	EXAMPLES=$$(($(REQUESTS) / 5)) $(BIN)/python -m pytest --timeout=0 -rs tests/conformance/test_framing.py
@@ -297,7 +311,8 @@ pki/issued: pki/ca.pem
 
 PIP_COMPILE := .venv/lock/bin/pip-compile --quiet --upgrade --generate-hashes --allow-unsafe --strip-extras \
 	--no-header --no-emit-index-url --no-emit-trusted-host --no-emit-find-links --no-emit-options \
-	--annotation-style line --build-deps-for editable --extra registry --extra run --extra server
+	--annotation-style line
+LOCKED := --build-deps-for editable --extra registry --extra run --extra server pyproject.toml
 
 # Resolves versions from PyPI only, and ignores this machine's pip configuration.
 lock: export PIP_CONFIG_FILE := /dev/null
@@ -306,5 +321,6 @@ lock: export PIP_EXTRA_INDEX_URL :=
 lock: .venv/ready
 	$(PYTHON) -m venv .venv/lock
 	.venv/lock/bin/python -m pip install --quiet --disable-pip-version-check pip-tools
-	$(PIP_COMPILE) --output-file requirements.txt pyproject.toml
-	$(PIP_COMPILE) --extra dev --constraint requirements.txt --output-file requirements-dev.txt pyproject.toml
+	$(PIP_COMPILE) --output-file requirements.txt $(LOCKED)
+	$(PIP_COMPILE) --extra dev --constraint requirements.txt --output-file requirements-dev.txt $(LOCKED)
+	$(PIP_COMPILE) --constraint requirements-dev.txt --output-file requirements-docs.txt requirements-docs.in

@@ -91,6 +91,10 @@ def test_the_client(cluster: Cluster) -> None:
     run_python(on_free_ports(examples("docs/client.md", "python"), cluster))["etcd"].close()
 
 
+def test_leases(cluster: Cluster) -> None:
+    run_python(on_free_ports(examples("docs/leases.md", "python"), cluster))["etcd"].close()
+
+
 def test_the_client_for_v3_on_etcd() -> None:
     with etcd_data.etcd("3.6.5", tls=True) as cluster:
         code = on_free_ports(examples("docs/client.md", "python", chapter="The client for v3"), cluster)

@@ -1,0 +1,35 @@
+"""The page of the server's flags, from the table that parses them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import groupby
+
+from docs.tools import markdown
+from etcdpy.config.config import FLAGS
+from etcdpy.config.flags import PREFIX, Flag
+
+INTRODUCTION = """\
+These are the flags of `etcdpy`, which runs one member. A flag on the command line has priority over its environment
+variable. A [configuration file](../operations.md#configuration) replaces both. A boolean flag needs no value, and takes
+one only after `=`, as in `--enable-v2=false`.
+
+`etcdpy` also accepts etcd's other flags, and its older names for these. [Moving from etcd](../migration.md) says which
+of them have an effect."""
+
+
+def page() -> str:
+    return markdown.page("Flags of the server", [INTRODUCTION, *_sections()])
+
+
+def _sections() -> Iterator[str]:
+    for title, flags in groupby((flag for flag in FLAGS if flag.help), lambda flag: flag.section):
+        yield f"## {title}"
+        for flag in flags:
+            yield from (f"### `--{flag.name}`", markdown.line(flag.help), _settings(flag))
+
+
+def _settings(flag: Flag) -> str:
+    default = f"Default: `{flag.default}`." if flag.default else "Not set by default."
+    variable = PREFIX + flag.name.upper().replace("-", "_")
+    return f"{default} Variable: `{variable}`." if flag.in_environment else default
