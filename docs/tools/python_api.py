@@ -138,10 +138,15 @@ def _definitions(module: str, body: list[ast.stmt]) -> dict[str, Definition]:
                     found[node.name] = Definition(node.name, module, node, ast.get_docstring(node) or "")
             case ast.Assign(targets=[target]) | ast.AnnAssign(target=target):
                 name = _text(module, target)
-                is_string = isinstance(following, ast.Expr) and isinstance(following.value, ast.Constant)
-                doc = ast.literal_eval(following.value) if is_string else ""  # type: ignore[union-attr]
-                found[name] = Definition(name, module, node, doc)
+                found[name] = Definition(name, module, node, _string(following))
     return found
+
+
+def _string(statement: ast.stmt) -> str:
+    match statement:
+        case ast.Expr(ast.Constant(str(text))):
+            return text
+    return ""
 
 
 def _find(module: str, name: str) -> Definition | None:

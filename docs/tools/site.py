@@ -20,6 +20,7 @@ IMAGES = (".png", ".svg")
 NOT_SEARCHED = "---\nsearch:\n  exclude: true\n---\n"
 
 _CODE_OR_LINK = re.compile(r"```.*?```|`[^`\n]+`|\]\((?!\w+:)(?P<path>[^)#\s]+)(?P<anchor>#[^)\s]*)?\)", re.DOTALL)
+_NUMBERED_ITEM = re.compile(r"^\d\. .*(?:\n+   .*)+", re.MULTILINE)
 
 
 class BrokenLink(Exception):
@@ -53,12 +54,17 @@ def _page_of(source: Path) -> Path:
 
 def _as_markdown(source: Path, root: Path) -> str:
     if _page_of(source).is_file():
-        return _page_of(source).read_text(encoding="utf-8")
+        return _NUMBERED_ITEM.sub(_indent, _page_of(source).read_text(encoding="utf-8"))
     title = f"{NOT_SEARCHED}# `{source.relative_to(root)}`\n\n"
     if source.is_dir():
         names = sorted(one.name for one in source.iterdir() if not one.name.startswith((".", "__pycache__")))
         return title + "".join(f"- [`{name}`]({name})\n" for name in names)
     return f"{title}````````{source.suffix[1:] or 'text'}\n{source.read_text(encoding='utf-8')}\n````````\n"
+
+
+def _indent(item: re.Match[str]) -> str:
+    """GitHub keeps a block with three spaces in its numbered item. Zensical's parser needs four."""
+    return item[0].replace("\n   ", "\n    ")
 
 
 def _with_links_to_pages(text: str, page: Path, root: Path) -> tuple[str, list[Path]]:

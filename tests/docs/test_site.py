@@ -27,6 +27,11 @@ def test_links_to_source_files_and_folders_lead_to_pages_that_show_them(tmp_path
     assert "(a.py.md)" in pages["src/README.md"]
 
 
+def test_a_block_stays_in_its_numbered_item(tmp_path):
+    pages = collected(tmp_path, {"README.md": "1. a\n\n   b\n2. c\n\nd\n   e\n"})
+    assert pages["README.md"] == "1. a\n\n    b\n2. c\n\nd\n   e\n"
+
+
 @pytest.mark.parametrize("path", ["missing.py", "../root/../"])
 def test_a_link_to_no_file_of_the_repository_fails_and_names_its_page(tmp_path, path):
     with pytest.raises(BrokenLink, match=re.escape(f"README.md: the link to {path}")):
