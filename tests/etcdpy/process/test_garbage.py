@@ -12,6 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from etcdpy.process import garbage
+from etcdpy.process.free_memory import trim
 from etcdpy.process.garbage import MAX_OLD_OBJECTS, PATIENCE_SECONDS, REST_FACTOR, GarbageCollection, resident_bytes
 
 VISITED_AT_MOST = 15_000
@@ -152,6 +153,8 @@ def process(monkeypatch):
 
 
 def test_a_frozen_cycle_with_memory_outside_of_pythons_allocator_is_freed_within_seconds():
+    gc.collect()
+    trim()  # otherwise, returning the free memory of earlier tests could make up for the buffer
     now, node = 0.0, Node()
     collection = GarbageCollection(lambda: now)
     node.buffer = mmap.mmap(-1, resident_bytes() // 2 + 32 * MB, mmap.MAP_PRIVATE)
