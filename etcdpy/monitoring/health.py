@@ -116,7 +116,7 @@ class Health(Collector):
         return ""
 
     async def _find_no_corruption(self) -> str:
-        """A member that finds damaged data stops, or does not start. So only a client raises this alarm."""
+        """The leader raises this alarm when the members' data differs, and a client can raise it, too."""
         return "alarm activated: CORRUPT" if "CORRUPT" in self._alarms() else ""
 
     async def _refuse_learner(self) -> str:

@@ -118,7 +118,7 @@ class Service:
         work.start(steps, unpin, kind)
 
     async def trimmed(self, revision: int) -> None:
-        """Returns when `Upkeep` has freed the memory of a compaction at this revision."""
+        """Returns when `Trimming` has freed the memory of a compaction at this revision."""
         store = self.machine.store
         store.trim_waiters += 1
         try:
