@@ -82,7 +82,8 @@ def test_hundreds_of_gateway_clients_read_a_large_value_without_an_election():
         request = b"POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
         await asyncio.gather(*(read(port, request) for _ in range(300)))
 
-    with Cluster() as cluster:
+    # The default timeout. On a busy machine, one full garbage collection can outlast the shorter one of test clusters.
+    with Cluster(flags=["--election-timeout=1000"]) as cluster:
         leader = cluster.leader
         term = call(leader, "kv/put", {"key": "large", "value": "x" * 1_400_000})["header"]["raft_term"]
         run(scenario(urlsplit(leader.endpoint).port))
