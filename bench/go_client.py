@@ -24,6 +24,7 @@ class Kind(NamedTuple):
     work: str
     callers: int = 64
     keys: int = KEYS
+    value_bytes: int = VALUE_BYTES
 
 
 KINDS = {
@@ -36,7 +37,9 @@ KINDS = {
     "lease": Kind("grant and revoke a lease", "lease"),
     "lock": Kind("take turns at one lock", "lock", callers=100),
     "alone": Kind("Put", "put", callers=1),
+    "alone_range": Kind("linearizable Range of one key", "range", callers=1),
     "connect": Kind("a new connection for each Range", "connect", callers=CONNECTIONS),
+    "large": Kind("Put of 100 KB", "put", callers=16, value_bytes=100_000),  # last, because its history is large
 }
 
 
@@ -44,12 +47,12 @@ KINDS = {
 def prepared(members: Sequence[Member], kind: Kind, **flags: object) -> Iterator[Callable[[], Load]]:
     """Connects, and creates keys and leases. Yields the function that makes the calls. Both raise BenchError."""
     given: dict[str, object] = {
-        "addresses": ",".join(member.address.authority for member in members),
+        "addresses": ",".join(member.grpc_authority for member in members),
         "connections": min(CONNECTIONS, kind.callers),
         "work": kind.work,
         "callers": kind.callers,
         "keys": kind.keys,
-        "value-bytes": VALUE_BYTES,
+        "value-bytes": kind.value_bytes,
     }
     command = [go.program("clientload"), *(f"-{name}={value}" for name, value in (given | flags).items())]
     pipe = subprocess.PIPE

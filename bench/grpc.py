@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import http.client
 import json
-import ssl
 import subprocess
 import time
 from collections.abc import Generator, Iterator, Sequence
@@ -15,11 +14,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from . import go, tls
+from . import go
 from .address import HOST, Address
 from .errors import BenchError
 from .scale import KEYS, VALUE_BYTES, WATCHERS, Scale
-from .servers import Cluster, Member, Product, plan, run
+from .servers import Cluster, Member, Plan, Product, plan, production_plan, run
 from .usage import cpu_seconds
 
 Figures = Generator[tuple[str, float], None, None]
@@ -59,10 +58,9 @@ def plain(product: Product, directory: Path, scale: Scale) -> Figures:
 
 def mutual_tls(product: Product, directory: Path, scale: Scale) -> Figures:
     """The client shows a certificate, as Kubernetes does."""
-    directory.mkdir(parents=True)
-    files = _MutualCertificates(*tls.issue(directory))
-    with run(plan(product, directory, files), "--client-cert-auth", f"--trusted-ca-file={files.authority}") as cluster:
-        yield from _calls("grpc.tls", cluster, scale, ca=files.authority, cert=files.certificate, key=files.key)
+    planned = production_plan(product, directory)
+    with run(planned) as cluster:
+        yield from _calls("grpc.tls", cluster, scale, **tls_flags(planned))
 
 
 def token(product: Product, directory: Path, scale: Scale) -> Figures:
@@ -100,9 +98,15 @@ def listed_keys(scale: Scale) -> int:
     return scale.most_stored // 10
 
 
+def tls_flags(planned: Plan) -> dict[str, Path]:
+    """For the load generators in Go."""
+    files = planned.certificates
+    return {"ca": files.authority, "cert": files.certificate, "key": files.key} if files else {}
+
+
 def load(members: Sequence[Member], **flags: object) -> Load:
     """Run `grpcload` with these flags. Raise BenchError if a call fails."""
-    given = {"addresses": ",".join(member.address.authority for member in members), "keys": KEYS}
+    given = {"addresses": ",".join(member.grpc_authority for member in members), "keys": KEYS}
     given |= {"value_bytes": VALUE_BYTES, **flags}
     command = [go.program("grpcload"), *(f"-{name.replace('_', '-')}={value}" for name, value in given.items())]
     try:
@@ -124,15 +128,6 @@ def _calls(name: str, cluster: Cluster, scale: Scale, **flags: object) -> Iterat
         yield f"{figure}.rate", found.rate
         yield f"{figure}.p99.ms", found.p99_ms
         yield f"{figure}.cpu.µs", (cpu_seconds(cluster.members) - before) / found.calls * 1e6
-
-
-class _MutualCertificates(tls.Certificates):
-    """Clients show the certificate of the members."""
-
-    def client_context(self) -> ssl.SSLContext:
-        context = super().client_context()
-        context.load_cert_chain(self.certificate, self.key)
-        return context
 
 
 def token_of_a_new_user(address: Address) -> str:

@@ -9,10 +9,14 @@ from pathlib import Path
 from . import go_client, grpc, h2load, tls
 from .loader import load
 from .scale import KEYS, Scale
-from .servers import Member, Product, plan, run
-from .usage import cpu_seconds
+from .servers import Member, Product, plan, production_plan, run
+from .usage import cpu_seconds, main_thread_seconds
 
 LEADER_CPU = "leader.µs"
+QUOTA_BYTES = 8 << 30
+"""A quick machine puts more than the default of 2 GiB in a few seconds."""
+
+Load = h2load.Load | grpc.Load
 
 
 def https(product: Product, directory: Path, scale: Scale) -> grpc.Figures:
@@ -25,26 +29,32 @@ def https(product: Product, directory: Path, scale: Scale) -> grpc.Figures:
             rates = {}
             for name, transport in h2load.TRANSPORTS.items():
                 make_calls = partial(h2load.run, leader.address, transport, method, f"--duration={scale.seconds}")
-                rates[name] = yield from _measure(f"https.{name}.{method}", leader, make_calls)
+                rates[name] = (yield from _measure(f"https.{name}.{method}", leader, make_calls)).rate
             yield f"https.proxy.{method}.held.part", rates["proxy"] / rates["http1"]
 
 
 def with_go_client(product: Product, directory: Path, scale: Scale) -> grpc.Figures:
-    """v3 with etcd's Go client."""
-    with run(plan(product, directory)) as cluster:
-        leader, rates = cluster.leader(), {}
+    """v3 with etcd's Go client and mutual TLS."""
+    planned = production_plan(product, directory)
+    with run(planned, f"--quota-backend-bytes={QUOTA_BYTES}") as cluster:
+        leader, loads = cluster.leader(), {}
         for name, kind in go_client.KINDS.items():
-            with go_client.prepared([leader], kind, duration=f"{scale.seconds}s") as make_calls:
-                rates[name] = yield from _measure(f"go.{name}", leader, make_calls)
-        yield "go.keep_alive.held.part", rates["keep_alive"] / rates["put"]
+            resident_bytes = cluster.resident_bytes()
+            with go_client.prepared([leader], kind, duration=f"{scale.seconds}s", **grpc.tls_flags(planned)) as calls:
+                loads[name] = yield from _measure(f"go.{name}", leader, calls, has_loop=product.has_loop)
+            if name == "large":
+                stored_bytes = loads[name].calls * kind.value_bytes
+                yield "go.large.memory.part", (cluster.resident_bytes() - resident_bytes) / stored_bytes
+        yield "go.keep_alive.held.part", loads["keep_alive"].rate / loads["put"].rate
 
 
 def _measure(
-    name: str, leader: Member, make_calls: Callable[[], h2load.Load | grpc.Load]
-) -> Generator[tuple[str, float], None, float]:
-    """Returns the rate."""
-    before = cpu_seconds([leader])
+    name: str, leader: Member, make_calls: Callable[[], Load], *, has_loop: bool = False
+) -> Generator[tuple[str, float], None, Load]:
+    before, loop_before = cpu_seconds([leader]), main_thread_seconds(leader)
     found = make_calls()
     yield f"{name}.{LEADER_CPU}", (cpu_seconds([leader]) - before) / found.calls * 1e6
+    if has_loop:
+        yield f"{name}.loop.µs", (main_thread_seconds(leader) - loop_before) / found.calls * 1e6
     yield f"{name}.rate", found.rate
-    return found.rate
+    return found

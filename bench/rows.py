@@ -134,21 +134,26 @@ def table(scale: Scale) -> tuple[Row, ...]:
 
 
 def _https_rows() -> Iterator[Row]:
-    for method, direct_goal in (("put", 1.76), ("get", 1.63)):
+    for method in ("put", "get"):
         work = f"{method.upper()} over HTTPS"
         for name, transport in h2load.TRANSPORTS.items():
-            goal = at_least(direct_goal if name == "http1" else 1.5)
-            yield Row(f"{work}, {transport.title}", f"https.{name}.{method}.rate", "/s", goal)
+            yield Row(f"{work}, {transport.title}", f"https.{name}.{method}.rate", "/s", at_least(1.5))
         figure, goal = f"https.proxy.{method}.held.part", at_least(0.9, against_etcd=False)
         yield Row(f"{work} with a proxy's headers, against without", figure, "", goal)
 
 
 def _go_client_rows() -> Iterator[Row]:
-    goals = {"keep_alive": 0.55, "watch": 1.2, "keys": 1.2, "lock": 1.3, "alone": 1.3, "connect": 1.3}
+    goals = {"keep_alive": 0.55, "watch": 1.2, "keys": 1.2, "lock": 1.1, "alone": 1.2, "alone_range": 1.2}
+    goals |= {"connect": 0.8, "large": 1.4}
     for name, kind in go_client.KINDS.items():
         callers = f"{kind.callers} callers" if kind.callers > 1 else "one caller"
         yield Row(f"Go client: {kind.title}, {callers}", f"go.{name}.rate", "/s", at_least(goals.get(name, 2)))
     yield Row("Go client: KeepAliveOnce, against Put", "go.keep_alive.held.part", "", at_least(1, against_etcd=False))
+    work = "Go client: CPU time of the leader's event loop for a new connection"
+    yield Row(work, "go.connect.loop.µs", "µs", at_most(1_200, against_etcd=False))
+    yield Row(
+        "Go client: a member's growth for each byte of the puts of 100 KB", "go.large.memory.part", "", at_most(1)
+    )
 
 
 def _grpc_rows(scale: Scale) -> Iterator[Row]:

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from .address import HOST, Address
 from .errors import BenchError
-from .tls import Certificates
+from .tls import Certificates, MutualCertificates, issue
 
 MEMBERS = 3
 START_SECONDS = 20.0
@@ -37,6 +37,11 @@ class Product(NamedTuple):
     program: str
     has_v2: bool = True
 
+    @property
+    def has_loop(self) -> bool:
+        """Whether its first thread runs an event loop. etcd's work moves between its threads."""
+        return self.name != "etcd"
+
     def version(self) -> str:
         """The version from the program's own output."""
         stated = subprocess.run([self.program, "--version"], capture_output=True, text=True, timeout=30, check=False)
@@ -45,13 +50,17 @@ class Product(NamedTuple):
 
 
 class Plan(NamedTuple):
-    """The ports and the data directory of a cluster. Each member has a client port and a peer port."""
+    """The ports and the data directory of a cluster. Each member has a client port and a peer port.
+
+    With `grpc_ports`, the client ports serve only HTTP.
+    """
 
     product: Product
     directory: Path
     client_ports: tuple[int, ...]
     peer_ports: tuple[int, ...]
     certificates: Certificates | None = None
+    grpc_ports: tuple[int, ...] = ()
 
 
 class Member(NamedTuple):
@@ -62,6 +71,11 @@ class Member(NamedTuple):
     data_dir: Path
     process: subprocess.Popen[bytes]
     has_v2: bool = True
+    grpc_port: int | None = None
+
+    @property
+    def grpc_authority(self) -> str:
+        return Address(self.grpc_port or self.address.port).authority
 
     def resident_bytes(self) -> int:
         """Resident memory of the process (VmRSS of proc(5))."""
@@ -129,6 +143,13 @@ def plan(product: Product, directory: Path, certificates: Certificates | None = 
     return Plan(product, directory, ports[:members], ports[members:], certificates)
 
 
+def production_plan(product: Product, directory: Path) -> Plan:
+    """Clients and peers use mutual TLS. gRPC has its own port, which doubles etcd's rate of small calls with TLS."""
+    directory.mkdir(parents=True, exist_ok=True)
+    ports = free_ports(3 * MEMBERS)
+    return Plan(product, directory, ports[0::3], ports[1::3], MutualCertificates(*issue(directory)), ports[2::3])
+
+
 @contextlib.contextmanager
 def run(planned: Plan, *flags: str) -> Iterator[Cluster]:
     """Run a cluster until the `with` block ends. Raise BenchError if a member doesn't become healthy."""
@@ -149,26 +170,41 @@ def start(planned: Plan, number: int, flags: Sequence[str]) -> Member:
     data_dir = planned.directory / name
     certificates = planned.certificates
     address = Address(planned.client_ports[number], certificates.client_context() if certificates else None)
-    command = [planned.product.program, *_flags(planned, number, address), "--data-dir", str(data_dir), *flags]
+    grpc_port = planned.grpc_ports[number] if planned.grpc_ports else None
+    own = [*_flags(planned, number), *_client_url_flags(address, grpc_port), *_tls_flags(certificates)]
+    command = [planned.product.program, *own, "--data-dir", str(data_dir), *flags]
     with _log(planned.directory, name).open("ab") as log:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
-    return Member(name, address, data_dir, process, planned.product.has_v2)
+    return Member(name, address, data_dir, process, planned.product.has_v2, grpc_port)
 
 
-def _flags(planned: Plan, number: int, address: Address) -> list[str]:
-    peers = [f"http://{HOST}:{port}" for port in planned.peer_ports]
-    flags = [
+def _flags(planned: Plan, number: int) -> list[str]:
+    scheme = "https" if isinstance(planned.certificates, MutualCertificates) else "http"
+    peers = [f"{scheme}://{HOST}:{port}" for port in planned.peer_ports]
+    return [
         *(["--enable-v2=true"] if planned.product.has_v2 else []),
         "--log-level=error",
         *("--name", f"m{number}"),
-        *("--listen-client-urls", address.url, "--advertise-client-urls", address.url),
         *("--listen-peer-urls", peers[number], "--initial-advertise-peer-urls", peers[number]),
         *("--initial-cluster", ",".join(f"m{i}={peer}" for i, peer in enumerate(peers))),
         *("--initial-cluster-token", "bench"),
     ]
-    if planned.certificates:
-        flags += ["--cert-file", str(planned.certificates.certificate), "--key-file", str(planned.certificates.key)]
-    return flags
+
+
+def _client_url_flags(address: Address, grpc_port: int | None) -> list[str]:
+    url = address._replace(port=grpc_port or address.port).url
+    apart = ["--listen-client-http-urls", address.url] if grpc_port else []
+    return ["--listen-client-urls", url, "--advertise-client-urls", url, *apart]
+
+
+def _tls_flags(files: Certificates | None) -> list[str]:
+    if files is None:
+        return []
+    own = [f"cert-file={files.certificate}", f"key-file={files.key}"]
+    if not isinstance(files, MutualCertificates):
+        return [f"--{flag}" for flag in own]
+    mutual = [*own, "client-cert-auth", f"trusted-ca-file={files.authority}"]
+    return [f"--{side}{flag}" for side in ("", "peer-") for flag in mutual]
 
 
 def _wait_until_healthy(members: Sequence[Member], deadline: float) -> None:

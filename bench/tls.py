@@ -28,6 +28,15 @@ class Certificates(NamedTuple):
         return ssl.create_default_context(cafile=str(self.authority))
 
 
+class MutualCertificates(Certificates):
+    """Clients show the certificate of the members."""
+
+    def client_context(self) -> ssl.SSLContext:
+        context = super().client_context()
+        context.load_cert_chain(self.certificate, self.key)
+        return context
+
+
 def issue(directory: Path) -> Certificates:
     """Create an authority and a P-256 certificate for 127.0.0.1 in `directory`."""
     authority_key, key = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())

@@ -31,6 +31,12 @@ def cpu_seconds(members: Iterable[Member]) -> float:
     return total
 
 
+def main_thread_seconds(member: Member) -> float:
+    """The CPU time of the first thread, in which etcdpy has its event loop."""
+    pid = member.process.pid
+    return int(Path(f"/proc/{pid}/task/{pid}/schedstat").read_text().split()[0]) / 1e9
+
+
 def device_bytes(directory: Path) -> int:
     """The bytes that all processes have written to the device of `directory`, after a sync of what is pending.
 

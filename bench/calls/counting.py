@@ -21,7 +21,8 @@ REQUESTS = 640
 
 V2_KINDS = {f"v2.{name}.{method}": (name, method) for name in h2load.TRANSPORTS for method in h2load.METHODS}
 WITH_PASSWORD = "v2.password.put"
-V3_KINDS = {f"v3.{name}": kind for name, kind in go_client.KINDS.items()}
+V3_KINDS = {f"v3.{name}": kind for name, kind in go_client.KINDS.items() if name != "large"}
+"""The calls for a large value depend on the sizes in which the kernel hands it over."""
 KINDS = (*V2_KINDS, WITH_PASSWORD, *V3_KINDS)
 WITHOUT_BATCHES = frozenset({"v3.lock", "v3.alone", "v3.connect", "v3.watch"})
 """Each of these requests has turns of the event loop for itself, and their number depends on timing."""

@@ -9,6 +9,8 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -39,8 +41,12 @@ var (
 	calls       = flag.Int("calls", 0, "how many calls to make at least")
 	keys        = flag.Int("keys", 1000, "the number of keys")
 	valueBytes  = flag.Int("value-bytes", 100, "the size of a value")
+	caFile      = flag.String("ca", "", "the authority of the members' certificates; switches TLS on")
+	certFile    = flag.String("cert", "", "the client's certificate")
+	keyFile     = flag.String("key", "", "the key of the client's certificate")
 
-	value string
+	value  string
+	secure *tls.Config
 )
 
 func check(err error) {
@@ -61,8 +67,19 @@ func require(isTrue bool, otherwise string) {
 	}
 }
 
+// Like etcdctl and Kubernetes, the client resumes no sessions: each connection has a full handshake.
+func tlsConfig() *tls.Config {
+	if *caFile == "" {
+		return nil
+	}
+	own := must(tls.LoadX509KeyPair(*certFile, *keyFile))
+	config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{own}}
+	require(config.RootCAs.AppendCertsFromPEM(must(os.ReadFile(*caFile))), "no certificate in "+*caFile)
+	return config
+}
+
 func connect(member string) *clientv3.Client {
-	return must(clientv3.New(clientv3.Config{Endpoints: []string{member}, Logger: zap.NewNop()}))
+	return must(clientv3.New(clientv3.Config{Endpoints: []string{member}, TLS: secure, Logger: zap.NewNop()}))
 }
 
 func inParallel(count int, each func(number int)) {
@@ -115,7 +132,7 @@ func main() {
 	flag.Parse()
 	debug.SetGCPercent(800)
 	time.AfterFunc(*duration+runDeadline, func() { check(fmt.Errorf("no end within %v", runDeadline)) })
-	value = strings.Repeat("v", *valueBytes)
+	value, secure = strings.Repeat("v", *valueBytes), tlsConfig()
 	chosen, isKnown := works[*workName]
 	require(isKnown, fmt.Sprintf("unknown work %q", *workName))
 	prepared, input := prepare(chosen), bufio.NewReader(os.Stdin)
