@@ -103,13 +103,15 @@ class Days:
     # Each day
 
     async def pass_one(self):
+        """A heartbeat that is under way at the jump arrives a day late, and sets its follower back by a day. So all
+        members get a write with the new time before one of them is elected."""
         self.number += 1
         self._renew_certificates()
-        await self._elect()
         member, token = self.members[self.number % 3], await self.log_in(self.members[0])
+        await self._replace_lease(token)
+        await self._elect()
         await self._users_come_and_go(member, token)
         await self._strangers_call(member)
-        await self._replace_lease(token)
         await self._make_checkpoints(token)
 
     def _renew_certificates(self):
