@@ -56,6 +56,7 @@ from etcdpy.pki.member_tls import MemberTls, make_tls, warnings
 from etcdpy.process.acceptor import Acceptor
 from etcdpy.process.descriptors import limit_for_clients, limit_for_peers
 from etcdpy.process.garbage import GarbageCollection
+from etcdpy.process.memory import FREE_BYTES
 from etcdpy.process.scheduler import Share
 from etcdpy.process.stop_signals import on_stop_signals
 from etcdpy.process.systemd import notify, notify_when_ready
@@ -154,6 +155,10 @@ def _replica_config(config: Config) -> ReplicaConfig:
     )
 
 
+def _client_bytes(share: Share) -> int:
+    return share.memory.total + FREE_BYTES * len(share.records.open)
+
+
 class Server:
     """A replica of the store, with its ports."""
 
@@ -195,7 +200,7 @@ class Server:
 
     async def start(self) -> None:
         """Takes part in the cluster, and opens the ports. Raises OSError if an address is not available."""
-        garbage = GarbageCollection(time.monotonic, self._state_machine.used_bytes)
+        garbage = GarbageCollection(time.monotonic, self._state_machine.used_bytes, partial(_client_bytes, Share()))
         self.replica.at_each_tick(garbage.check)
         self.replica.at_each_tick(self._sources.event_loop.check)
         self.replica.at_each_tick(self._events.expiries.tick)

@@ -7,7 +7,7 @@ Old ones are frozen (`gc.freeze`): no collection visits them, and reference coun
 
 A cycle that breaks the rule, in our code or in a library, then stays in memory. It may be three objects that keep a
 megabyte in OpenSSL, so the safety net watches the bytes of the whole process. For example, a member starts with 100 MB,
-and reaches 125 MB although its store has not grown:
+and reaches 125 MB although neither its store nor what it holds for its clients has grown:
 
 1. It collects the objects that are not frozen, and returns free memory to the kernel. Both are quick.
 2. If it is still too large five seconds later, one collection visits everything.
@@ -42,12 +42,18 @@ _YOUNG, _MIDDLE, _NEVER = 1_000, 10, 1 << 30
 
 
 class GarbageCollection:
-    """Call `check` regularly. `monotonic` is in seconds. `data_bytes` is the size of the stores."""
+    """Call `check` regularly. `monotonic` is in seconds. `data_bytes` is the size of the stores. `client_bytes` is
+    the memory that the open connections and their calls may need."""
 
-    def __init__(self, monotonic: Callable[[], float], data_bytes: Callable[[], int] = int) -> None:
+    def __init__(
+        self,
+        monotonic: Callable[[], float],
+        data_bytes: Callable[[], int] = int,
+        client_bytes: Callable[[], int] = int,
+    ) -> None:
         """Excludes all current objects from collections, because the loaded data stays in memory. Then enables the
         collector, which is off during the start."""
-        self._monotonic, self._data_bytes = monotonic, data_bytes
+        self._monotonic, self._data_bytes, self._client_bytes = monotonic, data_bytes, client_bytes
         self._generations = itertools.cycle((0, 0, 0, 0, 1))
         self._limit = 0.0  # for the bytes that the data doesn't explain
         self._rests_until = 0.0
@@ -61,7 +67,7 @@ class GarbageCollection:
     def exclude_present_objects(self) -> None:
         """Call it again after loading much data. Unlike a collection, it takes no time."""
         gc.freeze()
-        self._most_data_bytes = self._data_bytes()
+        self._most_data_bytes, self._usual_client_bytes = self._data_bytes(), self._client_bytes()
         self._limit = self._unexplained_bytes() + max(MIN_GROWTH_BYTES, resident_bytes() / 4)
 
     def check(self) -> None:
@@ -71,7 +77,8 @@ class GarbageCollection:
         begun = self._monotonic()
         if begun < self._rests_until:
             return
-        if self._unexplained_bytes() <= self._limit:
+        # A rush of clients is the worst moment for a pause, and leaves nothing to collect.
+        if self._unexplained_bytes() <= self._limit + max(0, self._client_bytes() - self._usual_client_bytes):
             self._has_tried_quickly = False
             return
         if self._has_tried_quickly:

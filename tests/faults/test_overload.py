@@ -69,25 +69,29 @@ def status_of(member):
     return call(member, "maintenance/status", {})
 
 
-def test_hundreds_of_gateway_clients_read_a_large_value_without_an_election():
+def test_hundreds_of_gateway_clients_read_a_large_value_with_little_memory_and_no_full_collection(member):
+    """The benchmark `noisy` has the latencies of other clients meanwhile, and counts the elections."""
+
     async def read(port, request):
         reader, writer = await asyncio.open_connection("127.0.0.1", port, limit=4 << 20)
         for _ in range(2):
             writer.write(request)
             assert len(await reader.readuntil(b"\r\n0\r\n\r\n")) > 1_400_000 * 4 // 3
-        writer.close()
+            sizes.append(memory_of(member))
+        return writer
 
     async def scenario(port):
         body = json.dumps({"key": b64encode(b"large").decode()}).encode()
         request = b"POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
-        await asyncio.gather(*(read(port, request) for _ in range(300)))
+        writers = await asyncio.gather(*(read(port, request) for _ in range(300)))
+        assert "full garbage collection" not in member.log_text
+        for writer in writers:
+            writer.close()
 
-    # The default timeout. On a busy machine, one full garbage collection can outlast the shorter one of test clusters.
-    with Cluster(flags=["--election-timeout=1000"]) as cluster:
-        leader = cluster.leader
-        term = call(leader, "kv/put", {"key": "large", "value": "x" * 1_400_000})["header"]["raft_term"]
-        run(scenario(urlsplit(leader.endpoint).port))
-        assert call(leader, "kv/put", {"key": "a"})["header"]["raft_term"] == term
+    call(member, "kv/put", {"key": "large", "value": "x" * 1_400_000})
+    sizes = [memory_of(member)]
+    run(scenario(urlsplit(member.endpoint).port))
+    assert max(sizes) - sizes[0] < 150 << 20
 
 
 def test_ranges_that_are_given_up_end_and_free_their_memory(member):

@@ -132,10 +132,10 @@ class Process:
 
     def __init__(self, monkeypatch):
         self.now, self.resident, self.data, self.pause = 0.0, 100 * MB, 0, 0.0
-        self.full_collections = []
+        self.full_collections, self.clients = [], 0
         monkeypatch.setattr(garbage, "resident_bytes", lambda: self.resident)
         monkeypatch.setattr(gc, "unfreeze", self._unfreeze)
-        self._collection = GarbageCollection(lambda: self.now, lambda: self.data)
+        self._collection = GarbageCollection(lambda: self.now, lambda: self.data, lambda: self.clients)
 
     def _unfreeze(self):
         self.full_collections.append(self.now)
@@ -189,6 +189,25 @@ def test_a_short_peak_causes_no_full_collection(process):
         process.run(2, grows=-100 * MB)
         process.run(20)
     assert process.full_collections == []
+
+
+def test_a_long_rush_of_clients_causes_no_full_collection_unless_its_memory_stays(process):
+    process.clients = 200 * MB
+    process.run(1, grows=200 * MB)
+    process.run(300)
+    assert process.full_collections == []
+    process.clients = 0
+    process.run(10)
+    assert len(process.full_collections) == 1
+
+
+def test_clients_that_need_less_than_they_may_cause_no_full_collection_when_they_leave(process):
+    process.clients = 200 * MB
+    process.run(1, grows=500 * MB)
+    process.run(300)
+    process.clients = 0
+    process.run(300)
+    assert len(process.full_collections) == 1
 
 
 def test_memory_that_is_in_use_causes_one_full_collection(process):
