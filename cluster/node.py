@@ -194,6 +194,14 @@ class ClusterNode:
     def proposals_failed(self) -> int:
         return self._proposals.failed
 
+    @property
+    def slow_read_indexes(self) -> int:
+        return self._reads.slow_rounds
+
+    @property
+    def failed_read_indexes(self) -> int:
+        return self._reads.failed_rounds
+
     def now_ns(self) -> int:
         """The cluster time. On a follower, it may be a little late."""
         return self._clock.now_ns()

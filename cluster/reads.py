@@ -48,7 +48,12 @@ class _Round(NamedTuple):
 
 
 class Reads:
+    """For metrics, `slow_rounds` counts the repetitions after a timeout, and the ticks at which reads have expired.
+    `failed_rounds` counts the rounds that were dropped, or lost with their leader."""
+
     def __init__(self) -> None:
+        self.slow_rounds = 0
+        self.failed_rounds = 0
         self._waiting: list[Reading] = []
         self._dropped: list[Reading] = []
         self._rounds: dict[bytes, _Round] = {}
@@ -72,6 +77,8 @@ class Reads:
     def begin_round(self, now: float) -> bytes:
         """Starts a round for all waiting reads. Returns the context for the ReadIndex request."""
         self._count += 1
+        if self._is_repetition_due:
+            self.slow_rounds += 1
         context = self._count.to_bytes(8, "big")
         self._rounds[context] = _Round(now, self._waiting)
         self._waiting = []
@@ -86,6 +93,7 @@ class Reads:
                 for context in [context for context in self._rounds if context <= state.context]:
                     self._confirmed.append((state.index, self._rounds.pop(context).readings))
             else:  # repeated later, because immediate repetitions could be dropped forever
+                self.failed_rounds += 1
                 self._dropped.extend(self._rounds.pop(state.context).readings)
 
     def answer(self, applied_index: int) -> None:
@@ -111,6 +119,7 @@ class Reads:
         for readings in [self._dropped, *[round_.readings for round_ in self._rounds.values()]]:
             self._waiting.extend(readings)
         self._dropped.clear()
+        self.failed_rounds += len(self._rounds)
         self._rounds.clear()
 
     def take_expired(self, begun_before: float) -> list[Reading]:
@@ -121,4 +130,6 @@ class Reads:
         for readings in waiting:
             expired += [reading for reading in readings if reading.begun < begun_before]
             readings[:] = [reading for reading in readings if reading.begun >= begun_before]
+        if expired and any(reading.begun > float("-inf") for reading in expired):  # not only cancelled ones
+            self.slow_rounds += 1
         return expired

@@ -73,6 +73,12 @@ class Node(Protocol):
     def proposals_failed(self) -> int: ...
 
     @property
+    def slow_read_indexes(self) -> int: ...
+
+    @property
+    def failed_read_indexes(self) -> int: ...
+
+    @property
     def heartbeats_late(self) -> int:
         """The number of heartbeats that this member has sent too late, as leader."""
 

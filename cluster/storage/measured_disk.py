@@ -7,6 +7,7 @@ These are the most important metrics for operators, because a slow disk makes th
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable
 
@@ -23,14 +24,19 @@ def _ignore(seconds: float) -> None:
 
 class MeasuredDisk(RealDisk):
     """`observe` receives the duration of each fsync of a log file in seconds, and `observe_snapshot` of each snapshot.
-    They are called in the thread that called fsync. Without `fsync`, data becomes durable whenever the operating
+    `observe_save` receives the time from the creation of a snapshot file until it is complete, and gets its name.
+    They are called in the thread that does the work. Without `fsync`, data becomes durable whenever the operating
     system writes it."""
 
-    def __init__(self, observe: Observe, observe_snapshot: Observe = _ignore, fsync: bool = True) -> None:
+    def __init__(
+        self, observe: Observe, observe_snapshot: Observe = _ignore, fsync: bool = True, observe_save: Observe = _ignore
+    ) -> None:
         self.log_bytes_written = 0
         self._fsync = fsync
         self._observe = observe
         self._observe_snapshot = observe_snapshot
+        self._observe_save = observe_save
+        self._created_at: dict[str, float] = {}
         self._log_handles: set[int] = set()
         self._snapshot_handles: set[int] = set()
 
@@ -38,11 +44,16 @@ class MeasuredDisk(RealDisk):
         return self._registered(super().open(path), path)
 
     def create(self, path: str) -> int:
-        return self._registered(super().create(path), path)
+        return self._to_write(super().create(path), path)
 
     def reuse(self, path: str) -> int:
         handle = super().reuse(path)
-        return handle if LOG_SUFFIX in path else self._registered(handle, path)  # old log files are only shortened
+        return handle if LOG_SUFFIX in path else self._to_write(handle, path)  # old log files are only shortened
+
+    def _to_write(self, handle: int, path: str) -> int:
+        if SNAPSHOT_SUFFIX in os.path.basename(path):
+            self._created_at[path] = time.perf_counter()
+        return self._registered(handle, path)
 
     def _registered(self, handle: int, path: str) -> int:
         if LOG_SUFFIX in path:
@@ -55,6 +66,16 @@ class MeasuredDisk(RealDisk):
         self._log_handles.discard(handle)
         self._snapshot_handles.discard(handle)
         super().close(handle)
+
+    def rename(self, old: str, new: str) -> None:
+        created_at = self._created_at.pop(old, None)
+        super().rename(old, new)
+        if created_at is not None:
+            self._observe_save(time.perf_counter() - created_at)
+
+    def unlink(self, path: str) -> None:
+        self._created_at.pop(path, None)
+        super().unlink(path)
 
     def pwrite(self, handle: int, data: bytes, offset: int) -> None:
         super().pwrite(handle, data, offset)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
+from collections.abc import Callable
 from typing import Final
 
 from raft.messages import Message, MessageType
@@ -69,12 +70,22 @@ class FollowerStats:
     append with entries to its acknowledgement, so it includes the follower's fsync. Only one message is measured at a
     time."""
 
-    __slots__ = ("_awaited_index", "_sent_at", "fail", "latency", "received_bytes", "sent_bytes", "success")
+    __slots__ = (
+        "_awaited_index",
+        "_sent_at",
+        "disconnections",
+        "fail",
+        "latency",
+        "received_bytes",
+        "sent_bytes",
+        "success",
+    )
 
     def __init__(self) -> None:
         self.latency = Latency()
         self.success = 0
         self.fail = 0
+        self.disconnections = 0
         self.sent_bytes = 0
         self.received_bytes = 0
         self._awaited_index = 0
@@ -101,14 +112,22 @@ class FollowerStats:
         self._awaited_index = 0
 
 
+def _unmeasured(way: str, member_id: int) -> Callable[[bool], object]:
+    return bool
+
+
 class TransportStats:
-    """The counters of this member. Times are those of the event loop's clock, in seconds."""
+    """The counters of this member. Times are those of the event loop's clock, in seconds.
+
+    `begin_transfer` is called with "send" or "receive" and the other member when the transfer of a snapshot begins. Its
+    result is called at the end, with whether the transfer has succeeded."""
 
     def __init__(self) -> None:
         self.sent = AppendTraffic()
         self.received = AppendTraffic()
         self.followers: dict[int, FollowerStats] = {}
         self.heartbeats_dropped = 0
+        self.begin_transfer: Callable[[str, int], Callable[[bool], object]] = _unmeasured
 
     def follower(self, member_id: int) -> FollowerStats:
         stats = self.followers.get(member_id)

@@ -179,11 +179,13 @@ class Transport:
             return
         task = loop.create_task(send_snapshot(message, peer.urls, self.identity, self._snapshots, peer.route))
         self._sending[message.to] = task
-        task.add_done_callback(lambda task: self._end_snapshot(message.to, task))
+        ended = self.stats.begin_transfer("send", message.to)
+        task.add_done_callback(lambda task: self._end_snapshot(message.to, ended, task))
 
-    def _end_snapshot(self, member_id: int, task: asyncio.Task[None]) -> None:
+    def _end_snapshot(self, member_id: int, ended: Callable[[bool], object], task: asyncio.Task[None]) -> None:
         del self._sending[member_id]
         failure = "cancelled" if task.cancelled() else task.exception()
+        ended(failure is None)
         fields = {"peer": f"{member_id:x}"}
         if failure is None:
             log.info("snapshot sent", extra={"fields": fields})
@@ -270,13 +272,16 @@ class Transport:
         task, body = asyncio.current_task(), ContestedBody(body)
         assert task is not None
         self._receiving = task, body
+        ended, is_received = self.stats.begin_transfer("receive", sender), False
         try:
             message = await receive_snapshot(body, length, sender, self.identity.member_id, self._snapshots)
+            is_received = True
         except SnapshotError as error:
             log.warning("snapshot not received", extra={"fields": {"peer": f"{sender:x}", "reason": str(error)}})
             return Refusal(400, str(error))
         finally:
             self._receiving = None
+            ended(is_received)
         log.info("snapshot received", extra={"fields": {"peer": f"{sender:x}", "size_bytes": length}})
         self._listener.receive(message)
         return None
@@ -300,6 +305,8 @@ class Transport:
     def _forget_inbound(self, stream: InboundStream) -> None:
         if self._inbound.get(stream.sender) is stream:
             del self._inbound[stream.sender]
+            if stream.sender in self._peers:
+                self.stats.follower(stream.sender).disconnections += 1
 
     # Starting and stopping
 

@@ -19,7 +19,7 @@ import uvloop
 from prometheus_client import CollectorRegistry
 
 from cluster.storage.data_dir import DataDir
-from docs.tools import markdown
+from docs.tools import absent_metrics, markdown
 from etcdpy.config.config import Config
 from etcdpy.golang.url import Url
 from etcdpy.member.server import open_server
@@ -29,14 +29,15 @@ SOURCE = Path(__file__).parents[2] / "etcdpy"
 INTRODUCTION = """\
 A member serves its metrics at `/metrics`, on its client URLs and on `--listen-metrics-urls`. The other programs serve
 theirs with `--metrics-listen`. [Monitoring](../operations.md#monitoring) shows how to scrape them, and what to do about
-each alert. A name that begins with `etcd_` or `grpc_` has the same meaning as in etcd."""
+each alert. A name that begins with `etcd_` or `grpc_` has the same meaning as in etcd, and
+[the last section](#metrics-of-etcd-that-are-missing) lists those that only etcd has."""
 OF_MEMBER = {
-    "etcd_server_": "Raft and requests",
+    "etcd_server_ etcd_debugging_server_alarms": "Raft and requests",
     "grpc_": "calls of the v3 API",
     "etcd_http_": "requests of the v2 API",
     "etcd_debugging_store_": "the store of v2",
+    "etcd_disk_ etcd_snap_ etcd_debugging_snap_": "the disk",
     "etcd_mvcc_ etcd_debugging_": "the store of v3, and leases",
-    "etcd_disk_ etcd_snap_": "the disk",
     "etcd_network_ etcd_cluster_": "the network and the cluster",
     "etcdpy_": "metrics that etcd doesn't have",
 }
@@ -73,7 +74,7 @@ def page() -> str:
     with tempfile.TemporaryDirectory() as directory, reserved_ports(2) as ports:
         of_member = uvloop.run(_of_member(directory, *ports))
     blocks = [*_sections(of_member, OF_MEMBER, "A member: "), *_sections(list(_of_programs()), OF_PROGRAMS)]
-    return markdown.page("Metrics", [INTRODUCTION, *blocks, "## Each process", PROCESS])
+    return markdown.page("Metrics", [INTRODUCTION, *blocks, "## Each process", PROCESS, *absent_metrics.section()])
 
 
 def _sections(metrics: list[Described], headings: dict[str, str], before: str = "") -> Iterator[str]:

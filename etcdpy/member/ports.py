@@ -36,6 +36,7 @@ from etcdpy.monitoring.info import Info, set_log_level
 from etcdpy.monitoring.metrics import MemberMetrics, exposition
 from etcdpy.monitoring.peer_metrics import PeerMetrics
 from etcdpy.monitoring.sources import Sources
+from etcdpy.monitoring.transfers import TransferMetrics
 from etcdpy.process.audit_log import AuditLog
 from etcdpy.quota import Quota
 from etcdpy.v2.api.gate import Gate
@@ -110,7 +111,7 @@ def open_ports(
         snapshot=download.for_v3,
     )
     v3_figures = V3Figures(v3.counters.reads, v3.counters.writes, lambda: machine.v3.store.watches.count)
-    figures = Figures(cluster, health, store, v2.requests, sources.fsyncs, quota, v3_figures)
+    figures = Figures(cluster, health, store, v2.requests, sources, quota, v3_figures)
     overview = Overview(cluster, figures, peers.ask)
     clients, client_metrics = RecentClients(), ClientMetrics()
     page = WebUi(
@@ -125,6 +126,7 @@ def open_ports(
         clients,
         serves_v2=config.enable_v2,
     )
+    sources.slow_applies = lambda: v2.requests.slow.count + v3.metrics.count_slow()
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
     metrics = exposition(
         v2.metrics,
@@ -132,6 +134,7 @@ def open_ports(
         health,
         MemberMetrics(cluster, sources),
         connections,
+        TransferMetrics(cluster, sources.transfers),
         HeldMetrics(machine),
         client_metrics,
     )

@@ -172,7 +172,9 @@ class Server:
         tick_seconds = config.heartbeat_interval_ms / 1000
         self._sources = Sources(tls.expiries, directory.wal_dir, directory.snap_dir, tick_seconds)
         fsync = not config.unsafe_no_fsync
-        disk = MeasuredDisk(self._sources.log_synced, self._sources.snapshot_fsyncs.observe, fsync)
+        disk = MeasuredDisk(
+            self._sources.log_synced, self._sources.snapshot_fsyncs.observe, fsync, self._sources.snapshot_saves.observe
+        )
         self._sources.log_bytes = lambda: disk.log_bytes_written
         if not fsync:
             syncer = WorkerThread(flusher=NoFlusher())
@@ -182,6 +184,8 @@ class Server:
         self.store = Store(config.v2_quirks, config.watch_history)
         self._state_machine = StateMachine(self.store)
         self.replica, self._transport = assembly.open_replica(files, self._state_machine)
+        self._transport.stats.begin_transfer = self._sources.transfers.begin
+        self._sources.is_compiled = is_compiled(raft.rawnode)
         if is_unused_restore(files):
             _validate_restore(files, self._state_machine, config)
         runtime = real_runtime(asyncio.get_running_loop())
@@ -223,7 +227,7 @@ class Server:
             self.replica.tick()  # a new member that is alone elects itself now: test suites start one for each test
         identity = self._transport.identity
         fields = {"member": f"{identity.member_id:x}", "cluster": f"{identity.cluster_id:x}"}
-        more = {"name": self._config.name, "compiled": is_compiled(raft.rawnode)}
+        more = {"name": self._config.name, "compiled": self._sources.is_compiled}
         more |= {"version": __version__, "data_dir": str(self._data_dir)}
         log.info("member started", extra={"fields": {**fields, **more}})
         self._watching.append(asyncio.create_task(notify_when_ready(partial(self._become_ready, cluster))))

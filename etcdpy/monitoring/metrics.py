@@ -25,7 +25,7 @@ from etcdpy.protocol.framing import TRAFFIC
 
 Family = CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily
 
-_WITHOUT_TOTAL: Final = re.compile(rb"(etcd_server_health_(?:success|failures))_total")
+_WITHOUT_TOTAL: Final = re.compile(rb"(etcd_(?:server_health|network_snapshot_[a-z]+)_(?:success|failures))_total")
 """In etcd, the names of these counters don't end with `_total`. The library always adds it."""
 _PADDED_EXPONENT: Final = re.compile(rb"e\+0(\d\d\n)")
 
@@ -68,6 +68,21 @@ class MemberMetrics(Collector):
         yield CounterMetricFamily(
             "etcd_server_leader_changes_seen", "Times that this member has seen a new leader.", node.leader_changes
         )
+        yield CounterMetricFamily(
+            "etcd_server_slow_read_indexes",
+            "Times that linearizable reads had to ask the leader again after an election timeout, or have timed out.",
+            node.slow_read_indexes,
+        )
+        yield CounterMetricFamily(
+            "etcd_server_read_indexes_failed",
+            "ReadIndex requests that were dropped, or lost with their leader. Their reads ask again.",
+            node.failed_read_indexes,
+        )
+        yield CounterMetricFamily(
+            "etcd_server_slow_apply",
+            "Commands and ranges of v3 that took more than about 0.1 s in the store, and such requests for v2 keys.",
+            self._sources.slow_applies(),
+        )
 
     def _of_corruption_checks(self) -> Iterator[Family]:
         yield GaugeMetricFamily(
@@ -100,6 +115,11 @@ class MemberMetrics(Collector):
                 family.add_metric([f"{member_id:x}", version], 1)
         yield family
         yield labelled("etcdpy_cluster_version", "The version that all members have.", "version", node.cluster_version)
+        yield GaugeMetricFamily(
+            "etcdpy_compiled",
+            "1 if this member runs compiled modules, and 0 if it is plain Python, which is slower.",
+            int(self._sources.is_compiled),
+        )
 
     def _of_disk(self) -> Iterator[Family]:
         sources, usage = self._sources, self._sources.disk_usage
@@ -110,6 +130,11 @@ class MemberMetrics(Collector):
             "etcd_disk_wal_write_bytes_total", "Bytes written to the write-ahead log.", sources.log_bytes()
         )
         yield histogram("etcd_snap_fsync_duration_seconds", "Latency of fsyncs of snapshots.", sources.snapshot_fsyncs)
+        yield histogram(
+            "etcd_debugging_snap_save_total_duration_seconds",
+            "Time to write a snapshot file, with its pauses for clients. Unlike etcd's, it contains the whole store.",
+            sources.snapshot_saves,
+        )
         yield GaugeMetricFamily("etcdpy_log_size_bytes", "Size of the write-ahead log's files.", usage.log_bytes)
         yield GaugeMetricFamily("etcdpy_snapshots_size_bytes", "Size of all snapshot files.", usage.snapshot_bytes)
         yield GaugeMetricFamily("etcdpy_disk_free_bytes", "Free space on the disk of the log.", usage.free_bytes)

@@ -37,7 +37,7 @@ class PeerMetrics(Collector):
         for member in self._cluster.members:
             known.add_metric([f"{own_id:x}", f"{member.id:x}"], 1)
         yield known
-        yield from self._of_traffic(others)
+        yield from self._of_traffic(own_id, others)
         yield self._of_round_trips(others)
         yield from self._of_members()
         yield CounterMetricFamily(
@@ -46,7 +46,7 @@ class PeerMetrics(Collector):
             self._cluster.node.heartbeats_late + self._stats.heartbeats_dropped,
         )
 
-    def _of_traffic(self, others: list[int]) -> Iterator[Family]:
+    def _of_traffic(self, own_id: int, others: list[int]) -> Iterator[Family]:
         sent = CounterMetricFamily("etcd_network_peer_sent_bytes", "Bytes sent to members.", labels=["To"])
         received = CounterMetricFamily(
             "etcd_network_peer_received_bytes", "Bytes received from members.", labels=["From"]
@@ -54,12 +54,16 @@ class PeerMetrics(Collector):
         failed = CounterMetricFamily(
             "etcd_network_peer_sent_failures", "Messages to members that were dropped.", labels=["To"]
         )
+        lost = CounterMetricFamily(
+            "etcd_network_disconnected_peers", "Times that a member's connection has ended.", labels=["Local", "Remote"]
+        )
         for member_id in others:
             traffic = self._stats.followers.get(member_id, _NO_TRAFFIC)
             sent.add_metric([f"{member_id:x}"], traffic.sent_bytes)
             received.add_metric([f"{member_id:x}"], traffic.received_bytes)
             failed.add_metric([f"{member_id:x}"], traffic.fail)
-        yield from (sent, received, failed)
+            lost.add_metric([f"{own_id:x}", f"{member_id:x}"], traffic.disconnections)
+        yield from (sent, received, failed, lost)
 
     def _of_round_trips(self, others: list[int]) -> Family:
         family = HistogramMetricFamily(

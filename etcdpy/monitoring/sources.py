@@ -11,6 +11,7 @@ from etcdpy.histogram import DISK_BUCKETS, Histogram
 from etcdpy.monitoring.disk_usage import DiskUsage
 from etcdpy.monitoring.event_loop import EventLoopLag
 from etcdpy.monitoring.probing import PeerProbes
+from etcdpy.monitoring.transfers import Transfers
 from etcdpy.process.limited_warnings import SlowWarning
 
 log = logging.getLogger(__name__)
@@ -34,7 +35,11 @@ class Sources:
         self.certificates = certificates
         self.fsyncs = Histogram(DISK_BUCKETS)
         self.snapshot_fsyncs = Histogram(DISK_BUCKETS)
+        self.snapshot_saves = Histogram(DISK_BUCKETS)
+        self.transfers = Transfers()
+        self.is_compiled = False
         self.log_bytes: Callable[[], int] = int
+        self.slow_applies: Callable[[], int] = int
         self.compared_at: Callable[[], float] = float
         self.hash_seconds: Callable[[], float] = float
         self.disk_usage = DiskUsage(log_directory, snapshot_directory)

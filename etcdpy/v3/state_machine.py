@@ -7,11 +7,13 @@ the user, and then what the store knows.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from time import perf_counter
 from typing import Any, Final, NamedTuple, TypeAlias, get_args
 
 import msgpack
 
 from cluster.members.cluster_version import Version
+from etcdpy.histogram import RANGE_BUCKETS, Histogram
 from etcdpy.v3.auth.model import AuthState
 from etcdpy.v3.commands import Alarm, AlarmKind, AuthChange, Caller, DeleteRange, Op, PermissionKind, Put, Txn
 from etcdpy.v3.errors import CORRUPT, EMPTY_USER, NO_SPACE, RequestError
@@ -66,7 +68,9 @@ def needs_space(command: Any) -> bool:
 class VersionedStateMachine:
     """`alarms` has pairs of a member's id and an `AlarmKind`. In a restored backup, `is_stopped` is true until the
     first command: then the deadlines of leases are only the time that was left. `on_expiry` gets each lease that
-    expires, still with its keys, and the time. It must change nothing."""
+    expires, still with its keys, and the time. It must change nothing.
+
+    For metrics, `applied` and `refused` have the time that the commands of each `Op` took."""
 
     def __init__(self) -> None:
         self.store = Store()
@@ -74,6 +78,8 @@ class VersionedStateMachine:
         self.alarms: set[tuple[int, int]] = set()
         self.is_stopped = False
         self.on_expiry: Callable[[Lease, int], None] = lambda lease, now_ns: None
+        self.applied = {int(op): Histogram(RANGE_BUCKETS) for op in Op}
+        self.refused = {int(op): Histogram(RANGE_BUCKETS) for op in Op}
         self._has_old_members = False
 
     @property
@@ -110,6 +116,7 @@ class VersionedStateMachine:
 
     def apply_one(self, command: Any, now_ns: int) -> Result:
         """`now_ns` is the cluster's time."""
+        begun = perf_counter()
         if self.is_stopped:
             self.is_stopped = False
             self.store.keys.leases.shift(now_ns)
@@ -123,6 +130,7 @@ class VersionedStateMachine:
         if op == _ON_BEHALF:
             caller, command = command.caller, command.command
             op = command.op
+        result: Result
         try:
             if self.alarms:
                 self._check_alarms(command)
@@ -130,12 +138,16 @@ class VersionedStateMachine:
                 self._check_caller(op, caller, is_admitted)
                 check(self, command, caller)
             if op == _PUT:
-                return self.store.put(command)
-            if op == _TXN:
-                return self.store.begin_txn(command) if is_admitted else self.store.txn(command)
-            return self._execute(command, now_ns, is_admitted)
+                result = self.store.put(command)
+            elif op == _TXN:
+                result = self.store.begin_txn(command) if is_admitted else self.store.txn(command)
+            else:
+                result = self._execute(command, now_ns, is_admitted)
         except RequestError as refusal:
+            self.refused[op].observe(perf_counter() - begun)
             return refusal.with_traceback(None)  # a traceback would keep the objects of this call in memory
+        self.applied[op].observe(perf_counter() - begun)
+        return result
 
     def _execute(self, command: Any, now_ns: int, is_admitted: bool) -> Result:
         store, op = self.store, command.op

@@ -6,6 +6,7 @@ that these have not read yet.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final, TypeAlias
 
@@ -55,12 +56,15 @@ class Trimming:
 
     def _steps(self) -> Iterator[None]:
         """A snapshot may replace the keys between two steps. Then the next tick begins again."""
-        store, keys = self._store, self._store.keys
+        store, keys, begun = self._store, self._store.keys, time.monotonic()
         saving = store.watches.save_unread(keys, self._target)
         while store.keys is keys and next(saving, True) is None:
             yield None
         while store.keys is keys and store.may_trim(self._target) and store.trim(TRIMMED_AT_ONCE, self._target):
             yield None
+        if store.keys is keys and store.is_trimmed(self._target):
+            store.counters.compactions.observe((time.monotonic() - begun) * 1000)
+            store.counters.compacted_at = time.time()
 
     def _ended(self, failure: Exception | None) -> None:
         self._is_running = False

@@ -68,11 +68,12 @@ class V3Api:
         locks = Locks(service, keys, leases)
         elections = Elections(service, access, locks)
         watches = WatchService(service, access, config.max_request_bytes, config.watch_progress_notify_interval)
+        maintenance, snapshots = Maintenance(service, access, kv_hash), Snapshots(snapshot, access, cluster)
         handlers: dict[Method, Handler] = {
             methods.COMPACT: keys.compact,
             **_leases(leases),
             **_members(Members(service, access, config.max_learners)),
-            **_maintenance(Maintenance(service, access, kv_hash)),
+            **_maintenance(maintenance),
             **_auth(Auth(service, access, self._passwords, logins)),
             **_locks(locks, elections),
         }
@@ -81,12 +82,12 @@ class V3Api:
             methods.WATCH: watches.open,
             methods.LEASE_KEEP_ALIVE: keep_alive.open,
             methods.OBSERVE: partial(ServerStream, elections.observe),
-            methods.SNAPSHOT: partial(ServerStream, Snapshots(snapshot, access, cluster).send),
+            methods.SNAPSHOT: partial(ServerStream, snapshots.send),
         }
         audit = Audit(audit_log) if audit_log else None
         self.dispatch = Dispatch(service, access, keys, handlers, openers, audit, config.election_timeout_ms / 1000)
         self.counters = self.dispatch.counters
-        self.metrics = V3Metrics(self.counters, keys, watches, machine, config.features)
+        self.metrics = V3Metrics(self.counters, keys, watches, machine, maintenance, snapshots, config.features)
         self.administrator = logins.administrator
         self._gateway = Gateway(self.dispatch, Limits(config.max_request_bytes, config.max_txn_ops))
         self.routes: dict[str, Route] = self._gateway.routes() if config.enable_grpc_gateway else {}

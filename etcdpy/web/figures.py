@@ -16,6 +16,7 @@ from etcdpy.histogram import REQUEST_BUCKETS, Histogram
 from etcdpy.http.request import Request
 from etcdpy.http.responses import Response, json_response
 from etcdpy.monitoring.health import Health
+from etcdpy.monitoring.sources import Sources
 from etcdpy.quota import Quota
 from etcdpy.v2.api.counters import RequestCounters
 from etcdpy.v2.store.store import Store
@@ -35,7 +36,7 @@ class V3Figures(NamedTuple):
 
 
 class Figures:
-    """`fsyncs` are those of the write-ahead log. The requests of both APIs are counted together."""
+    """The requests of both APIs are counted together."""
 
     def __init__(
         self,
@@ -43,7 +44,7 @@ class Figures:
         health: Health,
         store: Store,
         requests: RequestCounters,
-        fsyncs: Histogram,
+        sources: Sources,
         quota: Quota,
         v3: V3Figures | None = None,
     ) -> None:
@@ -51,7 +52,7 @@ class Figures:
         self._health = health
         self._store = store
         self._requests = requests
-        self._fsyncs = fsyncs
+        self._sources = sources
         self._quota = quota
         self._v3 = v3
 
@@ -68,10 +69,11 @@ class Figures:
             "term": node.term,
             "lags": {f"{member_id:x}": lag for member_id, lag in node.follower_lags().items()},
             "version": __version__,
+            "compiled": self._sources.is_compiled,
             "seconds": time.monotonic(),
             "reads": self._durations(reads=True),
             "writes": self._durations(reads=False),
-            "fsyncs": self._fsyncs.cumulative(),
+            "fsyncs": self._sources.fsyncs.cumulative(),
             "bytes": self._quota.used_bytes(),
             "quota": self._quota.limit_bytes,
             "index": store.index,

@@ -139,3 +139,24 @@ def test_a_cancelled_read_ends_once_and_is_gone_after_the_next_tick() -> None:
     for expired in reads.take_expired(begun_before=0.0):
         expired.done(TimeoutError())
     assert ([type(answer) for answer in answers], len(reads)) == ([Cancelled], 0)
+
+
+def test_only_rounds_that_are_slow_or_fail_are_counted() -> None:
+    reads = Reads()
+    asked(reads, 3)
+    reads.confirm([ReadState(index=5, context=reads.begin_round(0.0))])
+    reads.answer(5)
+    reads.ask(lambda failure: None, 0.0).cancel()
+    reads.take_expired(0.0)
+    assert (reads.slow_rounds, reads.failed_rounds) == (0, 0)
+    asked(reads, 3)
+    reads.confirm([ReadState(index=0, context=reads.begin_round(0.0))])
+    reads.ask_again(sent_before=0.0)
+    reads.begin_round(1.0)
+    assert (reads.slow_rounds, reads.failed_rounds) == (0, 1)
+    reads.ask_again(sent_before=2.0)
+    reads.begin_round(2.0)
+    assert (reads.slow_rounds, reads.failed_rounds) == (1, 1)
+    reads.ask_new_leader()
+    reads.take_expired(3.0)
+    assert (reads.slow_rounds, reads.failed_rounds) == (2, 3)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -88,6 +89,8 @@ def test_a_follower_catches_up_with_a_snapshot_after_a_long_absence(
         assert (await follower.get("/missed/last/1")).status == 200
         past = await follower.get("/missed", wait="true", recursive="true", waitIndex=str(first.node["modifiedIndex"]))
         assert past.json == first.json, "the history comes with the snapshot"
+        metrics = (await follower.request("GET", "/metrics")).body.decode()
+        assert re.search(r'^etcd_network_snapshot_receive_success\{From="\w+"\} [1-9]', metrics, re.MULTILINE)
         await write_entries(follower, 3, "after")
         await follower.stop()
         await follower.start()

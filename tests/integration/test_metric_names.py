@@ -1,10 +1,11 @@
 """etcd's dashboard and alert rules (its contrib/mixin) find their metrics."""
 
 import asyncio
+import json
 import re
 
+from docs.tools import absent_metrics
 from tests.support import in_process
-from tests.support.documentation import ROOT
 from tests.support.grpc_client import GrpcClient
 
 USED = """etcd_cluster_version etcd_disk_backend_commit_duration_seconds etcd_disk_wal_fsync_duration_seconds
@@ -30,9 +31,48 @@ def test_each_metric_exists_or_the_manual_names_it_and_grpc_bytes_are_counted(tm
                 await asyncio.to_thread(client.call, "Range", {"key": b"a"})
         text, after = await traffic()
         (missing,) = set(USED.split()) - set(re.findall(r"^# TYPE (\w+)", text, re.MULTILINE))
-        assert f"`{missing}` is missing" in (ROOT / "docs" / "operations.md").read_text()
+        assert missing in absent_metrics.names()
         assert 300_000 < after["received"] - before["received"] < 300_200
         assert 600_000 < after["sent"] - before["sent"] < 600_400
         assert 'etcd_cluster_version{cluster_version="3.7"} 1' in text
+
+    in_process.run(tmp_path, scenario, size=1)
+
+
+def test_commands_and_maintenance_are_measured(tmp_path):
+    async def scenario(cluster):
+        async def post(path, **message):
+            return (await member.request("POST", f"/v3/{path}", json.dumps(message).encode())).status
+
+        (member,) = cluster.members
+        assert await post("kv/put", key="YQ==", lease=404) == 404
+        for path, message in (
+            ("kv/put", {"key": "YQ=="}),
+            ("kv/put", {"key": "YQ=="}),
+            ("lease/grant", {"TTL": 600}),
+            ("kv/compaction", {"revision": 3, "physical": True}),
+            *((f"maintenance/{name}", {}) for name in ("defragment", "hash", "hashkv", "hashkv", "snapshot")),
+            ("maintenance/alarm", {"action": "ACTIVATE", "memberID": 10, "alarm": "NOSPACE"}),
+        ):
+            assert await post(path, **message) == 200, path
+        lines = set((await member.request("GET", "/metrics")).body.decode().splitlines())
+        assert not lines & {
+            "etcd_debugging_mvcc_db_compaction_last 0",
+            "etcd_debugging_snap_save_total_duration_seconds_count 0",
+        }
+        expected = {
+            'etcd_server_apply_duration_seconds_count{op="Put",success="true",version="v3"} 2',
+            'etcd_server_apply_duration_seconds_count{op="Put",success="false",version="v3"} 1',
+            'etcd_debugging_lease_ttl_total_bucket{le="512"} 0',
+            'etcd_debugging_lease_ttl_total_bucket{le="1024"} 1',
+            "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count 1",
+            "etcd_disk_backend_defrag_duration_seconds_count 1",
+            "etcd_disk_defrag_inflight 0",
+            "etcd_mvcc_hash_duration_seconds_count 1",
+            "etcd_mvcc_hash_rev_duration_seconds_count 2",
+            "etcd_disk_backend_snapshot_duration_seconds_count 1",
+            'etcd_debugging_server_alarms{alarm_type="NOSPACE",server_id="a"} 1',
+        }
+        assert expected - lines == set()
 
     in_process.run(tmp_path, scenario, size=1)

@@ -27,6 +27,19 @@ def test_the_members_with_their_roles(visit: Visit, cluster: Cluster) -> None:
         expect(members.get_by_role("row", name=member.name)).to_contain_text(role)
 
 
+def test_a_member_that_is_not_compiled_is_named(visit: Visit, tab: Page, cluster: Cluster) -> None:
+    state = cluster.members[0].request("GET", "/ui/members").json
+    first, second, third = state["members"]
+    assert f"compiled={first['compiled']}".lower() in cluster.members[0].log_text.lower()
+    first["compiled"], second["compiled"] = True, False
+    third.pop("compiled", None)  # as from an older release
+    tab.route("**/ui/members", lambda route: route.fulfill(json=state))
+    note = visit().get_by_label("Not compiled")
+    expect(note).to_contain_text(f"Not compiled: {second['name']}. ")
+    second["compiled"] = True
+    expect(note).to_have_count(0)
+
+
 def test_the_browser_uses_http_2_and_still_opens_websockets(visit: Visit) -> None:
     page = visit()
     assert page.evaluate("performance.getEntriesByType('navigation')[0].nextHopProtocol") == "h2"

@@ -57,9 +57,6 @@ class V2Metrics(Collector):
         for method, histogram in requests.durations.items():
             durations.add_metric([method], histogram.cumulative(), histogram.sum)
         yield from (received, failed, durations)
-        yield CounterMetricFamily(
-            "etcd_server_slow_apply", "Requests for v2 keys that took longer than 0.1 s.", requests.slow.count
-        )
 
     def _of_actions(self) -> Iterator[CounterMetricFamily | GaugeMetricFamily]:
         counts = self._store.statistics()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import time
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
 from typing import Any, Final, TypeAlias
@@ -11,6 +12,7 @@ from typing import Any, Final, TypeAlias
 from cluster.errors import ClusterError, NoSpace
 from etcdpy.cluster_service import awaited
 from etcdpy.etcd_version import ETCD_VERSION, MIXED_CLUSTER_VERSION
+from etcdpy.histogram import DEFRAGMENT_BUCKETS, HASH_BUCKETS, Histogram
 from etcdpy.protocol.kinds import Fields
 from etcdpy.protocol.methods import Who
 from etcdpy.v3.commands import Alarm
@@ -50,6 +52,9 @@ NO_DOWNGRADE: Final = ErrorKind(FAILED_PRECONDITION, "etcdserver: no inflight do
 
 class Maintenance:
     def __init__(self, service: Service, access: Access, kv_hash: KvHash) -> None:
+        self.defragmentations = Histogram(DEFRAGMENT_BUCKETS)
+        self.hashes = Histogram(HASH_BUCKETS)
+        self.kv_hashes = Histogram(HASH_BUCKETS)
         self._kv_hash = kv_hash
         self._hashing = asyncio.Lock()  # each hash needs memory for a list of all versions
         self._service = service
@@ -96,27 +101,33 @@ class Maintenance:
 
     async def defragment(self, request: Fields, call: Call) -> Fields:
         """Afterwards, as in etcd, the store's size and its files are without the compacted revisions."""
+        begun = time.monotonic()
         await self._service.trimmed(self._service.machine.store.keys.compacted)
         try:
             await awaited(self._service.cluster.files.ask)
         except ClusterError as failure:
             raise as_request_error(failure) from None
+        self.defragmentations.observe(time.monotonic() - begun)
         return {}
 
     async def hash(self, request: Fields, call: Call) -> Fields:
-        header = self._service.header()
-        return {"header": header, "hash": await self._own_hash(self._service.machine.store.hash(), call)}
+        header, begun = self._service.header(), time.monotonic()
+        value = await self._own_hash(self._service.machine.store.hash(), call)
+        self.hashes.observe(time.monotonic() - begun)
+        return {"header": header, "hash": value}
 
     async def hash_kv(self, request: Fields, call: Call) -> Fields:
         """The hash is etcd's. While the cluster has members of version 0.4, it is theirs, so that all agree."""
         service, store = self._service, self._service.machine.store
         async with self._hashing:
+            begun = time.monotonic()
             header, state = service.header(), store.hash(request.get("revision", 0))
             if service.cluster.etcd_version == MIXED_CLUSTER_VERSION:
                 value = await self._own_hash(state, call)
             else:
                 steps = self._kv_hash(store.keys, state.revision)
                 value = await self._in_steps(steps, state.compacted, call)
+        self.kv_hashes.observe(time.monotonic() - begun)
         return {"header": header, "hash": value, "compact_revision": state.compacted, "hash_revision": state.revision}
 
     async def _own_hash(self, state: StateHash, call: Call) -> int:

@@ -8,9 +8,12 @@ from typing import Final, TypeAlias
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.registry import Collector
 
-from etcdpy.protocol.methods import Method
+from etcdpy.protocol.methods import DEFRAGMENT, Method
+from etcdpy.v3.commands import AlarmKind, Op
 from etcdpy.v3.rpc.counters import CODES, OK, Counters
 from etcdpy.v3.rpc.kv import Keys
+from etcdpy.v3.rpc.maintenance import Maintenance
+from etcdpy.v3.rpc.snapshot import Snapshots
 from etcdpy.v3.rpc.watch import WatchService
 from etcdpy.v3.state_machine import VersionedStateMachine
 
@@ -31,6 +34,7 @@ _ALERTED: Final = frozenset(
     )
 )
 """etcd's alerts and tests use these codes. They are exported before they occur, so `rate` sees the first failure."""
+SLOW_APPLY_SECONDS: Final = 0.1
 
 
 class V3Metrics(Collector):
@@ -40,6 +44,8 @@ class V3Metrics(Collector):
         keys: Keys,
         watches: WatchService,
         machine: VersionedStateMachine,
+        maintenance: Maintenance,
+        snapshots: Snapshots,
         features: Mapping[str, bool],
     ) -> None:
         self._keys = keys
@@ -47,15 +53,26 @@ class V3Metrics(Collector):
         self._counters = counters
         self._watches = watches
         self._machine = machine
+        self._maintenance = maintenance
+        self._snapshots = snapshots
 
     def collect(self) -> Iterable[Family]:
         yield from self._of_calls()
         yield from self._of_latencies()
+        yield self._of_commands()
+        yield from self._of_maintenance()
+        yield self._of_alarms()
         yield self._of_features()
         yield self._of_clients()
         yield from self._of_store()
         yield from self._of_operations()
         yield from self._of_watches()
+
+    def count_slow(self) -> int:
+        """The commands and ranges that took too long in the store."""
+        machine, keys = self._machine, self._keys
+        latencies = [*machine.applied.values(), *machine.refused.values(), keys.ranges, keys.failed_ranges]
+        return sum(one.count_above(SLOW_APPLY_SECONDS) for one in latencies)
 
     def _of_calls(self) -> Iterator[Family]:
         started = CounterMetricFamily("grpc_server_started", "RPCs started, in gRPC and the gateway.", labels=_LABELS)
@@ -93,6 +110,52 @@ class V3Metrics(Collector):
         for success, latencies in (("true", self._keys.ranges), ("false", self._keys.failed_ranges)):
             ranges.add_metric([success], latencies.cumulative(), latencies.sum)
         yield from (requests, ranges)
+
+    def _of_commands(self) -> Family:
+        family = HistogramMetricFamily(
+            "etcd_server_apply_duration_seconds",
+            "Time to apply each kind of committed v3 command to the store.",
+            labels=["op", "success", "version"],
+        )
+        for success, by_op in (("true", self._machine.applied), ("false", self._machine.refused)):
+            for op, latencies in by_op.items():
+                if any(latencies.counts):
+                    family.add_metric([_op_name(Op(op)), success, "v3"], latencies.cumulative(), latencies.sum)
+        return family
+
+    def _of_maintenance(self) -> Iterator[Family]:
+        maintenance, counted = self._maintenance, self._machine.store.counters
+        for name, text, observed in (
+            ("disk_backend_defrag_duration_seconds", "Duration of Defragment calls.", maintenance.defragmentations),
+            ("disk_backend_snapshot_duration_seconds", "Duration of Snapshot calls.", self._snapshots.downloads),
+            ("mvcc_hash_duration_seconds", "Duration of Hash calls.", maintenance.hashes),
+            ("mvcc_hash_rev_duration_seconds", "Duration of HashKV calls.", maintenance.kv_hashes),
+            ("debugging_lease_ttl_total", "The TTLs of granted leases, in seconds.", counted.lease_ttls),
+            (
+                "debugging_mvcc_db_compaction_total_duration_milliseconds",
+                "Time to free the memory of a compaction. Clients are served meanwhile.",
+                counted.compactions,
+            ),
+        ):
+            yield HistogramMetricFamily(f"etcd_{name}", text, buckets=observed.cumulative(), sum_value=observed.sum)
+        yield GaugeMetricFamily(
+            "etcd_debugging_mvcc_db_compaction_last",
+            "When the last compaction ended, since the Unix epoch. 0 if there was none since the start.",
+            int(counted.compacted_at),
+        )
+        calls = self._counters.methods[DEFRAGMENT]
+        yield GaugeMetricFamily(
+            "etcd_disk_defrag_inflight", "1 while a Defragment call runs.", int(calls.started > sum(calls.handled))
+        )
+
+    def _of_alarms(self) -> Family:
+        family = GaugeMetricFamily(
+            "etcd_debugging_server_alarms", "1 for each alarm that is raised now.", labels=["alarm_type", "server_id"]
+        )
+        for member_id, kind in sorted(self._machine.alarms):
+            if kind in (AlarmKind.NOSPACE, AlarmKind.CORRUPT):  # a client can raise any number
+                family.add_metric([AlarmKind(kind).name, f"{member_id:x}"], 1)
+        return family
 
     def _of_clients(self) -> Family:
         family = CounterMetricFamily(
@@ -161,6 +224,12 @@ def _request_type(method: Method) -> str:
     if name == "Compact":
         return "Compaction"
     return name if name in ("Range", "Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke", "Alarm") else ""
+
+
+def _op_name(op: Op) -> str:
+    """As in etcd: `DeleteRange`, `AuthUserAdd`, `Compaction`."""
+    name = "Compaction" if op == Op.COMPACT else op.name.title().replace("_", "")
+    return f"Auth{name}" if name.startswith(("User", "Role")) else name
 
 
 def _labels(method: Method) -> list[str]:

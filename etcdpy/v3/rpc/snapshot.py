@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias
 
 from etcdpy.bbolt.pages import file_size
 from etcdpy.cluster_service import ClusterService
+from etcdpy.histogram import DOWNLOAD_BUCKETS, Histogram
 from etcdpy.login.credentials import Credentials
 from etcdpy.process.work import Work
 from etcdpy.protocol.kinds import Fields
@@ -26,6 +28,7 @@ BLOB_BYTES: Final = 32 << 10
 
 class Snapshots:
     def __init__(self, source: SnapshotSource | None, access: Access, cluster: ClusterService) -> None:
+        self.downloads = Histogram(DOWNLOAD_BUCKETS)
         self._cluster = cluster
         self._source = source
         self._access = access
@@ -37,7 +40,7 @@ class Snapshots:
 
         if self._source is None:
             raise RequestError(ErrorKind(UNIMPLEMENTED, "etcdserver: this member makes no snapshots for clients"))
-        blobs = _Blobs(sink, self._cluster.etcd_version)
+        blobs, begun = _Blobs(sink, self._cluster.etcd_version), time.monotonic()
 
         async def deliver(piece: bytes) -> None:
             await is_allowed()
@@ -50,6 +53,7 @@ class Snapshots:
         if not is_complete:
             raise RequestError(ErrorKind(UNAVAILABLE, "etcdserver: snapshot failed; see the member's log"))
         blobs.finish()
+        self.downloads.observe(time.monotonic() - begun)
 
 
 class _Blobs:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from etcdpy.histogram import COMPACTION_BUCKETS, TTL_BUCKETS, Histogram
 from etcdpy.v3.store.transaction import DeleteResult, PutResult, TxnResult
 
 
 class Counters:
     """As in etcd, the operations in a transaction count, too, and each comparison counts as a range. `put_bytes` is the
-    size of all keys and values that were put. `events` counts those that watches have read."""
+    size of all keys and values that were put. `events` counts those that watches have read. `compactions` has
+    the milliseconds in which each one was freed, and `compacted_at` the end of the last one, since the Unix epoch."""
 
     def __init__(self) -> None:
         self.ranges = 0
@@ -17,6 +19,9 @@ class Counters:
         self.txns = 0
         self.events = 0
         self.compacted_versions = 0
+        self.compactions = Histogram(COMPACTION_BUCKETS)
+        self.compacted_at = 0.0
+        self.lease_ttls = Histogram(TTL_BUCKETS)
         self.leases_granted = 0
         self.leases_revoked = 0
         self.leases_renewed = 0

@@ -150,6 +150,7 @@ class Store:
     def grant_lease(self, id: int, ttl: int, now_ns: int) -> Lease:
         lease = self.keys.leases.grant(id, ttl, now_ns)
         self.counters.leases_granted += 1
+        self.counters.lease_ttls.observe(float(ttl))
         return lease
 
     def revoke_lease(self, id: int) -> None:

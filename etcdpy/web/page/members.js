@@ -24,6 +24,7 @@ export function Members({ cluster }) {
         <tbody>${members.map((member) => html`<${Row} key=${member.id} member=${member} activity=${history.activities.get(member.id)?.at(-1)} />`)}</tbody>
       </table>
     </section>
+    <${NotCompiled} members=${members} />
     <section class="charts">
       <${Chart} title="Reads per second" unit="" field="reads" ...${{ history, members }} />
       <${Chart} title="Writes per second" unit="" field="writes" ...${{ history, members }} />
@@ -31,6 +32,14 @@ export function Members({ cluster }) {
       <${Chart} title="fsync latency, p99" unit=" ms" field="syncing" ...${{ history, members }} />
     </section>
     <p class="note">The graphs count the requests of both APIs.</p>`;
+}
+
+/** A member that is down, or has an older release, doesn't say whether it is compiled. */
+function NotCompiled({ members }) {
+  const names = members.filter((member) => member.compiled === false).map((member) => member.name);
+  return names.length > 0 && html`<section class="card text" aria-label="Not compiled">
+    <p><strong>Not compiled: ${names.join(", ")}.</strong> Plain Python is slower. On a server, install the wheel (<code>make wheel</code>) or the image.</p>
+  </section>`;
 }
 
 const ALARMS = {

@@ -101,3 +101,17 @@ def test_only_the_duration_of_the_fsync_is_measured(tmp_path: Path, monkeypatch:
     disk.fdatasync(handle)
     disk.close(handle)
     assert 0 <= fsyncs[0] <= perf_counter() - begun
+
+
+def test_a_snapshot_is_measured_once_and_only_if_it_gets_its_name(tmp_path: Path) -> None:
+    saves: list[float] = []
+    disk = MeasuredDisk(lambda seconds: None, observe_save=saves.append)
+    given_up, whole, log = (str(tmp_path / name) for name in ("1.snap.tmp", "2.snap.tmp", "1.wal.tmp"))
+    for path in (given_up, whole, log):
+        disk.close(disk.create(path))
+    disk.unlink(given_up)
+    disk.rename(log, str(tmp_path / "1.wal"))
+    assert saves == []
+    disk.rename(whole, str(tmp_path / "2.snap"))
+    disk.rename(str(tmp_path / "2.snap"), str(tmp_path / "2.snap.broken"))
+    assert len(saves) == 1

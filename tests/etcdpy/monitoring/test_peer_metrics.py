@@ -19,6 +19,7 @@ def test_a_connected_member_and_one_that_never_was() -> None:
     node.membership = Membership(1, [*node.membership.members, Member(7, "", ()), Member(8, "", (), is_learner=True)])
     traffic = stats.follower(7)
     traffic.sent_bytes, traffic.received_bytes, traffic.fail = 100, 20, 4
+    traffic.disconnections = 2
     node.heartbeats_late, stats.heartbeats_dropped = 5, 6
     probes.clock_differences[7] = -1.5
     probes.round_trips.setdefault(7, Histogram(NETWORK_BUCKETS)).observe(0.25)
@@ -33,6 +34,7 @@ def test_a_connected_member_and_one_that_never_was() -> None:
         "etcd_network_peer_sent_bytes": [100, 0],
         "etcd_network_peer_received_bytes": [20, 0],
         "etcd_network_peer_sent_failures": [4, 0],
+        "etcd_network_disconnected_peers": [2, 0],
         "etcdpy_follower_lag_entries": [3],
         "etcdpy_clock_difference_seconds": [-1.5],
         "etcd_server_heartbeat_send_failures": [11],
@@ -48,6 +50,7 @@ def test_the_labels_are_those_of_etcd_with_hexadecimal_ids(monkeypatch: pytest.M
     families = PeerMetrics(ClusterService(node, lambda: 1.0), TransportStats(), probes).collect()
     assert {family.name: family.samples[-1].labels for family in families} == {
         "etcd_network_active_peers": {"Local": "2e1259d415f2a040", "Remote": "ab"},
+        "etcd_network_disconnected_peers": {"Local": "2e1259d415f2a040", "Remote": "ab"},
         "etcd_network_known_peers": {"Local": "2e1259d415f2a040", "Remote": "2e1259d415f2a040"},
         "etcd_network_peer_sent_bytes": {"To": "ab"},
         "etcd_network_peer_received_bytes": {"From": "ab"},
