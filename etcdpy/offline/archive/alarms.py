@@ -10,6 +10,7 @@ from typing import Final
 import msgpack
 
 from cluster.codec import Kind, unpack_payload
+from cluster.storage.failures import DataCorrupt
 from etcdpy.offline.archive.segments import Point, Row
 from etcdpy.offline.archive.timeline import Segment
 from etcdpy.v3.commands import Alarm, AlarmKind, Op
@@ -41,3 +42,23 @@ def alarms_in_log(segments: Iterable[Segment], after: int) -> Iterator[tuple[int
             for record in segment.records() if segment.last.cursor.raft_index > after else ():
                 if _MAY_HAVE_ALARM.search(record.packed_rows):
                     yield from (found for found in alarms_in_rows(record.point, record.rows()) if found[0] > after)
+
+
+class KnownAlarms:
+    """For `follow`, which asks about the same log each minute: it reads each file only once."""
+
+    def __init__(self) -> None:
+        self._found: dict[Segment, list[tuple[int, Alarm]]] = {}
+
+    def in_log(self, segments: Iterable[Segment], after: int) -> Iterator[tuple[int, Alarm]]:
+        """Like `alarms_in_log`, but a damaged file counts up to its damage, which a restore reports."""
+        for segment in (one for one in segments if one.last.cursor.raft_index > after):
+            if segment not in self._found:
+                found: list[tuple[int, Alarm]] = []
+                with suppress(DataCorrupt):
+                    found.extend(alarms_in_log([segment], 0))
+                self._found[segment] = found
+            yield from (one for one in self._found[segment] if one[0] > after)
+
+    def keep_only(self, segments: Iterable[Segment]) -> None:
+        self._found = {one: self._found[one] for one in segments if one in self._found}

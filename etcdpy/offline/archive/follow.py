@@ -19,7 +19,7 @@ from cluster.storage.failures import DataCorrupt
 from etcdpy.etcd_snapshot.file import Progress
 from etcdpy.member.log_feed import COMPACTED, OTHER_HISTORY
 from etcdpy.moments import SECOND, now, show
-from etcdpy.offline.archive.alarms import alarms_in_log, alarms_in_rows
+from etcdpy.offline.archive.alarms import KnownAlarms, alarms_in_rows
 from etcdpy.offline.archive.bases import BASE, read_base, write_base
 from etcdpy.offline.archive.feed import UNUSABLE_BASE, Batch, Feed, FeedError, SavedBase
 from etcdpy.offline.archive.folder import LOCK, Survey, timelines
@@ -74,6 +74,7 @@ class Follower:
         self._maintenance = threading.Thread(target=self._maintain, daemon=True)
         self._wake_maintenance = threading.Event()
         self._last_alarms: dict[Path, int] = {}  # for a timeline, the last entry that has raised or disarmed CORRUPT
+        self._known_alarms = KnownAlarms()
         self._searched: Path | None = None  # the timeline whose earlier log was searched for such entries
 
     def run(self) -> None:
@@ -176,7 +177,8 @@ class Follower:
         shutil.rmtree(new, ignore_errors=True)
         new.mkdir(0o700)
         base = _ask(self._feeds, lambda feed: feed.save_base(new / _NEW_BASE, None, self._progress))
-        previous, label, point = self._writer, self._next_label(), measure(base.batch)
+        previous, point = self._writer, measure(base.batch)
+        label = self._next_label(point.time)
         _add_base(base, new, label, point.time)
         create_segment(new, 1, label, point)
         number = max((int(one.name.partition("-")[0]) for one in timelines(self._folder)), default=0) + 1
@@ -192,11 +194,13 @@ class Follower:
         if previous is not None:
             previous.finish(End.CONTINUED)
 
-    def _next_label(self) -> Label:
-        """The writer knows where its timeline ends. Without one, the end may be damaged here, but whole in a copy."""
+    def _next_label(self, begin: int) -> Label:
+        """The writer knows where its timeline ends. Without one, the end may be damaged here, but whole in a copy.
+        Even that copy ends before the new timeline begins."""
         readable = [one for one in Survey(self._folder, verifies=False).timelines if one.marks]
         parent = readable[-1].marks[-1].label if readable else Label()
-        parent_end = self._writer.point.time if self._writer else 0
+        latest = max([begin, *(mark.time for one in readable[-1:] for mark in one.marks)])  # a clock may go back
+        parent_end = self._writer.point.time if self._writer else latest
         return Label(parent.archive or _random_id(), _random_id(), parent.timeline, parent_end)
 
     def _finish(self) -> None:
@@ -239,7 +243,7 @@ class Follower:
                 warnings[name] = warning
 
     def _prune(self) -> None:
-        prune(Survey(self._folder, verifies=False), self._keep)
+        prune(Survey(self._folder, verifies=False), self._keep, self._known_alarms)
 
     def _renew_base(self) -> None:
         writer, file = self._writer, self._folder / _NEW_BASE
@@ -262,11 +266,7 @@ class Follower:
         """An earlier run may have ended between an alarm and its base."""
         if self._searched != timeline and survey.reaches_end:
             span = survey.spans[-1]
-            found = []
-            for segment in span.segments:
-                with suppress(DataCorrupt):  # a restore reports it
-                    found += [index for index, _ in alarms_in_log([segment], span.bases[-1].raft_index)]
-            if found:
+            if found := [index for index, _ in self._known_alarms.in_log(span.segments, span.bases[-1].raft_index)]:
                 self._last_alarms.setdefault(span.timeline, found[-1])
             self._searched = timeline
         return self._last_alarms.get(timeline, 0)

@@ -57,7 +57,14 @@ def _follows(older: Timeline, newer: Timeline) -> bool:
     end = first.label.parent_end
     if end and any(segment.last.time > end for segment in older.segments):
         return False  # a drill has continued a copy of the folder, while the original went on
+    if end and any(_is_beside(mark, first) for mark in older.marks if mark.time > max(end, first.time)):
+        return False  # the same, but only the original's bases have been copied since
     return distance > 1 or first.label.parent == last.label.timeline  # the timelines between them may be lost
+
+
+def _is_beside(one: Mark, other: Mark) -> bool:
+    """A base may still arrive while the next timeline begins. But then, both are from one history."""
+    return not _may_lead_to(one.cursor, other.cursor) and not _may_lead_to(other.cursor, one.cursor)
 
 
 def _may_lead_to(one: Cursor, other: Cursor) -> bool:

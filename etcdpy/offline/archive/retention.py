@@ -3,6 +3,10 @@
 Age is not read from a clock, because one that is 30 days ahead would make the whole archive old. A moment is as old as
 the log that was recorded after it. Each log file counts with its length by the clock of `follow`, or by the cluster's
 clock if that is less, and never with much more than a file can cover: both may be the clock of one machine.
+
+The oldest kept moment needs a base before it. If an alarm casts doubt on that base (`trust.py`), a restore falls back
+on an earlier one, so that one stays, too. This reaches back at most twice `--keep`: alarms that come again and again
+may doubt every base, and must not fill the disk.
 """
 
 from __future__ import annotations
@@ -12,10 +16,12 @@ from contextlib import suppress
 from typing import Final
 
 from etcdpy.moments import SECOND
+from etcdpy.offline.archive.alarms import KnownAlarms
 from etcdpy.offline.archive.bases import BASE, read_base
 from etcdpy.offline.archive.folder import Survey
-from etcdpy.offline.archive.timeline import Segment, Span, log_files, numbered
-from etcdpy.offline.snapshot_file import InvalidSnapshot
+from etcdpy.offline.archive.timeline import Base, Segment, Span, log_files, numbered
+from etcdpy.offline.archive.trust import Trust
+from etcdpy.offline.snapshot_file import InvalidSnapshot, no_progress
 
 SEGMENT_LENGTH: Final = 60 * SECOND
 BASE_INTERVAL: Final = 24 * 3600 * SECOND
@@ -44,20 +50,35 @@ def needs_base(survey: Survey, keep: int, alarm_index: int) -> bool:
     return is_old or log_bytes > max(REPLAYED_BYTES, 2 * base.path.stat().st_size)
 
 
-def prune(survey: Survey, keep: int) -> None:
+def prune(survey: Survey, keep: int, alarms: KnownAlarms | None = None) -> None:
     """The last `keep` microseconds of the log stay. So a new, empty cluster doesn't displace the previous timeline
     until its own log is that long. Raises OSError, DataCorrupt, InvalidSnapshot."""
     if survey.mix:
         raise InvalidSnapshot(survey.mix)
+    if (oldest := _moment_of_age(survey, keep, keep)) is None:
+        return
+    span, time = oldest
+    limit = _moment_of_age(survey, keep, 2 * keep)
+    bases = [base for base in span.bases if base.time <= time]
+    if limit and limit[0] is span:
+        bases = bases[sum(base.time <= limit[1] for base in bases) - 1 :]
+    alarms = alarms or KnownAlarms()
+    alarms.keep_only(segment for timeline in survey.timelines for segment in timeline.segments)
+    trust = Trust(survey, no_progress, alarms)
+    _delete_before(survey, span, next((one for one in reversed(bases[1:]) if not trust.doubt(one)), bases[0]), time)
+
+
+def _moment_of_age(survey: Survey, keep: int, wanted: int) -> tuple[Span, int] | None:
+    """The latest beginning of a file that can be restored, and has so much log after it."""
     age = 0
     for span in reversed(survey.spans):
         for segment in reversed(span.segments):
             age += min(_length(segment), 2 * segment_length(keep))
-            if age >= keep and segment.first.time >= span.first.time:
-                _delete_before(survey, span, segment.first.time)
-                return
+            if age >= wanted and segment.first.time >= span.first.time:
+                return span, segment.first.time
             if segment.first.time <= span.first.time:  # what is before the first base can't be restored
                 break
+    return None
 
 
 def _length(segment: Segment) -> int:
@@ -66,8 +87,7 @@ def _length(segment: Segment) -> int:
     return max(min(wall, cluster), 0)
 
 
-def _delete_before(survey: Survey, span: Span, oldest: int) -> None:
-    base = next(base for base in reversed(span.bases) if base.time <= oldest)
+def _delete_before(survey: Survey, span: Span, base: Base, oldest: int) -> None:
     starts = (one for one in reversed(span.segments) if one.first.cursor.raft_index <= base.raft_index)
     first = next(one for one in starts if one.first.time <= oldest)
     timelines = [one.path for one in survey.timelines if one.path < span.timeline]

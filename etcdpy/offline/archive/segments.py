@@ -44,7 +44,7 @@ Row: TypeAlias = tuple[int, int, int, bytes]
 
 class Label(NamedTuple):
     """Each file has the label of its timeline, because names and folders get mixed up in copies. The ids are random.
-    A timeline inherits `archive` from its `parent`, whose log ended at the time `parent_end`. 0 means unknown."""
+    A timeline inherits `archive` from its `parent`, whose log ends by the time `parent_end`. 0 means unknown."""
 
     archive: int = 0
     timeline: int = 0

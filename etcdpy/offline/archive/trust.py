@@ -18,7 +18,7 @@ from typing import NamedTuple
 from cluster.storage.failures import DataCorrupt
 from etcdpy.etcd_snapshot.file import Progress
 from etcdpy.member.corruption_check import UNKNOWN_MEMBER, is_named
-from etcdpy.offline.archive.alarms import alarms_in_log
+from etcdpy.offline.archive.alarms import KnownAlarms, alarms_in_log
 from etcdpy.offline.archive.bases import named_in
 from etcdpy.offline.archive.folder import Survey
 from etcdpy.offline.archive.playback import Playback
@@ -35,10 +35,11 @@ class _Raised(NamedTuple):
 class Trust:
     """The methods raise DataCorrupt, InvalidSnapshot, OSError."""
 
-    def __init__(self, survey: Survey, progress: Progress) -> None:
+    def __init__(self, survey: Survey, progress: Progress, known: KnownAlarms | None = None) -> None:
         name = survey.folder.resolve().name  # a timeline that is restored alone may have its alarm in a later one
         self._timelines = [*survey.timelines, *(one for one in survey.other_timelines if one.path.name > name)]
         self._progress = progress
+        self._alarms_in_log = known.in_log if known else alarms_in_log
         self._found: dict[int, tuple[tuple[int, int], list[_Raised]]] = {}  # by cluster id: from where on, and what
 
     def doubt(self, base: Base) -> str:
@@ -90,7 +91,7 @@ class Trust:
         for number, timeline in enumerate(self._timelines):
             if number < start[0] or not timeline.marks or timeline.marks[0].cursor.cluster_id != cluster_id:
                 continue
-            for index, alarm in alarms_in_log(timeline.segments, start[1] if number == start[0] else 0):
+            for index, alarm in self._alarms_in_log(timeline.segments, start[1] if number == start[0] else 0):
                 if alarm.raises:
                     yield _Raised((number, index), alarm.member)
             for base in (base for span in timeline.spans for base in span.bases):

@@ -12,6 +12,7 @@ import sys
 import time
 import tracemalloc
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -22,12 +23,14 @@ from cluster.members.membership import Membership
 from cluster.state_machine import Position
 from cluster.storage.failures import DataCorrupt
 from cluster.storage.snapshot_format import encoded
-from etcdpy.member.log_feed import Head
+from etcdpy.member.log_feed import OTHER_HISTORY, Head
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.moments import SECOND, parse
+from etcdpy.offline.archive.bases import read_base
 from etcdpy.offline.archive.changes import list_changes
-from etcdpy.offline.archive.feed import Batch
+from etcdpy.offline.archive.feed import Batch, FeedError, SavedBase
 from etcdpy.offline.archive.folder import Survey
+from etcdpy.offline.archive.follow import Follower
 from etcdpy.offline.archive.recovery import Until, load_archive, trusted_spans
 from etcdpy.offline.archive.retention import prune
 from etcdpy.offline.archive.segments import UNLABELLED, End, Label, Point, records
@@ -337,6 +340,54 @@ def test_an_alarm_casts_no_doubt_on_other_members_but_counts_across_a_gap(tmp_pa
             restored(folder, time=3 * SECOND)
 
 
+def with_a_wrong_base(folder, named=7):
+    """The member 7 sends a right base at second 1, and a wrong one at 4. The next right one is from second 13."""
+    timeline = Timeline(folder, member=7)
+    timeline.add(Put(b"a", b"right"))
+    timeline.fill(2).wrong_base(Put(b"a", b"wrong"), Put(b"second", b"3"), Put(b"second", b"4"))
+    timeline.fill(7).add(Alarm(True, named, AlarmKind.CORRUPT))
+    timeline.add(Alarm(False, named, AlarmKind.CORRUPT))
+    return timeline
+
+
+def bases_after_pruning(timeline, seconds):
+    prune(Survey(timeline.path.parent, verifies=False), seconds * SECOND)
+    return sorted(int(file.stem) for file in timeline.path.glob("*.base"))
+
+
+@pytest.mark.parametrize("named", [0, 7])
+def test_the_base_before_a_doubted_one_stays_while_a_kept_time_needs_it(tmp_path, named):
+    timeline = with_a_wrong_base(tmp_path, named)
+    timeline.member = 8
+    timeline.base()
+    assert bases_after_pruning(timeline.fill(6), 12) == [1, 4, 13]
+    assert pairs(restored(tmp_path, time=8 * SECOND)) == {b"a": b"right", b"second": b"8"}
+    assert bases_after_pruning(timeline.fill(6), 12) == [13]
+
+
+def test_alarms_that_doubt_every_base_keep_at_most_twice_the_history(tmp_path):
+    timeline = with_a_wrong_base(tmp_path)
+    for _ in range(4):
+        timeline.base()
+        timeline.fill(5).add(Alarm(True, 7, AlarmKind.CORRUPT), Alarm(False, 7, AlarmKind.CORRUPT))
+    assert bases_after_pruning(timeline, 12) == [13, 19, 25, 31]
+
+
+def test_the_files_of_an_idle_cluster_are_deleted_without_a_new_base(tmp_path):
+    timeline = Timeline(tmp_path, member=7)
+    for second in range(2, 32):
+        timeline.writer.append(timeline.point._replace(time=second * SECOND), [])
+    assert (bases_after_pruning(timeline, 12), len(log_files(timeline.path))) == ([1], 5)
+
+
+def test_damage_in_the_log_does_not_stop_the_pruning(tmp_path):
+    timeline = Timeline(tmp_path, member=7).fill(3)
+    timeline.base()
+    file = log_files(timeline.fill(15).path)[2]
+    flip(file, file.stat().st_size // 2)
+    assert bases_after_pruning(timeline, 12) == [4]
+
+
 def test_a_revert_warns_of_a_snapshot_that_was_saved_during_the_alarm(tmp_path):
     lines, file = [], Timeline(tmp_path).wrong_base(Alarm(True, 7, AlarmKind.CORRUPT))
     Backup(file, Until(), no_progress, lines.append)
@@ -412,6 +463,42 @@ def test_a_drill_that_continued_a_copy_does_not_hide_the_real_open_file(tmp_path
     with pytest.raises(InvalidSnapshot, match="two histories"):
         restored(real)
     assert second_of(one.path) == 3
+
+
+def follow_another_cluster(folder, second, scratch):
+    """`follow` starts at this second, and finds a restored cluster."""
+    scratch.mkdir()
+    base = Timeline(scratch, second, cluster=2, member=8).fill(1).base()
+    header = read_base(base, verifies=True)
+    saved = SavedBase(base, header, Batch(header.cursor, header.head, [], second * SECOND, second * SECOND))
+    feed = Mock(_pieces=Mock(side_effect=FeedError("", "", OTHER_HISTORY)), save_base=lambda *_: saved)
+    Follower(folder, [feed], 12 * SECOND, str, no_progress)._advance()
+
+
+COPIES = {
+    "whole": lambda files: None,
+    "without the log": lambda files: [*map(Path.unlink, files)],
+    "with an empty last file": lambda files: files[-1].write_bytes(b""),
+}
+
+
+@pytest.mark.parametrize("copy", COPIES)
+@pytest.mark.parametrize("synced", ["*", "*.base"])
+def test_a_drill_that_follows_into_a_copy_is_noticed_when_the_real_files_arrive(tmp_path, copy, synced):
+    (real := tmp_path / "real").mkdir()
+    one = Timeline(real, label=Label(1, 1), member=7).fill(4)
+    copied = shutil.copytree(real, tmp_path / "drill") / one.path.name
+    COPIES[copy](log_files(copied))
+    follow_another_cluster(copied.parent, 8, tmp_path / "scratch")
+    one.fill(2).base()
+    if copy != "whole":
+        shutil.copytree(one.path, copied, dirs_exist_ok=True)
+        assert not Survey(copied.parent, verifies=False).mix, "a cluster that was lost at 7, and restored at 8"
+    one.fill(9).base()
+    for file in one.path.glob(synced):
+        shutil.copy(file, copied)
+    with pytest.raises(InvalidSnapshot, match="two histories"):
+        restored(copied.parent)
 
 
 def test_a_time_that_the_clock_has_skipped_does_not_pass_for_a_time_without_changes(tmp_path):
