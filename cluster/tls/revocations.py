@@ -17,8 +17,9 @@ _PEM = re.compile(rb"-----BEGIN X509 CRL-----.+?-----END X509 CRL-----", re.DOTA
 
 class Revocations:
     def __init__(self, lists: Iterable[x509.CertificateRevocationList] = ()) -> None:
-        self.entries = frozenset((each.issuer, entry.serial_number) for each in lists for entry in each)
-        self.serial_numbers = frozenset(serial_number for _, serial_number in self.entries)
+        # The issuer is read once for each list: it costs far more than an entry, and a reload blocks the member.
+        self._lists = [(each.issuer, frozenset(entry.serial_number for entry in each)) for each in lists]
+        self.serial_numbers = frozenset(number for _, numbers in self._lists for number in numbers)
 
     @classmethod
     def read(cls, data: bytes, clean: Callable[[bytes], bytes] = bytes) -> Revocations:
@@ -47,4 +48,4 @@ class Revocations:
             revoked |= below
 
     def contain(self, authority: x509.Certificate) -> bool:
-        return (authority.issuer, authority.serial_number) in self.entries
+        return any(issuer == authority.issuer and authority.serial_number in numbers for issuer, numbers in self._lists)
