@@ -130,7 +130,7 @@ class Agent:
             deadline = self._clock() + MEMBER_START_SECONDS
             while self._member and self._clock() < deadline:
                 with suppress(EtcdError):
-                    self._note(await self._store.members())
+                    await self._note_members_to_leave()
                     break
                 await asyncio.sleep(JOINING_SECONDS)
             return await self._leave(force=force)
@@ -346,13 +346,18 @@ class Agent:
     async def _prepare_to_leave(self) -> None:
         """All that can be refused. An agent must be there to revoke the certificate afterwards."""
         if self._member:
-            self._note(await self._store.members())
+            await self._note_members_to_leave()
         if self._member is None or self._state.voters != [self._state.address]:
             await self._ask({"call": "hosts", "address": self._state.address}, wire.TRANSFER_SECONDS)
         if self._member:
             # Plain hosts must first learn of a member that has just joined.
             await asyncio.sleep(self._changed_at + 2 * FOLLOW_SECONDS - self._clock())
             await self._member.remove_own_member()
+
+    async def _note_members_to_leave(self) -> None:
+        members = await self._store.members()
+        with suppress(OSError):  # the disk may be full, and the file is about to go
+            self._note(members)
 
 
 def _refusal(error: Exception) -> AgentError:

@@ -67,8 +67,7 @@ class AgentPort:
         """Exchanges the roster, by default with all other hosts that have a member. Returns those that are up."""
         request = {"call": "exchange", "hosts": self._roster.hosts}
         responses = await calls.ask_all(self._directory, self._state.others if others is None else others, request)
-        for response in responses.values():
-            self._roster.merge(hosts_in(response["hosts"]))
+        self._roster.merge(host for response in responses.values() for host in hosts_in(response["hosts"]))
         return [*responses]
 
     async def respond(self, request: Message, caller: x509.Certificate | None) -> Message:
@@ -126,6 +125,8 @@ class AgentPort:
             raise Removed(REMOVED)
         self._roster.refuse_second_name(id, name)
         self._roster.refuse_taken(id, name)
+        if not token.is_for_member:  # whoever has filled the roster must not keep a member from being replaced
+            self._roster.refuse_if_full(id)
         for member in await self._store.members() if token.is_for_member else ():
             if member.name not in ("", name) and member.is_at(address):
                 raise AgentError(

@@ -6,12 +6,14 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from etcdpy.agent import credentials
 from etcdpy.agent.agent_port import AgentPort
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.errors import AgentError
+from etcdpy.agent.problems import Problem
 from etcdpy.agent.roster import Roster
 from etcdpy.agent.starting import why_unusable
 from etcdpy.agent.store import Member, Store
@@ -26,13 +28,18 @@ RESTART_SECONDS: Final = 300.0
 """A member may have much data to load."""
 POLL_SECONDS: Final = 0.2
 HAND_OVER_SECONDS: Final = 3.0
+RETRY_SECONDS: Final = 1.0
 
 
 def renew_at_start(directory: Directory, state: State) -> None:
     """Before any client loads the certificate."""
     if problem := why_unusable(directory):
         log.warning("%s. A host with a member needs no token to renew it", problem)
-    credentials.renew_own(directory, state, read_pair(directory.authority))
+    try:
+        credentials.renew_own(directory, state, read_pair(directory.authority))
+    except OSError:  # on a full disk, a valid certificate does for now, and the running agent retries
+        if problem:
+            raise
 
 
 class MemberHost:
@@ -54,19 +61,25 @@ class MemberHost:
 
     async def _supervise(self) -> None:
         await self.supervisor.run()
-        await self._become_plain()
+        await self._tasks.stop(self._serving)
+        problem = Problem("the cluster has removed this host's member, but it can't become a plain host")
+        while self._state.role.has_member:
+            try:
+                self._become_plain()
+            except OSError as error:  # a full disk must not end DNS
+                problem.report(error)
+                await asyncio.sleep(RETRY_SECONDS)
 
     async def stop(self) -> None:
         await self._tasks.stop(self._supervising)
         await self._tasks.stop(self._serving)
 
-    async def _become_plain(self) -> None:
-        await self._tasks.stop(self._serving)
+    def _become_plain(self) -> None:
         if self._state.role.has_member:
             name = credentials.client_name(self._state.name, has_member=False)
             credentials.renew_client(self._directory, name, self._authority)
+            self._directory.save(replace(self._state, role=Role.PLAIN))
             self._state.role = Role.PLAIN
-            self._directory.save(self._state)
             self._directory.drop_member()
             log.warning("the cluster has removed this host's member, so this is a plain host now")
 
@@ -77,7 +90,8 @@ class MemberHost:
             log.info("the certificates were renewed")
 
     async def remove_own_member(self) -> None:
-        """Raises AgentError and EtcdError, and then the member stays."""
+        """For `leave`, which may be the way to free a full disk, and so needs no write. Raises AgentError and
+        EtcdError, and then the member stays."""
         members = await self._store.members()
         own = own_member(members, self._state)
         voters = [member for member in members if member != own and not member.is_learner]
@@ -87,7 +101,8 @@ class MemberHost:
                 " with --force"
             )
         if own is not None:
-            await self.port.exchange()  # it may be the only one that knows a host
+            with suppress(OSError):
+                await self.port.exchange()  # it may be the only one that knows a host
             await self._hand_over(own, voters)
             self._store.use([member.address for member in voters if member.address] or self._state.voters)
             try:
@@ -97,8 +112,9 @@ class MemberHost:
                 raise AgentError(
                     f"the cluster keeps this member: {error}. Start the members that are down, or remove them first"
                 ) from None
-        await self._tasks.stop(self._supervising)
-        await self._become_plain()
+        await self.stop()
+        with suppress(OSError):
+            self._become_plain()
 
     async def _hand_over(self, own: Member, voters: Sequence[Member]) -> None:
         """A leader that is just removed leaves the cluster without one for an election timeout."""

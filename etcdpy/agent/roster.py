@@ -3,6 +3,9 @@
 Every host can write the store, so a removed host could delete the news of its removal there. Instead, each host with a
 member keeps the roster in a file, and they exchange it. The merge is a CRDT: for each host, a removal wins, and
 otherwise the higher version. So exchanges may be lost, repeated or reordered.
+
+A removal is forgotten when the host's certificates have expired. No wall clock decides that: one that is years ahead
+for a moment would let all removed hosts in again. A removal is as old as the time for which agents have run since.
 """
 
 from __future__ import annotations
@@ -10,7 +13,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
+from time import monotonic
 from typing import Any, Final, NamedTuple
 
 from etcdpy.agent import credentials
@@ -21,6 +26,11 @@ from etcdpy.pki.certificates import MAX_COMMON_NAME, KeyPair
 LONGEST_NAME: Final = MAX_COMMON_NAME - len(credentials.PLAIN_PREFIX)
 REMEMBERED_SECONDS: Final = 2 * credentials.LIFETIME.total_seconds()
 """A removed host's last certificate has long expired by then."""
+SAVE_AGES_SECONDS: Final = 3600.0
+"""A restart takes at most this much off the age of each removal."""
+MAX_HOSTS: Final = 10_000
+"""With the removed ones. Each exchange sends all of them, and the members read the CRL again after each removal."""
+JUST_REMOVED: Final = 1.0
 
 _NAME: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]{{0,{LONGEST_NAME - 1}}}")
 
@@ -29,8 +39,8 @@ class Host(NamedTuple):
     """Of two entries with the same id, the greater one wins."""
 
     id: str
-    removed_at: int
-    """In seconds since the Unix epoch, or 0."""
+    removed_for: float
+    """The age of its removal in seconds, or 0."""
     version: int
     name: str
     address: str
@@ -47,7 +57,7 @@ def parse_name(text: str) -> str:
 
 def hosts_in(rows: Iterable[Any]) -> list[Host]:
     """Reads the form of JSON. Raises TypeError and ValueError."""
-    return [Host(id, int(at), int(version), name, address) for id, at, version, name, address in rows]
+    return [Host(id, float(age), int(version), name, address) for id, age, version, name, address in rows]
 
 
 def read_hosts(path: Path) -> list[Host]:
@@ -63,9 +73,10 @@ class Roster:
         self._directory = directory
         self._authority = authority
         self._hosts = {host.id: host for host in read_hosts(directory.roster)}
+        self._aged_at = self._saved_at = monotonic()
         # If the only member has lost the file, the CRL is all that keeps removed hosts out.
-        now = int(credentials.now().timestamp())
-        self.merge(Host(id, now, 0, "", "") for id in credentials.revoked_hosts(directory) if not self.is_removed(id))
+        forgotten = [id for id in credentials.revoked_hosts(directory) if not self.is_removed(id)]
+        self.merge(Host(id, JUST_REMOVED, 0, "", "") for id in forgotten)
         credentials.write_revocations(directory, authority, _removed(self._hosts.values()))
 
     @property
@@ -74,10 +85,10 @@ class Roster:
 
     @property
     def present(self) -> list[Host]:
-        return [host for host in self._hosts.values() if not host.removed_at]
+        return [host for host in self._hosts.values() if not host.removed_for]
 
     def is_removed(self, id: str) -> bool:
-        return id in self._hosts and bool(self._hosts[id].removed_at)
+        return id in self._hosts and bool(self._hosts[id].removed_for)
 
     def name_of(self, id: str) -> str:
         """Empty if the host is unknown."""
@@ -99,6 +110,13 @@ class Roster:
         if (first := self.name_of(id)) not in ("", name):
             raise AgentError(f"this host has begun to join as {first}. Start it with --name {first}")
 
+    def refuse_if_full(self, id: str) -> None:
+        if id not in self._hosts and len(self._hosts) >= MAX_HOSTS:
+            raise AgentError(
+                f"the cluster has had {MAX_HOSTS} hosts, which is its limit. A removed host counts for two years. If"
+                " they are not all yours, run `etcdpyctl agent token --rotate`. A token for a member still works"
+            )
+
     def record(self, id: str, name: str, address: str) -> None:
         known = self._hosts.get(id)
         if known is None or (known.name, known.address) != (name, address):
@@ -106,20 +124,40 @@ class Roster:
 
     def remove(self, id: str) -> None:
         known = self._hosts.get(id, Host(id, 0, 0, "", ""))
-        self.merge([known._replace(removed_at=known.removed_at or int(credentials.now().timestamp()))])
+        self.merge([known._replace(removed_for=known.removed_for or JUST_REMOVED)])
 
     def merge(self, hosts: Iterable[Host]) -> None:
+        """Call it regularly, also without news, so that the removals age."""
+        self._age()  # first: otherwise, the same time would count once on each host
         merged = dict(self._hosts)
         for host in hosts:
             merged[host.id] = max(host, merged.get(host.id, host))
-        oldest = credentials.now().timestamp() - REMEMBERED_SECONDS
-        merged = {id: host for id, host in merged.items() if not 0 < host.removed_at < oldest}
-        if merged == self._hosts:
-            return
-        replace_file(self._directory.roster, json.dumps(sorted(merged.values())).encode() + b"\n")
-        credentials.write_revocations(self._directory, self._authority, _removed(merged.values()))
+        merged = {id: host for id, host in merged.items() if host.removed_for <= REMEMBERED_SECONDS}
+        removed = _removed(merged.values())
+        if _without_ages(merged) != _without_ages(self._hosts):
+            self._save(merged)
+            if removed != _removed(self._hosts.values()):
+                credentials.write_revocations(self._directory, self._authority, removed)
+        elif removed and self._aged_at - self._saved_at >= SAVE_AGES_SECONDS:
+            with suppress(OSError):  # a full disk only keeps them longer
+                self._save(merged)
         self._hosts = merged
+
+    def _age(self) -> None:
+        seconds = (now := monotonic()) - self._aged_at
+        self._aged_at = now
+        for id, host in self._hosts.items():
+            if host.removed_for:
+                self._hosts[id] = host._replace(removed_for=host.removed_for + seconds)
+
+    def _save(self, hosts: dict[str, Host]) -> None:
+        replace_file(self._directory.roster, json.dumps(sorted(hosts.values())).encode() + b"\n")
+        self._saved_at = self._aged_at
+
+
+def _without_ages(hosts: dict[str, Host]) -> set[tuple[object, ...]]:
+    return {(id, bool(age), *rest) for id, age, *rest in hosts.values()}
 
 
 def _removed(hosts: Iterable[Host]) -> list[str]:
-    return sorted(host.id for host in hosts if host.removed_at)
+    return sorted(host.id for host in hosts if host.removed_for)

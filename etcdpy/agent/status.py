@@ -115,7 +115,7 @@ async def gather_facts(directory: Directory, state: State) -> Facts:
 
 async def _hosts(directory: Directory, state: State) -> list[Host]:
     if state.role.has_member:
-        return [host for host in read_hosts(directory.roster) if not host.removed_at]
+        return [host for host in read_hosts(directory.roster) if not host.removed_for]
     with suppress(Unreachable):
         request = {"call": "hosts", "address": state.address}
         return hosts_in((await calls.ask_any(directory, state.voters, request))["hosts"])

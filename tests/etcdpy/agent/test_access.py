@@ -195,6 +195,22 @@ def test_a_plain_host_has_one_name_by_which_it_alone_can_be_removed(hosts):
     hosts.run(scenario())
 
 
+def test_a_plain_token_cannot_grow_the_roster_without_limit(hosts, monkeypatch):
+    async def scenario():
+        first, stays, left = await hosts.first(), hosts.new("stays"), hosts.new("left")
+        flags = {"join": first.address, "token": await first.token()}
+        for host in (stays, left):
+            await host.prepare(**flags)
+        await ask(left, first, call="leave")
+        assert "3 hosts, which is its limit" in await refusal(hosts.new("new"), **flags)
+        stays.directory.client.certificate.unlink()
+        await stays.prepare()
+        await hosts.new("member").prepare(join=first.address, token=await first.token(member=True))
+
+    monkeypatch.setattr("etcdpy.agent.roster.MAX_HOSTS", 3)
+    hosts.run(scenario())
+
+
 def test_other_hosts_cannot_keep_the_port_from_the_members(hosts):
     """Otherwise a removed host could keep the news of its removal from them."""
 

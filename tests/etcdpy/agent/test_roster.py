@@ -1,5 +1,5 @@
 import random
-import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,6 +17,13 @@ IDS = [32 * digit for digit in "abcde"]
 @pytest.fixture(autouse=True)
 def _without_fsync(monkeypatch):
     monkeypatch.setattr("etcdpy.agent.directory.sync", lambda _: None)
+
+
+@pytest.fixture(autouse=True)
+def uptime(monkeypatch):
+    clock = SimpleNamespace(seconds=0.0)
+    monkeypatch.setattr("etcdpy.agent.roster.monotonic", lambda: clock.seconds)
+    return clock
 
 
 def revoked(path):
@@ -68,7 +75,7 @@ def test_a_name_is_taken_in_any_case_until_its_host_is_removed(tmp_path):
 def test_old_removals_are_forgotten_and_a_damaged_file_is_replaced(tmp_path):
     Directory(tmp_path).roster.write_text("[[")
     roster = Roster(Directory(tmp_path), AUTHORITY)
-    roster.merge([Host("a", int(time.time() - REMEMBERED_SECONDS - 60), 1, "a", ""), Host("b", 0, 1, "b", "")])
+    roster.merge([Host("a", REMEMBERED_SECONDS + 60, 1, "a", ""), Host("b", 0, 1, "b", "")])
     assert [host.id for host in Roster(Directory(tmp_path), AUTHORITY).hosts] == ["b"]
 
 
@@ -78,3 +85,27 @@ def test_a_removal_outlasts_the_loss_of_the_file(tmp_path):
     Directory(tmp_path).roster.unlink()
     assert Roster(Directory(tmp_path), AUTHORITY).is_removed(id)
     assert revoked(tmp_path) == set(credentials.serial_numbers(id))
+
+
+@pytest.mark.parametrize(("at_removal", "later"), [(0, 3), (-3, 0)])
+def test_a_clock_that_is_wrong_by_years_lets_no_removed_host_in_again(tmp_path, monkeypatch, at_removal, later):
+    now = credentials.now()
+    monkeypatch.setattr(credentials, "now", lambda: now + at_removal * credentials.LIFETIME)
+    Roster(Directory(tmp_path), AUTHORITY).remove(IDS[0])
+    monkeypatch.setattr(credentials, "now", lambda: now + later * credentials.LIFETIME)
+    assert Roster(Directory(tmp_path), AUTHORITY).is_removed(IDS[0])
+    assert revoked(tmp_path) == set(credentials.serial_numbers(IDS[0]))
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_a_removal_is_forgotten_when_the_agents_have_run_for_two_years(tmp_path_factory, uptime, count):
+    """However many they are, and across restarts."""
+    paths = [tmp_path_factory.mktemp("r") for _ in range(count)]
+    Roster(Directory(paths[0]), AUTHORITY).remove(IDS[0])
+    for is_remembered in [True] * 9 + [False]:
+        rosters = [Roster(Directory(path), AUTHORITY) for path in paths]
+        uptime.seconds += REMEMBERED_SECONDS / 10
+        for roster in rosters:
+            roster.merge([host for other in rosters for host in other.hosts])
+        assert {roster.is_removed(IDS[0]) for roster in rosters} == {is_remembered}
+        assert {bool(revoked(path)) for path in paths} == {is_remembered}
