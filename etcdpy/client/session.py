@@ -75,6 +75,7 @@ class Session(BaseSession):
                     answer = yield from race.against(self._ask(request, search))
             except ConnectionFailed as unexplained:
                 failure = yield from explain(endpoint, unexplained)
+                failure.__traceback__ = None  # a cycle with this frame would keep the variables of all callers
                 search.lost(endpoint, failure)
                 if failure.sent and request.writes:
                     raise UnknownOutcome("the write may have happened", cause=f"{endpoint.url}: {failure}") from None

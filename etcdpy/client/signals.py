@@ -11,9 +11,10 @@ def is_from_signal_handler(error: BaseException) -> bool:
     """A handler runs inside the call that it interrupts. So only the traceback tells its TimeoutError from that of a
     socket."""
     handlers = {getattr(signal.getsignal(number), "__code__", None) for number in range(1, signal.NSIG)}
-    return any(
-        frame.f_code in handlers or _has_interrupted(frame) for frame, _ in traceback.walk_tb(error.__traceback__)
-    )
+    # The first frame has caught the error, and is no handler. Reading its variables would copy the error into the
+    # frame, and that cycle would keep the variables of all callers until a garbage collection.
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return any(frame.f_code in handlers for frame in frames) or any(map(_has_interrupted, frames[1:]))
 
 
 def _has_interrupted(frame: FrameType) -> bool:

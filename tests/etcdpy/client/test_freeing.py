@@ -2,13 +2,18 @@
 of a large program would leave hundreds of them alone."""
 
 import asyncio
+import contextlib
 import gc
 import ssl
+import weakref
 
 import pytest
 
+from etcdpy.client import Client, Unavailable, v3
 from etcdpy.registry import AsyncDiscovery
 from tests.support.cluster import Cluster
+from tests.support.leftovers import no_collector
+from tests.support.ports import free_port
 from tests.support.waiting import until
 
 
@@ -53,7 +58,21 @@ def test_an_asyncio_client_frees_its_ended_connections_without_a_collection(clus
     async def main():
         async with cluster.async_client() as etcd:
             await use(etcd, cluster)
-        await until(lambda: tls_connections() == 0, "no TLS connections", seconds=5)
+        await until(lambda: tls_connections() == 0, "no TLS connections")
 
     cluster.start()
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("kind", [Client, v3.Client], ids=["v2", "v3"])
+def test_a_refused_connection_does_not_keep_the_variables_of_its_caller(kind):
+    """They may be large, or a watch whose connection ends with its last reference."""
+
+    def caller():
+        variable = set()
+        with kind(f"http://127.0.0.1:{free_port()}", timeout=0.1) as etcd, contextlib.suppress(Unavailable):
+            etcd.get("/a")
+        return weakref.ref(variable)
+
+    with no_collector():
+        assert caller()() is None

@@ -8,7 +8,7 @@ import shutil
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing
 from itertools import islice
 from typing import Any, NamedTuple, TypeVar
 from unittest.mock import Mock
@@ -243,9 +243,9 @@ def test_a_resync_says_that_the_key_is_gone(etcd: Client, url: str) -> None:
 
 
 def test_a_cluster_that_was_made_anew_is_a_resync() -> None:
-    with Cluster() as cluster, cluster.client() as etcd:
+    with Cluster() as cluster, cluster.client() as etcd, ExitStack() as stack:
         write(etcd, 30)
-        watch = etcd.watch("/a")
+        watch = stack.enter_context(etcd.watch("/a"))
         (member,) = cluster.members
         member.kill()
         shutil.rmtree(member.data_dir)
