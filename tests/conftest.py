@@ -16,6 +16,7 @@ from etcdpy.testing import Member
 from tests.support import tiers
 from tests.support.fake_dns import FakeDns
 from tests.support.skips import pytest_terminal_summary as pytest_terminal_summary
+from tests.support.waiting import DEADLINE_SECONDS
 
 # etcd3gw imports eventlet if it is installed, and eventlet changes dnspython and `fork` for the whole process.
 sys.modules["eventlet"] = None
@@ -93,6 +94,15 @@ def _mix_files(items):
 
 
 @pytest.fixture(scope="module", autouse=True)
+def _no_leftovers() -> Iterator[None]:
+    """Hides a file's objects from later files, which count objects and garbage. It also undoes a `gc.unfreeze`, after
+    which each full collection would stop the process for half a second, in the middle of any test."""
+    yield
+    gc.collect()
+    gc.freeze()
+
+
+@pytest.fixture(scope="module", autouse=True)
 def _real_starts(request: pytest.FixtureRequest) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         if any(request.path.is_relative_to(Path(__file__).parent / place) for place in REAL_STARTS):
@@ -116,6 +126,8 @@ def fake_dns(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeDns]:
     """Replaces the system's resolver, and lets the process forget all names."""
     dns = FakeDns()
     monkeypatch.setattr("socket.getaddrinfo", dns.getaddrinfo)
-    monkeypatch.setattr(resolver, "_NAMES", resolver._Names())
+    monkeypatch.setattr(resolver, "_NAMES", names := resolver._Names())
     yield dns
     dns.speak()
+    for lookup in list(names._lookups.values()):  # a late thread would reach the next test's resolver and log
+        lookup._finished.wait(DEADLINE_SECONDS)

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 import etcd
 import pytest
 
-from tests.support.cluster import Cluster, clean_environment, eventually
+from tests.support.cluster import STEADY, Cluster, clean_environment, eventually
 from tests.support.documentation import examples
 from tests.support.mirror import ETCD, NO_ETCD, etcd_cluster
 
@@ -102,7 +102,7 @@ def cut_over(process: subprocess.Popen[str]) -> str:
 def test_clients_move_to_etcdpy_and_back_without_losing_a_write(tmp_path: Path) -> None:
     _, there, back = examples(PAGE, "sh", chapter="Move v2 with the mirror")
     (tmp_path / "pki").mkdir()
-    with etcd_cluster(3) as old, Cluster(3, tls=True) as new, etcd_cluster() as empty:
+    with etcd_cluster(3) as old, Cluster(3, tls=True, flags=[STEADY]) as new, etcd_cluster() as empty:
         assert new.ca is not None
         (tmp_path / "pki" / "ca.pem").symlink_to(new.ca)
         writer, reader = Application(), client(new)

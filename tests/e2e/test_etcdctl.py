@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.cluster import Cluster, clean_environment, eventually
+from tests.support.cluster import STEADY, Cluster, clean_environment, eventually, wait_for_names
 
 ETCDCTL = shutil.which("etcdctl")
 pytestmark = pytest.mark.skipif(ETCDCTL is None, reason="no `etcdctl` on PATH (apt-get install etcd-client)")
@@ -16,7 +16,8 @@ pytestmark = pytest.mark.skipif(ETCDCTL is None, reason="no `etcdctl` on PATH (a
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    with Cluster(tls=True) as started:
+    with Cluster(tls=True, flags=[STEADY]) as started:
+        wait_for_names(started)
         yield started
 
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from tests.support.cluster import Cluster, Member
+from tests.support.cluster import STEADY, Cluster, Member
 
 
 def test_all_data_is_still_there_after_all_members_were_killed() -> None:
-    with Cluster(tls=True) as cluster:
+    with Cluster(tls=True, flags=[STEADY]) as cluster:
         for writer in cluster.members:
             written = writer.put(f"/from/{writer.name}", value=writer.name)
             assert written.status == 201

@@ -8,7 +8,7 @@ from threading import Thread
 
 import pytest
 
-from tests.support.cluster import Cluster, Member, eventually
+from tests.support.cluster import STEADY, Cluster, Member, eventually
 
 PAUSE_SECONDS = 0.4
 """Less than an election timeout."""
@@ -16,7 +16,7 @@ PAUSE_SECONDS = 0.4
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    with Cluster(3, flags=["--snapshot-count=100"]) as cluster:
+    with Cluster(3, flags=[STEADY, "--snapshot-count=100"]) as cluster:
         yield cluster
 
 

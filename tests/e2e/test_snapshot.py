@@ -23,7 +23,7 @@ from etcdpy.cli.etcdctl.snapshot import FORMS
 from etcdpy.client import Client
 from etcdpy.offline.snapshot_file import Status
 from tests.support import forking
-from tests.support.cluster import Cluster, catch_up, clean_environment, eventually
+from tests.support.cluster import STEADY, Cluster, catch_up, clean_environment, eventually
 from tests.support.forking import ETCDPYCTL
 from tests.support.mirror import etcd_cluster
 from tests.support.terminal import Terminal
@@ -92,7 +92,7 @@ def test_a_cluster_comes_back_from_the_snapshot_of_a_busy_one(tmp_path: Path) ->
     """The file holds exactly the changes up to its index, and nobody waits for it."""
     file = tmp_path / "backup.db"
     with (
-        Cluster(3, flags=["--election-timeout=2000"]) as cluster,
+        Cluster(3, flags=[STEADY]) as cluster,
         cluster.client() as etcd,
         Client(cluster.followers[0].endpoint) as other,
     ):

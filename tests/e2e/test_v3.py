@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from tests.support import forking
-from tests.support.cluster import Cluster, Member, eventually
+from tests.support.cluster import STEADY, Cluster, Member, eventually
 from tests.support.v3 import Refused, call
 from tests.support.v3_json import decoded, encoded
 
@@ -259,7 +259,7 @@ def test_a_learner_votes_only_after_it_is_promoted() -> None:
 
 
 def test_an_operator_moves_the_leadership_and_changes_members() -> None:
-    with Cluster(3, flags=["--strict-reconfig-check=false", "--election-timeout=2000"]) as cluster:
+    with Cluster(3, flags=["--strict-reconfig-check=false", STEADY]) as cluster:
         put(cluster.members, "a", "1")
         old, (new, third) = cluster.leader, cluster.followers
         ids = {one: call(one, "maintenance/status", {})["header"]["member_id"] for one in cluster.members}

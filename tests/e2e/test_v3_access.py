@@ -6,13 +6,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.cluster import Cluster, eventually
+from tests.support.cluster import STEADY, Cluster, eventually
 from tests.support.grpc_client import GrpcClient, GrpcError
 from tests.support.v3 import Refused, call
 
 
 def test_a_member_that_missed_the_start_of_authentication_in_v2_refuses_anonymous_v3_calls():
-    with Cluster(3, flags=["--bcrypt-cost=4"]) as cluster:
+    with Cluster(3, flags=[STEADY, "--bcrypt-cost=4"]) as cluster:
         leader, (behind, other) = cluster.leader, cluster.followers
         call(behind, "kv/put", {"key": "a", "value": "old"})
         behind.kill()

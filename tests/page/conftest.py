@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from playwright.sync_api import ConsoleMessage, Error, Page, ViewportSize, expect, sync_playwright
 
 from etcdpy.client import Client
-from tests.support.cluster import DEADLINE_SECONDS, Cluster, Member
+from tests.support.cluster import DEADLINE_SECONDS, STEADY, Cluster, Member
 
 CHROMIUM = shutil.which("chromium") or ""
 EXPECTED = ("net::ERR_", "status of 401", "status of 404", "status of 412")
@@ -30,7 +30,7 @@ expect.set_options(timeout=DEADLINE_SECONDS * 1000)
 def cluster() -> Iterator[Cluster]:
     if not CHROMIUM:
         pytest.skip("chromium is not installed")
-    with Cluster(3, tls=True, flags=["--bcrypt-cost=4"]) as running:
+    with Cluster(3, tls=True, flags=[STEADY, "--bcrypt-cost=4"]) as running:
         yield running
 
 

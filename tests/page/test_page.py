@@ -129,7 +129,7 @@ def test_a_killed_leader_is_down_and_another_one_leads(visit: Visit, cluster: Cl
     old.kill()
     new = cluster.leader
     members = page.get_by_role("table", name="Members")
-    expect(members.get_by_role("row", name=new.name)).to_contain_text("leader", timeout=5000)
+    expect(members.get_by_role("row", name=new.name)).to_contain_text("leader")
     expect(members.get_by_role("row", name=old.name)).to_contain_text("down")
     expect(page.get_by_role("status")).to_have_text("2 of 3 members healthy")
     old.start()

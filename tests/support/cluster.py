@@ -21,6 +21,7 @@ from etcdpy.testing.ports import HOST, reserved_ports
 __all__ = [
     "DEADLINE_SECONDS",
     "HOST",
+    "STEADY",
     "Answer",
     "Cluster",
     "Member",
@@ -29,9 +30,13 @@ __all__ = [
     "client_context",
     "eventually",
     "reserved_ports",
+    "wait_for_names",
 ]
 
 DEADLINE_SECONDS = 20.0
+STEADY = "--election-timeout=2000"
+"""For tests that need one leader for several steps. On a busy machine, a leader can stand still for longer than the
+usual timeout of test clusters. The first election takes no longer with this flag."""
 
 
 class Answer(NamedTuple):
@@ -158,3 +163,13 @@ def catch_up(cluster: testing.Cluster) -> None:
     """Returns when every member has applied all acknowledged changes. A health check is a quorum read."""
     for member in cluster.members:
         member.wait_until_healthy()
+
+
+def wait_for_names(cluster: testing.Cluster) -> None:
+    """A member can be healthy before the others know its name and its client URLs."""
+
+    def knows_all(member: testing.Member) -> bool:
+        found = member.ask("/v2/members")
+        return found is not None and all(one["name"] for one in found["members"])
+
+    eventually(lambda: all(map(knows_all, cluster.members)), "names of all members")

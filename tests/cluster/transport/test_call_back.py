@@ -7,6 +7,7 @@ import pytest
 
 from cluster.transport.dial import open_connection
 from etcdpy.names.resolver import look_up
+from etcdpy.testing.cluster import eventually
 from tests.cluster.transport.transport_harness import Member, run_on, snap, snapshot_at
 from tests.support.waiting import until
 
@@ -25,8 +26,9 @@ def test_a_peer_without_a_name_is_reached_whoever_has_its_old_address(successor,
     monkeypatch.setattr("cluster.transport.peer.HANDSHAKE_SECONDS", 0.3)
     name, said = f"{successor.replace(' ', '-')}.call-back.test", SUCCESSORS[successor]
     fake_dns.answers[name] = [OLD_ADDRESS]
-    look_up(name).wait(5)
+    look_up(name).wait(20)
     del fake_dns.answers[name]
+    eventually(lambda: look_up(name).failure, "failed look-up")  # until then, the reason is that DNS has not answered
 
     async def respond(reader, writer):
         with contextlib.closing(writer), contextlib.suppress(OSError):
@@ -45,7 +47,7 @@ def test_a_peer_without_a_name_is_reached_whoever_has_its_old_address(successor,
             two.transport.add_peer(1, [one.url])
             for member in (one, two):
                 member.transport.start(member)
-            await until(lambda: one.sends_to(two), "the call back", 5)
+            await until(lambda: one.sends_to(two), "the call back")
             one.files.files[snapshot_at()] = b"state"
             one.transport.send([snap(1, 2)])
             await until(lambda: one.snapshots_sent, "the snapshot")

@@ -12,7 +12,7 @@ from etcdpy.cli.more import commands
 from etcdpy.client import AsyncClient, Client, NoV2Api, PermissionDenied, Unavailable
 from etcdpy.client.gateway import call
 from etcdpy.testing.certificates import issue_certificates
-from tests.support.cluster import Cluster
+from tests.support.cluster import STEADY, Cluster
 from tests.support.etcdctl import etcdctl, etcdpyctl
 from tests.support.mirror import Mirror
 from tests.support.programs import program
@@ -88,7 +88,8 @@ def test_members_and_health_need_no_v2(without_v2):
 
 @pytest.mark.parametrize("has_v2", ["true", "false"])
 def test_the_root_of_v3_adds_and_removes_members(has_v2):
-    with Cluster(2, flags=["--bcrypt-cost=4", f"--enable-v2={has_v2}", "--strict-reconfig-check=false"]) as cluster:
+    flags = [STEADY, "--bcrypt-cost=4", f"--enable-v2={has_v2}", "--strict-reconfig-check=false"]
+    with Cluster(2, flags=flags) as cluster:
         with cluster.client() as etcd:
             enable_v3_auth(etcd)
         anybody = f"--endpoints {cluster.leader.endpoint}"

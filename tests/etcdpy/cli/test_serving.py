@@ -20,7 +20,7 @@ def test_a_cycle_that_was_in_use_for_long_is_freed_before_the_process_grows(monk
         freed = weakref.ref(connection)
         gc.collect()  # now it is old
         del connection
-        await until(lambda: freed() is None, "a collection", seconds=5)
+        await until(lambda: freed() is None, "a collection")
         task.cancel()
 
     monkeypatch.setattr("etcdpy.cli.serving.GARBAGE_SECONDS", 0.01)

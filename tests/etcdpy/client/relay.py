@@ -23,7 +23,8 @@ class Relay:
         self.requests: list[bytes] = []
         self.gate = threading.Lock()
         """While a test holds this, new connections must wait."""
-        threading.Thread(target=self._accept, daemon=True).start()
+        self._accepting = threading.Thread(target=self._accept, daemon=True)
+        self._accepting.start()
 
     def lead_to(self, url: str) -> None:
         parts = urlsplit(url)
@@ -49,7 +50,11 @@ class Relay:
             while True:
                 client, _ = self._listener.accept()
                 with self.gate:
-                    server = socket.create_connection(self._target)
+                    try:
+                        server = socket.create_connection(self._target)
+                    except OSError:
+                        client.close()
+                        raise
                     self._pairs.append((client, server))
                 for end in (client, server):
                     end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -75,6 +80,7 @@ class Relay:
 
     def __exit__(self, *_: object) -> None:
         self._listener.shutdown(socket.SHUT_RDWR)
+        self._accepting.join(20)  # it may be adding a pair, which would stay open and fail a later test
         self._listener.close()
         self.cut()
         for pair in self._pairs:

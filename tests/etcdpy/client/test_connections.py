@@ -304,7 +304,7 @@ def test_asyncio_closes_the_connections_of_a_burst_after_a_minute(monkeypatch: p
             monkeypatch.setattr(aio_connections, "now", lambda seconds=seconds: time.monotonic() + seconds)
             assert not member.ended
             await connections.run(outcomes(ask(member)))
-        await until(lambda: len(member.ended) == 2, seconds=5)
+        await until(lambda: len(member.ended) == 2)
         assert len(member.connections) == 3
         await connections.close()
 

@@ -60,7 +60,7 @@ def test_a_ttl_is_seconds_and_a_time(etcd: Client) -> None:
     node = etcd.get("/short")
     assert 99 - (datetime.now(UTC) - begun).total_seconds() <= node.ttl <= 100
     assert node.expiration is not None
-    assert timedelta(seconds=90) < node.expiration - datetime.now(UTC) <= timedelta(seconds=101)
+    assert begun + timedelta(seconds=99) < node.expiration <= datetime.now(UTC) + timedelta(seconds=101)
     etcd.refresh("/short", 1000)
     assert (etcd.get("/short").ttl or 0) > 900
     assert etcd.set("/short", "1").node.ttl is None

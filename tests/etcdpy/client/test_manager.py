@@ -99,14 +99,14 @@ def test_a_name_for_which_dns_is_silent_does_not_hide_another_endpoint(any_clien
     monkeypatch.setattr("random.shuffle", lambda _: None)
     fake_dns.answers["silent.test"] = SILENT_DNS
     assert write(any_client(f"http://silent.test:1,{etcdpy_url}"), "/silent", "1")
-    assert fake_dns.asked["silent.test"] == 1
+    assert eventually(lambda: fake_dns.asked["silent.test"], "look-up") == 1
 
 
 def test_a_call_keeps_its_timeout_and_names_dns(any_client, fake_dns):
     fake_dns.answers["silent.test"] = SILENT_DNS
     with pytest.raises(Unavailable, match=r"DNS has not answered for silent\.test"):
         read(any_client("http://silent.test:1", timeout=0.3), "/silent")
-    assert fake_dns.asked["silent.test"] == 1
+    assert eventually(lambda: fake_dns.asked["silent.test"], "look-up") == 1
 
 
 @pytest.mark.parametrize("kind", [AsyncClient, v3.AsyncClient], ids=["v2", "v3"])

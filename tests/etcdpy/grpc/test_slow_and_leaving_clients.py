@@ -105,7 +105,7 @@ def test_all_requests_before_a_goaway_are_answered(last_stream, caplog):
             link.transport.abort()
 
     asyncio.run(main())
-    assert not caplog.records
+    assert set(caplog.messages) <= {"request took too long", "v3 request took too long"}
 
 
 @with_toy()

@@ -83,7 +83,7 @@ def test_a_member_that_can_start_no_more_threads_obeys_a_signal(
             for starter in ("threading.Timer.start", "faulthandler.dump_traceback_later"):
                 patch.setattr(starter, Mock(side_effect=RuntimeError("can't start new thread")))
             signal.raise_signal(signal.SIGTERM)
-            return await asyncio.wait_for(run_until_stopped(server), 5)
+            return await asyncio.wait_for(run_until_stopped(server), 60)
 
     monkeypatch.setattr(Server, "run_until_stopped", signalled)
     assert asyncio.run(serve(config, ends_process=True)) == 0

@@ -153,7 +153,7 @@ def test_a_caller_that_is_interrupted_does_not_block_the_name_for_ever(fake_dns,
         interrupted.setattr(resolver, "start_thread", Mock(side_effect=KeyboardInterrupt))
         with pytest.raises(KeyboardInterrupt):
             look_up("a")
-    assert look_up("a").wait(5)[0].host == "10.0.0.1"
+    assert look_up("a").wait(20)[0].host == "10.0.0.1"
 
 
 def test_a_destructor_can_resolve_while_python_exits():

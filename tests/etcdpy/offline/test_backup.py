@@ -18,7 +18,7 @@ from cluster.storage.disk import RealDisk
 from etcdpy.client import Client
 from etcdpy.offline import backup
 from etcdpy.testing import Cluster
-from tests.support.cluster import eventually
+from tests.support.cluster import STEADY, eventually
 from tests.support.etcdctl import etcdctl
 from tests.support.forking import ETCDPYCTL, run
 
@@ -28,7 +28,7 @@ def back_up(source: Path, target: Path) -> subprocess.CompletedProcess[str]:
 
 
 def test_a_member_starts_from_the_backup_of_a_busy_one(tmp_path: Path) -> None:
-    with Cluster(members=3, flags=["--snapshot-count=200", "--max-snapshots=1", "--election-timeout=2000"]) as cluster:
+    with Cluster(members=3, flags=["--snapshot-count=200", "--max-snapshots=1", STEADY]) as cluster:
         with cluster.client() as etcd:
             etcd.set("/before", "1")
             ended = threading.Event()

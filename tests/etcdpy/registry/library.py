@@ -23,8 +23,8 @@ class Library:
         self.client: Client = Facade(loop, self._client) if loop else self._client  # type: ignore[assignment]
 
     def register(self, name: str, port: int, **arguments: Any) -> Registration:
-        """The checks run every 0.1 s, unless the test says otherwise."""
-        given: dict[str, Any] = {"address": ADDRESS, "interval": 0.1} | arguments
+        """The checks run every 0.1 s and may be slow, unless the test says otherwise."""
+        given: dict[str, Any] = {"address": ADDRESS, "interval": 0.1, "timeout": 20} | arguments
         if self._loop is None:
             return Registration(self._client, name, port=port, **given)
         made = AsyncRegistration(self._client, name, port=port, **given)

@@ -48,12 +48,13 @@ def health(etcd: Client) -> str | None:
 def test_the_entry_describes_the_instance(etcd: Client, library: Library) -> None:
     with listening() as port:
         details: dict[str, Any] = {"tags": ["v2"], "attributes": {"zone": "a"}, "host": "host1", "address": "127.0.0.1"}
+        begun = int(time.time())
         with library.register("web", port, **details) as registration:
             [node] = etcd.ls("/services/web")
             assert node.key == f"/services/web/host1:web:{port}"
             assert 0 < (node.ttl or 0) <= 15
             fields = json.loads(node.value or "")
-            assert abs(fields.pop("registered") - time.time()) < 10
+            assert begun <= fields.pop("registered") <= time.time()
             assert fields == details | {"port": port, "protocol": "tcp", "health": "passing"}
             assert registration.instance.health == "passing"
     assert etcd.ls("/services/web") == []

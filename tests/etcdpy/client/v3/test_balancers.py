@@ -31,13 +31,15 @@ def test_a_member_without_a_leader_is_left(make_client, fake, ages_at_once):
     assert (len(healthy.calls("Put")), len(healthy.peers)) == (2, 1)
 
 
-def test_one_silent_connection_ends_all_idle_ones(fake, ages_at_once):
+def test_one_silent_connection_ends_all_idle_ones(fake, ages_at_once, monkeypatch):
+    """Each attempt takes twice as long as the one before, so the timeout is too short to try them all."""
     together = threading.Barrier(12)
     paused, healthy = fake(Put=lambda asked: (together.wait(), asked.reply())), fake()
     with Relay(paused.url) as balancer, Client(balancer.url, discover=False) as etcd:
         with ThreadPoolExecutor(together.parties) as threads:
             list(threads.map(lambda _: etcd.put("/a", ""), range(together.parties)))
-        paused.is_paused, etcd.session.timeout = True, 1.5
+        paused.is_paused, etcd.session.timeout = True, 20
+        monkeypatch.setattr("etcdpy.client.search.FIRST_ATTEMPT_SECONDS", 0.5)
         balancer.lead_to(healthy.url)
         etcd.get("/a")
     assert healthy.calls("Range")

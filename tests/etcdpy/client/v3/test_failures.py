@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from etcdpy.client import search
+from etcdpy.client.flow import now
 from etcdpy.client.v3 import (
     AsyncClient,
     Client,
@@ -141,9 +142,13 @@ def test_a_learned_url_of_another_cluster_gets_no_secret(make_client, fake):
     etcd.put("/a", "1")
     member.stop()
     etcd.session.timeout = 0.3
-    with pytest.raises(Unavailable):
-        etcd.put("/a", "2")
-    assert [(asked.name, b"token" in asked.headers) for asked in other.asked] == [("Watch", False)]
+
+    def asked_after_a_failed_put():
+        with pytest.raises(Unavailable):
+            etcd.put("/a", "2")
+        return {(asked.name, b"token" in asked.headers) for asked in other.asked}
+
+    assert eventually(asked_after_a_failed_put, "attempt at the other cluster") == {("Watch", False)}
 
 
 def test_a_learned_url_is_compared_again_after_its_member_has_hung_up(make_client, fake):
@@ -172,11 +177,13 @@ def test_a_transaction_of_only_comparisons_has_a_linearizable_read(fake):
 
 
 @pytest.mark.parametrize(("code", "text"), [(16, "invalid auth token"), (3, "revision of auth store is old")])
-def test_a_token_that_is_always_refused_ends_as_permission_denied(make_client, fake, code, text):
+def test_a_token_that_is_always_refused_ends_as_permission_denied(make_client, fake, monkeypatch, code, text):
+    """The third refusal comes in the last quarter of the timeout."""
     member = fake(Put=lambda asked: asked.status(code, f"etcdserver: {text}"))
+    monkeypatch.setattr("etcdpy.client.v3.session.now", lambda: now() + 80 * (len(member.calls("Put")) >= 3))
     with pytest.raises(PermissionDenied, match=text):
-        make_client(member.url, username="ann", timeout=0.4).put("/a", "")
-    assert len(member.calls("Put")) == len(member.calls("Authenticate"))
+        make_client(member.url, username="ann", timeout=100).put("/a", "")
+    assert len(member.calls("Put")) == len(member.calls("Authenticate")) == 3
 
 
 def test_a_client_whose_token_has_ended_learns_the_members_after_its_login(make_client, fake):
@@ -344,7 +351,7 @@ def test_a_client_that_only_watches_learns_of_new_members(make_client, fake):
         with pytest.raises(TimeoutError):
             next(watch)
         first.stop()
-        watch._watching._timeout = 5
+        watch._watching._timeout = 20
         assert next(watch).revision == 2
 
 

@@ -33,8 +33,9 @@ from tests.support.waiting import until
 CONTAINERS = 60
 CHANGES_PER_FAULT = 170
 FAULTS = ("leader", "registrar", "daemon")
-SETTLING_SECONDS = 20.0
-"""Less than the TTL of the entries, so that the registrar must remove them."""
+TTL = 600
+SETTLING_SECONDS = 60.0
+"""Less than the TTL, so that the registrar must remove the entries. Its start alone can take 15 s on a busy machine."""
 
 
 async def change(docker: FakeDocker, draw: random.Random) -> None:
@@ -58,7 +59,7 @@ async def work(cluster: Cluster, folder: Path) -> None:
     docker, draw = FakeDocker(), random.Random(1)
     runner = await docker.serve(folder / "docker.sock")
     members = ",".join(endpoint.partition("://")[2] for endpoint in cluster.endpoints)
-    command = [str(Path(sys.executable).with_name("etcdpyctl")), "registrar", "-retry-attempts=-1"]
+    command = [str(Path(sys.executable).with_name("etcdpyctl")), "registrar", "-retry-attempts=-1", f"-ttl={TTL}"]
     environment = {**os.environ, "DOCKER_HOST": f"unix://{folder}/docker.sock"}
 
     def start() -> subprocess.Popen[bytes]:
@@ -93,6 +94,7 @@ async def work(cluster: Cluster, folder: Path) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.timeout(300)
 def test_a_thousand_changes_under_faults(tmp_path: Path) -> None:
     """No dead instance is left, and no living one is missing."""
     with Cluster(3, flags=["--unsafe-no-fsync"]) as cluster:

@@ -225,6 +225,7 @@ def test_a_silent_server_is_asked_last_from_then_on(monkeypatch: pytest.MonkeyPa
 
 def test_a_lost_packet_is_sent_again(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(forwarding, "ATTEMPT_SECONDS", 0.2)
+    monkeypatch.setattr(forwarding, "ATTEMPTS", 100)  # the time for all of them must outlast a pause of this process
     with (
         upstream(lambda query: [found(query, "A 192.0.2.1")] if len(other.queries) > 1 else []) as other,
         running(ZONE, forward=[other.address]) as port,

@@ -98,7 +98,8 @@ def test_a_critical_instance_has_no_key(library, store, tmp_path):
 
 
 def test_a_client_of_v3_is_enough_for_its_formats(store):
-    with Registration(store, "web", port=80, id="a", check="exec:true", format="coredns", domain="example.com"):
+    check = {"check": "exec:true", "timeout": 60}
+    with Registration(store, "web", port=80, id="a", format="coredns", domain="example.com", **check):
         assert keys(store, "") == {"/skydns/com/example/web/a"}
     with pytest.raises(ValueError, match="format 'json' needs a client of"):
         Registration(store, "web", port=80)

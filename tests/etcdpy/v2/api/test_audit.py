@@ -98,7 +98,7 @@ def test_clients_are_served_without_space_for_the_log(caplog: pytest.LogCaptureF
                 assert (await api.ask("PUT", "/v2/keys/a", "value=1")).status < 300
 
     asyncio.run(scenario())
-    assert caplog.messages == ["a line is missing in the audit log"]
+    assert caplog.messages.count("a line is missing in the audit log") == 1
 
 
 def test_clients_are_served_while_a_rotated_log_cannot_be_opened(

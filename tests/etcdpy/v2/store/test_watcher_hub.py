@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import time
+import sys
 import tracemalloc
 import weakref
 from contextlib import suppress
@@ -266,22 +266,31 @@ def _removes_above(heard: str, path: str) -> bool:
     return action in ("delete", "expire") and path.startswith(key + "/")
 
 
-def _cpu_seconds_of_events(watchers: int, writes: int) -> float:
+def _steps_of_an_event(watchers: int) -> int:
+    """The lines and calls of Python that one write executes."""
+
+    def count(*_: object) -> object:
+        nonlocal steps
+        steps += 1
+        return count
+
+    steps, tracer = 0, sys.gettrace()
     store = Store()
     heard: list[Event] = []
     for _ in range(watchers):
         store.watch("/d", True, True, 0, heard.append, heard.clear).resume()
-    began = time.thread_time()
-    for _ in range(writes):
+    sys.settrace(count)
+    try:
         put(store, "/d/k")
-    assert len(heard) == watchers * writes
-    return time.thread_time() - began
+    finally:
+        sys.settrace(tracer)
+    assert len(heard) == watchers
+    return steps
 
 
+@pytest.mark.plain  # compiled code can't be traced
 def test_the_cost_for_each_watcher_does_not_grow_with_their_number() -> None:
-    few = min(_cpu_seconds_of_events(100, 300) for _ in range(3))
-    many = min(_cpu_seconds_of_events(3000, 10) for _ in range(3))
-    assert many < 5 * few
+    assert 1000 < _steps_of_an_event(1000) < 2 * 10 * _steps_of_an_event(100)
 
 
 def test_a_watch_of_the_past_sees_that_its_directory_has_expired() -> None:

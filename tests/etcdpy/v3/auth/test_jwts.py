@@ -56,9 +56,10 @@ def member(tmp_path):
 
 
 def test_a_token_has_etcds_claims(member):
-    token = member.tokens.issue("bob")
+    begun, token = int(time.time()), member.tokens.issue("bob")
     claims = jwt.decode(token, member.public.read_text(), ["ES256"])
-    assert claims == {"username": "bob", "revision": 4, "exp": pytest.approx(time.time() + 60, abs=10)}
+    assert begun <= claims.pop("exp") - 60 <= time.time() + 1
+    assert claims == {"username": "bob", "revision": 4}
     assert member.tokens.caller_of(f"Bearer {token}") == Caller("bob", 4)
 
 
