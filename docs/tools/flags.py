@@ -30,6 +30,7 @@ def _sections() -> Iterator[str]:
 
 
 def _settings(flag: Flag) -> str:
-    default = f"Default: `{flag.default}`." if flag.default else "Not set by default."
+    unset = "" if "default: " in flag.help else "Not set by default."  # a default such as ${name}.etcd is in the help
+    default = f"Default: `{flag.default}`." if flag.default else unset
     variable = PREFIX + flag.name.upper().replace("-", "_")
-    return f"{default} Variable: `{variable}`." if flag.in_environment else default
+    return f"{default} Variable: `{variable}`.".lstrip() if flag.in_environment else default

@@ -9,8 +9,8 @@ from typing import Any
 class EtcdError(Exception):
     """An error response of the cluster, or a missing response.
 
-    `code` is etcd's error code, or 0 if there is none. `cause` is usually the key with the error. `index` is the
-    store's index at that time."""
+    `code` is etcd's error code in v2, gRPC's status in v3, or 0 if there is none. `message` is etcd's text. In v2,
+    `cause` is usually the key with the error, and `index` is the store's index at that time."""
 
     def __init__(self, message: str, code: int = 0, cause: str = "", index: int = 0) -> None:
         super().__init__(message, code, cause, index)

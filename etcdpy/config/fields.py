@@ -95,7 +95,8 @@ class Config:
     snapshot_count: int = _member(
         "100000",
         integer(0),
-        "Take a snapshot after this many log entries (0: the default). From 10000 on, a large store takes it later.",
+        "Take a snapshot after this many log entries (0: the default). With 10000 or more, also wait until the log has"
+        " two thirds of the last snapshot's size.",
     )
     heartbeat_interval_ms: int = _member(
         "100", integer(1), "Time between the leader's heartbeats, in milliseconds.", "heartbeat-interval"
@@ -118,7 +119,7 @@ class Config:
         "URLs to listen on for HTTP only. Then --listen-client-urls serve gRPC and health checks.",
     )
     listen_metrics_urls: tuple[Url, ...] = _member(
-        "", optional_listen_urls, "URLs to listen on for /metrics and /health only, without client certificates."
+        "", optional_listen_urls, "URLs to listen on for /metrics and health checks only, without client certificates."
     )
     socket_reuse_port: bool = _member("false", boolean, "Let other processes listen on the same ports (SO_REUSEPORT).")
     max_snapshots: int = _member("2", maximum, "Maximum number of snapshot files to keep (0: unlimited).")

@@ -60,12 +60,12 @@ class TransferMetrics(Collector):
         yield from self._of_way("receive", "From", "from other members")
 
     def _of_way(self, way: str, label: str, whom: str) -> Iterator[Metric]:
-        name, text, labels = f"etcd_network_snapshot_{way}", f"Transfers of a snapshot {whom}", [label]
-        succeeded = CounterMetricFamily(f"{name}_success", f"{text} that have succeeded.", labels=labels)
-        failed = CounterMetricFamily(f"{name}_failures", f"{text} that have failed.", labels=labels)
-        running = GaugeMetricFamily(f"{name}_inflights_total", f"{text} that are under way.", labels=labels)
+        name, text, labels = f"etcd_network_snapshot_{way}", f"transfers of a snapshot {whom}", [label]
+        succeeded = CounterMetricFamily(f"{name}_success", f"Successful {text}.", labels=labels)
+        failed = CounterMetricFamily(f"{name}_failures", f"Failed {text}.", labels=labels)
+        running = GaugeMetricFamily(f"{name}_inflights_total", f"Running {text}.", labels=labels)
         durations = HistogramMetricFamily(
-            f"{name}_total_duration_seconds", f"Duration of successful transfers of a snapshot {whom}.", labels=labels
+            f"{name}_total_duration_seconds", f"Duration of successful {text}.", labels=labels
         )
         for member in self._cluster.members:
             if member.id != self._cluster.node.status.member_id:

@@ -2,7 +2,8 @@
 
     python -m tests.jepsen.reliability
 
-Delete the directory before a new series. Runs with a known bug don't count."""
+Delete the directory before a new series, and run this on the same checkout and machine.
+Runs with a known bug don't count."""
 
 from __future__ import annotations
 
@@ -12,6 +13,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from bench import machine
+from etcdpy import __version__
 from tests.jepsen.verdict import WORST_FIRST
 
 CHECKOUT: Final = Path(__file__).parents[2]
@@ -33,6 +36,8 @@ def main() -> None:
     before, rest = DOCUMENT.read_text().split(BEGIN)
     faults, operations = sum(run.faults for run in runs), sum(run.operations for run in runs)
     text = f"Runs of the last series: {_verdicts(runs)}, with {faults:,} faults and {operations:,} operations.\n"
+    host = machine.describe(RUNS)
+    text += f"They tested version {__version__} on {host.cores} cores of {host.cpu}.\n"
     DOCUMENT.write_text(before + BEGIN + text + END + rest.split(END)[1])
     print(f"{DOCUMENT.relative_to(CHECKOUT)}: {len(runs)} runs, {_verdicts(runs)}")
 

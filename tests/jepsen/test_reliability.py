@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from etcdpy import __version__
 from tests.jepsen import reliability
 
 BEGAN = 1_797_541_044_000_000_000
@@ -29,6 +31,7 @@ def test_the_summary_counts_runs_faults_and_verdicts(tmp_path: Path, monkeypatch
     document.write_text(f"before\n{reliability.BEGIN}old\n{reliability.END}after\n")
     for name, value in {"CHECKOUT": tmp_path, "RUNS": tmp_path / "runs", "DOCUMENT": document}.items():
         monkeypatch.setattr(reliability, name, value)
+    monkeypatch.setattr("bench.machine.describe", lambda _: SimpleNamespace(cores=2, cpu="a CPU"))
     (tmp_path / "runs").mkdir()
     save_run(tmp_path / "runs" / "1", "make jepsen SEED=1", "passed", 2)
     save_run(tmp_path / "runs" / "2", "make jepsen SEED=2", "void", 1)
@@ -37,4 +40,5 @@ def test_the_summary_counts_runs_faults_and_verdicts(tmp_path: Path, monkeypatch
     reliability.main()
 
     summary = "Runs of the last series: 1 passed, 1 void, with 3 faults and 2 operations.\n"
+    summary += f"They tested version {__version__} on 2 cores of a CPU.\n"
     assert document.read_text() == f"before\n{reliability.BEGIN}{summary}{reliability.END}after\n"
