@@ -127,7 +127,7 @@ test-faults: .venv/ready-dev
 	$(PYTEST) -n 3 --dist loadfile $(FAULT_TESTS) -m 'not long'
 
 test-docker: .venv/ready-dev
-	$(PYTEST) tests/docker
+	$(PYTEST) tests/docker -m 'not long'
 
 # What depends on the version of Python, OpenSSL, the C library or Docker.
 test-platform: .venv/ready-dev
@@ -142,7 +142,7 @@ test-debian:
 
 test-all: check test test-compiled test-programs test-etcd test-faults test-docker test-debian sim jepsen soak
 	DAYS=365 $(PYTEST) tests/faults/aging
-	$(PYTEST) $(FAULT_TESTS) -m long
+	$(PYTEST) $(FAULT_TESTS) tests/docker -m long
 	COPIES=1000 $(PYTEST) tests/faults/test_harmed_archives.py
 	.ci/debian $(SUITE) bash -c '.ci/packages && make test-faults test-docker'
 

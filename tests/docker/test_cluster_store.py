@@ -143,6 +143,7 @@ def test_networks_can_be_created_while_the_leader_is_dead(hosts: tuple[Daemon, D
     dead.wait_until_healthy()
 
 
+@pytest.mark.long
 def test_members_restart_one_after_another(hosts: tuple[Daemon, Daemon], cluster: Cluster) -> None:
     alpha, beta = hosts
 
@@ -156,6 +157,7 @@ def test_members_restart_one_after_another(hosts: tuple[Daemon, Daemon], cluster
         eventually(partial(knows, f"net{number}"), "network on the other host")
 
 
+@pytest.mark.long
 def test_containers_go_on_without_the_cluster(hosts: tuple[Daemon, Daemon], cluster: Cluster) -> None:
     alpha, beta = hosts
     serve(alpha, "near")

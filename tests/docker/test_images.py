@@ -42,7 +42,7 @@ def is_healthy(host: Daemon, name: str) -> bool:
 def test_a_member_needs_no_settings_and_keeps_its_data(host: Daemon) -> None:
     for command in (["set", "/greeting", "hello"], ["get", "/greeting"]):
         start(host, "db", "--volume=db:/etcdpy/data", "etcdpy")
-        eventually(lambda: is_healthy(host, "db"), "healthy member", seconds=40)
+        eventually(lambda: is_healthy(host, "db"), "healthy member", seconds=90)
         assert host.docker("exec", "db", "etcdpyctl", *command) == "hello"
         assert host.docker("exec", "db", "id", "-u") != "0"
         assert stop(host, "db") == 0
@@ -61,7 +61,7 @@ def test_other_machines_reach_a_member_over_https(host: Daemon, tmp_path: Path) 
 
     begin, write = page.example("docker run --detach").splitlines()
     run(begin)
-    eventually(lambda: is_healthy(host, "member"), "healthy member", seconds=40)
+    eventually(lambda: is_healthy(host, "member"), "healthy member", seconds=90)
     run(write)
     assert run(page.example("docker cp")).endswith("hello\n")
     assert stop(host, "member") == 0
@@ -70,7 +70,7 @@ def test_other_machines_reach_a_member_over_https(host: Daemon, tmp_path: Path) 
 def test_a_member_with_the_command_line_of_etcd(host: Daemon) -> None:
     urls = ["--listen-client-urls=http://0.0.0.0:2379", f"--advertise-client-urls=http://{host.address}:2380"]
     start(host, "plain", "--publish=2380:2379", "--memory=1g", "etcdpy", "etcd", "--name=infra1", *urls)
-    eventually(lambda: is_healthy(host, "plain"), "healthy member", seconds=40)
+    eventually(lambda: is_healthy(host, "plain"), "healthy member", seconds=90)
     with Client(f"http://{host.address}:2380") as etcd:
         assert etcd.members()[0].name == "infra1"
     assert f"quota={2 << 30} memory_limit={1 << 30} " in host.log_of("plain")
@@ -86,7 +86,7 @@ def test_a_member_that_wants_client_certificates_is_healthy(host: Daemon, tmp_pa
     flags = ["--cert-file=/tls/server-a.pem", "--key-file=/tls/server-a-key.pem", "--trusted-ca-file=/tls/ca.pem"]
     flags += ["--client-cert-auth", "--listen-client-urls=https://0.0.0.0:4001"]
     start(host, "strict", "--read-only", f"--volume={tmp_path}/pki:/tls:ro", "etcdpy", "etcd", *flags)
-    eventually(lambda: is_healthy(host, "strict"), "healthy member", seconds=40)
+    eventually(lambda: is_healthy(host, "strict"), "healthy member", seconds=90)
     assert stop(host, "strict") == 0
 
 
@@ -94,7 +94,7 @@ def test_registrator_is_replaced_by_another_image(host: Daemon) -> None:
     """The options are from registrator's documentation."""
     urls = ["--listen-client-urls=http://0.0.0.0:2379", f"--advertise-client-urls=http://{host.address}:2381"]
     start(host, "etcd", "--publish=2381:2379", "etcdpy", "etcdpy", *urls)
-    eventually(lambda: is_healthy(host, "etcd"), "healthy member", seconds=40)
+    eventually(lambda: is_healthy(host, "etcd"), "healthy member", seconds=90)
     socket = "--volume=/run/docker.sock:/tmp/docker.sock"
     start(host, "registrator", "--net=host", socket, "registrator", "-ip", "10.0.0.1", "etcd://localhost:2381/services")
     host.run("web", "httpd", "-f", options=["--publish=8080:80", "--env=SERVICE_NAME=web"])

@@ -70,7 +70,7 @@ def docker() -> Iterator[Daemon]:
         yield docker
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize("number", [signal.SIGINT, pytest.param(signal.SIGTERM, marks=pytest.mark.long)])
 def test_two_containers(docker: Daemon, checkout: Path, number: signal.Signals) -> None:
     with make_registry(docker.host, checkout) as terminal:
         screen = terminal.shown

@@ -9,11 +9,9 @@ import shlex
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from datetime import datetime
 from pathlib import Path
 
 import dns.message
@@ -186,17 +184,6 @@ def addresses(host: Daemon, name: str) -> list[str]:
     return [record.to_text() for records in answer for record in records]
 
 
-def seconds_until_named(host: Daemon, script: str, container: str, asked: Daemon) -> float:
-    """Runs the script, and returns the time from the container's start until another host knows its name."""
-    with ThreadPoolExecutor(1) as thread:
-        starting = thread.submit(run, host, ROOT, script)
-        eventually(lambda: addresses(asked, container) == [host.address], f"name of `{container}`", seconds=60)
-        named_at = time.time()
-        starting.result()
-    started_at = host.docker("inspect", "--format={{.State.StartedAt}}", container)
-    return named_at - datetime.fromisoformat(started_at).timestamp()
-
-
 def has_status(host: Daemon, expected: dict[str, tuple[str, bool]]) -> None:
     """`expected` has the role of each host, and whether it is healthy."""
 
@@ -231,11 +218,12 @@ def test_with_one_agent_on_each_host_names_work_and_outlive_the_first_host(
         run(each, tmp_path, readme.example("--join").replace("PASTE_IT", token))
     members = {each.host.name: ("member", True) for each in hosts}
     has_status(gamma, members)
-    assert "1 of 3 voters may fail" in run(alpha, tmp_path, readme.example("agent status"))
+    prints(alpha, readme.example("agent status"), "1 of 3 voters may fail")
 
     # Names, over TCP and UDP
     serve, fetch = readme.example("http://web").splitlines()
-    print(f"`web` had its name {seconds_until_named(gamma, serve, 'web', beta):.2f} s after its start")
+    run(gamma, tmp_path, serve)
+    eventually(lambda: addresses(beta, "web") == [gamma.address], "name of `web`", seconds=60)
     prints(beta, fetch, "hello")
     finds_other_names(beta)
     python = ("--no-healthcheck", "etcdpy", "python3", "-c")

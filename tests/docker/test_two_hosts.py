@@ -107,4 +107,4 @@ def test_the_services_of_a_dead_host_expire(hosts: tuple[Daemon, Daemon], names:
     eventually(lambda: addresses(names) == {alpha.address, beta.address}, "addresses of both hosts")
     beta.host.cut_power()
     eventually(lambda: addresses(names) == {alpha.address}, "end of the dead host's address")
-    assert fetched(alpha) == "alpha"
+    eventually(lambda: fetched(alpha) == "alpha", "page of the living host")

@@ -27,7 +27,7 @@ def test_a_base_without_a_compiler_gives_a_compiled_member(host: Daemon, source:
     offline = "--build-arg PIP_NO_INDEX=1 --build-arg PIP_FIND_LINKS=wheels --network=none --tag compiled"
     build(host, source, command.replace("--tag etcdpy", offline), buildkit=False)
     start(host, "compiled", "compiled")
-    eventually(lambda: is_healthy(host, "compiled"), "healthy member", seconds=40)
+    eventually(lambda: is_healthy(host, "compiled"), "healthy member", seconds=90)
     assert host.docker("exec", "compiled", "etcdpyctl", "set", "/greeting", "hello") == "hello"
     assert "compiled=True" in host.log_of("compiled")
     assert stop(host, "compiled") == 0

@@ -119,9 +119,11 @@ def addresses_of(name, server, port=DNS_PORT):
 
 
 def page(address, port, path):
-    with closing(HTTPConnection(address, port, timeout=SECONDS)) as connection:
+    """Empty while the port is closed: the agent's servers start beside its readiness."""
+    with suppress(ConnectionRefusedError), closing(HTTPConnection(address, port, timeout=SECONDS)) as connection:
         connection.request("GET", path)
         return connection.getresponse().read().decode()
+    return ""
 
 
 def catalog_at(address):
@@ -133,6 +135,7 @@ def test_two_hosts_from_init_to_leave(agents):
     token = first.ask("token")
     plain = agents("plain")
     plain.start("--join", first.address, "--metrics-listen", f"{plain.address}:{METRICS_PORT}", token=token)
+    plain.wait_for("dns-search")
     lines = re.search(r"(?ms)^\{.*?^\}", plain.log.read_text())[0]
     assert json.loads(lines) == {"dns": [plain.address], "dns-search": ["services.internal"]}
 
@@ -151,7 +154,7 @@ def test_two_hosts_from_init_to_leave(agents):
     eventually(lambda: first.member not in (None, killed), "a new member", SECONDS)
     first.end()
     eventually(lambda: "doesn't respond" in page(plain.address, METRICS_PORT, "/readyz"), "unreadiness", SECONDS)
-    assert addresses_of("web", plain.address) == ["10.1.1.1"]
+    assert eventually(lambda: addresses_of("web", plain.address), "the name", SECONDS) == ["10.1.1.1"]
     first.start()
     assert plain.ask("leave") == "plain has left the cluster."
     assert (plain.process.wait(SECONDS), [*plain.directory.path.rglob("*")]) == (0, [])

@@ -1,4 +1,4 @@
-"""The client's promises while members are killed and paused for a minute: watches, locks and leases."""
+"""The client's promises while members are killed and paused: watches, locks and leases."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import random
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import pairwise
 from typing import Any
@@ -16,20 +17,20 @@ from etcdpy.client import Client, EtcdError, Event, LeaseLost, Resync, Unavailab
 from etcdpy.client.blocking.recipes import Held
 from etcdpy.testing import Cluster
 
-SECONDS = 60
+FAULTS = 7
+WRITES = 100
+LOCKS = 20
 
 
 @contextmanager
-def trouble(cluster: Cluster) -> Iterator[Callable[[], bool]]:
-    """Kills or pauses one member after the other. Yields whether that still goes on."""
-    end = time.monotonic() + SECONDS
-
-    def goes_on() -> bool:
-        return time.monotonic() < end
+def trouble(cluster: Cluster, is_enough: Callable[[], bool]) -> Iterator[Callable[[], bool]]:
+    """Kills or pauses one member after the other, until the clients have done enough. Yields whether that goes on."""
 
     def nemesis() -> None:
         chance = random.Random(1)
-        while goes_on():
+        for count in range(3 * FAULTS):
+            if count >= FAULTS and is_enough():
+                return
             member = chance.choice([cluster.leader, *cluster.members])
             if chance.random() < 0.5:
                 member.kill()
@@ -41,14 +42,15 @@ def trouble(cluster: Cluster) -> Iterator[Callable[[], bool]]:
                 member.resume()
             member.wait_until_healthy()
             time.sleep(chance.uniform(0.5, 2.0))
+        raise AssertionError("the clients make no progress")
 
-    thread = threading.Thread(target=nemesis)
-    thread.start()
-    yield goes_on
-    thread.join()
+    with ThreadPoolExecutor(1) as thread:
+        faults = thread.submit(nemesis)
+        yield lambda: not faults.done()
+        faults.result()
 
 
-@pytest.mark.timeout(SECONDS + 90)
+@pytest.mark.timeout(240)
 def test_watches_locks_and_leases_keep_their_promises() -> None:
     failures: list[BaseException] = []
 
@@ -69,8 +71,12 @@ def test_watches_locks_and_leases_keep_their_promises() -> None:
         seen: list[list[Event]] = [[] for _ in watches]
         readers = [guarded(lambda pair=pair: read(*pair)) for pair in zip(watches, seen, strict=True)]  # type: ignore[misc]
         holders: list[tuple[int, float, float]] = []
-        with trouble(cluster) as goes_on:
-            acknowledged: list[int] = []
+        acknowledged: list[int] = []
+
+        def is_enough() -> bool:
+            return bool(failures) or (len(acknowledged) > WRITES and len(holders) > LOCKS)
+
+        with trouble(cluster, is_enough) as goes_on:
             workers = [
                 guarded(lambda: write(etcd, goes_on, acknowledged)),
                 *(guarded(lambda: hold_locks(cluster, goes_on, holders)) for _ in range(3)),
@@ -117,7 +123,6 @@ def read(watch: Iterator[Event | Resync], seen: list[Event]) -> None:
 
 def check_events(seen: list[list[Event]], acknowledged: list[int]) -> None:
     """Each watch has every acknowledged write, once, in the order of the indexes; and all have the same."""
-    assert len(acknowledged) > 100
     for events in seen:
         indexes = [event.index for event in events]
         assert indexes == sorted(set(indexes))
@@ -142,7 +147,6 @@ def hold_locks(cluster: Cluster, goes_on: Callable[[], bool], holders: list[tupl
 
 def check_holders(holders: list[tuple[int, float, float]]) -> None:
     """No two at the same time, and the token grows from one to the next."""
-    assert len(holders) > 20
     in_time = sorted(holders, key=lambda holder: holder[1])
     for (token, _, ended), (next_token, began, _) in pairwise(in_time):
         assert ended <= began

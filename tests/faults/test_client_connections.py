@@ -31,9 +31,11 @@ def relays(three):
         yield [stack.enter_context(Relay(url)) for url in three.endpoints]
 
 
-def test_a_read_may_take_more_than_a_third_of_the_timeout(any_client, relays):
-    etcd = any_client([relay.url for relay in relays], timeout=3)
+def test_a_read_may_take_longer_than_a_first_attempt(any_client, relays, monkeypatch):
+    """A client that gave up each slow attempt would never get a response."""
+    etcd = any_client([relay.url for relay in relays], timeout=30)
     write(etcd, "/slow", "1")
+    monkeypatch.setattr("etcdpy.client.search.FIRST_ATTEMPT_SECONDS", 1.0)
     for relay in relays:
         relay.latency = 1.1
     assert read(etcd, "/slow") == "1"
@@ -42,7 +44,7 @@ def test_a_read_may_take_more_than_a_third_of_the_timeout(any_client, relays):
 def test_a_free_lock_needs_no_wait_however_slow_the_responses_are(any_client, relays):
     etcd = any_client(relays[0].url, discover=False)
     relays[0].latency = 0.4
-    with etcd.lock("/free", ttl=15, wait=0) as lock:
+    with etcd.lock("/free", ttl=60, wait=0) as lock:
         relays[0].latency = 0
         assert lock.held
 
@@ -59,7 +61,7 @@ def test_the_other_members_take_over_from_a_mapped_port(any_client, three):
 @pytest.mark.parametrize("kind", [AsyncClient, v3.AsyncClient], ids=["v2", "v3"])
 def test_ten_thousand_reads_at_once(kind, three):
     async def scenario():
-        async with kind(three.endpoints, timeout=30) as etcd:
+        async with kind(three.endpoints, timeout=100) as etcd:
             await write(etcd, "/many", "1")
             return await asyncio.gather(*(etcd.get("/many", quorum=True) for _ in range(10_000)))
 
@@ -82,7 +84,7 @@ def test_twenty_watches_share_one_backoff(any_client, three, monkeypatch):
         relay.cut()
         eventually(lambda: attempts and attempts[-1] - attempts[0] > 1, "second of attempts")
         assert len(attempts) < 30
-        assert all(isinstance(watch.error, Unavailable) for watch in watches)
+        eventually(lambda: all(isinstance(watch.error, Unavailable) for watch in watches), "error of each watch")
         monkeypatch.undo()
         write(etcd, "/outage", "1")
         assert {type(change.result(20)).__name__ for change in changes} == {"Event"}

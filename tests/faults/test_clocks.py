@@ -101,16 +101,24 @@ class Expiring:
 
 
 def refresh_until(stop: threading.Event, cluster: Cluster, lost: list[Answer]) -> None:
-    """At half its TTL, each time until it is acknowledged."""
+    """At half its TTL, each time until it is acknowledged. A refresh that comes too late may lose the key."""
+
+    def create() -> float:
+        begun = time.monotonic()
+        ask(cluster, lambda member: member.put("/refreshed", value="mine", ttl=str(TTL)))
+        return begun
+
+    last_sent = create()
     while not stop.wait(TTL / 2):
+        sent = time.monotonic()
         answer = ask(cluster, lambda member: member.put("/refreshed", ttl=str(TTL), refresh="true", prevExist="true"))
-        if answer.status != 200:
+        if answer.status != 200 and time.monotonic() - last_sent < TTL:
             lost.append(answer)
+        last_sent = sent if answer.status == 200 else create()
 
 
 def test_no_key_expires_early_when_leaders_with_different_clocks_fail(cluster: Cluster) -> None:
     cluster.start()
-    assert cluster.members[0].put("/refreshed", value="mine", ttl=str(TTL)).status == 201
     expiring, lost, stop = Expiring(cluster), list[Answer](), threading.Event()
     refresher = threading.Thread(target=refresh_until, args=(stop, cluster, lost))
     refresher.start()

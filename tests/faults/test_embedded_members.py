@@ -216,7 +216,6 @@ def test_a_directory_is_used_at_another_url_only_if_dns_confirms_that_it_is_the_
             await members.open("a", peers={"a": f"http://{host}:{port}"})
 
     port = free_port()
-    monkeypatch.setattr("etcdpy.names.urls.PATIENCE_SECONDS", 0.5)
     fake_dns.answers = {"a.test": ["127.0.0.1"], "alias.test": ["127.0.0.1"]}
     asyncio.run(run_at("127.0.0.1"))
     asyncio.run(run_at("alias.test"))
@@ -225,6 +224,7 @@ def test_a_directory_is_used_at_another_url_only_if_dns_confirms_that_it_is_the_
     shutil.rmtree(tmp_path / "a")
     asyncio.run(run_at("a.test"))
     del fake_dns.answers["a.test"]
+    monkeypatch.setattr("etcdpy.names.urls.PATIENCE_SECONDS", 0.5)
     monkeypatch.setattr(resolver, "_NAMES", resolver._Names())  # as in a new process
     with pytest.raises(OSError, match=r"cannot tell whether .* the DNS look-up of a\.test failed"):
         asyncio.run(run_at("127.0.0.2"))

@@ -90,7 +90,7 @@ def serves(member: Member, key: str) -> bool:
 
 def test_a_follower_with_a_full_disk_does_not_affect_the_others() -> None:
     with (
-        Cluster(flags=["--election-timeout=2000"], start=False) as cluster,
+        Cluster(flags=["--election-timeout=5000"], start=False) as cluster,
         loop_disks([member.data_dir for member in cluster.members], 64) as disks,
     ):
         try:

@@ -8,6 +8,7 @@ from tests.jepsen.plans import Choice, plans
 from tests.jepsen.run import execute
 
 
+@pytest.mark.long  # `make jepsen-quick` kills members, too
 @pytest.mark.timeout(180)
 def test_killing_members_under_load_loses_nothing(tmp_path: Path) -> None:
     """In a short run, perhaps no local read is stale. That does not matter here."""

@@ -54,8 +54,17 @@ def write_without(absent: Member, cluster: Cluster) -> None:
     assert next(member for member in cluster.members if member is not absent).put("/key", value="1").status == 201
 
 
-@pytest.mark.parametrize("state", ["new", "existing"])
-@pytest.mark.parametrize("order", ["bca", "cba", "acb"])
+@pytest.mark.parametrize(
+    ("order", "state"),
+    [
+        ("bca", "new"),
+        ("cba", "existing"),
+        ("acb", "new"),
+        pytest.param("bca", "existing", marks=pytest.mark.long),
+        pytest.param("cba", "new", marks=pytest.mark.long),
+        pytest.param("acb", "existing", marks=pytest.mark.long),
+    ],
+)
 def test_a_write_survives_the_wiped_disk_of_one_of_its_two_holders(cluster: Cluster, order: str, state: str) -> None:
     members = dict(zip("abc", cluster.members, strict=True))
     a, b, c = cluster.members

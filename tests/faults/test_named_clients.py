@@ -27,6 +27,15 @@ pytestmark = [pytest.mark.skipif(why_impossible() is not None, reason=str(why_im
 DOCKER = "docker.etcd.test"
 GONE = "gone.etcd.test"
 SECONDS = 60
+HANGING = "timeout:30 attempts:5"
+"""Without an answer, a look-up lasts 150 s, which is longer than any test waits."""
+PATIENT_ETCDPYCTL = """
+import runpy
+from etcdpy.registry import addresses
+addresses.SLOW_DNS_SECONDS = 600
+runpy.run_module("etcdpy.cli", run_name="__main__")
+"""
+"""It waits for DNS as long as the look-up lasts, before it chooses its own address."""
 CLIENTS = """
 import asyncio, signal, sys
 from etcdpy.client import AsyncClient, Client, EtcdError, v3
@@ -138,7 +147,7 @@ class Site:
         for program in self.programs.values():
             program.send(signal.SIGTERM)
         for name, program in self.programs.items():
-            eventually(lambda program=program: not program.is_running, f"end of {name}", 10)
+            eventually(lambda program=program: not program.is_running, f"end of {name}")
             assert "Traceback" not in program.log_text
 
     def _is_passing(self, etcd):
@@ -191,7 +200,7 @@ def test_all_wait_for_a_late_name_keep_it_while_dns_is_silent_and_follow_it_when
     site.member.host.move()
     site.all_work()
 
-    site.laptop.configure_resolver(options="timeout:30")
+    site.laptop.configure_resolver(options=HANGING)
     site.dns.silence()
     site.member.kill()
     asked = site.dns.queries(name)
@@ -200,11 +209,14 @@ def test_all_wait_for_a_late_name_keep_it_while_dns_is_silent_and_follow_it_when
 
 
 def test_dns_that_is_silent_from_the_start_delays_no_stop_and_not_the_dns_server(site):
-    site.laptop.configure_resolver(options="timeout:30")
+    site.laptop.configure_resolver(options=HANGING)
     site.dns.silence()
+    dns_server = site.programs["dns"].command
+    place = dns_server.index(str(ETCDPYCTL))
+    dns_server[place : place + 1] = sys.executable, "-c", PATIENT_ETCDPYCTL
     site.start()
     result = site.command("get /a --command-timeout=0.2s")
     assert "dns has not answered for" in result.stderr.lower()
     site.wait(lambda: site.dns.queries(site.member.host.name) > len(site.programs), "look-up of each program")
-    eventually(lambda: site.ask("ns") is not None, "response of the DNS server", 8)
+    eventually(lambda: site.ask("ns") is not None, "response of the DNS server")
     site.stop()

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from base64 import b64encode
 from urllib.parse import urlsplit
 
@@ -10,6 +11,7 @@ import pytest
 
 from etcdpy.protocol import methods
 from etcdpy.v3.grpc import codec
+from tests.jepsen.at_rest import PINS_OF_A_HASH
 from tests.support.cluster import Cluster, eventually
 from tests.support.http2 import Client, message
 from tests.support.v3 import call
@@ -65,6 +67,10 @@ def memory_of(member):
     return psutil.Process(member.pid).memory_info().rss
 
 
+def pins_of(member):
+    return float(re.search(rb"\netcdpy_store_pins (.*)", member.request("GET", "/metrics").body)[1])
+
+
 def status_of(member):
     return call(member, "maintenance/status", {})
 
@@ -98,18 +104,14 @@ def test_ranges_that_are_given_up_end_and_free_their_memory(member):
     async def scenario():
         client = await connect(member)
         await fill(client, 50_000)
-        before, process = memory_of(member), psutil.Process(member.pid)
+        before = memory_of(member)
         for _ in range(5):
             streams = [begin(client, methods.RANGE, KEYS, is_read=False) for _ in range(400)]
             assert await statuses(client, [begin(client, methods.PUT, {"key": b"a"})]) == {(0, "")}
             for stream in streams:
                 client.engine.reset_stream(stream, CANCEL)
-        spent = []
-        for _ in range(2):
-            begun = process.cpu_times().user
-            assert await statuses(client, [begin(client, methods.RANGE, KEYS)]) == {(0, "")}
-            spent.append(process.cpu_times().user - begun)
-        assert spent[0] < 10 * spent[1] + 0.5, "the first read shared the member with abandoned ones"
+        assert await statuses(client, [begin(client, methods.RANGE, KEYS)]) == {(0, "")}
+        assert pins_of(member) <= PINS_OF_A_HASH, "abandoned reads have outlasted a later one"
         assert memory_of(member) - before < 100 << 20
 
     run(scenario())

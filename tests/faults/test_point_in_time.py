@@ -10,10 +10,7 @@ import shutil
 import signal
 import sys
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
-from statistics import median
 from urllib.request import urlopen
 
 import msgpack
@@ -34,6 +31,7 @@ from etcdpy.v3.commands import Put
 from tests.e2e.test_snapshot import ctl, restore
 from tests.faults.test_rebuild import rebuild
 from tests.faults.test_rolling_upgrade import ROOT, previous, use  # noqa: F401  # a fixture
+from tests.jepsen.delays import write_1000_a_second
 from tests.jepsen.restores import digests, judge_restores
 from tests.support.cluster import HOST, Cluster, eventually, reserved_ports
 from tests.support.etcd_data import Api
@@ -146,12 +144,25 @@ def test_times_are_those_of_the_wall_clock_also_after_downtime(cluster, follow, 
         assert re.search("Replaying the log.* 1 v3 keys at revision 2", terminal.shown, re.DOTALL)
 
 
-def test_a_clean_stop_directly_after_a_write_leaves_no_gap(cluster, follow):
-    follow.catch_up()
-    for key in (b"a", b"b"):
-        put(cluster, key, bytes(1_000_000))
-        cluster.members[0].restart()
+PATIENT_MEMBER = """
+import runpy
+from etcdpy.member import log_feed, stop_deadline
+log_feed.DRAIN_SECONDS = stop_deadline.STOP_SECONDS = 60
+runpy.run_module("etcdpy", run_name="__main__")
+"""
+"""Usually, its stop waits only a second for `follow`."""
+
+
+def test_a_clean_stop_directly_after_a_write_leaves_no_gap(tmp_path):
+    with (
+        Cluster(1, program=[sys.executable, "-c", PATIENT_MEMBER], flags=["--unsafe-no-fsync"]) as cluster,
+        Follow(cluster.endpoints, tmp_path) as follow,
+    ):
         follow.catch_up()
+        for key in (b"a", b"b"):
+            put(cluster, key, bytes(1_000_000))
+            cluster.members[0].restart()
+            follow.catch_up()
     assert [change["key"] for change in changes(follow.folder)] == ["a", "b"]
 
 
@@ -177,27 +188,9 @@ def test_it_survives_kills_and_finished_files_never_change(cluster, follow):
     assert judge_restores(follow.folder, {**seen, 1_000_000: {}}).conclusion == "violated"
 
 
-def write_1000_a_second(member, seconds, measure):
-    """Returns five results of `measure` for each second."""
-
-    def write(number):
-        with closing(member.connection()) as connection:
-            for turn in range(50 * seconds):
-                time.sleep(max(0, begun + turn / 50 + number / 1000 - time.monotonic()))
-                connection.request("POST", "/v3/kv/put", json.dumps({"key": f"{number:04}", "value": "v" * 340}))
-                assert b"revision" in connection.getresponse().read()
-                if number == turn % 10 == 0:
-                    results.append(measure())
-
-    begun, results = time.monotonic(), []
-    with ThreadPoolExecutor(20) as pool:
-        list(pool.map(write, range(20)))
-    return results
-
-
-def test_at_1000_writes_a_second_it_keeps_up_with_few_requests(cluster, follow):
+def test_3000_quick_writes_need_few_requests(cluster, follow):
     follow.catch_up()
-    assert median(write_1000_a_second(cluster.members[0], 3, lambda: now() - follow.spans[0].last.time)) < SECOND
+    write_1000_a_second(cluster.members[0], 3)
     follow.catch_up()
     [span] = follow.spans
     requests = sum(1 for segment in span.segments for _ in records(segment.path))

@@ -12,16 +12,19 @@ from tests.support.programs import program
 from tests.support.v3 import ADMINISTRATOR, Refused, call
 
 FLAGS = ["--bcrypt-cost=4"]
+PATIENT = "--election-timeout=50000"
+"""Requests time out after 105 s."""
 
 
 def save_with_both_programs(member, folder, *, as_root):
-    """Each has less time than a request needs to time out."""
+    """The member must be `PATIENT`. Then each has less time than a request needs to time out."""
     ours = [sys.executable, "-c", "from etcdpy.cli.main import main; main()", "--endpoints", member.endpoint]
-    theirs = [program("etcdctl", "3.5.36"), "--endpoints", member.endpoint]
+    theirs = [program("etcdctl", "3.5.36"), "--dial-timeout=200s", "--command-timeout=200s"]
+    theirs += ["--endpoints", member.endpoint]
     for name, command, flag in (("ours", ours, "--username"), ("theirs", theirs, "--user")):
         login = [flag, "root:other"] if as_root else []
         arguments = [*command, *login, "snapshot", "save", str(folder / name)]
-        subprocess.run(arguments, check=True, timeout=6, env=clean_environment(), capture_output=True)
+        subprocess.run(arguments, check=True, timeout=50, env=clean_environment(), capture_output=True)
         assert (folder / name).stat().st_size
 
 
@@ -60,16 +63,22 @@ def test_a_member_that_missed_auth_enable_and_has_no_majority_serves_no_read_but
         eventually(lambda: behind.ask("/version"), "open port")
         with pytest.raises(Refused, match="timed out"):
             call(behind, "kv/range", {"key": "a", "serializable": True})
+        behind.kill()
+        behind.command.append(PATIENT)
+        behind.start()
+        eventually(lambda: behind.ask("/version"), "open port")
         save_with_both_programs(behind, tmp_path, as_root=True)
 
 
 @pytest.mark.parametrize("has_users", [False, True])
 def test_the_last_survivor_gives_a_snapshot_at_once(tmp_path, has_users):
     with Cluster(3, flags=FLAGS) as cluster:
-        leader, (last, other) = cluster.leader, cluster.followers
+        last = cluster.followers[0]
+        last.command.append(PATIENT)
+        last.restart()
         for step in (("kv/put", {"key": "a"}), *(ADMINISTRATOR if has_users else ())):
             call(last, *step)
-        leader.kill()
-        other.kill()
+        for other in set(cluster.members) - {last}:
+            other.kill()
         save_with_both_programs(last, tmp_path, as_root=has_users)
         assert last.request("POST", "/snapshot").status == (401 if has_users else 200)

@@ -26,7 +26,13 @@ ROOT = Path(__file__).parents[2]
 COMMITS = {"0.1.0": "0aa309b", "0.2.0": "44ec591", "0.3.0": "70dba1b", "0.4.0": "22d34bff", "0.5.0": "a951617f"}
 
 
-@pytest.fixture(params=COMMITS)
+def since(oldest: str) -> list[object]:
+    """The releases from this one on. Those between it and the newest are left to `make test-all`."""
+    first, *between, last = list(COMMITS)[list(COMMITS).index(oldest) :]
+    return [first, *(pytest.param(release, marks=pytest.mark.long) for release in between), last]
+
+
+@pytest.fixture(params=since("0.1.0"))
 def release(request: pytest.FixtureRequest) -> str:
     return request.param
 
@@ -180,7 +186,7 @@ def state_of_v3(member: Member, leases: Sequence[int]) -> list[object]:
     return [newest, [found["kvs"] for found in history], list(map(sorted, attached)), roles]
 
 
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0"])
+@pytest.mark.parametrize("release", since("0.3.0"))
 def test_both_releases_install_and_open_the_snapshots_of_the_other(
     cluster: Cluster, previous: Path, release: str
 ) -> None:
@@ -239,17 +245,17 @@ def test_all_members_have_the_same_hash_at_each_step_of_an_upgrade(
 
 
 def grant_leases(member: Member) -> range:
-    """Returns those with a key. Nobody renews lease 100."""
+    """Returns those with a key. Nobody renews lease 100, so at its end, the others have outlived their TTL."""
     leases = range(1, 10)
     for lease in leases:
-        call(member, "lease/grant", {"ID": lease, "TTL": 3})
+        call(member, "lease/grant", {"ID": lease, "TTL": 10})
         call(member, "kv/put", {"key": f"held{lease}", "lease": lease})
-    call(member, "lease/grant", {"ID": 100, "TTL": 3})
+    call(member, "lease/grant", {"ID": 100, "TTL": 10})
     return leases
 
 
 def keep_alive(cluster: Cluster, lease: int, ended: threading.Event) -> None:
-    """Like etcd's client: at a third of the TTL, and at the next member after a failure. A member that stops may
+    """Once a second, and like etcd's client at the next member after a failure. A member that stops may
     add an error to the stream after its result, which is a second JSON text."""
     for member in itertools.islice(itertools.cycle(cluster.members), lease, None):
         with contextlib.suppress(OSError, HTTPException, Refused, KeyError, json.JSONDecodeError):
@@ -261,7 +267,7 @@ def keep_alive(cluster: Cluster, lease: int, ended: threading.Event) -> None:
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0", "0.5.0"])
+@pytest.mark.parametrize("release", since("0.2.0"))
 def test_a_rolling_upgrade_under_load_loses_no_write_and_no_lease(
     cluster: Cluster, previous: Path, release: str
 ) -> None:
@@ -299,7 +305,7 @@ def test_a_rolling_upgrade_under_load_loses_no_write_and_no_lease(
                 eventually(partial(has_cluster_version, member, __version__), "new version of the cluster")
             wait_for_writes_on_all_members()
             eventually(
-                lambda: call(cluster.leader, "lease/timetolive", {"ID": 100}).get("TTL") == "-1", "end of a lease"
+                lambda: call(cluster.leader, "lease/timetolive", {"ID": 100}).get("TTL") == "-1", "end of a lease", 60
             )
             assert call(member, "kv/range", {"key": "held", "range_end": "hele"})["count"] == str(len(leases))
         finally:

@@ -105,12 +105,12 @@ def test_a_store_that_outgrows_its_volume_can_still_be_shrunk():
     with on_volumes(64) as (cluster, _):
         cluster.start()
         (member,) = cluster.members
-        lease = call(member, "lease/grant", {"TTL": 100})["ID"]
+        lease = call(member, "lease/grant", {"TTL": 600})["ID"]
         with pytest.raises(EtcdError, match="no space"):
             rewrite(member, 100, 100)
         eventually(lambda: "snapshot failed" in member.log_text, "the last attempt")
         eventually(lambda: member.request("DELETE", "/v2/keys/none").status == 404, "room for deletions")
-        assert call(member, "lease/keepalive", {"ID": lease})["result"]["TTL"] == "100"
+        assert call(member, "lease/keepalive", {"ID": lease})["result"]["TTL"] == "600"
         call(member, "kv/deleterange", {"key": f"k{count(member) // 2:04}", "range_end": "l"})
         compact(member)
         eventually(lambda: "checkpoint made" in member.log_text and is_healthy(member), "free space")
@@ -140,10 +140,11 @@ def test_the_number_of_snapshots_is_followed_while_there_is_room(flags, kept):
 
 
 def test_a_leader_with_a_full_disk_hands_over_and_stays_a_follower_unless_all_are_full():
-    with on_volumes(64, 3) as (cluster, disks):
+    """The full member waits longer than the others before it stands. A busy machine must not use up the difference."""
+    with on_volumes(64, 3, ["--election-timeout=2000"]) as (cluster, disks):
         cluster.start()
         full = cluster.leader
-        lease = call(full, "lease/grant", {"TTL": 100})["ID"]
+        lease = call(full, "lease/grant", {"TTL": 600})["ID"]
         with filled(disks[cluster.members.index(full)]):
             eventually(lambda: cluster.leader is not full, "a handover")
             eventually(lambda: all(one.ask("/health?exclude=NOSPACE") for one in cluster.members), "leader for all")
@@ -151,7 +152,7 @@ def test_a_leader_with_a_full_disk_hands_over_and_stays_a_follower_unless_all_ar
             assert re.search("DISK FULL.*no space", full.request("GET", "/health").json["reason"])
             assert full.request("GET", "/health?exclude=NOSPACE").status == 200
             for member in cluster.members:
-                assert call(member, "lease/keepalive", {"ID": lease})["result"]["TTL"] == "100"
+                assert call(member, "lease/keepalive", {"ID": lease})["result"]["TTL"] == "600"
             for end in ("kill", "stop"):
                 leader = cluster.leader
                 getattr(leader, end)()
@@ -173,7 +174,7 @@ def test_a_leader_with_room_leaves_the_last_space_of_a_full_majority_to_deletion
         first, second = (disk for disk in disks if disk.mount_point != leader.data_dir)
         with filled(first), filled(second), Client(leader.endpoint) as etcd:
             eventually(lambda: not any(map(is_healthy, followers)), "full disks")
-            eventually(lambda: leader.request("PUT", "/v2/keys/a?value=1").status == 500, "refusal", 10)
+            eventually(lambda: leader.request("PUT", "/v2/keys/a?value=1").status == 500, "refusal")
             with pytest.raises(EtcdError, match="no space"):
                 etcd.put("k", VALUE)
             assert "header" in call(leader, "kv/deleterange", {"key": "k"})

@@ -8,14 +8,14 @@ import argparse
 import random
 import sys
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
 from rich.console import Console
 
-from tests.jepsen import elections
+from tests.jepsen import delays, elections
 from tests.jepsen.bug import BUGS
 from tests.jepsen.client_bugs import CLIENT_BUGS
 from tests.jepsen.faults import FAULTS
@@ -63,9 +63,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     verdicts = [verdict for _, _, verdict in checked]
     if is_full:
         print("\nNew leaders, with the default election timeout", flush=True)
-        for check, verdict in elections.measure(partitions="partition" not in impossible):
-            print(verdict.line(check), flush=True)
-            verdicts.append(verdict)
+        verdicts += _shown(elections.measure(partitions="partition" not in impossible))
+        print("\nDelays of clients", flush=True)
+        verdicts += _shown(delays.measure(slow_links="slow" not in impossible))
     for command, check, verdict in checked:  # again, because the end of a long output is often all that is seen
         if verdict.conclusion != "passed":
             print(f"\n{command}\n{verdict.line(check)}")
@@ -73,6 +73,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
     results = [f"{len(chosen)} run{'s' * (len(chosen) > 1)}"] if chosen else []
     print(f"{conclusion}: {', '.join([*results, *(f'without {name} ({why})' for name, why in impossible.items())])}")
     return 0 if conclusion == "passed" else 1
+
+
+def _shown(checks: Iterable[tuple[str, Verdict]]) -> Iterator[Verdict]:
+    for check, verdict in checks:
+        print(verdict.line(check), flush=True)
+        yield verdict
 
 
 def _run(plan: Plan) -> dict[str, Verdict]:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.jepsen import __main__ as program
-from tests.jepsen import elections
+from tests.jepsen import delays, elections
 from tests.jepsen.faults import FAULTS
 from tests.jepsen.history import UNANSWERED, Operation
 from tests.jepsen.plans import Choice, left_out, noisy, plans
@@ -59,6 +59,7 @@ def test_the_full_series_has_many_watchers_and_fails_if_elections_are_slow(
 ) -> None:
     monkeypatch.setattr(program, "execute", lambda *_: {"one": PASSED})
     monkeypatch.setattr(elections, "measure", lambda partitions: [("kills", elections.judge_waits(waits))])
+    monkeypatch.setattr(delays, "measure", lambda slow_links: [])
     assert program.main([]) == status
     output = capsys.readouterr().out
     assert "WATCHERS=1000" in output
@@ -136,3 +137,11 @@ def test_few_operations_or_none_at_the_same_time_prove_nothing() -> None:
     assert enough_operations([*at_once, *unsent], 101).conclusion == "void"
     assert enough_operations([replace(one, outcome="fail", error=101) for one in at_once], 100).conclusion == "void"
     assert enough_operations(one_by_one, 100).conclusion == "void"
+
+
+@pytest.mark.parametrize(("scenario", "status"), [(lambda: [0.1, 0.9], 0), (lambda: [0.1, 1.1], 1)])
+def test_the_full_series_fails_if_a_client_waits_too_long(scenario, status, monkeypatch) -> None:
+    monkeypatch.setattr(program, "execute", lambda *_: {"one": PASSED})
+    monkeypatch.setattr(elections, "measure", lambda partitions: [])
+    monkeypatch.setattr(delays, "measure", lambda slow_links: [("renewals", delays.judge(scenario, limit=1))])
+    assert program.main([]) == status

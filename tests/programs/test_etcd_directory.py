@@ -318,8 +318,9 @@ def test_v2_keys_and_users(version, snapshot_count):
                 member.request("DELETE", "/v2/keys/d?recursive=true")
                 member.restart()
         eventually(lambda: member.get("/short").status == 404, "an expired key")
+        expires_at = time.monotonic() + 3
         index = member.put("/soon", value="1", ttl="3").node["modifiedIndex"]
-        expected, expires_at = v2_state(member), time.monotonic() + 3
+        expected = v2_state(member)
         etcdctl("auth", "enable")
         member.kill()
         start_etcdpy(member)

@@ -27,7 +27,7 @@ VARYING = (
     (r'(?m)^\{"level":.*\n', ""),  # the client's log, with times
     (r"took = \S+", "took"),
     (r"remaining\(\d+s\)", "remaining"),
-    (r'("ttl":|"TTL" : )59\d', r"\g<1>600"),
+    (r'("ttl":|"TTL" : )5\d\d\b', r"\g<1>600"),
     (r"\b(mutex|office)/[0-9a-f]+", r"\1/LEASE"),
     (r'"(dbSize|dbSizeInUse|raftIndex|raftAppliedIndex)":[1-9]\d*', r"\1"),
     (r'"(DBSize|DBSizeInUse|RaftIndex|RaftAppliedIndex)" : [1-9]\d*', r"\1"),

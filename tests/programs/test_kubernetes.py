@@ -126,7 +126,7 @@ def test_a_deleted_namespace_comes_back_with_the_command_of_the_manual(api, clus
         subprocess.run(["bash", "-c", line], check=True)
         event = json.loads(watch.readline())
     assert (event["type"], event["object"]["metadata"]["name"]) == ("ADDED", "login")
-    eventually(lambda: objects() == before and has_pods(2), "objects with their UIDs")
+    eventually(lambda: objects() == before and has_pods(2), "objects with their UIDs", 90)
     assert api.ask("/api/v1/namespaces/shop")["status"]["phase"] == "Active"
     assert api.ask("/api/v1/namespaces/default/configmaps/later")["metadata"] == later
     api.kubectl("-n", "shop", "scale", "deployment", "web", "--replicas=3")

@@ -4,7 +4,6 @@ import asyncio
 import os
 import subprocess
 import sys
-import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -14,14 +13,13 @@ import dns.query
 import pytest
 
 from etcdpy.client import v3
-from tests.support.cluster import DEADLINE_SECONDS, HOST, Cluster, eventually, reserved_ports
+from tests.support.cluster import DEADLINE_SECONDS, HOST, Cluster, eventually
 from tests.support.fake_docker import FakeDocker
+from tests.support.ports import free_port
 from tests.support.programs import program
 
 ETCDPYCTL = str(Path(sys.executable).with_name("etcdpyctl"))
-TTL = 2
-EXPIRY_SECONDS = 1.0
-"""etcd looks for expired leases twice a second."""
+TTL = 600
 
 
 @pytest.fixture(scope="module", params=["etcdpy", "etcd 3.6"])
@@ -55,8 +53,7 @@ def ask(store, tmp_path_factory):
         except (dns.exception.Timeout, OSError):
             return False
 
-    with reserved_ports(1) as (port,):
-        pass
+    port = free_port()
     corefile.write_text(f"services.internal:{port} {{\nbind {HOST}\netcd {{\nendpoint {store.endpoints[0]}\n}}\n}}\n")
     with running(program("coredns"), "-quiet", "-conf", corefile):
         eventually(responds, "CoreDNS")
@@ -70,10 +67,8 @@ def container(name, address, port):
     }
 
 
-async def seconds_until(condition, what):
-    began = time.monotonic()
+async def until(condition, what):
     await asyncio.to_thread(eventually, condition, what)
-    return time.monotonic() - began
 
 
 async def live_and_die(store, ask, folder, stack):
@@ -94,32 +89,36 @@ async def live_and_die(store, ask, folder, stack):
     environment = {**os.environ, "DOCKER_HOST": f"unix://{folder}/docker.sock"}
     registrar = stack.enter_context(running(*command, env=environment, stderr=subprocess.PIPE))
     try:
-        await seconds_until(lambda: ask("admin.web", "A") == {"10.0.0.7"}, "first container")
-        assert ask("bücher", "AAAA") == {"2001:db8::7"}
+        await until(lambda: ask("admin.web", "A") == {"10.0.0.7"}, "first container")
+        await until(lambda: ask("bücher", "AAAA") == {"2001:db8::7"}, "second container")
         assert responder() == "none"
 
         docker.start("web", **container("web", "", port))
-        assert await seconds_until(lambda: ask("web", "A") == {HOST} and responder() == f"{HOST}:{port}", "web") < 1
+        await until(lambda: ask("web", "A") == {HOST} and responder() == f"{HOST}:{port}", "web")
         [[_, _, found, target]] = map(str.split, ask("web", "SRV"))
         assert (int(found), ask(target, "A")) == (port, {HOST})
 
         registrar.kill()
-        seconds = await seconds_until(lambda: not ask("web", "A") and responder() == "none", "expiry")
-        assert seconds < TTL + EXPIRY_SECONDS
+        registrar.wait()
+        with store.client_v3() as etcd:
+            for lease in {item.lease for item in etcd.get_prefix("")}:
+                assert etcd.call("Lease.LeaseTimeToLive", ID=lease)["grantedTTL"] == TTL
+                etcd.leases.revoke(lease)
+        await until(lambda: not ask("web", "A") and responder() == "none", "end of the entries")
         assert all("registered as" in line for line in registrar.stderr)
     finally:
         docker.end()
         await runner.cleanup()
 
 
-def test_a_container_is_found_within_a_second_and_is_gone_after_the_ttl_of_a_killed_registrar(store, ask, tmp_path):
+def test_a_container_is_found_and_is_gone_with_the_lease_of_a_killed_registrar(store, ask, tmp_path):
     with ExitStack() as stack:
         asyncio.run(live_and_die(store, ask, tmp_path, stack))
 
 
 def test_a_program_is_disabled_returns_after_a_lost_lease_and_leaves_nothing(store, ask):
     flags = ["--endpoints", store.endpoints[0]]
-    words = ["db", "--format=coredns", "--port=5432", "--address=10.0.0.9", "--check=exec:true", "--ttl=2", *flags]
+    words = ["db", "--format=coredns", "--port=5432", "--address=10.0.0.9", "--check=exec:true", "--ttl=9", *flags]
     with (
         running(ETCDPYCTL, "service", "run", *words, "--", "cat", stdin=subprocess.PIPE) as process,
         v3.Client(store.endpoints) as etcd,

@@ -84,8 +84,9 @@ def test_each_worker_of_uwsgi_has_its_own_connections(cluster, tmp_path, port, t
     command = [UWSGI, "--master", "--processes=4", *threads, f"--http-socket={HOST}:{port}", "--die-on-term"]
     command += ["--need-app", "--no-orphans", f"--virtualenv={sys.prefix}", f"--wsgi-file={APPS}/forking_app.py"]
     with serving(cluster, tmp_path, port, *command) as master:
-        workers = load(port, "v2") | load(port, "v3")
-        assert len(workers) > 1
+        workers = set()
+        while len(workers) < 2:  # the first worker may take all requests while the others start
+            workers |= load(port, "v2") | load(port, "v3")
         assert all(connections(pid, cluster) - connections(master.pid, cluster) for pid in workers)
 
 
@@ -113,5 +114,5 @@ def test_the_async_views_of_flask_share_a_client(cluster, tmp_path, port):
     with serving(cluster, tmp_path, port, *command) as flask:
         for api in ("v2", "v3"):
             load(port, api)
-            eventually(lambda: not connections(flask.pid, cluster), f"end of all connections of {api}", 10)
+            eventually(lambda: not connections(flask.pid, cluster), f"end of all connections of {api}")
         assert "ResourceWarning" not in flask.log_text

@@ -70,7 +70,6 @@ class Member:
         with self.connect(peer=peer) as connection:
             with contextlib.suppress(ConnectionError):  # the server may refuse it before it has read everything
                 connection.sendall(data)
-                connection.recv(1, socket.MSG_PEEK)  # waits for the beginning of the answer
             return received(connection, silence_seconds)
 
     def ask(self, method: str, target: str, body: str = "", headers: str = "", user: str = "") -> tuple[int, bytes]:
@@ -116,12 +115,13 @@ def authorization(user: str) -> str:
 
 
 def received(connection: socket.socket, silence_seconds: float = 1.0) -> bytes:
-    """Returns all data until the end, or until no more data arrives for a moment."""
+    """Waits for data. Returns all of it until the end, or until no more data arrives for a moment."""
     pieces = []
-    connection.settimeout(silence_seconds)
+    connection.settimeout(DEADLINE_SECONDS)
     with contextlib.suppress(TimeoutError, ConnectionError):
         while piece := connection.recv(1 << 16):
             pieces.append(piece)
+            connection.settimeout(silence_seconds)
     return b"".join(pieces)
 
 

@@ -120,7 +120,7 @@ def test_s03_a_large_value_can_be_named_in_the_request_line(member: Member, befo
     value = "v" * 500_000
     assert member.ask("PUT", "/v2/keys/large", f"value={value}")[0] == 201
     delete = request("DELETE", f"/v2/keys/large?prevValue={value}", connection="close")
-    answer = member.raw(plain_get("none") * before + delete, silence_seconds=5)
+    answer = member.raw(plain_get("none") * before + delete, silence_seconds=DEADLINE_SECONDS)
     assert answers_in(answer) == before + 1
     assert b'"action":"compareAndDelete"' in answer
     assert member.ask("GET", "/v2/keys/large")[0] == 404

@@ -137,8 +137,7 @@ def test_s13_clients_that_disappear_are_detected(member: Member, watching: bool)
     """Otherwise, their watches and descriptors would stay forever."""
     with member.connect() as connection:
         connection.sendall(request("GET", f"/v2/keys/{'?wait=true&recursive=true' if watching else ''}"))
-        assert connection.recv(1)
-        received(connection, 0.3)
+        assert received(connection, 0.3)
         due = seconds_until_probed(member.port, connection.getsockname()[1])
         assert due is not None
         assert due <= 30

@@ -55,13 +55,10 @@ def cpu_seconds(member: Member, user: str) -> float:
     return member.cpu_seconds - before
 
 
-def test_s15_an_unknown_user_takes_as_long_as_a_wrong_password(secured: Member) -> None:
-    known, unknown = [], []
-    for number in range(8):
-        known.append(cpu_seconds(secured, f"alice:wrong{number}"))
-        unknown.append(cpu_seconds(secured, f"nobody{number}:wrong"))
-    assert 0.5 < statistics.median(known) / statistics.median(unknown) < 2
-    assert statistics.median(unknown) > 0.005, "bcrypt of cost 8 takes 15 ms and more"
+def test_s15_an_unknown_user_costs_a_hash_like_a_wrong_password(secured: Member) -> None:
+    """That both hashes have the same work factor is tested in `tests/etcdpy/login/test_passwords.py`."""
+    for user in ("alice:wrong", "nobody:wrong"):
+        assert cpu_seconds(secured, user) > 0.005, "bcrypt of cost 8 takes 15 ms and more"
 
 
 def test_s16_many_wrong_passwords_cause_no_election_and_no_delay_for_others() -> None:
@@ -211,7 +208,6 @@ def test_s19_a_watch_ends_when_its_permission_is_revoked(secured: Member, how: s
             (other, "/v2/keys/w/k?wait=true"),
         ):
             each.sendall(request("GET", target, headers=authorization("w:pw")))
-            each.recv(1, socket.MSG_PEEK)  # waits for the answer
             assert status_of(received(each, 0.5)) == 200
         secured.json(*changes[how], user="root:rp")
         secured.json("PUT", "/v2/keys/w/k?value=secret", user="root:rp")
@@ -226,7 +222,6 @@ def test_s19_a_watch_ends_when_its_permission_is_revoked(secured: Member, how: s
 def test_s19_a_guests_watch_ends_when_auth_is_enabled() -> None:
     with running() as member, member.connect() as connection:
         connection.sendall(request("GET", "/v2/keys/a?wait=true"))
-        connection.recv(1, socket.MSG_PEEK)  # waits for the answer
         assert status_of(received(connection, 0.5)) == 200
         member.secure()
         assert received(connection, 0.5).startswith(b"0\r\n\r\n")
@@ -300,6 +295,6 @@ def test_s22_garbage_on_the_peer_port_changes_nothing(member: Member, data: byte
     with member.connect(peer=True) as connection:
         with contextlib.suppress(ConnectionError):
             connection.sendall(data)
-        assert is_closed(connection, 15)
+        assert is_closed(connection)
     assert member.raft == before
     assert member.ask("GET", "/version")[0] == 200

@@ -12,7 +12,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.security.member_process import Member, answers_in, authorization, body_of, request, running, status_of
+from tests.security.member_process import (
+    DEADLINE_SECONDS,
+    Member,
+    answers_in,
+    authorization,
+    body_of,
+    request,
+    running,
+    status_of,
+)
 
 EVIL = "Origin: http://evil.example\r\n"
 FORM_TYPES = ["application/x-www-form-urlencoded", "text/plain", "multipart/form-data; boundary=x"]
@@ -224,5 +233,5 @@ def test_s30_errors_show_no_internals_and_little_of_the_request(member: Member) 
 
 
 def test_s30_an_error_never_lets_a_hidden_second_request_through(member: Member) -> None:
-    data = request("PUT", "/v2/keys/a?ttl=x") + request("GET", "/v2/keys/none", headers=authorization("a:b"))
-    assert answers_in(member.raw(data)) == 2
+    data = request("PUT", "/v2/keys/a?ttl=x") + request("GET", "/v2/keys/none", "", authorization("a:b"), "close")
+    assert answers_in(member.raw(data, silence_seconds=DEADLINE_SECONDS)) == 2
