@@ -9,6 +9,7 @@ import sys
 import click
 
 from bench.calls.counting import KINDS, WITHOUT_BATCHES, Count, counts
+from bench.calls.member import EVENTS
 from bench.errors import BenchError
 from bench.files import RESULTS
 
@@ -27,7 +28,8 @@ _RAREST_SHOWN = 0.05
 def main(kinds: tuple[str, ...], *, functions: bool, record: bool) -> None:
     """Count a member's Python calls for one request of each kind. Fail if a kind needs more than is recorded."""
     recorded = json.loads(RECORDED.read_text())
-    click.echo("| request | recorded | own calls | with its share of batches |\n|---|---:|---:|---:|")
+    click.echo(_row("request", "recorded", "own calls", "with its share of batches and ticks", *EVENTS))
+    click.echo("|---|" + "---:|" * (3 + len(EVENTS)))
     for _ in range(_ATTEMPTS):  # unusually small batches add calls
         found = _count_and_print(kinds or KINDS, recorded, functions)
         if record:
@@ -50,12 +52,17 @@ def _count_and_print(kinds: tuple[str, ...], recorded: dict[str, int], with_func
     try:
         for kind, count in counts(kinds):
             found[kind] = count.own
-            click.echo(f"| {kind} | {recorded.get(kind, '-')} | {count.own} | {count.total:.0f} |")
+            events = [f"{count.events[name]:.1f}" for name in EVENTS]
+            click.echo(_row(kind, recorded.get(kind, "-"), count.own, round(count.total), *events))
             if with_functions:
                 _print_functions(count)
     except BenchError as error:
         raise click.ClickException(str(error)) from error
     return found
+
+
+def _row(*cells: object) -> str:
+    return f"| {' | '.join(map(str, cells))} |"
 
 
 def _print_functions(count: Count) -> None:
