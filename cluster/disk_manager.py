@@ -45,8 +45,8 @@ Done = Callable[[ClusterError | None], None]
 
 
 class DiskManager:
-    """Call `after_ready` after each `Ready`, and `tick` at each tick. `made` counts the checkpoints since the start,
-    and `damages` the damaged files."""
+    """Call `after_ready` after each `Ready` that has changed the state, and `tick` at each tick. `made` counts the
+    checkpoints since the start, and `damages` the damaged files."""
 
     def __init__(
         self,

@@ -14,7 +14,7 @@ from raft.rawnode import RawNode
 
 
 class Leaving:
-    """Call `check` after each `Ready`."""
+    """Call `check` after each `Ready`, once this member is removed."""
 
     def __init__(self, raw: RawNode, membership: Membership, applier: Applier) -> None:
         self._raw = raw

@@ -47,8 +47,9 @@ log = get_logger(__name__)
 MAX_WAITING_MESSAGES: Final = 10_000
 """With this many waiting messages, further ones from peers are dropped. Raft repeats important messages."""
 
-ANNOUNCE_SECONDS: Final = 0.001
-"""A new commit index waits this long for new entries, to be sent in the same message."""
+ANNOUNCE_SECONDS = 0.001
+"""A new commit index waits this long for new entries, to be sent in the same message. A read waits this long for the
+quickest majority, before the other followers are asked."""
 
 REST_POLL_SECONDS: Final = 0.005
 """While the window rests after a slow command, the task looks at it this often."""
@@ -109,8 +110,8 @@ class ClusterNode:
         applying: ApplierPort | None = None,
         adds_data: Callable[[Any], bool] | None = None,
     ) -> None:
-        """`on_applied` is called after each `Ready` is processed. Then it is possible to begin a snapshot or to change
-        peers. What `on_elected` proposes is replicated together with the new leader's first entry.
+        """`on_applied` is called after each `Ready` that has changed the state or the leader. Then it is possible to
+        begin a snapshot or to change peers. What `on_elected` proposes is replicated with the new leader's first entry.
         `applying` may wrap `applier`. `adds_data` tells the commands that are refused when space is short.
 
         `peer_commits` has the highest commit index in the messages of each peer. The peer had these entries on disk.
@@ -138,6 +139,7 @@ class ClusterNode:
         self._call_later = call_later
         self._on_applied = on_applied
         self._on_elected = on_elected
+        self._on_each_ready: Callable[[], None] | None = None
         self._led_term = 0
         self._heard_at: dict[int, float] = {}
         self._reads = Reads()
@@ -147,13 +149,13 @@ class ClusterNode:
         self._messages: list[Message] = []
         self._actions: list[Callable[[], object]] = []
         self._own_saves: list[Callable[[], Awaitable[None]]] = []
-        self._slow_index = 0  # of the last entry of another member that may be slow
+        self._slow_index = 0  # of the last entry that may be slow
         self._ticked = False
         self._last_tick = monotonic()
         self._lead = NONE
         self._announces = False
         self._announcement: Timer | None = None
-        self._is_called = False
+        self._has_inputs = False
         self._sleep: asyncio.Future[None] | None = None
 
     # Requests. Each call returns immediately.
@@ -214,7 +216,7 @@ class ClusterNode:
         if refusal is not None:
             done(without_frames(refusal))
             return None
-        if not self._is_called:
+        if not self._has_inputs:
             self._wake()
         return self._proposals.ask(command, done, self._monotonic(), client)
 
@@ -359,7 +361,7 @@ class ClusterNode:
         if self.stopping:
             done(Stopped())
             return None
-        if not self._is_called:
+        if not self._has_inputs:
             self._wake()
         return self._reads.ask(done, self._monotonic())
 
@@ -413,6 +415,10 @@ class ClusterNode:
         """See `RawNode.abstain`."""
         self._do_soon(partial(self._raw.abstain, abstains))
 
+    def on_each_ready(self, observe: Callable[[], None] | None) -> None:
+        """Calls `observe` after each `Ready`, also one that changes nothing, until this is called with None."""
+        self._on_each_ready = observe
+
     def between_saves(self, save: Callable[[], Awaitable[None]]) -> None:
         """The task awaits `save` before its next `Ready`, because the storage takes one save at a time."""
         self._own_saves.append(save)
@@ -459,10 +465,9 @@ class ClusterNode:
         """Runs until `stop`. Raises errors of the storage, after which this member must not continue."""
         try:
             while not self.stopping:
-                if not self._is_called:
+                if not self._has_inputs:
                     self._sleep = asyncio.get_running_loop().create_future()
                     await self._sleep
-                self._is_called = False
                 await self.work()
                 if self._applier.must_pause:
                     await asyncio.sleep(0)
@@ -476,7 +481,7 @@ class ClusterNode:
 
     def _wake(self) -> None:
         """Like `asyncio.Event.set`, but faster, because this code is compiled and only one task waits."""
-        self._is_called = True
+        self._has_inputs = True
         if self._sleep is not None and not self._sleep.done():
             self._sleep.set_result(None)
 
@@ -494,38 +499,61 @@ class ClusterNode:
             if self._applier.must_pause:
                 self._call_later(0, self._wake)
                 return
-            self._take_inputs()
+            if self._has_inputs or self._lead == NONE:  # the save of its own vote can make this member the leader
+                self._take_inputs()
         self._announces = False
-        if self._announcement is None and self._raw.has_ready():
-            self._announcement = self._call_later(ANNOUNCE_SECONDS, self._announce)
+        if self._raw.has_announcement:
+            if self._announcement is None:
+                self._announcement = self._call_later(ANNOUNCE_SECONDS, self._announce)
+        elif self._announcement is not None:
+            self._cancel_announcement(self._announcement)
+
+    def _cancel_announcement(self, timer: Timer) -> None:
+        timer.cancel()
+        self._announcement = None
 
     def _announce(self) -> None:
-        """Sends the commit index alone, because there were no new entries."""
+        """Does what raft has postponed, because there were no new entries."""
         self._announcement = None
         self._announces = True
         self._wake()
 
-    def _may_commit_slow_command(self) -> bool:
-        """The others must learn of that commit before this member applies the command, to do so at the same time."""
-        window = self._proposals.window
-        return (window is not None and window.has_slow_command) or self._applier.applied_index < self._slow_index
-
     async def _process_one_ready(self) -> None:
-        ready = self._raw.ready(announce=self._announces or self._may_commit_slow_command())
+        """Each step runs only if the `Ready` has its input. Most have either entries to save, or entries to apply."""
+        # The others must learn of a slow command's commit before this member applies it, to do so at the same time.
+        ready = self._raw.ready(announce=self._announces or self._applier.applied_index < self._slow_index)
         if ready.entries and self._announcement is not None:
-            self._announcement.cancel()
-            self._announcement = None
+            self._cancel_announcement(self._announcement)
         if ready.soft_state is not None:
             self._note_leader()
-        await process_ready(self._with_time(ready), self._storage, self._transport, self._applying)
+        if ready.read_states:
+            self._reads.confirm(ready.read_states)
+            if ready.must_sync:  # these reads don't depend on the save, so they are answered during its fsync
+                self._call_later(0, self._answer_reads)
+        stamped = self._with_time(ready) if ready.messages or ready.persisted_messages else ready
+        await process_ready(stamped, self._storage, self._transport, self._applying)
         self._raw.advance(ready, self._applier.applied_index)
-        self._clock.not_before(self._applier.stamp_ns)
-        self._reads.confirm(ready.read_states)
+        if ready.committed_entries or ready.snapshot is not None or ready.soft_state is not None:
+            self._after_change()
+        elif ready.read_states:
+            self._answer_reads()
+        if self._on_each_ready is not None:
+            self._on_each_ready()
+
+    def _answer_reads(self) -> None:
         self._reads.answer(self._applier.applied_index)
-        self._proposals.repeat_lost(self._applier.applied_term)
+
+    def _after_change(self) -> None:
+        """Continues all that has waited for the state, or for a leader."""
+        applier = self._applier
+        self._clock.not_before(applier.stamp_ns)
+        self._reads.answer(applier.applied_index)
+        self._proposals.repeat_lost(applier.applied_term)
         if self._as_leader:
             self._answer_as_leader()
         self._on_applied()
+        if self._proposals.has_due or self._reads.is_round_due:
+            self._has_inputs = True
 
     def _note_leader(self) -> None:
         lead, self._lead = self._lead, self._raw.lead
@@ -540,11 +568,12 @@ class ClusterNode:
         """Adds the cluster time to heartbeats, so that followers know it. Also adds it to votes, because a new leader
         may not have received a heartbeat since its start."""
         types = TELL_NEW_TIME if self._applier.applied_term < self._raw.term else TELL_TIME
-        if not any(message.type in types for message in ready.messages + ready.persisted_messages):
-            return ready
-        soft, hard, entries, snapshot, committed, messages, persisted, reads, must_sync = ready
-        messages, persisted = self._stamped(messages, types), self._stamped(persisted, types)
-        return Ready(soft, hard, entries, snapshot, committed, messages, persisted, reads, must_sync)
+        for message in ready.messages + ready.persisted_messages:
+            if message.type in types:
+                soft, hard, entries, snapshot, committed, messages, persisted, reads, must_sync = ready
+                messages, persisted = self._stamped(messages, types), self._stamped(persisted, types)
+                return Ready(soft, hard, entries, snapshot, committed, messages, persisted, reads, must_sync)
+        return ready
 
     def _stamped(self, messages: tuple[Message, ...], types: frozenset[MessageType]) -> tuple[Message, ...]:
         return tuple([self._with_stamp(message) if message.type in types else message for message in messages])
@@ -558,6 +587,7 @@ class ClusterNode:
         return message._replace(stamp_ns=reading.now_ns if reading.is_known else 0, context=context)
 
     def _take_inputs(self) -> None:
+        self._has_inputs = False
         if self._ticked:
             self._count_late_heartbeats()
         messages, self._messages = self._messages, []
@@ -574,12 +604,19 @@ class ClusterNode:
         if self._ticked:
             self._ticked = False
             self._raw.tick()
-        if self._raw.lead != NONE:
+        self._take_requests(may_append)
+
+    def _take_requests(self, may_append: bool) -> None:
+        """Writes and reads wait here while there is no leader."""
+        lead = self._raw.lead
+        if lead == NONE:
+            return
+        if lead == self._config.member_id:
             self._begin_to_lead()
-            if may_append:
-                self._propose_due()
-            if self._reads.is_round_due:
-                self._raw.read_index(self._reads.begin_round(self._monotonic()))
+        if may_append and self._proposals.has_due:
+            self._propose_due(self._raw.term, lead == self._config.member_id)
+        if self._reads.is_round_due:
+            self._raw.read_index(self._reads.begin_round(self._monotonic()))
 
     def _step_within(self, room: int, messages: list[Message]) -> bool:
         """Entries beyond `room` bytes stay queued, but heartbeats and votes pass. Returns whether any is left."""
@@ -610,18 +647,20 @@ class ClusterNode:
             self.heartbeats_late += len(self.membership.members) - 1
         self._last_tick = now
 
-    def _propose_due(self) -> None:
+    def _propose_due(self, term: int, is_leader: bool) -> None:
         for proposal in self._proposals.take_due():
-            if proposal.only_term and (proposal.only_term != self._raw.term or not self.is_leader):
+            if proposal.only_term and (proposal.only_term != term or not is_leader):
                 self._proposals.refuse(proposal, LeaderChanged())
                 continue
             try:
-                self._propose_entry(proposal.payload)
+                self._propose_entry(proposal.payload, term, is_leader)
             except ProposalDropped:
                 self._proposals.postpone(proposal)
             else:
-                self._proposals.wait(proposal, self._raw.term)
+                self._proposals.wait(proposal, term)
         window = self._proposals.window
+        if window is not None and window.has_slow_command:
+            self._slow_index = self._raw.last_index
         if window is not None and window.is_resting:
             self._resume_soon()
 
@@ -633,14 +672,14 @@ class ClusterNode:
         self._resumption = None
         self._wake()
 
-    def _propose_entry(self, payload: bytes | ConfChange) -> None:
+    def _propose_entry(self, payload: bytes | ConfChange, term: int, is_leader: bool) -> None:
         """Raises ProposalDropped."""
         if isinstance(payload, ConfChange):
-            if not self.is_leader and self._applier.applied_term < self._raw.term:
+            if not is_leader and self._applier.applied_term < term:
                 raise ProposalDropped("a new leader drops changes until it has applied an entry of its term")
             self._raw.propose_conf_change(payload)
         else:
-            self._raw.propose(with_prefix(self._clock.stamp_ns() if self.is_leader else self._raw.term, payload))
+            self._raw.propose(with_prefix(self._clock.stamp_ns() if is_leader else term, payload))
 
     # Messages from peers
 

@@ -15,7 +15,7 @@ from raft.rawnode import RawNode
 
 
 class Promotion:
-    """Call `check` at each tick and after each `Ready`, so that a learner is promoted without a delay."""
+    """Call `check` at each tick. While there is a learner, call it after each `Ready`, too, to avoid a delay."""
 
     def __init__(self, node: ClusterNode, raw: RawNode) -> None:
         self._node = node

@@ -129,6 +129,11 @@ class Proposals:
 
     # Proposing
 
+    @property
+    def has_due(self) -> bool:
+        """Whether anything is not proposed yet. The window may still hold it back."""
+        return self._asked.count > 0 or len(self._due) > 0
+
     def take_due(self) -> Sequence[Proposal]:
         """Returns all due proposals in order. The caller must pass each one to `wait`, `postpone` or `refuse`."""
         if self.window is not None:
@@ -140,15 +145,23 @@ class Proposals:
             batch = self._take_batch()
             if not batch:
                 break
-            proposal_id = self.next_id()
-            payload = pack_commands(proposal_id, [asked.packed for asked in batch])
-            if self.window is not None:
-                self.window.add(proposal_id, len(payload), sum([asked.work for asked in batch]))
-            times = [asked.begun for asked in batch]
-            proposal = Proposal(proposal_id, payload, [asked.done for asked in batch], min(times))
-            proposal.times = times
-            due.append(proposal)
+            due.append(self._combine(batch))
         return due
+
+    def _combine(self, batch: list[Asked]) -> Proposal:
+        commands, waiters, times, work = [], [], [], 0.0
+        for asked in batch:
+            commands.append(asked.packed)
+            waiters.append(asked.done)
+            times.append(asked.begun)
+            work += asked.work
+        proposal_id = self.next_id()
+        payload = pack_commands(proposal_id, commands)
+        if self.window is not None:
+            self.window.add(proposal_id, len(payload), work)
+        proposal = Proposal(proposal_id, payload, waiters, min(times))
+        proposal.times = times
+        return proposal
 
     def _take_batch(self) -> list[Asked]:
         if self.window is None:

@@ -98,6 +98,8 @@ class Reads:
 
     def answer(self, applied_index: int) -> None:
         """Ends the reads whose index this member has applied."""
+        if not self._confirmed:
+            return
         ready = [readings for index, readings in self._confirmed if index <= applied_index]
         if not ready:
             return

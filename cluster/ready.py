@@ -45,8 +45,12 @@ class ApplierPort(Protocol):
 
 async def process_ready(ready: Ready, storage: StoragePort, transport: TransportPort, applier: ApplierPort) -> None:
     saving = storage.save(ready.hard_state, ready.entries, ready.snapshot, must_sync=ready.must_sync)
-    transport.send(ready.messages)  # during the own fsync (Raft thesis, section 10.2.1)
-    applier.apply(ready.committed_entries)  # saved by an earlier Ready, so there is no need to wait
+    if ready.messages:
+        transport.send(ready.messages)  # during the own fsync (Raft thesis, section 10.2.1)
+    if ready.committed_entries:
+        applier.apply(ready.committed_entries)  # saved by an earlier Ready, so there is no need to wait
     await saving
-    transport.send(ready.persisted_messages)  # votes and acknowledgements
-    applier.restore(ready.snapshot)
+    if ready.persisted_messages:
+        transport.send(ready.persisted_messages)  # votes and acknowledgements
+    if ready.snapshot is not None:
+        applier.restore(ready.snapshot)

@@ -1,7 +1,7 @@
 """Joins the parts of a member. The server and the simulator use the same class.
 
 Files, connections and runtime are arguments, so the simulator can replace them. This module only creates the parts, and
-calls them at each tick and after each `Ready`. The parts make all decisions.
+calls them at each tick and after a change of the state. The parts make all decisions.
 """
 
 from __future__ import annotations
@@ -163,7 +163,7 @@ class Replica:
             clock=self._clock,
             monotonic=runtime.monotonic,
             call_later=runtime.call_later,
-            on_applied=self._after_ready,
+            on_applied=self._after_change,
             on_elected=self._elected,
             applying=self._slow_commands,
             adds_data=getattr(state_machine, "adds_data", None),
@@ -350,7 +350,7 @@ class Replica:
         is_applied = applier.applied_index >= self.storage.last_index or applier.applied_term == self._raw.term
         return self._is_founder and is_applied
 
-    def _after_ready(self) -> None:
+    def _after_change(self) -> None:
         for observe in self._observers:
             observe()
         if self._applier.applied_index < self._committed_at_start:
@@ -361,15 +361,20 @@ class Replica:
             self._save_peers()
         if self._must_publish:
             self._publish()
+        self.disk.after_ready()
+
+    def _continue_reconfiguration(self) -> None:
+        """A learner's promotion, and this member's stop after its removal, wait for messages that change no state."""
         if self._leaving.check():
             self.report_removed()
         self._promotion.check()
-        self.disk.after_ready()
 
     def _sync_peers(self) -> None:
         self._synced_membership = self.membership.version
         sync_peers(self.transport, self.membership, self.id)
         self.node.forget_removed_members()
+        is_unfinished = self.id in self.membership.removed or any(one.is_learner for one in self.membership.members)
+        self.node.on_each_ready(self._continue_reconfiguration if is_unfinished else None)
 
     def _save_peers(self) -> None:
         if self._data_loss is not None:

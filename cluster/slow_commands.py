@@ -31,10 +31,9 @@ class SlowCommands:
         self._until_ns = 0
 
     def apply(self, committed_entries: Sequence[Entry]) -> None:
-        if committed_entries:
-            begun_ns = self._monotonic_ns()
-            self._applier.apply(committed_entries)
-            self._wait_for(self._monotonic_ns() - begun_ns)
+        begun_ns = self._monotonic_ns()
+        self._applier.apply(committed_entries)
+        self._wait_for(self._monotonic_ns() - begun_ns)
 
     def restore(self, snapshot: Snapshot | None) -> None:
         self._applier.restore(snapshot)

@@ -1,14 +1,15 @@
 """The behaviour of a leader: it accepts proposals, replicates the log, counts answers, and steps down if necessary.
 
 Messages to followers are created when the caller takes a Ready. So one message contains all new entries and the newest
-commit index. `announce` says whether a new commit index alone is worth a message. A follower that waits for its own
-proposal always gets one.
+commit index. Without `announce`, two kinds of messages are postponed, because they are seldom needed: a new commit
+index alone, unless the follower waits for its own proposal; and the heartbeats for a read beyond the quickest majority.
 
 Source: Raft paper, sections 5.3, 5.4, 8; thesis, sections 3.10 (transfer), 4.2 (membership), 6.4 (reads).
 """
 
 from __future__ import annotations
 
+from collections.abc import Container
 from typing import Final
 
 from raft import confchange
@@ -33,6 +34,7 @@ def tick(raft: Raft) -> None:
     raft.election_elapsed += 1
     for progress in raft.tracker.peers:
         progress.inflights.tick()
+        progress.is_checked = False
     if raft.lead_transferee != NONE:
         raft.transfer_elapsed += 1
         if raft.transfer_elapsed >= raft.config.election_ticks:
@@ -51,8 +53,15 @@ def tick(raft: Raft) -> None:
 
 
 def handle_proposal(raft: Raft, message: Message) -> None:
-    """Adds all entries of the message to the log, or none. Raises ProposalDropped."""
-    entries = message.entries
+    """Raises ProposalDropped."""
+    propose(raft, message.entries)
+    progress = raft.progress_of(message.sender)
+    if progress is not None:
+        progress.proposed = raft.log.last_index
+
+
+def propose(raft: Raft, entries: tuple[Entry, ...]) -> None:
+    """Adds all entries to the log, or none. Raises ProposalDropped."""
     _check_can_accept(raft, entries)
     for entry in entries:
         if entry.type == CONF_CHANGE:
@@ -61,9 +70,6 @@ def handle_proposal(raft: Raft, message: Message) -> None:
         raft.append(entry.type, entry.data)
         if entry.type == CONF_CHANGE:
             raft.pending_conf_index = raft.log.last_index
-    progress = raft.progress_of(message.sender)
-    if progress is not None:
-        progress.proposed = raft.log.last_index
 
 
 def _check_can_accept(raft: Raft, entries: tuple[Entry, ...]) -> None:
@@ -71,8 +77,8 @@ def _check_can_accept(raft: Raft, entries: tuple[Entry, ...]) -> None:
         raise ProposalDropped("this leader is being removed")
     if raft.lead_transferee != NONE:
         raise ProposalDropped("leadership is being transferred")
-    size = sum([len(entry.data) for entry in entries])
-    if raft.uncommitted_bytes and raft.uncommitted_bytes + size > raft.config.max_uncommitted_bytes:
+    room = raft.config.max_uncommitted_bytes - raft.uncommitted_bytes
+    if raft.uncommitted_bytes and sum([len(entry.data) for entry in entries]) > room:
         raise ProposalDropped(f"{raft.uncommitted_bytes} bytes are waiting to be committed")
 
 
@@ -142,7 +148,9 @@ def _handle_acknowledgement(raft: Raft, progress: Progress, index: int) -> None:
 
 def handle_heartbeat_resp(raft: Raft, message: Message) -> None:
     """The member is reachable, so it can be probed again. If the flow control window is full, the probe has no entries:
-    its answer shows whether the messages in flight were lost. The answer to a heartbeat also confirms reads."""
+    its answer shows whether the messages in flight were lost. The answer to a heartbeat also confirms reads.
+
+    Reads cause many answers while entries are on their way. So they cause at most one such probe in a tick."""
     progress = raft.progress_of(message.sender)
     if progress is None:
         return
@@ -150,8 +158,9 @@ def handle_heartbeat_resp(raft: Raft, message: Message) -> None:
     if raft.role != LEADER:
         return
     progress.probe_sent = False
-    if progress.match < raft.log.last_index or progress.state == PROBE:
-        progress.due = True
+    may_lack_entries = progress.match < raft.log.last_index and not (message.context and progress.is_checked)
+    if may_lack_entries or progress.state == PROBE:
+        progress.due = progress.is_checked = True
         raft.appends_due = True
     if message.context:
         raft.read_rounds.confirm(message.sender, unpack_number(message.context))
@@ -255,6 +264,8 @@ def _maybe_leave(raft: Raft) -> None:
 def has_messages_due(raft: Raft, announce: bool) -> bool:
     if raft.heartbeat_due or (raft.read_rounds.waiting and raft.committed_in_term):
         return True
+    if announce and raft.read_rounds.unasked:
+        return True
     if raft.appends_due:
         for progress in raft.tracker.peers:
             if progress.wants_append(raft.log.last_index, raft.log.commit, announce):
@@ -263,17 +274,20 @@ def has_messages_due(raft: Raft, announce: bool) -> bool:
 
 
 def compose_messages(raft: Raft, announce: bool) -> None:
-    if raft.appends_due:
+    if raft.appends_due and raft.tracker.peers:
         _send_appends(raft, announce)
-    reads_begin = bool(raft.read_rounds.waiting) and raft.committed_in_term
-    if reads_begin:
-        raft.read_rounds.begin(raft.log.commit)
-        _answer_confirmed_reads(raft)  # needs no heartbeats if the leader is the only voter
+    rounds = raft.read_rounds
+    if rounds.waiting and raft.committed_in_term:
+        rounds.begin(raft.log.commit, raft.tracker.other_voters)
+        if not rounds.unasked:  # the leader is the only voter
+            _answer_confirmed_reads(raft)
     if raft.heartbeat_due:
         raft.heartbeat_due = False
-        _send_heartbeats(raft, learners_too=True)
-    elif reads_begin:
-        _send_heartbeats(raft, learners_too=False)
+        rounds.ask_all()
+        _send_heartbeats(raft, raft.tracker.progress)
+    elif rounds.unasked:
+        # New entries go to all followers, so heartbeats cost little then. And each follower will wait for its disk.
+        _send_heartbeats(raft, rounds.ask_all() if announce or raft.log.unstable.has_more else rounds.ask_quickest())
 
 
 def _send_commit(raft: Raft, message: Message) -> None:
@@ -285,12 +299,12 @@ def _send_commit(raft: Raft, message: Message) -> None:
         raft.send(message)
 
 
-def _send_heartbeats(raft: Raft, *, learners_too: bool) -> None:
+def _send_heartbeats(raft: Raft, members: Container[int]) -> None:
     """Section 5.2. The commit index in a heartbeat covers only entries that the follower has acknowledged."""
     context = raft.read_rounds.context
     commit = raft.log.commit
     for progress in raft.tracker.peers:
-        if learners_too or raft.tracker.is_voter(progress.id):
+        if progress.id in members:
             known = min(progress.match, commit)
             message = Message(HEARTBEAT, progress.id, raft.id, raft.term, commit=known, context=context)
             _send_commit(raft, message)

@@ -21,15 +21,16 @@ _SCANNED_BYTES: Final = 8 << 20
 
 class Log:
     """`applying` is the last index that a Ready contained for applying. `applied` is the last one that the caller has
-    applied."""
+    applied. No entry after `_last_conf_change` changes the members."""
 
-    __slots__ = ("applied", "applying", "commit", "last_index", "last_term", "storage", "unstable")
+    __slots__ = ("_last_conf_change", "applied", "applying", "commit", "last_index", "last_term", "storage", "unstable")
 
     def __init__(self, storage: Storage, hard_state: HardState, applied: int) -> None:
         self.storage = storage
         self.last_index = storage.last_index
         self.last_term = storage.term(self.last_index)
         self.unstable = Unstable(self.last_index + 1)
+        self._last_conf_change = self.last_index  # the saved entries are read only when necessary
         before_first = storage.first_index - 1
         # Entries in a snapshot or the state machine were committed, even if the saved commit index is older.
         self.commit = max(hard_state.commit, before_first, applied)
@@ -85,6 +86,8 @@ class Log:
 
     def has_conf_change(self, after: int, last: int) -> bool:
         """Whether the entries after `after` up to `last` may contain a membership change."""
+        if after >= self._last_conf_change:
+            return False
         lo = max(after + 1, self.first_index)
         while lo <= last:
             try:
@@ -119,6 +122,8 @@ class Log:
         """Adds a leader's entry. A leader never replaces entries of its own log (section 5.3, Leader Append-Only)."""
         self.unstable.append(entry)
         self.last_index, self.last_term = entry.index, entry.term
+        if entry.type == CONF_CHANGE:
+            self._last_conf_change = entry.index
 
     def maybe_append(self, prev_index: int, prev_term: int, entries: Sequence[Entry]) -> bool:
         """Adds the leader's entries. Returns False if this log lacks the entry before them.
@@ -137,6 +142,9 @@ class Log:
                 )
             self.unstable.replace_from(new)
             self.last_index, self.last_term = new[-1].index, new[-1].term
+            for entry in new:
+                if entry.type == CONF_CHANGE:
+                    self._last_conf_change = entry.index
         return True
 
     def _from_conflict(self, entries: Sequence[Entry]) -> Sequence[Entry]:
@@ -163,9 +171,9 @@ class Log:
 
     def hand_out_committed(self, max_bytes: int) -> tuple[Entry, ...]:
         """The next entries to apply, not more than `max_bytes`."""
-        if not self.has_committed_entries:
-            return ()
         hi = min(self.commit, self.stable_index) + 1
+        if hi <= self.applying + 1:
+            return ()
         entries = self.entries(self.applying + 1, hi, max_bytes)
         self.applying = entries[-1].index
         return entries

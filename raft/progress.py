@@ -80,13 +80,15 @@ class Inflights:
 class Progress:
     """`match` is the last index that the member has on disk, `next` the next one to send. `due` requests a message even
     without new entries. `sent_commit` is the last commit index sent to the member, `commit` the one that it has
-    confirmed. `proposed` is the index of the last entry that the member has proposed."""
+    confirmed. `proposed` is the index of the last entry that the member has proposed. `is_checked` says that the
+    answer to a heartbeat has made a message due in this tick."""
 
     __slots__ = (
         "commit",
         "due",
         "id",
         "inflights",
+        "is_checked",
         "match",
         "next",
         "pending_snapshot",
@@ -110,6 +112,7 @@ class Progress:
         self.commit = 0
         self.proposed = 0
         self.due = False
+        self.is_checked = False
 
     @property
     def is_paused(self) -> bool:

@@ -103,10 +103,6 @@ class Raft:
     # Properties.
 
     @property
-    def hard_state(self) -> HardState:
-        return HardState(self.term, self.vote, self.log.commit)
-
-    @property
     def is_promotable(self) -> bool:
         """Whether this member may start an election: it is a voter, has no snapshot to save, and doesn't abstain."""
         return self.tracker.is_voter(self.id) and self.log.unstable.snapshot is None and not self.abstains

@@ -37,6 +37,7 @@ from raft.step import step
 from raft.storage import Storage
 
 PROP: Final = MessageType.PROP
+CANDIDATE: Final = Role.CANDIDATE
 LEADER: Final = Role.LEADER
 
 
@@ -200,7 +201,10 @@ class RawNode:
         raft = self._raft
         if raft.id not in raft.tracker.progress:
             raise ProposalDropped("this member is not part of the cluster")
-        step(raft, Message(PROP, raft.id, entries=(entry,)))
+        if raft.role == LEADER:
+            leader.propose(raft, (entry,))
+        else:
+            step(raft, Message(PROP, raft.id, entries=(entry,)))
 
     def apply_conf_change(self, change: ConfChange | None) -> ConfState:
         """The caller calls this when it applies a CONF_CHANGE entry, with None if its state machine refuses the change.
@@ -255,17 +259,28 @@ class RawNode:
             or raft.read_states
             or log.has_committed_entries
             or log.unstable.has_more
-            or (leader.has_messages_due(raft, announce) if raft.role == LEADER else raft.forwarded_reads.waiting)
-            or (announce and log.commit != last.commit)
-            or (raft.term, raft.vote) != last[:2]
-            or (raft.lead, raft.role) != self._soft_state
+            or (leader.has_messages_due(raft, False) if raft.role == LEADER else raft.forwarded_reads.waiting)
+            or raft.term != last.term
+            or raft.vote != last.vote
+            or raft.lead != self._soft_state.lead
+            or raft.role != self._soft_state.role
+            or (announce and self.has_announcement)
         )
+
+    @property
+    def has_announcement(self) -> bool:
+        """Whether `ready(announce=False)` has postponed any work. Ask when `has_ready(announce=False)` is false."""
+        raft = self._raft
+        if raft.log.commit != self._last_hard_state.commit:
+            return True
+        return raft.role == LEADER and leader.has_messages_due(raft, True)
 
     def ready(self, *, announce: bool = True) -> Ready:
         """Returns the work for the caller. Raises ReadyOutstanding if `advance()` was not called for the last Ready.
 
         Without `announce`, a new commit index alone is neither saved nor sent: it goes along with the next entries,
-        which saves messages. If no entries follow soon, the caller must call this again with `announce`."""
+        which saves messages. And a read asks only the quickest majority. If no entries follow soon, the caller must
+        call this again with `announce`."""
         if self._outstanding is not None:
             raise ReadyOutstanding("advance() was not called for the last Ready")
         raft = self._raft
@@ -274,7 +289,8 @@ class RawNode:
         else:
             follower.forward_reads(raft)
         entries, snapshot = raft.log.unstable.hand_out()
-        hard_state, must_sync = self._hand_out_hard_state(announce or bool(entries) or snapshot is not None)
+        has_save = bool(entries) or snapshot is not None
+        hard_state, must_sync = self._hand_out_hard_state(announce or has_save)
         self._outstanding = Ready(
             self._hand_out_soft_state(),
             hard_state,
@@ -284,7 +300,7 @@ class RawNode:
             tuple(raft.messages),
             tuple(raft.persisted_messages),
             tuple(raft.read_states),
-            must_sync or bool(entries) or snapshot is not None,
+            must_sync or has_save,
         )
         raft.messages.clear()
         raft.persisted_messages.clear()
@@ -299,18 +315,18 @@ class RawNode:
         others then forgot it in a power cut, they could wait for the removed member's vote forever."""
         raft, old = self._raft, self._last_hard_state
         commit = raft.log.commit
-        if (raft.term, raft.vote, commit) == old:
+        if commit == old.commit and raft.term == old.term and raft.vote == old.vote:
             return None, False
         changes_members = commit != old.commit and raft.log.has_conf_change(old.commit, commit)
         must_sync = changes_members or raft.term != old.term or raft.vote != old.vote
         if not must_sync and not with_commit:
             return None, False
-        self._last_hard_state = raft.hard_state
+        self._last_hard_state = HardState(raft.term, raft.vote, commit)
         return self._last_hard_state, must_sync
 
     def _hand_out_soft_state(self) -> SoftState | None:
         raft = self._raft
-        if (raft.lead, raft.role) == self._soft_state:
+        if raft.lead == self._soft_state.lead and raft.role == self._soft_state.role:
             return None
         self._soft_state = SoftState(raft.lead, raft.role)
         return self._soft_state
@@ -326,7 +342,8 @@ class RawNode:
         raft, log = self._raft, self._raft.log
         if ready.hard_state is not None:
             raft.saved = ready.hard_state
-            candidate.count_own_vote(raft)
+            if raft.role == CANDIDATE:
+                candidate.count_own_vote(raft)
         if ready.snapshot is not None:
             log.snapshot_stable(ready.snapshot)
         if ready.entries:

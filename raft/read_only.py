@@ -5,6 +5,10 @@ leader. The majority must confirm it *after* the read arrived. All waiting reads
 rounds are numbered. A heartbeat has the number of the newest round, and its answer confirms this round and all earlier
 ones.
 
+A majority is enough, so a round may begin with the followers that were the quickest last time. With three members, that
+halves the messages. If they don't answer soon, the others are asked, too. Then, and after each regular heartbeat,
+those that answer first become the quickest.
+
 A follower sends all its waiting reads in one request, under a number that it never uses again. So a late answer to an
 old request can't confirm a new one (etcd-io/raft 397).
 """
@@ -44,13 +48,16 @@ class Round(NamedTuple):
 
 
 class ReadRounds:
-    """The reads of a leader. `number` is that of the newest round since it became the leader."""
+    """The reads of a leader. `number` is that of the newest round since it became the leader. While that round is
+    open, `unasked` are the voters that have got no heartbeat for it."""
 
-    __slots__ = ("_confirmed", "_open", "_open_requests", "number", "waiting")
+    __slots__ = ("_confirmed", "_open", "_open_requests", "_quickest", "number", "unasked", "waiting")
 
     def __init__(self) -> None:
         self.number = 0
         self.waiting: list[ReadRequest] = []
+        self.unasked: list[int] = []
+        self._quickest: list[int] = []  # with the leader, they were a majority; empty if unknown
         self._open: deque[Round] = deque()
         self._open_requests = 0
         self._confirmed: dict[int, int] = {}  # the last round that each member has confirmed
@@ -64,12 +71,27 @@ class ReadRounds:
         """The context for heartbeats. It is empty if no round is open."""
         return pack_number(self.number) if self._open else b""
 
-    def begin(self, commit: int) -> None:
+    def begin(self, commit: int, other_voters: Sequence[int] = ()) -> None:
         """Starts a round for all waiting reads. Heartbeats that were sent earlier don't count for it."""
         self.number += 1
+        self.unasked = list(other_voters)
         self._open.append(Round(self.number, commit, self.waiting))
         self._open_requests += len(self.waiting)
         self.waiting = []
+
+    def ask_all(self) -> list[int]:
+        """Removes and returns all of `unasked`. The next answers show anew who is the quickest."""
+        asked, self.unasked, self._quickest = self.unasked, [], []
+        return asked
+
+    def ask_quickest(self) -> list[int]:
+        """Removes and returns the quickest of `unasked`, or all if these are unknown."""
+        if not self._quickest:
+            return self.ask_all()
+        asked = [voter for voter in self.unasked if voter in self._quickest]
+        for voter in asked:
+            self.unasked.remove(voter)
+        return asked
 
     def confirm(self, member: int, number: int) -> None:
         """Records that `member` has answered a heartbeat with `number`. Numbers of future rounds are ignored."""
@@ -84,6 +106,10 @@ class ReadRounds:
         while self._open and self._open[0].number <= number:
             rounds.append(self._open.popleft())
             self._open_requests -= len(rounds[-1].requests)
+        if rounds and not self._quickest:
+            self._quickest = [voter for voter in voters if voter != own and confirmed.get(voter, 0) >= number]
+        if not self._open:
+            self.unasked = []
         return rounds
 
     def take_all(self) -> list[ReadRequest]:
@@ -91,6 +117,7 @@ class ReadRounds:
         requests = [request for round_ in self._open for request in round_.requests] + self.waiting
         self.number = 0
         self.waiting = []
+        self.unasked = []
         self._open.clear()
         self._open_requests = 0
         self._confirmed.clear()

@@ -1,7 +1,7 @@
 """The members of the cluster, with the progress and the vote of each.
 
 Invariants: `progress` has exactly the members of `conf_state`. `peers` are all members except this one, sorted by id,
-so that their order is always the same.
+so that their order is always the same. `other_voters` are the ids of those that vote.
 """
 
 from __future__ import annotations
@@ -13,13 +13,14 @@ from raft.quorum import VoteResult, committed_index, majority, vote_result
 
 
 class Tracker:
-    __slots__ = ("_config", "conf_state", "peers", "progress", "votes")
+    __slots__ = ("_config", "conf_state", "other_voters", "peers", "progress", "votes")
 
     def __init__(self, config: Config) -> None:
         self._config = config
         self.conf_state = ConfState()
         self.progress: dict[int, Progress] = {}
         self.peers: tuple[Progress, ...] = ()
+        self.other_voters: tuple[int, ...] = ()
         self.votes: dict[int, bool] = {}
 
     def configure(self, conf_state: ConfState, next_index: int) -> None:
@@ -31,6 +32,7 @@ class Tracker:
             for member in sorted(conf_state.voters + conf_state.learners)
         }
         self.peers = tuple(progress for member, progress in self.progress.items() if member != self._config.id)
+        self.other_voters = tuple(voter for voter in conf_state.voters if voter != self._config.id)
 
     def reset(self, next_index: int) -> None:
         """Resets the progress of all members, because a new leader knows nothing about them."""

@@ -21,8 +21,8 @@ from bench.workloads import enable_auth
 REQUESTS = 640
 
 ONE_AT_A_TIME = ("v3.alone", "v3.alone_range", "v3.lock")
-CLUSTER_KINDS = {f"{name}.{role}": name for name in ONE_AT_A_TIME for role in ("leader", "follower")}
-"""The same requests to the leader of three members. A follower's count is the mean of both."""
+CLUSTER_KINDS = {f"{name}.{role}": name for name in ONE_AT_A_TIME for role in ("leader", "followers")}
+"""The same requests to the leader of three members. The followers count together."""
 
 V2_KINDS = {f"v2.{name}.{method}": (name, method) for name in h2load.TRANSPORTS for method in h2load.METHODS}
 WITH_PASSWORD = "v2.password.put"
@@ -79,7 +79,7 @@ def counts(kinds: Collection[str]) -> Iterator[tuple[str, Count]]:
             for name in sorted(names):
                 leader, *followers = _count_v3(members, name)
                 yield f"{name}.leader", leader
-                yield f"{name}.follower", _sum(followers, 1 / len(followers))
+                yield f"{name}.followers", _sum(followers, 1)
 
 
 def _count_v2(member: Member, transport: str, method: str, *options: str) -> Count:

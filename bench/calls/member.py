@@ -6,7 +6,6 @@ At each `SIGNAL`, it writes the counts since the last one beside its data direct
 from __future__ import annotations
 
 import cProfile
-import importlib
 import json
 import resource
 import signal
@@ -34,10 +33,13 @@ def main() -> int:
     from etcdpy.__main__ import main as serve
     from etcdpy.process import scheduler  # after this import, the member uses no compiled modules
 
+    # isort: split
+    from cluster import node
+
     # Counting is slow, and the counts must not depend on the speed. So no job is queued for lack of time, and the next
     # request comes before the timer for the last one's commit index, as it does in a compiled member.
     scheduler.BUDGET_SECONDS = 3600.0
-    vars(importlib.import_module("cluster.node"))["ANNOUNCE_SECONDS"] = 0.05
+    node.ANNOUNCE_SECONDS = 0.05
     data_dir = Path(sys.argv[sys.argv.index("--data-dir") + 1])
     profile = cProfile.Profile(builtins=False, subcalls=False)
     kernel = [_kernel_counts()]

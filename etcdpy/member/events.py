@@ -23,7 +23,7 @@ log = logging.getLogger(__name__)
 
 
 class Events:
-    """Call `check` after each `Ready`, `begin` when the member has caught up, and then `ready`."""
+    """Call `check` after each change, `begin` when the member has caught up, and then `ready`."""
 
     def __init__(self, node: ClusterNode, state: StateMachine) -> None:
         self.expiries = ExpiryLog()

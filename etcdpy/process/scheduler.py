@@ -344,7 +344,10 @@ class _Scheduler:
 
     @property
     def _has_jobs(self) -> bool:
-        return any(lane.count for lane in self.lanes)
+        for lane in self.lanes:  # noqa: SIM110 - a loop is faster than a generator
+            if lane.count:
+                return True
+        return False
 
     def _next_iteration(self) -> None:
         """The first two lanes may each use half of the budget that is left. What the others leave goes round again."""

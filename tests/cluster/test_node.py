@@ -23,7 +23,7 @@ from cluster.errors import (
 from cluster.members.cluster_version import Version
 from cluster.members.membership import Member, TooManyLearners
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES
-from cluster.node import MAX_WAITING_MESSAGES, ClusterNode
+from cluster.node import ANNOUNCE_SECONDS, MAX_WAITING_MESSAGES, ClusterNode
 from cluster.proposals import MAX_COMMAND_BYTES
 from cluster.storage.wal.record import MAX_PAYLOAD_BYTES
 from cluster.transport.frame import MAX_FRAME_BYTES
@@ -840,5 +840,40 @@ def test_the_leader_decides_whether_a_learner_may_be_promoted(through: str, faul
             await asyncio.sleep(5 * TICK_SECONDS)
             assert await change(asked, ConfChangeType.ADD_VOTER) is None
             assert learner.id in asked.membership.voters
+
+    in_simulated_time(scenario())
+
+
+def test_a_read_needs_no_tick_if_the_follower_that_confirmed_the_last_ones_is_gone() -> None:
+    async def scenario() -> None:
+        async with Cluster(3, tick=1.0) as cluster:
+            cluster.nodes[1].campaign()
+            leader = await cluster.elect()
+            asked: list[int] = []
+            cluster.network.is_lost = lambda message: message.type == MessageType.HEARTBEAT and asked.append(message.to)
+            for _ in range(2):
+                asked.clear()
+                await until(partial(len, read(leader)), "a response")
+            (quickest,) = asked
+            cluster.network.cut.add(quickest)
+            answers = read(leader)
+            await asyncio.sleep(3 * ANNOUNCE_SECONDS)
+            assert answers == [None]
+
+    in_simulated_time(scenario())
+
+
+def test_a_confirmed_read_does_not_wait_for_the_save_of_later_entries() -> None:
+    async def scenario() -> None:
+        async with Cluster(1) as cluster:
+            leader = await cluster.elect()
+            await until(partial(len, propose(leader, "first")), "a response")
+            cluster.disks[1].hangs = hang = asyncio.Event()
+            answers, written = read(leader), propose(leader, "second")
+            try:
+                await until(lambda: answers, "a response")
+                assert (answers, written) == ([None], [])
+            finally:
+                hang.set()
 
     in_simulated_time(scenario())

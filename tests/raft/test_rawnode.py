@@ -173,3 +173,61 @@ def test_a_removed_follower_still_knows_its_leader() -> None:
     net.elect(1)
     net[2].apply_conf_change(ConfChange(ConfChangeType.REMOVE, 2))
     assert net[2].lead == 1
+
+
+def heartbeats(ready: Ready) -> dict[int, bytes]:
+    return {message.to: message.context for message in ready.messages if message.type == MessageType.HEARTBEAT}
+
+
+def read(pair: Pair) -> dict[int, bytes]:
+    pair[0].read_index(b"read")
+    return heartbeats(pay(pair))
+
+
+def confirm(pair: Pair, follower: int, context: bytes) -> Ready:
+    pair[0].step(Message(MessageType.HEARTBEAT_RESP, 1, follower, 1, context=context))
+    return pay(pair)
+
+
+def with_quickest(follower: int) -> Pair:
+    pair = lead()
+    committed(pair, 1)
+    pay(pair, announce=True)
+    asked = read(pair)
+    assert asked.keys() == {2, 3}
+    assert confirm(pair, follower, asked[follower]).read_states
+    confirm(pair, 5 - follower, asked[follower])
+    return pair
+
+
+@pytest.mark.parametrize("quickest", [2, 3])
+def test_without_announce_a_read_asks_only_the_quickest_majority(quickest: int) -> None:
+    pair = raw, _ = with_quickest(quickest)
+    for _ in range(3):
+        asked = read(pair)
+        assert asked.keys() == {quickest}
+        assert confirm(pair, quickest, asked[quickest]).read_states
+        assert not raw.has_ready()
+
+
+@pytest.mark.parametrize("cause", ["announce", "entries", "tick"])
+def test_the_other_followers_confirm_a_read_if_the_quickest_is_silent(cause: str) -> None:
+    pair = raw, _ = with_quickest(2)
+    read(pair)
+    assert (raw.has_ready(announce=False), raw.has_announcement, raw.has_ready()) == (False, True, True)
+    if cause == "entries":
+        raw.propose(b"x")
+    elif cause == "tick":
+        raw.tick()
+    asked = heartbeats(pay(pair, announce=cause == "announce"))
+    assert confirm(pair, 3, asked[3]).read_states
+    assert read(pair).keys() == {3}
+
+
+def test_reads_cause_at_most_one_message_without_entries_in_a_tick() -> None:
+    pair = raw, _ = with_quickest(2)
+    raw.propose(b"lost on its way")
+    pay(pair)
+    for _ in range(2):
+        assert [len(confirm(pair, 2, read(pair)[2]).messages) for _ in range(3)] == [1, 0, 0]
+        raw.tick()

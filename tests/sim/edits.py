@@ -600,8 +600,8 @@ EDITS = [
         "saves_are_not_awaited",
         "votes and acknowledgements don't wait for the disk (etcd 14140)",
         "cluster.ready:process_ready",
-        "    await saving\n    transport.send(ready.persisted_messages)  # votes and acknowledgements\n",
-        "    transport.send(ready.persisted_messages)\n    await saving\n",
+        "    await saving\n    if ready.persisted_messages:",
+        "    transport.send(ready.persisted_messages)\n    await saving\n    if False:",
     ),
     # Lost data.
     Edit(

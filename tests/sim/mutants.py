@@ -213,6 +213,8 @@ def reads_are_not_confirmed(put: Put) -> None:
         self._open_requests = 0
         return rounds
 
+    begin = read_only.ReadRounds.begin
+    put(read_only.ReadRounds, "begin", lambda self, commit, other_voters: begin(self, commit))
     put(read_only.ReadRounds, "take_confirmed", take)
 
 
