@@ -49,7 +49,10 @@ MAX_WAITING_MESSAGES: Final = 10_000
 
 ANNOUNCE_SECONDS = 0.001
 """A new commit index waits this long for new entries, to be sent in the same message. A read waits this long for the
-quickest majority, before the other followers are asked."""
+quickest majority, before the other followers are asked.
+
+While writes follow each other, both wait twice as long. The event loop counts whole milliseconds, so the timer may
+otherwise fire at once, and send messages that the next write would have saved."""
 
 REST_POLL_SECONDS: Final = 0.005
 """While the window rests after a slow command, the task looks at it this often."""
@@ -154,6 +157,7 @@ class ClusterNode:
         self._last_tick = monotonic()
         self._lead = NONE
         self._announces = False
+        self._expects_entries = False  # they came in time for the last commit index
         self._announcement: Timer | None = None
         self._has_inputs = False
         self._sleep: asyncio.Future[None] | None = None
@@ -504,7 +508,8 @@ class ClusterNode:
         self._announces = False
         if self._raw.has_announcement:
             if self._announcement is None:
-                self._announcement = self._call_later(ANNOUNCE_SECONDS, self._announce)
+                seconds = 2 * ANNOUNCE_SECONDS if self._expects_entries else ANNOUNCE_SECONDS
+                self._announcement = self._call_later(seconds, self._announce)
         elif self._announcement is not None:
             self._cancel_announcement(self._announcement)
 
@@ -515,7 +520,7 @@ class ClusterNode:
     def _announce(self) -> None:
         """Does what raft has postponed, because there were no new entries."""
         self._announcement = None
-        self._announces = True
+        self._announces, self._expects_entries = True, False
         self._wake()
 
     async def _process_one_ready(self) -> None:
@@ -523,6 +528,7 @@ class ClusterNode:
         # The others must learn of a slow command's commit before this member applies it, to do so at the same time.
         ready = self._raw.ready(announce=self._announces or self._applier.applied_index < self._slow_index)
         if ready.entries and self._announcement is not None:
+            self._expects_entries = True
             self._cancel_announcement(self._announcement)
         if ready.soft_state is not None:
             self._note_leader()

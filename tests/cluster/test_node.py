@@ -409,8 +409,10 @@ class Timer:
 @pytest.mark.plain
 def test_a_commit_index_is_sent_with_the_next_entries_or_alone_after_a_delay() -> None:
     timers: list[Timer] = []
+    delays: list[float] = []
 
     def call_later(seconds: float, action: Callable[[], None]) -> Timer:
+        delays.append(seconds / ANNOUNCE_SECONDS)
         timers.append(Timer(action))
         return timers[-1]
 
@@ -427,6 +429,7 @@ def test_a_commit_index_is_sent_with_the_next_entries_or_alone_after_a_delay() -
                 await until(partial(len, answers), "an answer")
                 await timers_started(number)
                 assert [timer.is_cancelled for timer in timers] == [True] * (number - 1) + [False]
+            assert delays[1:] == [2, 2], "a series of writes gets more time"
             timers[-1].action()
             await until(lambda: all(ledger.commands == [1, 2, 3] for ledger in cluster.ledgers.values()), "all know")
 
