@@ -19,8 +19,7 @@ import os
 import ssl
 import time
 from collections.abc import Callable, Iterable
-from operator import attrgetter
-from typing import Any, NamedTuple, cast
+from typing import NamedTuple, cast
 
 from cryptography import x509
 
@@ -38,9 +37,10 @@ from cluster.tls.certificate import (
 )
 from cluster.tls.ciphers import openssl_ciphers
 from cluster.tls.loader import Loader
-from cluster.tls.refusals import AlertingConnection, RefusalLog
+from cluster.tls.refusals import RefusalLog
 from cluster.tls.revocations import Revocations
 from cluster.tls.session_cache import disable_session_cache
+from cluster.tls.takeover import ServerContext
 
 HANDSHAKE_SECONDS = 10.0
 SHUTDOWN_SECONDS = 5.0
@@ -107,20 +107,10 @@ class Loaded(NamedTuple):
     calling: x509.Certificate | None = None
 
 
-class _ServerConnection(AlertingConnection):
-    """Lets the event loop call OpenSSL directly. The inherited methods only pass their arguments on, in interpreted
-    code, which is a noticeable part of a small request."""
-
-    read: Any = property(attrgetter("_sslobj.read"))
-    write: Any = property(attrgetter("_sslobj.write"))
-    pending: Any = property(attrgetter("_sslobj.pending"))
-
-
 def load(config: TlsConfig) -> Loaded:
     """Raises TlsError."""
     server = _context(config, ssl.PROTOCOL_TLS_SERVER, config.verify_clients)
     client = _context(config, ssl.PROTOCOL_TLS_CLIENT, config.verify_servers)
-    server.sslobject_class = _ServerConnection
     disable_session_cache(server)
     if config.alpn:
         server.set_alpn_protocols(config.alpn)
@@ -138,7 +128,7 @@ def load(config: TlsConfig) -> Loaded:
 
 
 def _context(config: TlsConfig, protocol: int, verify: bool) -> ssl.SSLContext:
-    context = ssl.SSLContext(protocol)
+    context = ServerContext(protocol) if protocol == ssl.PROTOCOL_TLS_SERVER else ssl.SSLContext(protocol)
     context.minimum_version = _version(config.min_version)
     context.maximum_version = _version(config.max_version) if config.max_version else ssl.TLSVersion.MAXIMUM_SUPPORTED
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
@@ -217,6 +207,12 @@ class Tls:
         self.refresh()
         return self._listening
 
+    def accepting(self) -> ssl.SSLContext:
+        """The context for one incoming connection. Unlike `listening`, it runs no Python during the handshake, so
+        another thread can do that."""
+        self.refresh()
+        return self._loaded.server
+
     def dialling(self) -> ssl.SSLContext:
         """The context for one outgoing connection."""
         self.refresh()
@@ -261,9 +257,9 @@ class Tls:
         """Checks the server of an outgoing connection after the handshake. Returns the reason if it is not trusted."""
         return self._check(connection) if self.config.verify_servers else None
 
-    def check_client(self, connection: ssl.SSLObject) -> str | None:
-        """Checks the client of an incoming connection in the same way."""
-        return self._check(connection) if self.config.verify_clients else None
+    def check_client(self, connection: ssl.SSLObject, certificate: Certificate | None = None) -> str | None:
+        """Checks the client of an incoming connection in the same way. Pass its `certificate` if that is decoded."""
+        return self._check(connection, certificate) if self.config.verify_clients else None
 
     def identifies(self, certificate: Certificate, urls: Iterable[str], remote: str) -> bool:
         """Whether a caller with this verified certificate may be the member with these URLs. A separate certificate
@@ -275,8 +271,8 @@ class Tls:
             return False
         return names_host(certificate, remote) if host_names(certificate) else not has_hosts(self.calling)
 
-    def _check(self, connection: ssl.SSLObject) -> str | None:
-        certificate: Certificate = connection.getpeercert() or {}
+    def _check(self, connection: ssl.SSLObject, certificate: Certificate | None = None) -> str | None:
+        certificate = certificate or connection.getpeercert()
         if not certificate:
             return "no certificate"
         if self.config.crl_file and (reason := self._check_revocations(connection)):
@@ -311,7 +307,7 @@ class Tls:
         connection.context = self._loaded.server
 
     def _accepts(self, transport: asyncio.BaseTransport) -> bool:
-        reason = self.check_client(transport.get_extra_info("ssl_object"))
+        reason = self.check_client(transport.get_extra_info("ssl_object"), transport.get_extra_info("peercert"))
         if reason:
             self.refusals.add(transport.get_extra_info("peername"), transport.get_extra_info("sockname"), reason)
         return reason is None

@@ -1,58 +1,15 @@
-"""Tells both sides why a connection was refused: the log gets the reason, and the client gets its TLS alert."""
+"""Logs why connections were refused."""
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import ssl
 import time
-from collections.abc import AsyncIterator, Callable
-from contextvars import ContextVar
+from collections.abc import Callable
 
 from cluster.logs import get_logger
 
 REPEAT_SECONDS = 10.0
 
 log = get_logger(__name__)
-
-_listeners: ContextVar[list[Callable[[ssl.SSLError], None]]] = ContextVar("listeners")
-"""Who waits for the handshake of this context. A connection keeps a copy of the context for all its life, so the entry
-is a list, which can be emptied."""
-
-
-@contextlib.asynccontextmanager
-async def ending_at_failure(report: Callable[[ssl.SSLError], None]) -> AsyncIterator[None]:
-    """Accept one connection in the block. If its handshake fails, `report` gets the reason, and the block ends with
-    TimeoutError after the event loop has sent the alert."""
-    async with asyncio.timeout(None) as timeout:
-        listeners = [report, lambda _: timeout.reschedule(0)]
-        _listeners.set(listeners)
-        try:
-            yield
-        finally:
-            listeners.clear()
-
-
-class AlertingConnection(ssl.SSLObject):
-    """An event loop closes a connection at once if its handshake fails, without sending the alert that OpenSSL has
-    prepared. The client would see only a reset. So this class reports to `ending_at_failure`, and tells the loop
-    that the handshake goes on. OpenSSL never completes a handshake that has failed."""
-
-    _has_failed = False
-
-    def do_handshake(self) -> None:
-        try:
-            super().do_handshake()
-        except ssl.SSLWantReadError:
-            raise
-        except ssl.SSLError as error:
-            listeners = _listeners.get(None)
-            if not listeners or self._has_failed:
-                raise
-            self._has_failed = True
-            for listener in listeners:
-                listener(error)
-            raise ssl.SSLWantReadError from None
 
 
 class RefusalLog:

@@ -12,21 +12,19 @@ import contextlib
 import socket
 from functools import partial
 
-from cluster.tls.contexts import HANDSHAKE_SECONDS, MAX_REFUSED_LOGGED, SHUTDOWN_SECONDS, ProtocolFactory, Tls
-from cluster.tls.refusals import RefusalLog, ending_at_failure
-from etcdpy.golang.openssl import describe
+from cluster.tls.contexts import MAX_REFUSED_LOGGED, ProtocolFactory, Tls
+from cluster.tls.refusals import RefusalLog
 from etcdpy.golang.url import Url
 from etcdpy.process.descriptors import limit
+from etcdpy.process.handshake import Handshake
+from etcdpy.process.handshake_queue import HandshakeQueue
+from etcdpy.process.handshake_thread import HandshakeThread
 from etcdpy.process.listening import BACKLOG, Address, Listening, address_of, bind, other_wildcard
 from etcdpy.process.record import REFUSALS
-from etcdpy.process.scheduler import HANDSHAKE, Share
 from etcdpy.process.silent import FirstByte, SilentConnections
-from etcdpy.process.system import has_hung_up
-from etcdpy.process.work import Work
 
 ACCEPTED_PER_TURN = 64
 RETRY_SECONDS = 0.1
-HANDSHAKE_CPU_SECONDS = 0.004
 TLS_HANDSHAKE = b"\x16"
 """The first byte of a TLS connection: the type of its first record."""
 
@@ -47,6 +45,7 @@ class Acceptor:
         self._reuse_port = reuse_port
         self._ports: dict[tuple[Address, ProtocolFactory], _Port] = {}
         self._silent = SilentConnections(limit() // 4)
+        self._thread = HandshakeThread()
 
     async def listen(self, url: Url, protocol: ProtocolFactory, tls: Tls | None, descriptors: int) -> None:
         """`tls` is used for https only. URLs with the same address and protocol share a socket. `descriptors`:
@@ -54,7 +53,7 @@ class Acceptor:
         address = await address_of(url)
         port = self._ports.get((address, protocol))
         if port is None:
-            port = _Port(bind(address, self._reuse_port), protocol, descriptors, self._silent)
+            port = _Port(bind(address, self._reuse_port), protocol, descriptors, self._silent, self._thread)
             self._ports[address, protocol] = port
         if url.is_tls:
             port.tls = tls
@@ -74,13 +73,19 @@ class Acceptor:
         for port in self._ports.values():
             port.close()
         self._silent.close_all()
+        self._thread.close()
 
 
 class _Port:
     """A listening socket that serves plain HTTP, TLS or both."""
 
     def __init__(
-        self, bound: Listening, protocol: ProtocolFactory, descriptors: int, silent: SilentConnections
+        self,
+        bound: Listening,
+        protocol: ProtocolFactory,
+        descriptors: int,
+        silent: SilentConnections,
+        thread: HandshakeThread,
     ) -> None:
         self.tls: Tls | None = None
         self.is_plain = False
@@ -91,11 +96,13 @@ class _Port:
         self._refusals = RefusalLog(MAX_REFUSED_LOGGED)
         self._descriptors = descriptors
         self._silent = silent
+        self._thread = thread
+        self._queue = HandshakeQueue()  # of this port alone, so that peers never wait behind a flood of clients
         self._server: asyncio.Server | None = None
         self._connecting: set[asyncio.Task[None]] = set()
 
     def copy_for(self, bound: Listening) -> _Port:
-        port = _Port(bound, self._protocol, self._descriptors, self._silent)
+        port = _Port(bound, self._protocol, self._descriptors, self._silent, self._thread)
         port.tls, port.is_plain = self.tls, self.is_plain
         return port
 
@@ -109,6 +116,7 @@ class _Port:
             create = loop.create_unix_server if self._listening.family == socket.AF_UNIX else loop.create_server
             self._server = await create(protocol, sock=self._listening, backlog=BACKLOG)
         else:
+            self._thread.start()
             self._accept_later()
 
     def close(self) -> None:
@@ -175,27 +183,12 @@ class _Port:
                 await self._shake_hands(client, self.tls)
 
     async def _shake_hands(self, client: socket.socket, tls: Tls) -> None:
-        loop = asyncio.get_running_loop()
         try:
-            refuse = partial(tls.refusals.add, client.getpeername(), client.getsockname())
-            share = Share()
-            await Work(share).in_turn(partial(_begin_handshake, client, share), HANDSHAKE)
-        except (OSError, asyncio.CancelledError):
+            handshake = Handshake(client, tls, self._queue, self._thread)
+        except OSError:
             client.close()
             raise
-        try:
-            async with ending_at_failure(lambda error: refuse(describe(error))):
-                await loop.connect_accepted_socket(
-                    tls.guard(self._silent_protocol),
-                    client,
-                    ssl=tls.listening,
-                    ssl_handshake_timeout=HANDSHAKE_SECONDS,
-                    ssl_shutdown_timeout=SHUTDOWN_SECONDS,
-                )
-        except ConnectionAbortedError:
-            refuse(f"no complete handshake within {HANDSHAKE_SECONDS:g} s")
-        except ConnectionError:
-            refuse("the client left during the handshake (it may not trust our certificate)")
+        await handshake.run(self._silent_protocol)
 
     def _refuses_tls(self, transport: asyncio.Transport, data: bytes) -> bool:
         if not data.startswith(TLS_HANDSHAKE):
@@ -211,12 +204,6 @@ class _Port:
         self._refusals.add(transport.get_extra_info("peername"), transport.get_extra_info("sockname"), reason)
         transport.write(response)
         transport.write_eof()
-
-
-def _begin_handshake(client: socket.socket, share: Share) -> None:
-    if has_hung_up(client):
-        raise ConnectionResetError("the client has given up waiting")
-    share.charge(HANDSHAKE_CPU_SECONDS)
 
 
 def _close_silent(client: socket.socket) -> None:

@@ -3,8 +3,8 @@
 Each iteration of the event loop has one budget of time. While some is left and nobody waits, work runs at once, so a
 small call needs no task and no queue. Otherwise it becomes a `Job`. Raft is no job: it runs between two budgets.
 
-Live events, small jobs, large jobs and TLS handshakes each have a lane with a part of the budget. So a small request
-never waits for more than one handshake and one step of a large read, however many there are.
+Live events, small jobs and large jobs each have a lane with a part of the budget. So a small request never waits for
+more than one step of a large read, however many there are.
 
 A client is a connection, and has a `Share`. In a lane, three choices of the next client get equal time:
 - the one whose requests have been cheapest. So a quiet client overtakes 300 that send transactions without a pause;
@@ -52,7 +52,6 @@ LIVE: Final = 0
 """Events for watches that are up to date."""
 SMALL: Final = 1
 LARGE: Final = 2
-HANDSHAKE: Final = 3
 
 
 class Job:
@@ -132,7 +131,7 @@ class Share(Record):
         self.common_name: str | None = None  # in its verified certificate
         self.has_tls = self.is_loopback = False
         self._scheduler = _scheduler_of(asyncio.get_running_loop())
-        self._jobs: list[_Jobs | None] = [None, None, None, None]
+        self._jobs: list[_Jobs | None] = [None, None, None]
         self.memory, self.records = self._scheduler.memory, self._scheduler.records
         self.recent_requests = self._counted_bytes = 0  # requests that arrive together count as one
         self.request_seconds = UNKNOWN_SECONDS  # their time in the lane for small jobs
@@ -243,7 +242,7 @@ class _Jobs:
             self._lane.push(self, self._expected_seconds(job))
 
     def _expected_seconds(self, job: Job) -> float:
-        """Handshakes and large jobs simply take turns."""
+        """Large jobs simply take turns."""
         if self._lane.kind == SMALL:
             return max(self.seconds, job.share.request_seconds / max(job.share.recent_requests, 1))
         return self.seconds if self._lane.kind == LIVE else 0.0
@@ -319,7 +318,7 @@ class _Lane:
 
 class _Scheduler:
     def __init__(self) -> None:
-        self.lanes = [_Lane(LIVE), _Lane(SMALL), _Lane(LARGE), _Lane(HANDSHAKE)]
+        self.lanes = [_Lane(LIVE), _Lane(SMALL), _Lane(LARGE)]
         self.memory, self.records = Memory(), Records()
         self.has_budget = False  # then `_next_iteration` is due
         self._is_in_step = self._is_paused = False
@@ -358,8 +357,8 @@ class _Scheduler:
         self._is_in_step = True
         self._is_paused = monotonic() < self._pause_ends  # only now, or one lane's long steps would starve the next
         steps = 0
-        for kind in (LIVE, SMALL, LARGE, HANDSHAKE):
-            steps += self._serve(kind, 0.0 if kind >= LARGE else (self._budget_ends - monotonic()) / 2)
+        for kind in (LIVE, SMALL, LARGE):
+            steps += self._serve(kind, 0.0 if kind == LARGE else (self._budget_ends - monotonic()) / 2)
         for kind in (SMALL, LIVE):
             if monotonic() < self._budget_ends:
                 self._serve(kind, 0.0)

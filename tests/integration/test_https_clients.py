@@ -20,7 +20,7 @@ from cluster.tls.contexts import HANDSHAKE_SECONDS
 from etcdpy.golang.url import Url
 from etcdpy.pki.certificates import Period, self_signed
 from etcdpy.pki.files import PairFiles, read_certificate, write_pair
-from etcdpy.process import acceptor, silent
+from etcdpy.process import handshake, silent
 from tests.support.certificates import CLIENT, SERVER, Authority
 from tests.support.https_cluster import answers, change, run_prepared, server_settings, with_https_url
 from tests.support.in_process import Cluster, MemberProcess
@@ -222,7 +222,7 @@ async def until_it_admits(cluster: Cluster, pki: Authority) -> None:
 
 def test_a_handshake_has_a_deadline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert HANDSHAKE_SECONDS <= 10
-    monkeypatch.setattr(acceptor, "HANDSHAKE_SECONDS", 0.3)
+    monkeypatch.setattr(handshake, "HANDSHAKE_SECONDS", 0.3)
     pki = Authority(tmp_path)
 
     async def scenario(cluster: Cluster) -> None:

@@ -432,7 +432,7 @@ INVALID = (
 def short_timeouts(monkeypatch):
     for name in (
         "process.silent.SILENT_SECONDS",
-        "process.acceptor.HANDSHAKE_SECONDS",
+        "process.handshake.HANDSHAKE_SECONDS",
         "grpc.connection.PREFACE_SECONDS",
         "http.head.HEAD_SECONDS",
         "http.connection.BODY_SECONDS",

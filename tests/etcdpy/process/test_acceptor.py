@@ -23,11 +23,9 @@ from etcdpy.golang.url import Url
 from etcdpy.pki.certificates import Period, self_signed
 from etcdpy.pki.files import PairFiles, write_pair
 from etcdpy.process import silent
-from etcdpy.process.acceptor import TLS_HANDSHAKE, Acceptor, _Port
+from etcdpy.process.acceptor import TLS_HANDSHAKE, Acceptor
 from etcdpy.process.descriptors import RESERVED, limit_for_clients, limit_for_peers
 from etcdpy.process.listening import KEEP_ALIVE_SECONDS, address_of
-from etcdpy.process.scheduler import Share
-from etcdpy.process.work import Work
 from tests.etcdpy.process.limit import set_limit
 from tests.support.ports import free_port
 from tests.support.waiting import until
@@ -304,12 +302,12 @@ def test_a_port_for_https_does_not_answer_plain_text(certificate: Tls) -> None:
 
 
 def test_tls_has_a_timeout_for_its_beginning_and_its_end(certificate: Tls, monkeypatch: pytest.MonkeyPatch) -> None:
-    connect = AsyncMock(side_effect=lambda protocol, client, **options: client.close())
-    monkeypatch.setattr(uvloop.Loop, "connect_accepted_socket", connect)
+    start_tls = AsyncMock(side_effect=ConnectionResetError)
+    monkeypatch.setattr(uvloop.Loop, "start_tls", start_tls)
 
     async def scenario(clients: Clients) -> None:
         (await clients()).send(TLS_HANDSHAKE)
-        options = (await until(lambda: connect.call_args, "a handshake")).kwargs
+        options = (await until(lambda: start_tls.call_args, "a handshake")).kwargs
         assert options["ssl_handshake_timeout"] == HANDSHAKE_SECONDS
         assert options["ssl_shutdown_timeout"] == SHUTDOWN_SECONDS
 
@@ -345,38 +343,3 @@ def test_a_name_means_its_address_of_ipv4_if_it_has_one(
     found = [(family, socket.SOCK_STREAM, 0, "", (hosts[family], 1)) for family in families]
     monkeypatch.setattr(socket, "getaddrinfo", Mock(return_value=found))
     assert asyncio.run(address_of(Url("http", "etcd.example", 1))) == (chosen, hosts[chosen], 1)
-
-
-@pytest.mark.parametrize("seconds", [0.001, 0.01])
-def test_waiting_handshakes_do_not_starve_an_established_client(certificate: Tls, seconds, monkeypatch) -> None:
-    async def scenario() -> None:
-        connect = AsyncMock()
-        monkeypatch.setattr(asyncio.get_running_loop(), "connect_accepted_socket", connect)
-        port, established = _Port(Mock(), Echo, 1000, Mock()), Share()
-        established.request_seconds = seconds
-        before = [port._shake_hands(client, certificate) for _ in range(50)]
-        request = Work(established).in_turn(lambda: connect.call_count)
-        after = [port._shake_hands(client, certificate) for _ in range(50)]
-        assert (await asyncio.gather(*before, request, *after))[50] < 10
-        assert connect.call_count == 100
-
-    client, other_end = socket.socketpair()
-    with client, other_end:
-        asyncio.run(scenario())
-
-
-def test_a_client_that_has_given_up_gets_no_handshake(certificate: Tls, monkeypatch) -> None:
-    """Otherwise clients that retry keep the member busy with connections that they have closed."""
-
-    async def scenario() -> None:
-        monkeypatch.setattr(asyncio.get_running_loop(), "connect_accepted_socket", connect := AsyncMock())
-        port = _Port(Mock(), Echo, 1000, Mock())
-        port.tls = certificate
-        await port._connect(client, TLS_HANDSHAKE)
-        assert (connect.called, client.fileno()) == (False, -1)
-
-    client, other_end = socket.socketpair()
-    with other_end:
-        other_end.sendall(TLS_HANDSHAKE)
-    with client:
-        asyncio.run(scenario())

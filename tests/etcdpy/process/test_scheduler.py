@@ -8,7 +8,7 @@ import pytest
 
 from etcdpy.process import scheduler
 from etcdpy.process.errors import WorkEnded
-from etcdpy.process.scheduler import BUDGET_SECONDS, HANDSHAKE, LARGE, LIVE, SMALL, STEP_SECONDS, Job, Share
+from etcdpy.process.scheduler import BUDGET_SECONDS, LARGE, LIVE, SMALL, STEP_SECONDS, Job, Share
 from etcdpy.process.work import Work, one_step
 from tests.support.simulated_time import in_simulated_time
 from tests.support.steps import new_work, use_up_the_budget
@@ -258,25 +258,11 @@ def test_neither_live_events_nor_new_connections_starve_a_large_read(clock):
     in_simulated_time(scenario())
 
 
-def test_handshakes_and_large_reads_leave_each_other_time(clock):
-    async def scenario():
-        shaken = []
-        _, read = [Busy(clock, Share(), kind, seconds=STEP_SECONDS / 10) for kind in (SMALL, LARGE)]
-        for share in [Share() for _ in range(100)]:
-            Work(share).start(one_step(partial(share.charge, 4 * STEP_SECONDS)), shaken.append, HANDSHAKE)
-        await iterations(100)
-        assert len(shaken) > 40
-        assert read.spent > clock.now / 3
-
-    in_simulated_time(scenario())
-
-
-@pytest.mark.parametrize(("long_kind", "kind"), [(LARGE, HANDSHAKE), (SMALL, HANDSHAKE), (SMALL, LARGE)])
-def test_the_pauses_after_long_steps_do_not_starve_a_later_lane(clock, long_kind, kind):
+def test_the_pauses_after_long_steps_do_not_starve_a_later_lane(clock):
     async def scenario():
         use_up_the_budget()
-        waiting = [Busy(clock, Share(), kind, 1) for _ in range(20)]
-        Busy(clock, Share(), long_kind, seconds=2 * scheduler.LONG_STEP_SECONDS)
+        waiting = [Busy(clock, Share(), LARGE, 1) for _ in range(20)]
+        Busy(clock, Share(), SMALL, seconds=2 * scheduler.LONG_STEP_SECONDS)
         await asyncio.sleep(1)
         assert not any(job.left for job in waiting)
 
