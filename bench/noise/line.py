@@ -35,12 +35,16 @@ class Line:
         if receive_rate:
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SLOW_PIECE_BYTES)
 
-    async def connect(self, address: Address) -> None:
+    async def connect(self, address: Address, turns: asyncio.Semaphore | None = None) -> None:
+        """Each step of a TLS handshake takes one of the `turns` for an iteration of the event loop."""
         await self._loop.sock_connect(self._socket, (HOST, address.port))
         if address.tls is None:
             return
         tls = address.tls.wrap_bio(self._incoming, self._outgoing, server_hostname=HOST)
         while self._tls is None:
+            if turns:
+                async with turns:
+                    await asyncio.sleep(0)
             with contextlib.suppress(ssl.SSLWantReadError):
                 tls.do_handshake()
                 self._tls = tls
