@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from collections.abc import Callable
 from typing import Final, cast
 
 from cluster.tls.contexts import HANDSHAKE_SECONDS, SHUTDOWN_SECONDS, ProtocolFactory, Tls
@@ -64,7 +65,8 @@ class Handshake(asyncio.BufferedProtocol):
                 self._end_turn()
 
     async def _connect(self, protocol: ProtocolFactory) -> bool:
-        loop, guard, taker = asyncio.get_running_loop(), self._tls.guard(protocol)(), [self._take_over]
+        loop, guard = asyncio.get_running_loop(), self._tls.guard(protocol)()
+        taker: list[Callable[[ServerConnection], None]] = [self._take_over]
         takers.set(taker)
         try:
             transport, _ = await loop.connect_accepted_socket(lambda: self, self._client)

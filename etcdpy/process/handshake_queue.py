@@ -5,7 +5,7 @@ which also bounds the event loop's work for them in one iteration. The clients' 
 behind 10,000 connections of one host, the step of another host waits for one of them, and for those that run.
 
 Within an address, handshakes that have begun get most turns, because their timeout runs, and their memory is in use.
-The other turns go to the oldest new connection, so that none starves, and to the newest, so that it overtakes a burst.
+New connections go in their order. Only every fourth is the newest, so that a client can overtake a burst.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Final
 from etcdpy.process.record import DELAYS
 
 AT_ONCE: Final = 16
-_ORDER: Final = ("begun", "begun", "oldest", "begun", "begun", "newest")
+_ORDER: Final = 3 * ("begun", "begun", "oldest") + ("begun", "begun", "newest")
 
 Step = Callable[[], bool]
 """Begins a step. Returns False if its connection has ended meanwhile."""

@@ -43,7 +43,7 @@ def test_within_an_address_the_oldest_and_the_newest_connection_get_turns_betwee
     steps.add("newest")
     for _ in range(1000):
         steps.add("begun", has_begun=True)
-    assert sorted(steps.next(6)) == ["begun"] * 4 + ["newest", "oldest"]
+    assert [name for name in steps.next(12) if name != "begun"] == ["oldest", 0, 1, "newest"]
 
 
 def test_every_open_connection_gets_one_turn_and_no_turn_is_lost():
