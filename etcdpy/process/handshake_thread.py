@@ -14,8 +14,10 @@ import ssl
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from queue import SimpleQueue
 
+from etcdpy.daemon_threads import start_thread
 from etcdpy.golang.openssl import describe
 
 Outcome = bool | str
@@ -33,11 +35,8 @@ class HandshakeThread:
     def start(self) -> None:
         """Does nothing if it runs already."""
         if self._thread is None:
-            loop = asyncio.get_running_loop()
-            thread = threading.Thread(target=self._work, args=[loop], name="handshakes", daemon=True)
             with suppress(RuntimeError):  # the system allows no more threads
-                thread.start()
-                self._thread = thread
+                self._thread = start_thread("handshakes", partial(self._work, asyncio.get_running_loop()))
 
     def step(self, connection: ssl.SSLObject, report: Report) -> None:
         """Nobody may use the connection or its buffers until the event loop calls `report`. Without a thread, the
