@@ -22,7 +22,7 @@ from etcdpy.client import EtcdError
 from etcdpy.testing import Cluster
 from etcdpy.testing.ports import reserved_ports
 from tests.support import documentation, etcd_data
-from tests.support.cluster import STEADY, catch_up, wait_for_names
+from tests.support.cluster import STEADY, catch_up, delete_v2_keys, wait_for_names
 from tests.support.docker import Daemon, why_impossible
 from tests.support.etcdctl import etcdpyctl
 from tests.support.grpc_client import GrpcClient, GrpcError
@@ -54,8 +54,7 @@ def cluster(shared: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     (tmp_path / ".venv").symlink_to(Path(sys.prefix))
     monkeypatch.chdir(tmp_path)
     with shared.client() as etcd:
-        for node in etcd.get("/", quorum=True).nodes:
-            etcd.delete(node.key, recursive=True)
+        delete_v2_keys(etcd)
     catch_up(shared)
     return shared
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, Self
 from urllib.parse import quote, urlencode
 
+from etcdpy.client import Client, KeyNotFound
 from etcdpy.testing import cluster as testing
 from etcdpy.testing.cluster import eventually
 from etcdpy.testing.ports import HOST, reserved_ports
@@ -28,6 +29,7 @@ __all__ = [
     "catch_up",
     "clean_environment",
     "client_context",
+    "delete_v2_keys",
     "eventually",
     "reserved_ports",
     "wait_for_names",
@@ -163,6 +165,12 @@ def catch_up(cluster: testing.Cluster) -> None:
     """Returns when every member has applied all acknowledged changes. A health check is a quorum read."""
     for member in cluster.members:
         member.wait_until_healthy()
+
+
+def delete_v2_keys(etcd: Client) -> None:
+    for node in etcd.get("/", quorum=True).nodes:
+        with contextlib.suppress(KeyNotFound):  # it has just expired
+            etcd.delete(node.key, recursive=True)
 
 
 def wait_for_names(cluster: testing.Cluster) -> None:

@@ -9,6 +9,7 @@ import pytest
 
 from etcdpy.client import Client
 from etcdpy.testing import Cluster
+from tests.support.cluster import delete_v2_keys
 
 
 @pytest.fixture(scope="module")
@@ -23,8 +24,7 @@ def etcd(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
     monkeypatch.setenv("ETCDCTL_ENDPOINTS", cluster.endpoints[0])
     with cluster.client() as client:
         yield client
-        for directory in client.ls("/"):
-            client.delete(directory.key, recursive=True)
+        delete_v2_keys(client)
 
 
 @pytest.fixture

@@ -12,6 +12,7 @@ from etcdpy.client.recipes import keeping
 from tests.conformance import servers
 from tests.etcdpy.client.asyncio_facade import Facade, Loop
 from tests.etcdpy.client.relay import Relay
+from tests.support.cluster import delete_v2_keys
 
 
 @pytest.fixture(scope="module")
@@ -50,8 +51,7 @@ def make_client(request: pytest.FixtureRequest) -> Iterator[Callable[..., Client
 def etcd(make_client: Callable[..., Client], url: str) -> Client:
     """A client of an empty store."""
     client = make_client(url)
-    for node in client.ls("/"):
-        client.delete(node.key, recursive=True)
+    delete_v2_keys(client)
     return client
 
 

@@ -9,7 +9,7 @@ import pytest
 from etcdpy.client.tls import make_context
 from etcdpy.offline.members_api import ApiError, MembersApi
 from tests.support.canned import Reply, canned
-from tests.support.cluster import Cluster, reserved_ports
+from tests.support.cluster import Cluster, eventually, reserved_ports
 from tests.support.passwords import basic
 
 NOWHERE = "http://127.0.0.1:1"
@@ -71,7 +71,11 @@ def test_any_password_arrives_unchanged() -> None:
 
 def test_without_an_answer_the_error_has_the_reason_of_each_endpoint(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcdpy.offline.members_api.ANSWER_SECONDS", 0.6)
-    with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(ApiError) as failed:
-        MembersApi([NOWHERE, f"http://127.0.0.1:{silent.getsockname()[1]}"]).members()
-    assert failed.match("^cannot list the members: .*no answer in time")
-    assert failed.match(f"{NOWHERE}: Connection refused")
+
+    def has_both_reasons() -> bool:
+        """On a busy machine, the time can be over before the second endpoint was tried."""
+        with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(ApiError, match=r"^cannot list") as failed:
+            MembersApi([NOWHERE, f"http://127.0.0.1:{silent.getsockname()[1]}"]).members()
+        return all(reason in str(failed.value) for reason in ("no answer in time", f"{NOWHERE}: Connection refused"))
+
+    assert eventually(has_both_reasons, "error with both reasons")

@@ -9,6 +9,7 @@ import pytest
 from etcdpy.client import Client
 from etcdpy.testing import Cluster
 from tests.etcdpy.registry.library import Library, libraries
+from tests.support.cluster import delete_v2_keys
 
 
 @pytest.fixture(scope="module")
@@ -22,8 +23,7 @@ def member() -> Iterator[Cluster]:
 def etcd(member: Cluster) -> Iterator[Client]:
     """A client of an empty store."""
     with member.client() as client:
-        for node in client.ls("/"):
-            client.delete(node.key, recursive=True)
+        delete_v2_keys(client)
         yield client
 
 

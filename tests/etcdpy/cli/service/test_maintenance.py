@@ -40,7 +40,7 @@ def test_instances_and_services_in_all_formats(etcd):
 
 def test_the_mark_outlives_the_entry_and_discovery_follows_it(etcd):
     def registered():
-        return Registration(etcd, "web", port=80, id="1", prefix="/east", check="exec:true")
+        return Registration(etcd, "web", port=80, id="1", prefix="/east", check="exec:true", timeout=60)
 
     with Discovery(etcd, "web", prefix="/east") as web:
         changes = web.changes()

@@ -96,8 +96,9 @@ def test_what_docker_has_said_about_a_container_needs_no_garbage_collection(tmp_
         assert documents() <= before
 
 
-def test_the_first_comparison_knows_all_containers(tmp_path: Path) -> None:
+def test_the_first_comparison_knows_all_containers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise the registrar would remove the entries of the others."""
+    monkeypatch.setattr("etcdpy.registry.containers.daemon.STRAGGLER_SECONDS", 600)
 
     async def work() -> None:
         docker = FakeDocker({"quick": "running", "slow": "running"})

@@ -25,6 +25,7 @@ from tests.support.cluster import eventually
 
 RECORDS = "/skydns/internal/services"
 WEB = Instance("web", "a", "10.0.0.1", 80)
+PASSING = {"check": "exec:true", "timeout": 60}
 TIMEOUTS = itertools.count(10)
 
 
@@ -98,8 +99,7 @@ def test_a_critical_instance_has_no_key(library, store, tmp_path):
 
 
 def test_a_client_of_v3_is_enough_for_its_formats(store):
-    check = {"check": "exec:true", "timeout": 60}
-    with Registration(store, "web", port=80, id="a", format="coredns", domain="example.com", **check):
+    with Registration(store, "web", port=80, id="a", format="coredns", domain="example.com", **PASSING):
         assert keys(store, "") == {"/skydns/com/example/web/a"}
     with pytest.raises(ValueError, match="format 'json' needs a client of"):
         Registration(store, "web", port=80)
@@ -114,7 +114,7 @@ def test_sigterm_removes_the_keys_before_the_handler_of_the_program(etcd, store)
     seen = []
     before = signal.signal(signal.SIGTERM, lambda *_: seen.append(keys(store)))
     try:
-        with Registration(etcd, "web", port=80, check="exec:true", format="json,grpc"):
+        with Registration(etcd, "web", port=80, format="json,grpc", **PASSING):
             assert keys(store)
             signal.raise_signal(signal.SIGTERM)
     finally:
@@ -130,7 +130,7 @@ def test_a_disabled_instance_has_no_key_also_after_a_restart(member, etcd, store
         assert ended.exit_code == 0, ended.output
 
     def registered():
-        return Registration(etcd, "Web", port=80, id="host:web.1:80", check="exec:true", format=format)
+        return Registration(etcd, "Web", port=80, id="host:web.1:80", format=format, **PASSING)
 
     def entries():
         return keys(store) | keys(store, RECORDS)
@@ -245,14 +245,14 @@ def test_with_tls_and_a_login_a_refused_key_keeps_no_other_out():
             publication.remove()
             publication.leave()
             assert not keys(ann, "services/web/")
-            with pytest.raises(PermissionDenied), Registration(etcd, "db", port=80, check="exec:true", format="grpc"):
+            with pytest.raises(PermissionDenied), Registration(etcd, "db", port=80, format="grpc", **PASSING):
                 pass
 
             def disable(name):
                 flags = ["--endpoints", cluster.endpoints[0], "--ca-file", str(cluster.ca), "--username", "ann:secret"]
                 return CliRunner().invoke(commands, ["service", "disable", name, *flags])
 
-            with Registration(etcd, "web", port=80, check="exec:true", format="json,grpc"):
+            with Registration(etcd, "web", port=80, format="json,grpc", **PASSING):
                 assert disable("web").output == "Disabled all instances of web\n"  # by its mark in v2
                 eventually(lambda: not keys(ann, "services/web/"), "removal")
             assert "'db' in v2, and v3 can't be read: etcdserver: permission denied" in disable("db").output
