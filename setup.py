@@ -21,7 +21,7 @@ from setuptools.command.build_ext import build_ext
 HOT = {
     "raft": "candidate confchange config errors follower leader log messages progress quorum raft rawnode read_only"
     " step storage tracker unstable",
-    "cluster": "applier calls clock codec command_queue node proposals reads ready slow_commands window",
+    "cluster": "applier calls clock codec command_queue node packing proposals reads ready slow_commands window",
     "cluster/members": "cluster_version membership",
     "cluster/storage": "disk durable flusher measured_disk syncer",
     "cluster/storage/wal": "entries record repair segment wal",

@@ -38,7 +38,7 @@ def packed(values: Iterable[Any]) -> Iterator[bytes]:
     """Yields pieces of at most PIECE_BYTES, and an empty one for each PAUSE."""
     packer = msgpack.Packer(unicode_errors="surrogateescape")
     pack = packer.pack
-    parts: list[bytes] = []
+    parts: list[bytes | memoryview] = []
     size = 0
     for value in values:
         if value is PAUSE:
@@ -47,11 +47,11 @@ def packed(values: Iterable[Any]) -> Iterator[bytes]:
         part: bytes = packer.pack_array_header(value.length) if isinstance(value, ArrayOf) else pack(value)
         taken = 0
         while size + len(part) - taken >= PIECE_BYTES:
-            parts.append(part[taken : taken + PIECE_BYTES - size])
+            parts.append(memoryview(part)[taken : taken + PIECE_BYTES - size])
             taken += PIECE_BYTES - size
             yield b"".join(parts)
             parts, size = [], 0
-        parts.append(part[taken:] if taken else part)
+        parts.append(memoryview(part)[taken:] if taken else part)
         size += len(part) - taken
     if size:
         yield b"".join(parts)

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgpack
 
+from cluster.packing import pack_in_parts
 from raft.messages import ConfState, Entry, EntryType, Message, MessageType, Snapshot
 
 LENGTH_BYTES: Final = 4
@@ -22,9 +23,10 @@ PING: Final = bytes(LENGTH_BYTES)
 
 _MESSAGE_TYPES: Final = frozenset(int(kind) for kind in MessageType)
 _FIELD_COUNT: Final = len(Message._fields)
+_ENTRIES_FIELD: Final = Message._fields.index("entries")
+_SMALL_BYTES: Final = 4 << 10
+"""Up to this size, a copy costs less than a view."""
 _ENTRY_TYPES: Final = frozenset(int(kind) for kind in EntryType)
-
-_pack = msgpack.Packer().pack
 
 
 class FrameError(ValueError):
@@ -33,13 +35,25 @@ class FrameError(ValueError):
 
 def encode_frame(message: Message) -> bytes:
     """Encodes a message as a frame. Raises FrameError if it is larger than the limit."""
-    payload: bytes = _pack(message)
-    if len(payload) > MAX_FRAME_BYTES:
-        raise FrameError(f"message of {len(payload)} bytes exceeds the frame limit of {MAX_FRAME_BYTES}")
-    return len(payload).to_bytes(LENGTH_BYTES, "big") + payload
+    parts: list[bytes] = []
+    add_frame(parts, message)
+    return b"".join(parts)
 
 
-def decode_message(payload: bytes) -> Message:
+def add_frame(parts: list[bytes], message: Message) -> int:
+    """Like `encode_frame`, but appends the frame in parts, so that large entries are not copied. Returns its size."""
+    payload = pack_in_parts(message, _ENTRIES_FIELD)
+    size = 0
+    for part in payload:
+        size += len(part)
+    if size > MAX_FRAME_BYTES:
+        raise FrameError(f"message of {size} bytes exceeds the frame limit of {MAX_FRAME_BYTES}")
+    payload[0] = size.to_bytes(LENGTH_BYTES, "big") + payload[0]
+    parts += payload
+    return LENGTH_BYTES + size
+
+
+def decode_message(payload: bytes | memoryview) -> Message:
     """Decodes the message in a frame. Raises FrameError."""
     try:
         fields = msgpack.unpackb(payload, use_list=False)
@@ -112,35 +126,43 @@ def _ids(fields: Any) -> tuple[int, ...]:
 
 
 class FrameReader:
-    """Splits a byte stream into messages."""
+    """Splits a byte stream into messages. A frame that arrives in pieces is joined once, when it is complete."""
 
-    __slots__ = ("_limit", "_pending")
+    __slots__ = ("_has_length", "_limit", "_missing", "_pieces")
 
     def __init__(self, max_frame_bytes: int = MAX_FRAME_BYTES) -> None:
         self._limit = max_frame_bytes
-        self._pending = bytearray()
+        # What is read next is a length or a message. These are its pieces so far, and the number of its other bytes.
+        self._has_length = False
+        self._pieces: list[bytes | memoryview] = []
+        self._missing = LENGTH_BYTES
 
     def feed(self, data: bytes) -> list[Message]:
         """Adds received bytes. Returns all complete messages, without pings. Raises FrameError: the caller must then
         close the connection."""
-        source: bytes | bytearray = data
-        if self._pending:
-            self._pending += data
-            source = self._pending
         messages: list[Message] = []
-        start, end = 0, len(source)
-        while end - start >= LENGTH_BYTES:
-            body = start + LENGTH_BYTES
-            size = int.from_bytes(source[start:body], "big")
-            if size > self._limit:
-                raise FrameError(f"frame of {size} bytes exceeds the limit of {self._limit}")
-            if body + size > end:
-                break
-            if size:
-                messages.append(decode_message(bytes(source[body : body + size])))
-            start = body + size
-        if source is self._pending:
-            del self._pending[:start]
-        else:
-            self._pending += source[start:]
+        start, size = 0, len(data)
+        while (end := start + self._missing) <= size:
+            whole = data[start:end] if self._missing <= _SMALL_BYTES else memoryview(data)[start:end]
+            if self._pieces:
+                self._pieces.append(whole)
+                whole, self._pieces = b"".join(self._pieces), []
+            length = 0
+            if self._has_length:
+                messages.append(decode_message(whole))
+            else:
+                length = int.from_bytes(whole, "big")
+                if length > self._limit:
+                    raise FrameError(f"frame of {length} bytes exceeds the limit of {self._limit}")
+            start, self._has_length, self._missing = end, length > 0, length or LENGTH_BYTES
+        if start < size:
+            self._keep(memoryview(data)[start:])
         return messages
+
+    def _keep(self, piece: memoryview) -> None:
+        """Joins small pieces at once, because each object costs some hundred bytes."""
+        self._missing -= len(piece)
+        if self._pieces and len(self._pieces[-1]) + len(piece) <= _SMALL_BYTES:
+            self._pieces[-1] = b"".join([self._pieces[-1], piece])
+        else:
+            self._pieces.append(piece)

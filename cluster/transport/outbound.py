@@ -9,14 +9,17 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from typing import Final
 
 from cluster.logs import get_logger
-from cluster.transport.frame import PING, FrameError, encode_frame
+from cluster.transport.frame import PING, FrameError, add_frame
 from cluster.transport.stats import TransportStats
 from raft.messages import Message, MessageType
 
 SEND_BUFFER_BYTES = 64 << 20  # larger than raft's limit for unacknowledged messages (raft.config)
 WAITING_BYTES = 8 << 20
+_JOINED_BYTES: Final = 4 << 10
+"""Parts that are smaller on average are joined before they are written, because TLS makes a record of each part."""
 
 log = get_logger(__name__)
 
@@ -40,7 +43,8 @@ class Outbound:
             transport.set_write_buffer_limits(high=0)  # uvloop then sends at once, not at the end of the loop iteration
         if self._waiting:
             waiting, self._waiting = self._waiting, bytearray()
-            self._write(transport, waiting)
+            transport.write(waiting)
+            self._stats.follower(self._member_id).sent_bytes += len(waiting)
 
     def lost(self) -> None:
         self._transport = None
@@ -54,13 +58,16 @@ class Outbound:
         if transport.is_closing() or transport.get_write_buffer_size() > SEND_BUFFER_BYTES:
             self._drop(len(messages), _heartbeats(messages))
             return
-        frames = self._encode(messages, now)
-        self._write(transport, frames[0] if len(frames) == 1 else b"".join(frames))
+        parts: list[bytes] = []
+        size = self._encode(messages, now, parts)
+        if len(parts) == 1:
+            transport.write(parts[0])
+        elif size <= _JOINED_BYTES * len(parts):
+            transport.write(b"".join(parts))
+        else:
+            transport.writelines(parts)
+        self._stats.follower(self._member_id).sent_bytes += size
         self._silent = False
-
-    def _write(self, transport: asyncio.WriteTransport, data: bytes | bytearray) -> None:
-        transport.write(data)
-        self._stats.follower(self._member_id).sent_bytes += len(data)
 
     def ping_if_silent(self) -> None:
         """Sends a ping if nothing was sent since the last call."""
@@ -71,9 +78,10 @@ class Outbound:
     def _keep_proposals(self, messages: Sequence[Message], now: float) -> None:
         proposals = [message for message in messages if message.type == MessageType.PROP]
         dropped = len(messages) - len(proposals)
-        for frame in self._encode(proposals, now):
-            if len(self._waiting) + len(frame) <= WAITING_BYTES:
-                self._waiting += frame
+        for proposal in proposals:
+            parts: list[bytes] = []
+            if len(self._waiting) + self._encode([proposal], now, parts) <= WAITING_BYTES:
+                self._waiting += b"".join(parts)
             else:
                 dropped += 1
         if dropped:
@@ -86,26 +94,26 @@ class Outbound:
         self._stats.follower(self._member_id).failed(count)
         self._on_dropped()
 
-    def _encode(self, messages: Sequence[Message], now: float) -> list[bytes]:
-        frames: list[bytes] = []
-        appends = size = 0
+    def _encode(self, messages: Sequence[Message], now: float, parts: list[bytes]) -> int:
+        """Appends their frames to `parts`, and returns their size."""
+        appends = append_bytes = all_bytes = 0
         follower = self._stats.follower(self._member_id)
         for message in messages:
             try:
-                frame = encode_frame(message)
+                size = add_frame(parts, message)
             except FrameError as error:
                 fields = {"peer": f"{self._member_id:x}", "reason": str(error)}
                 log.error("message dropped", extra={"fields": fields})
                 self._drop(1)
                 continue
-            frames.append(frame)
+            all_bytes += size
             if message.type == MessageType.APP:
                 appends += 1
-                size += len(frame)
+                append_bytes += size
                 follower.sent(message, now)
         if appends:
-            self._stats.sent.add(now, appends, size)
-        return frames
+            self._stats.sent.add(now, appends, append_bytes)
+        return all_bytes
 
 
 def _heartbeats(messages: Sequence[Message]) -> int:

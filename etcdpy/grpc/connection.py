@@ -37,6 +37,8 @@ TICK_SECONDS: Final = 0.05
 """Most calls end sooner, and so never need a timer for their deadline."""
 READ_BYTES: Final = 8 << 10
 """HTTP/2 gets so much at once. One byte of compressed headers can stand for 4 KiB."""
+READ_DATA_BYTES: Final = 64 << 10
+"""The same for large DATA frames, which it gets without a copy."""
 MAX_READ_AHEAD_BYTES: Final = 64 << 10
 """So much is read before its turn, or from a client that doesn't read itself. That may be a request to cancel."""
 CALL_BYTES: Final = 512
@@ -169,8 +171,13 @@ class Connection:
         has them in memory."""
         data, at = self._unread, 0
         while at < len(data) and not self._has_ended and (not at or self._share.has_turn()):
-            self._http2.receive(self._repair.repair(data[at : at + READ_BYTES]))
-            at += READ_BYTES
+            end = self._repair.skip_data(data, at, at + READ_DATA_BYTES) if len(data) - at > READ_BYTES else at
+            if end > at:
+                self._http2.receive(memoryview(data)[at:end])
+            else:
+                end = at + READ_BYTES
+                self._http2.receive(self._repair.repair(data[at:end]))
+            at = end
             self._needs_flush = self._needs_flush or at < len(data)
             self._deliver_events()
         self._shared.tick_later(self)

@@ -33,6 +33,8 @@ _PREFACE_BYTES: Final = 24
 _HEAD_BYTES: Final = 9
 _MAX_FRAME_BYTES: Final = 16_384
 _MAX_BLOCK_FRAMES: Final = 9
+_LARGE_FRAME_BYTES: Final = 1 << 10
+_DATA: Final = 0
 _HEADERS: Final = 1
 _GOAWAY: Final = 7
 _CONTINUATION: Final = 9
@@ -58,7 +60,8 @@ _LARGER_TABLE: Final = hpack.encode_integer(TABLE_BYTES, 0x1F, 0x20)
 
 
 class HeaderRepair:
-    """Pass all input of a connection through `repair`. `invalid_authority` is the last such value, for the log."""
+    """Pass all input of a connection through `repair` or `skip_data`. `invalid_authority` is the last such value, for
+    the log."""
 
     def __init__(self) -> None:
         self.invalid_authority = b""
@@ -101,6 +104,20 @@ class HeaderRepair:
             return data
         self._passing, self._incomplete = max(0, at - len(data)), data[at:]
         return repaired + data[done:at]
+
+    def skip_data(self, data: bytes, at: int, limit: int) -> int:
+        """The end of what needs no repair from `at` on: the rest of the present frame, and the large DATA frames after
+        it that begin before `limit`."""
+        if self._incomplete or not self._has_settings:
+            return at
+        end = at + self._passing
+        while end < limit and end + _HEAD_BYTES <= len(data) and data[end + 3] == _DATA:
+            following = _end_of_frame(data, end)
+            if following - end < _LARGE_FRAME_BYTES:
+                break
+            end = following
+        self._passing = max(0, end - len(data))
+        return min(end, len(data))
 
     def restore(self, headers: Headers) -> Headers:
         if not self._has_edited:

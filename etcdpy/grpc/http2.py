@@ -80,7 +80,7 @@ class Http2:
 
     # Input
 
-    def receive(self, data: bytes) -> None:
+    def receive(self, data: bytes | memoryview) -> None:
         try:
             self._receive_data(data)
         except ngh2.DenialOfServiceError as flood:

@@ -17,6 +17,7 @@ MAX_SENT_BYTES: Final = (1 << 31) - 1
 _pack_prefix: Final = struct.Struct(">xI").pack
 _GZIP: Final = 16 + zlib.MAX_WBITS
 _MAX_COMPRESSION: Final = 1032
+_SMALL_BYTES: Final = 4 << 10
 
 
 class Traffic:
@@ -46,39 +47,70 @@ def is_one_message(data: bytes) -> bool:
 
 
 class MessageReader:
-    """Finds the messages in the pieces of a body."""
+    """Finds the messages in the pieces of a body. The pieces of a message are joined once, when it is complete. `size`
+    is the number of bytes that `take` has not taken yet, with their prefixes."""
 
     def __init__(self, max_bytes: int, is_gzip: bool) -> None:
+        self.size = 0
         self.needed_bytes = 0  # the memory for the next message, or 0 until its prefix is there
         self._end = 0
+        self._is_compressed = False
         self._max_bytes = max_bytes
         self._is_gzip = is_gzip
-        self._buffer = bytearray()
-
-    @property
-    def size(self) -> int:
-        return len(self._buffer)
+        self._pieces: list[bytes] = []
+        self._start = 0  # in the first piece
 
     def add(self, data: bytes) -> None:
-        self._buffer += data
+        """Joins small pieces at once: otherwise, frames of a few bytes would need many times their size in memory."""
+        self.size += len(data)
+        if self._pieces and len(self._pieces[-1]) + len(data) <= _SMALL_BYTES:
+            self._pieces[-1] += data
+        elif data:
+            self._pieces.append(data)
 
     def has_message(self) -> bool:
         """Whether the next message is complete. Raises StatusError as soon as its prefix is there."""
-        buffer = self._buffer
-        if not self._end and len(buffer) >= PREFIX_BYTES:
-            flag, size = buffer[0], int.from_bytes(buffer[1:PREFIX_BYTES], "big")
+        if not self._end and self.size >= PREFIX_BYTES:
+            head = self._joined(0, PREFIX_BYTES)
+            flag, size = head[0], int.from_bytes(head[1:], "big")
             self._validate(flag, size)
-            self._end = PREFIX_BYTES + size
+            self._end, self._is_compressed = PREFIX_BYTES + size, flag != 0
             self.needed_bytes = min(size * _MAX_COMPRESSION, self._max_bytes) if flag else size
-        return 0 < self._end <= len(buffer)
+        return 0 < self._end <= self.size
 
     def take(self) -> bytes:
         """Call it after `has_message`. Raises StatusError."""
-        buffer = self._buffer
-        flag, message = buffer[0], bytes(buffer[PREFIX_BYTES : self._end])
-        del buffer[: self._end]
+        message = self._joined(PREFIX_BYTES, self._end)
+        self._drop(self._end)
         self._end = self.needed_bytes = 0
-        return self._decompressed(message) if flag else message
+        return self._decompressed(message) if self._is_compressed else message
+
+    def _joined(self, start: int, end: int) -> bytes:
+        start, end = self._start + start, self._start + end
+        if end <= len(self._pieces[0]):
+            return self._pieces[0][start:end]
+        views: list[memoryview] = []
+        for piece in self._pieces:
+            if end <= 0:
+                break
+            views.append(memoryview(piece)[max(start, 0) : end])
+            start, end = start - len(piece), end - len(piece)
+        return b"".join(views)
+
+    def _drop(self, size: int) -> None:
+        """Keeps less than half of a piece only as a copy, because callers count `size` as this reader's memory."""
+        self.size -= size
+        pieces, start, count = self._pieces, self._start + size, 0
+        if not self.size:
+            self._pieces, self._start = [], 0
+            return
+        while start >= len(pieces[count]):
+            start -= len(pieces[count])
+            count += 1
+        del pieces[:count]
+        if 2 * start > len(pieces[0]):
+            pieces[0], start = pieces[0][start:], 0
+        self._start = start
 
     def _validate(self, flag: int, size: int) -> None:
         if size > self._max_bytes:

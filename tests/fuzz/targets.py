@@ -266,7 +266,7 @@ _SEEDS: dict[str, Callable[[], list[bytes]]] = {
     "http1_connection": http1_connection.seeds,
     "frames": lambda: [encode_frame(MESSAGE), bytes(4) + encode_frame(MESSAGE._replace(entries=()))],
     "wal_record": lambda: [
-        encode_save(HardState(1, 1, 3), ENTRIES, Mark(3, 1, False)),
+        b"".join(encode_save(HardState(1, 1, 3), ENTRIES, Mark(3, 1, False))),
         *_packed([1, 0, 1, 1, 2, 0, [1, 1, 3]]),
     ],
     "wal_file": _wal_seeds,

@@ -40,6 +40,7 @@ from typing import Any, Final, NamedTuple
 import msgpack
 from zlib_ng.zlib_ng import crc32
 
+from cluster.packing import pack_in_parts
 from cluster.storage.disk import SECTOR_BYTES
 from cluster.storage.failures import DataCorrupt
 from raft.messages import Entry, HardState
@@ -102,8 +103,10 @@ class Save(NamedTuple):
 
 
 class Record(NamedTuple):
+    """`payload` may be a view of the bytes from which the record was read."""
+
     kind: int
-    payload: bytes
+    payload: bytes | memoryview
     end: int
     chain: int
     barrier: bool
@@ -121,23 +124,36 @@ class BadRecord(Exception):
 
 
 def encode_record(
-    kind: Kind, payload: bytes, *, barrier: bool, chain: int, sequence: int, offset: int
+    kind: Kind, parts: list[bytes], *, barrier: bool, chain: int, sequence: int, offset: int
 ) -> tuple[bytes, int]:
-    """The record's bytes, padded to complete sectors, and the new chain value. Raises RecordTooLarge."""
-    length = len(payload)
+    """The record's bytes, padded to complete sectors, and the new chain value. The payload comes in parts, which are
+    copied once. Raises RecordTooLarge."""
+    length = sum(map(len, parts))
     if length > MAX_PAYLOAD_BYTES:
         raise RecordTooLarge(f"a record of {length} bytes exceeds the limit of {MAX_PAYLOAD_BYTES}")
-    mask = 0
-    if length >= SECTOR_BYTES and _ZERO_SECTOR in payload:
-        # The mask is a byte that the payload does not repeat for a whole sector. If it repeats all 256 bytes, the mask
-        # is 0. If such a record is the last one and damaged, it may count as torn.
-        mask = next((byte for byte in range(256) if bytes([byte]) * SECTOR_BYTES not in payload), 0)
-        payload = _apply_mask(payload, mask)
-    checked = _CHECKED_HEADER.pack(MARKER, kind | _BARRIER if barrier else kind, mask, length)
-    crc = _CRC.pack(_crc_of(checked, payload, sequence, offset))
-    chain = crc32(checked + crc, chain)
-    padding = record_bytes(length) - HEADER_BYTES - length - len(_END)
-    return b"".join((checked, crc, _CRC.pack(chain), payload, _END, _ZERO_SECTOR[:padding])), chain
+    flags = kind | _BARRIER if barrier else kind
+    record, next_chain = _join_record(flags, 0, parts, length, chain, sequence, offset)
+    if length < SECTOR_BYTES or record.find(_ZERO_SECTOR, HEADER_BYTES, HEADER_BYTES + length) < 0:
+        return record, next_chain
+    # The mask is a byte that the payload does not repeat for a whole sector. If it repeats all 256 bytes, the mask is
+    # 0. If such a record is the last one and damaged, it may count as torn.
+    payload = record[HEADER_BYTES : HEADER_BYTES + length]
+    mask = next((byte for byte in range(256) if bytes([byte]) * SECTOR_BYTES not in payload), 0)
+    payload = _apply_mask(payload, mask)
+    return _join_record(flags, mask, [payload], length, chain, sequence, offset)
+
+
+def _join_record(
+    flags: int, mask: int, parts: list[bytes], length: int, chain: int, sequence: int, offset: int
+) -> tuple[bytes, int]:
+    checked = _CHECKED_HEADER.pack(MARKER, flags, mask, length)
+    crc = crc32(_PLACE.pack(sequence, offset) + checked)
+    for part in parts:
+        crc = crc32(part, crc)
+    checked += _CRC.pack(crc)
+    chain = crc32(checked, chain)
+    padding = -(HEADER_BYTES + length + 1) % SECTOR_BYTES
+    return b"".join([checked, _CRC.pack(chain), *parts, _END, _ZERO_SECTOR[:padding]]), chain
 
 
 def _crc_of(checked: bytes | memoryview, payload: bytes | memoryview, sequence: int, offset: int) -> int:
@@ -145,28 +161,35 @@ def _crc_of(checked: bytes | memoryview, payload: bytes | memoryview, sequence: 
 
 
 def _apply_mask(payload: bytes, mask: int) -> bytes:
-    return payload.translate(bytes(byte ^ mask for byte in range(256))) if mask else payload
-
-
-_packer = msgpack.Packer()  # shared, because creating a packer takes longer than packing
+    return payload.translate(bytes(byte ^ mask for byte in range(256)))
 
 
 def encode_head(head: Head) -> bytes:
-    packed: bytes = _packer.pack(head)
+    packed: bytes = msgpack.packb(head)
     return packed
 
 
-def encode_save(hard_state: HardState | None, entries: Sequence[Entry], mark: Mark | None) -> bytes:
-    packed: bytes = _packer.pack((hard_state, entries, mark))
-    return packed
+def encode_save(hard_state: HardState | None, entries: Sequence[Entry], mark: Mark | None) -> list[bytes]:
+    """The parts of the payload."""
+    return pack_in_parts((hard_state, entries, mark), 1)
 
 
 # Reading.
 
 
-def read_record(data: memoryview, offset: int, sequence: int, chain: int) -> Record | None:
-    """The record at `offset`, or None if there are only zeros instead of a header. Raises BadRecord."""
-    header = data[offset : offset + HEADER_BYTES]
+def stated_bytes(data: memoryview, place: int) -> int:
+    """How many bytes `read_record` needs for the record at this place, as far as its unchecked header tells."""
+    if place + HEADER_BYTES > len(data):
+        return HEADER_BYTES
+    length: int = _HEADER.unpack_from(data, place)[3]
+    return record_bytes(length) if length <= MAX_PAYLOAD_BYTES else HEADER_BYTES
+
+
+def read_record(data: memoryview, offset: int, sequence: int, chain: int, start: int = 0) -> Record | None:
+    """The record at `offset` of a file, or None if there are only zeros instead of a header. `data` has the file from
+    the sector at `start` on. Raises BadRecord."""
+    place = offset - start
+    header = data[place : place + HEADER_BYTES]
     if header == _ZERO_HEADER[: len(header)]:
         return None
     if len(header) < HEADER_BYTES:
@@ -174,37 +197,41 @@ def read_record(data: memoryview, offset: int, sequence: int, chain: int) -> Rec
     marker, kind, mask, length, _, stated_chain = _HEADER.unpack(header)
     if marker != MARKER or length > MAX_PAYLOAD_BYTES or crc32(header[:12], chain) != stated_chain:
         raise BadRecord("damaged header", torn=False)
-    end = offset + HEADER_BYTES + length + len(_END)
+    end = place + HEADER_BYTES + length + len(_END)
     if end > len(data):
         raise BadRecord("the file ends within a record", torn=False)  # not torn: the space existed before the write
-    if not _has_valid_crc(data, offset, sequence):
-        raise BadRecord("checksum mismatch", torn=_lacks_sector(data, offset, end))
-    payload = _apply_mask(bytes(data[offset + HEADER_BYTES : end - 1]), mask)
-    return Record(kind & _KIND_MASK, payload, _aligned(end), stated_chain, bool(kind & _BARRIER))
+    if not _has_valid_crc(data, place, sequence, offset):
+        raise BadRecord("checksum mismatch", torn=_lacks_sector(data, place, end))
+    payload = _unmasked(data[place + HEADER_BYTES : end - 1], mask)
+    return Record(kind & _KIND_MASK, payload, start + _aligned(end), stated_chain, bool(kind & _BARRIER))
 
 
-def payload_of(data: bytes, sequence: int, offset: int) -> bytes:
+def payload_of(data: bytes, sequence: int, offset: int) -> bytes | memoryview:
     """Reads a record again that was valid at this position. Raises ValueError."""
     if len(data) >= HEADER_BYTES:
         _, _, mask, length, crc, _ = _HEADER.unpack_from(data)
-        payload = data[HEADER_BYTES : HEADER_BYTES + length]
+        payload = memoryview(data)[HEADER_BYTES : HEADER_BYTES + length]
         if _crc_of(data[:8], payload, sequence, offset) == crc:
-            return _apply_mask(payload, mask)
+            return _unmasked(payload, mask)
     raise ValueError("checksum mismatch")
+
+
+def _unmasked(payload: memoryview, mask: int) -> bytes | memoryview:
+    return _apply_mask(payload.tobytes(), mask) if mask else payload
 
 
 def _aligned(offset: int) -> int:
     return -(-offset // SECTOR_BYTES) * SECTOR_BYTES
 
 
-def _has_valid_crc(data: memoryview, offset: int, sequence: int) -> bool:
-    """Whether there is a record with a valid CRC at `offset`, without checking its chain value."""
-    _, _, _, length, crc, _ = _HEADER.unpack_from(data, offset)
-    payload_start = offset + HEADER_BYTES
+def _has_valid_crc(data: memoryview, place: int, sequence: int, offset: int) -> bool:
+    """Whether `data` has a record at `place` whose CRC is valid for `offset`, without checking its chain value."""
+    _, _, _, length, crc, _ = _HEADER.unpack_from(data, place)
+    payload_start = place + HEADER_BYTES
     end = payload_start + length
     if end + 1 > len(data) or data[end] != _END[0]:
         return False
-    return bool(_crc_of(data[offset : offset + 8], data[payload_start:end], sequence, offset) == crc)
+    return bool(_crc_of(data[place : place + 8], data[payload_start:end], sequence, offset) == crc)
 
 
 def _lacks_sector(data: memoryview, start: int, end: int) -> bool:
@@ -227,9 +254,9 @@ def find_record(data: bytes | bytearray, offset: int, sequence: int) -> tuple[in
     view = memoryview(data)
     place = data.find(MARKER, offset + 1)
     while 0 <= place <= len(data) - HEADER_BYTES:
-        if place % SECTOR_BYTES == 0 and _has_valid_crc(view, place, sequence):
+        if place % SECTOR_BYTES == 0 and _has_valid_crc(view, place, sequence, place):
             _, kind, mask, length, _, chain = _HEADER.unpack_from(view, place)
-            payload = _apply_mask(bytes(view[place + HEADER_BYTES : place + HEADER_BYTES + length]), mask)
+            payload = _unmasked(view[place + HEADER_BYTES : place + HEADER_BYTES + length], mask)
             return place, Record(kind & _KIND_MASK, payload, place + record_bytes(length), chain, bool(kind & _BARRIER))
         place = data.find(MARKER, place + 1)
     return None
@@ -244,7 +271,7 @@ def find_barrier(data: bytes | bytearray, offset: int, sequence: int) -> int | N
     return None
 
 
-def decode_head(payload: bytes) -> Head:
+def decode_head(payload: bytes | memoryview) -> Head:
     """Raises ValueError if the payload is not a head, or has another version."""
     try:
         version, sequence, index, cluster_id, member_id, chain, hard_state = _unpack(payload)
@@ -255,7 +282,7 @@ def decode_head(payload: bytes) -> Head:
         raise ValueError("invalid head") from error
 
 
-def decode_save(payload: bytes) -> Save:
+def decode_save(payload: bytes | memoryview) -> Save:
     """Raises ValueError if the payload is not a save."""
     try:
         hard_state, entries, mark = _unpack(payload)
@@ -268,5 +295,5 @@ def decode_save(payload: bytes) -> Save:
         raise ValueError("invalid save") from error
 
 
-def _unpack(payload: bytes) -> Any:
+def _unpack(payload: bytes | memoryview) -> Any:
     return msgpack.unpackb(payload, strict_map_key=False)  # raises only ValueErrors

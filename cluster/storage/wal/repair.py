@@ -11,13 +11,15 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Final, NamedTuple
 
 from cluster.storage.disk import Disk, opened, syncing, writing
 from cluster.storage.failures import DiskFull
 from cluster.storage.wal.entries import MEMORY_BYTES, SavedEntries
 from cluster.storage.wal.record import (
+    HEADER_BYTES,
     BadRecord,
     CorruptLog,
     Head,
@@ -29,11 +31,14 @@ from cluster.storage.wal.record import (
     decode_save,
     find_barrier,
     read_record,
+    stated_bytes,
 )
 from cluster.storage.wal.segment import SUFFIX, SegmentName, first_needed, room_beyond
 from raft.messages import Entry, HardState
 
-_READ_BYTES: Final = 256 << 10
+_SMALL_RECORD_BYTES: Final = 4 << 10
+_READ_BYTES: Final = 4 * _SMALL_RECORD_BYTES
+"""Small records are read together. Each other one is read alone, with the next header."""
 
 
 class Metadata(NamedTuple):
@@ -93,26 +98,22 @@ def read_log(disk: Disk, directory: str, after: int, memory_bytes: int = MEMORY_
     _refuse_gaps(directory, segments[first:])
     replay = _Replay(SavedEntries(disk, directory, after, memory_bytes))
     last: Segment | None = None
-    buffer = bytearray()
     for name in segments[first:]:
         path = os.path.join(directory, str(name))
-        segment = Segment(path, _read_file(disk, path, buffer), name, may_be_torn=name is segments[-1])
-        _replay_segment(segment, replay, last)
+        with _reading(disk, path) as handle:
+            read = partial(disk.pread, handle)
+            segment = Segment(path, read, disk.size(handle), name, may_be_torn=name is segments[-1])
+            _replay_segment(segment, replay, last)
         last = segment
     replay.check_commit(segment)
     return replay.result(), Tail(segments, segment.offset, segment.chain, segment.torn, segment.synced_end)
 
 
-def _read_file(disk: Disk, path: str, buffer: bytearray) -> bytearray:
-    """Overwrites the buffer, and returns it. New memory for each file would cost more than the reading."""
+@contextlib.contextmanager
+def _reading(disk: Disk, path: str) -> Iterator[int]:
     try:
         with opened(disk, path) as handle:
-            size = 0
-            while piece := disk.pread(handle, _READ_BYTES, size):
-                buffer[size : size + len(piece)] = piece
-                size += len(piece)
-            del buffer[size:]
-            return buffer
+            yield handle
     except OSError as error:
         raise CorruptLog(path, 0, f"cannot be read: {error.strerror}") from error
 
@@ -146,48 +147,63 @@ def checked_head(record: Record, segment: Segment) -> Head:
 
 class Segment:
     """Iterates over the records of a segment. `offset` and `chain` belong to the position before the current record,
-    and at the end to the end of the records. All records before `synced_end` were synced."""
+    and at the end to the end of the records. All records before `synced_end` were synced.
 
-    def __init__(self, path: str, data: bytearray, name: SegmentName, *, may_be_torn: bool) -> None:
+    `read(size, offset)` returns bytes of the file. Each record is checked where it was read, while it is in the CPU's
+    cache. Only an invalid record needs the whole file in memory."""
+
+    def __init__(
+        self, path: str, read: Callable[[int, int], bytes], size: int, name: SegmentName, *, may_be_torn: bool
+    ) -> None:
         self.path = path
         self.name = name
         self.offset = 0
         self.chain = 0
         self.synced_end = 0
         self.torn: str | None = None
-        self._data = data
+        self._read = read
+        self._size = size
         self._may_be_torn = may_be_torn
+        self._data = memoryview(b"")  # the file from `_start` on
+        self._start = 0
 
     def __iter__(self) -> Iterator[Record]:
-        with memoryview(self._data) as view:
-            while (record := self._next(view)) is not None:
-                yield record
-                if record.barrier:
-                    self.synced_end = self.offset
-                self.offset, self.chain = record.end, record.chain
+        while (record := self._next()) is not None:
+            yield record
+            if record.barrier:
+                self.synced_end = self.offset
+            self.offset, self.chain = record.end, record.chain
 
-    def _next(self, view: memoryview) -> Record | None:
+    def _next(self) -> Record | None:
+        self._load(HEADER_BYTES)
+        self._load(stated_bytes(self._data, self.offset - self._start))
         try:
-            record = read_record(view, self.offset, self.name.sequence, self.chain)
+            record = read_record(self._data, self.offset, self.name.sequence, self.chain, self._start)
         except BadRecord as bad:
             self._classify(str(bad), torn=bad.torn)
             return None
         if record is None:
-            zeros = bytes(max(0, len(self._data) - self.offset))
-            if not self._data.endswith(zeros):  # `rstrip` would take much longer for the megabytes of space
+            rest = self._read(max(0, self._size - self.offset), self.offset)
+            if rest != bytes(len(rest)):  # `rstrip` would take much longer for the megabytes of space
                 self._classify("data without a record header", torn=True)
             self._check_length()
         return record
 
+    def _load(self, size: int) -> None:
+        """Afterwards, `_data` has so many bytes from `offset` on, unless the file ends before."""
+        if not self._start <= self.offset <= self._start + len(self._data) - size:
+            wanted = _READ_BYTES if size < _SMALL_RECORD_BYTES else size + HEADER_BYTES
+            self._data, self._start = memoryview(self._read(wanted, self.offset)), self.offset
+
     def _check_length(self) -> None:
         """Only the last segment has space after its records. For the others, the next head proves that they are
         complete."""
-        if self._may_be_torn and self.offset and len(self._data) < room_beyond(self.offset):
-            raise CorruptLog(self.path, len(self._data), "the end of the file is missing")
+        if self._may_be_torn and self.offset and self._size < room_beyond(self.offset):
+            raise CorruptLog(self.path, self._size, "the end of the file is missing")
 
     def _classify(self, reason: str, *, torn: bool) -> None:
         """Raises CorruptLog, unless the invalid record is a torn write."""
-        barrier = find_barrier(self._data, self.offset, self.name.sequence)
+        barrier = find_barrier(self._read(self._size, 0), self.offset, self.name.sequence)
         if barrier is not None:
             raise CorruptLog(self.path, self.offset, f"{reason}; a later record, at {barrier}, is valid")
         # The head is on disk before a segment gets its name, and a complete segment is synced before the next one
@@ -248,7 +264,8 @@ class _Replay:
 def cut_torn_tail(disk: Disk, path: str, offset: int) -> str:
     """Overwrites the data after `offset` with zeros. Returns the path of a copy, which is incomplete on a full
     disk. If the power fails during this write, the rest is still a torn write."""
-    tail = bytes(_read_file(disk, path, bytearray())[offset:].rstrip(b"\0"))
+    with _reading(disk, path) as handle:
+        tail = disk.pread(handle, max(0, disk.size(handle) - offset), offset).rstrip(b"\0")
     copy_path = f"{path}.torn-{offset}"
     with contextlib.suppress(DiskFull), writing(copy_path):
         copy = disk.create(copy_path)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from functools import partial
 from typing import Final
 
 from cluster.storage.disk import SECTOR_BYTES, Disk, opened
@@ -65,7 +66,7 @@ class SalvagedLog:
             self.written_index = max(self.written_index, name.index - 1)
             self._highest = max(self._highest, name.index - 1)
             data = _readable_bytes(disk, path)
-            segment = Segment(path, data, name, may_be_torn=name is names[-1])
+            segment = Segment(path, partial(_part_of, data), len(data), name, may_be_torn=name is names[-1])
             self._read_segment(segment, data, chain)
             sequence, chain = name.sequence, segment.chain
         if self._highest < self._snapshot.index and self.is_end_known:
@@ -169,6 +170,10 @@ class SalvagedLog:
         self.written_index = max(self.written_index, index)
         if not self._has_gap:
             self._committed = max(self._committed, min(index, self.last_index))
+
+
+def _part_of(data: bytearray, size: int, offset: int) -> bytes:
+    return bytes(data[offset : offset + size])
 
 
 def _readable_bytes(disk: Disk, path: str) -> bytearray:

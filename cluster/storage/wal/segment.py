@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+from functools import cache
 from typing import Final, NamedTuple
 
 from cluster.storage.disk import Disk, sync_failure, write_failure, writing
@@ -24,6 +25,12 @@ _NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
 def room_beyond(end: int) -> int:
     """The minimum size of a file that has a record with this end."""
     return (end // ROOM_STEP_BYTES + 1) * ROOM_STEP_BYTES
+
+
+@cache
+def _zeros(size: int) -> bytes:
+    """New zeros for each step would cost as much as one more copy of the log."""
+    return bytes(size)
 
 
 class SegmentName(NamedTuple):
@@ -86,7 +93,7 @@ class SegmentFile:
         """Adds one step of space."""
         self.check_size()
         with writing(self.path, self.allocated):
-            self._disk.pwrite(self.handle, bytes(ROOM_STEP_BYTES), self.allocated)
+            self._disk.pwrite(self.handle, _zeros(ROOM_STEP_BYTES), self.allocated)
         self.sync()
         self.allocated += ROOM_STEP_BYTES
 

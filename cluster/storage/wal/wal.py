@@ -175,10 +175,12 @@ class WAL:
         needs no earlier segment."""
         self._check_usable()
         payloads = _payloads(hard_state, entries, mark)
-        size = sum([record_bytes(len(payload)) for payload, _ in payloads])
+        size = 0
+        for payload, _ in payloads:
+            size += record_bytes(sum(map(len, payload)))
         segment, offset, chain, data = self._place(size, mark if restart else None)
         start = offset
-        pieces = [data]
+        pieces = [data] if data else []  # `join` doesn't copy a single piece
         offset += len(data)
         records: list[tuple[Sequence[Entry], SegmentName, int, int]] = []
         for number, (payload, part) in enumerate(payloads):
@@ -391,7 +393,7 @@ class WAL:
 
 def _encode_head(name: SegmentName, metadata: Metadata, chain: int, hard_state: HardState) -> tuple[bytes, int]:
     head = Head(FORMAT_VERSION, name.sequence, name.index, *metadata, chain, hard_state)
-    return encode_record(Kind.HEAD, encode_head(head), barrier=True, chain=0, sequence=name.sequence, offset=0)
+    return encode_record(Kind.HEAD, [encode_head(head)], barrier=True, chain=0, sequence=name.sequence, offset=0)
 
 
 def _name_durably(disk: Disk, temporary_path: str, path: str) -> None:
@@ -409,10 +411,10 @@ def _next_index(old: int, entries: Sequence[Entry], mark: Mark | None) -> int:
 
 def _payloads(
     hard_state: HardState | None, entries: Sequence[Entry], mark: Mark | None
-) -> list[tuple[bytes, Sequence[Entry]]]:
+) -> list[tuple[list[bytes], Sequence[Entry]]]:
     """Splits a large save into several. Each is valid on its own: its commit index is not higher than its last
     entry."""
-    payloads: list[tuple[bytes, Sequence[Entry]]] = []
+    payloads: list[tuple[list[bytes], Sequence[Entry]]] = []
     start, size = 0, 0
     for position, entry in enumerate(entries):
         if size and size + len(entry.data) > MAX_SAVE_BYTES:

@@ -33,7 +33,7 @@ PAYLOADS = st.lists(
 
 
 def encode(payload: bytes, *, barrier: bool = True, chain: int = 7, offset: int = 0) -> tuple[bytes, int]:
-    return encode_record(Kind.SAVE, payload, barrier=barrier, chain=chain, sequence=3, offset=offset)
+    return encode_record(Kind.SAVE, [payload[:300], payload[300:]], barrier=barrier, chain=chain, sequence=3, offset=offset)
 
 
 @given(payload=PAYLOADS, offset=st.integers(0, 7).map(lambda n: n * 512), zeros=st.integers(0, 600))
@@ -55,7 +55,7 @@ def test_no_sector_of_a_record_contains_only_zeros(payload: bytes, offset: int) 
 
 @given(hard_state=HARD_STATES, entries=ENTRIES, mark=MARKS)
 def test_saves_can_be_decoded(hard_state: HardState | None, entries: list[Entry], mark: Mark | None) -> None:
-    assert decode_save(encode_save(hard_state, entries, mark)) == Save(hard_state, entries, mark)
+    assert decode_save(b"".join(encode_save(hard_state, entries, mark))) == Save(hard_state, entries, mark)
 
 
 def test_heads_can_be_decoded() -> None:
