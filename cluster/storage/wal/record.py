@@ -61,6 +61,9 @@ _HEADER: Final = struct.Struct("<2sBBIII")
 _PLACE: Final = struct.Struct("<QQ")
 HEADER_BYTES: Final = _HEADER.size
 
+_from_row: Final[Any] = tuple.__new__
+"""A start may read a million records, and the constructor of a NamedTuple is interpreted."""
+
 
 class CorruptLog(DataCorrupt):
     """The log is damaged, and a power cut can't be the reason. The member must not start."""
@@ -156,8 +159,8 @@ def _join_record(
     return b"".join([checked, _CRC.pack(chain), *parts, _END, _ZERO_SECTOR[:padding]]), chain
 
 
-def _crc_of(checked: bytes | memoryview, payload: bytes | memoryview, sequence: int, offset: int) -> int:
-    return crc32(payload, crc32(checked, crc32(_PLACE.pack(sequence, offset))))
+def _crc_of(header: bytes, payload: memoryview, sequence: int, offset: int) -> int:
+    return crc32(payload, crc32(_PLACE.pack(sequence, offset) + header[:8]))
 
 
 def _apply_mask(payload: bytes, mask: int) -> bytes:
@@ -189,21 +192,24 @@ def read_record(data: memoryview, offset: int, sequence: int, chain: int, start:
     """The record at `offset` of a file, or None if there are only zeros instead of a header. `data` has the file from
     the sector at `start` on. Raises BadRecord."""
     place = offset - start
-    header = data[place : place + HEADER_BYTES]
-    if header == _ZERO_HEADER[: len(header)]:
+    header = data[place : place + HEADER_BYTES].tobytes()
+    if _ZERO_HEADER.startswith(header):
         return None
     if len(header) < HEADER_BYTES:
         raise BadRecord("the file ends within a header", torn=False)
-    marker, kind, mask, length, _, stated_chain = _HEADER.unpack(header)
+    fields: tuple[bytes, int, int, int, int, int] = _HEADER.unpack(header)
+    marker, kind, mask, length, crc, stated_chain = fields
     if marker != MARKER or length > MAX_PAYLOAD_BYTES or crc32(header[:12], chain) != stated_chain:
         raise BadRecord("damaged header", torn=False)
     end = place + HEADER_BYTES + length + len(_END)
     if end > len(data):
         raise BadRecord("the file ends within a record", torn=False)  # not torn: the space existed before the write
-    if not _has_valid_crc(data, place, sequence, offset):
+    payload = data[place + HEADER_BYTES : end - 1]
+    if data[end - 1] != _END[0] or _crc_of(header, payload, sequence, offset) != crc:
         raise BadRecord("checksum mismatch", torn=_lacks_sector(data, place, end))
-    payload = _unmasked(data[place + HEADER_BYTES : end - 1], mask)
-    return Record(kind & _KIND_MASK, payload, start + _aligned(end), stated_chain, bool(kind & _BARRIER))
+    row = kind & _KIND_MASK, _unmasked(payload, mask), start + _aligned(end), stated_chain, bool(kind & _BARRIER)
+    record: Record = _from_row(Record, row)
+    return record
 
 
 def payload_of(data: bytes, sequence: int, offset: int) -> bytes | memoryview:
@@ -211,7 +217,7 @@ def payload_of(data: bytes, sequence: int, offset: int) -> bytes | memoryview:
     if len(data) >= HEADER_BYTES:
         _, _, mask, length, crc, _ = _HEADER.unpack_from(data)
         payload = memoryview(data)[HEADER_BYTES : HEADER_BYTES + length]
-        if _crc_of(data[:8], payload, sequence, offset) == crc:
+        if _crc_of(data, payload, sequence, offset) == crc:
             return _unmasked(payload, mask)
     raise ValueError("checksum mismatch")
 
@@ -224,14 +230,14 @@ def _aligned(offset: int) -> int:
     return -(-offset // SECTOR_BYTES) * SECTOR_BYTES
 
 
-def _has_valid_crc(data: memoryview, place: int, sequence: int, offset: int) -> bool:
-    """Whether `data` has a record at `place` whose CRC is valid for `offset`, without checking its chain value."""
-    _, _, _, length, crc, _ = _HEADER.unpack_from(data, place)
-    payload_start = place + HEADER_BYTES
+def _has_valid_crc(data: memoryview, offset: int, sequence: int) -> bool:
+    """Whether there is a record with a valid CRC at `offset`, without checking its chain value."""
+    _, _, _, length, crc, _ = _HEADER.unpack_from(data, offset)
+    payload_start = offset + HEADER_BYTES
     end = payload_start + length
     if end + 1 > len(data) or data[end] != _END[0]:
         return False
-    return bool(_crc_of(data[place : place + 8], data[payload_start:end], sequence, offset) == crc)
+    return bool(_crc_of(data[offset:payload_start].tobytes(), data[payload_start:end], sequence, offset) == crc)
 
 
 def _lacks_sector(data: memoryview, start: int, end: int) -> bool:
@@ -254,7 +260,7 @@ def find_record(data: bytes | bytearray, offset: int, sequence: int) -> tuple[in
     view = memoryview(data)
     place = data.find(MARKER, offset + 1)
     while 0 <= place <= len(data) - HEADER_BYTES:
-        if place % SECTOR_BYTES == 0 and _has_valid_crc(view, place, sequence, place):
+        if place % SECTOR_BYTES == 0 and _has_valid_crc(view, place, sequence):
             _, kind, mask, length, _, chain = _HEADER.unpack_from(view, place)
             payload = _unmasked(view[place + HEADER_BYTES : place + HEADER_BYTES + length], mask)
             return place, Record(kind & _KIND_MASK, payload, place + record_bytes(length), chain, bool(kind & _BARRIER))
@@ -285,14 +291,20 @@ def decode_head(payload: bytes | memoryview) -> Head:
 def decode_save(payload: bytes | memoryview) -> Save:
     """Raises ValueError if the payload is not a save."""
     try:
-        hard_state, entries, mark = _unpack(payload)
-        return Save(
-            None if hard_state is None else HardState(*hard_state),
-            [Entry(*fields) for fields in entries],
-            None if mark is None else Mark(*mark),
-        )
+        hard_state, rows, mark = _unpack(payload)
+        if hard_state is not None:
+            hard_state = _named(HardState, hard_state, 3)
+        entries = [_named(Entry, row, 4) for row in rows]
+        save: Save = _from_row(Save, (hard_state, entries, None if mark is None else Mark(*mark)))
+        return save
     except TypeError as error:
         raise ValueError("invalid save") from error
+
+
+def _named(kind: Any, row: Any, length: int) -> Any:
+    if len(row) != length:
+        raise TypeError(f"{length} fields expected")
+    return _from_row(kind, row)
 
 
 def _unpack(payload: bytes | memoryview) -> Any:

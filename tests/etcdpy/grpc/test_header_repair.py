@@ -72,6 +72,19 @@ def test_the_server_sees_the_headers_that_the_client_has_sent_however_the_bytes_
     assert (requests.found, requests.body) == (sent, b" a " * 60)
 
 
+@pytest.mark.parametrize("size", [8193, 16_393, 20_000, 70_000, 1 << 20])
+def test_headers_between_large_data_frames_are_repaired_and_the_data_is_not(size):
+    dice, frames, sent, bodies = random.Random(size), [BEGINNING], [], []
+    for stream in range(1, 21, 2):
+        sent.append(head("/echo", {"a": " b "}))
+        block = frame(HEADERS, END_HEADERS, stream, literal(sent[-1]))
+        pieces = [(block * 999)[:length] for length in dice.choices([5, 1015, 9000, 16_384], k=3)]
+        frames += [block, *[frame(DATA, 0, stream, piece) for piece in pieces]]
+        bodies += pieces
+    requests = Requests(b"".join(frames), size)
+    assert (requests.found, requests.body) == (sent, b"".join(bodies))
+
+
 def test_each_byte_has_its_huffman_code():
     value = b"a" * 3000 + bytes(range(256))  # the letters make the code shorter than the bytes
     client = ngh2.Connection(ngh2.Role.CLIENT)
