@@ -62,6 +62,10 @@ def with_prefix(number: int, payload: bytes) -> bytes:
     return _PREFIX.pack(number) + payload
 
 
+def with_other_prefix(number: int, data: bytes) -> bytes:
+    return b"".join((_PREFIX.pack(number), memoryview(data)[PREFIX_SIZE:]))
+
+
 def prefix_of(data: bytes) -> int:
     number: int = _PREFIX.unpack_from(data)[0]
     return number

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 from cluster.applier import Applier, decode_conf_change, is_readable
 from cluster.calls import CALLS_SINCE, Calls
 from cluster.clock import ClusterClock, pack_reading, unpack_reading
-from cluster.codec import PREFIX_SIZE, Kind, Payload, pack_payload, pack_value, prefix_of, with_prefix
+from cluster.codec import Kind, Payload, pack_payload, pack_value, prefix_of, with_other_prefix, with_prefix
 from cluster.command_queue import Asked, Done
 from cluster.disk_status import DiskStatus
 from cluster.errors import (
@@ -724,7 +724,7 @@ class ClusterNode:
             if entry.type == EntryType.NORMAL:
                 if prefix_of(entry.data) != self._raw.term:
                     continue
-                entry = entry._replace(data=with_prefix(self._clock.stamp_ns(), entry.data[PREFIX_SIZE:]))
+                entry = entry._replace(data=with_other_prefix(self._clock.stamp_ns(), entry.data))
             elif self._refuses_promotion(message.sender, entry.data):
                 continue
             try:

@@ -79,7 +79,7 @@ def counted(rows: Iterable[Any]) -> Generator[Any, None, int]:
     return count
 
 
-def unpacked(pieces: Iterable[bytes]) -> Iterator[Any]:
+def unpacked(pieces: Iterable[bytes | memoryview]) -> Iterator[Any]:
     unpacker = msgpack.Unpacker(
         use_list=False, unicode_errors="surrogateescape", max_buffer_size=_MAX_VALUE_BYTES, strict_map_key=True
     )

@@ -226,11 +226,11 @@ def without_secret(pieces: Iterable[bytes]) -> Iterator[bytes]:
     return _joined(reader.blocks(), reader.blocks(), rest_of_v3())
 
 
-def _skip(blocks: Iterator[bytes]) -> None:
+def _skip(blocks: Iterator[memoryview]) -> None:
     deque(blocks, maxlen=0)
 
 
-def _joined(*parts: Iterator[bytes]) -> Iterator[bytes]:
+def _joined(*parts: Iterator[bytes | memoryview]) -> Iterator[bytes]:
     yield SEVERAL
     for part in parts:
         for piece in part:
@@ -239,20 +239,20 @@ def _joined(*parts: Iterator[bytes]) -> Iterator[bytes]:
 
 
 class _Reader:
-    """Splits the state into its parts, no matter where the pieces begin."""
+    """Splits the state into its parts, no matter where the pieces begin. A block is a view of its piece."""
 
     def __init__(self, pieces: Iterable[bytes]) -> None:
         self._pieces = iter(pieces)
-        self._buffer = b""
+        self._buffer = memoryview(b"")
 
     def rest(self) -> Iterator[bytes]:
-        return chain([self._buffer], self._pieces)
+        return chain([self._buffer.tobytes()], self._pieces)
 
     @property
     def has_several_parts(self) -> bool:
-        return self._peek(len(SEVERAL)) == SEVERAL
+        return self._peek(len(SEVERAL)).tobytes() == SEVERAL
 
-    def parts(self, *loads: Callable[[Iterator[bytes]], Any]) -> list[Any]:
+    def parts(self, *loads: Callable[[Iterator[memoryview]], Any]) -> list[Any]:
         """Calls each function with the blocks of its part, and returns the results. Raises SnapshotFormatError."""
         self.take(len(SEVERAL))
         results = [self._part(load) for load in loads]
@@ -260,23 +260,23 @@ class _Reader:
             raise SnapshotFormatError("data after the end of the snapshot")
         return results
 
-    def _peek(self, size: int) -> bytes:
+    def _peek(self, size: int) -> memoryview:
         """Fewer bytes if there are no more."""
         while len(self._buffer) < size:
             piece = next(self._pieces, None)
             if piece is None:
                 break
-            self._buffer += piece
+            self._buffer = memoryview(b"".join((self._buffer, piece)) if self._buffer else piece)
         return self._buffer[:size]
 
-    def take(self, size: int) -> bytes:
+    def take(self, size: int) -> memoryview:
         taken = self._peek(size)
         if len(taken) < size:
             raise SnapshotFormatError("incomplete snapshot")
         self._buffer = self._buffer[size:]
         return taken
 
-    def _part(self, load: Callable[[Iterator[bytes]], Any]) -> Any:
+    def _part(self, load: Callable[[Iterator[memoryview]], Any]) -> Any:
         blocks = self.blocks()
         try:
             loaded = load(blocks)
@@ -286,6 +286,6 @@ class _Reader:
             raise SnapshotFormatError("data after the end of a part")
         return loaded
 
-    def blocks(self) -> Iterator[bytes]:
+    def blocks(self) -> Iterator[memoryview]:
         while length := _LENGTH.unpack(self.take(_LENGTH.size))[0]:
             yield self.take(length)

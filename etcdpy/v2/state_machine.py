@@ -73,7 +73,7 @@ class EtcdStateMachine:
     def dump(self) -> Iterator[bytes]:
         return snapshot.dump(self.store, self.auth.as_value())
 
-    def load(self, pieces: Iterable[bytes]) -> None:
+    def load(self, pieces: Iterable[bytes | memoryview]) -> None:
         """Raises SnapshotFormatError if the data is incomplete, or has an unknown version."""
         snapshot.load(self.store, pieces, self.auth.restore)
 

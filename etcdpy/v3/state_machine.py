@@ -240,7 +240,7 @@ class VersionedStateMachine:
         packed: bytes = msgpack.packb(value, unicode_errors="surrogateescape")
         return packed
 
-    def load(self, pieces: Iterable[bytes]) -> None:
+    def load(self, pieces: Iterable[bytes | memoryview]) -> None:
         value = msgpack.unpackb(b"".join(pieces), unicode_errors="surrogateescape", use_list=False)
         auth, alarms, self.is_stopped = value
         self.alarms = set(alarms)
@@ -249,7 +249,7 @@ class VersionedStateMachine:
     def dump_store(self) -> Iterator[bytes]:
         return snapshot.dump(self.store.keys)
 
-    def load_store(self, pieces: Iterable[bytes]) -> None:
+    def load_store(self, pieces: Iterable[bytes | memoryview]) -> None:
         self.store.restore(snapshot.load(pieces))
 
 

@@ -61,7 +61,7 @@ def dump_frozen(tree: FrozenTree, auth: Any) -> Iterator[bytes]:
     return packed(_values(tree, auth))
 
 
-def load(store: Store, pieces: Iterable[bytes], restore_auth: Callable[[Any], None] | None = None) -> Any:
+def load(store: Store, pieces: Iterable[bytes | memoryview], restore_auth: Callable[[Any], None] | None = None) -> Any:
     """Replaces the store's state, and returns the saved `auth`. Raises SnapshotFormatError, and then the store is
     unchanged. `restore_auth` gets `auth` before watchers get the events that they missed, which they may have lost the
     permission for."""
@@ -89,7 +89,7 @@ class Summary(NamedTuple):
     keys: int
 
 
-def summarize(pieces: Iterable[bytes]) -> Summary:
+def summarize(pieces: Iterable[bytes | memoryview]) -> Summary:
     """Reads all pieces, but keeps none of them in memory. Raises SnapshotFormatError."""
     values = unpacked(pieces)
     header = _checked_header(next(values, None))

@@ -57,7 +57,7 @@ def dump_frozen(keys: FrozenKeys) -> Iterator[bytes]:
     return packed(_values(keys))
 
 
-def load(pieces: Iterable[bytes]) -> Keyspace:
+def load(pieces: Iterable[bytes | memoryview]) -> Keyspace:
     """Raises SnapshotFormatError."""
     with collector_off():
         return _Loading(unpacked(pieces)).keys

@@ -33,7 +33,9 @@ PAYLOADS = st.lists(
 
 
 def encode(payload: bytes, *, barrier: bool = True, chain: int = 7, offset: int = 0) -> tuple[bytes, int]:
-    return encode_record(Kind.SAVE, [payload[:300], payload[300:]], barrier=barrier, chain=chain, sequence=3, offset=offset)
+    return encode_record(
+        Kind.SAVE, [payload[:300], payload[300:]], barrier=barrier, chain=chain, sequence=3, offset=offset
+    )
 
 
 @given(payload=PAYLOADS, offset=st.integers(0, 7).map(lambda n: n * 512), zeros=st.integers(0, 600))
