@@ -134,7 +134,7 @@ def encode_record(
     length = sum(map(len, parts))
     if length > MAX_PAYLOAD_BYTES:
         raise RecordTooLarge(f"a record of {length} bytes exceeds the limit of {MAX_PAYLOAD_BYTES}")
-    flags = kind | _BARRIER if barrier else kind
+    flags = int(kind) | (_BARRIER if barrier else 0)
     record, next_chain = _join_record(flags, 0, parts, length, chain, sequence, offset)
     if length < SECTOR_BYTES or record.find(_ZERO_SECTOR, HEADER_BYTES, HEADER_BYTES + length) < 0:
         return record, next_chain

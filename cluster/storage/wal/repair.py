@@ -100,22 +100,20 @@ def read_log(disk: Disk, directory: str, after: int, memory_bytes: int = MEMORY_
     last: Segment | None = None
     for name in segments[first:]:
         path = os.path.join(directory, str(name))
-        with _reading(disk, path) as handle:
-            read = partial(disk.pread, handle)
-            segment = Segment(path, read, disk.size(handle), name, may_be_torn=name is segments[-1])
-            _replay_segment(segment, replay, last)
+        try:
+            with opened(disk, path) as handle:
+                read = partial(disk.pread, handle)
+                segment = Segment(path, read, disk.size(handle), name, may_be_torn=name is segments[-1])
+                _replay_segment(segment, replay, last)
+        except OSError as error:
+            raise _unreadable(path, error) from error
         last = segment
     replay.check_commit(segment)
     return replay.result(), Tail(segments, segment.offset, segment.chain, segment.torn, segment.synced_end)
 
 
-@contextlib.contextmanager
-def _reading(disk: Disk, path: str) -> Iterator[int]:
-    try:
-        with opened(disk, path) as handle:
-            yield handle
-    except OSError as error:
-        raise CorruptLog(path, 0, f"cannot be read: {error.strerror}") from error
+def _unreadable(path: str, error: OSError) -> CorruptLog:
+    return CorruptLog(path, 0, f"cannot be read: {error.strerror}")
 
 
 def _replay_segment(segment: Segment, replay: _Replay, before: Segment | None) -> None:
@@ -264,8 +262,11 @@ class _Replay:
 def cut_torn_tail(disk: Disk, path: str, offset: int) -> str:
     """Overwrites the data after `offset` with zeros. Returns the path of a copy, which is incomplete on a full
     disk. If the power fails during this write, the rest is still a torn write."""
-    with _reading(disk, path) as handle:
-        tail = disk.pread(handle, max(0, disk.size(handle) - offset), offset).rstrip(b"\0")
+    try:
+        with opened(disk, path) as handle:
+            tail = disk.pread(handle, max(0, disk.size(handle) - offset), offset).rstrip(b"\0")
+    except OSError as error:
+        raise _unreadable(path, error) from error
     copy_path = f"{path}.torn-{offset}"
     with contextlib.suppress(DiskFull), writing(copy_path):
         copy = disk.create(copy_path)
