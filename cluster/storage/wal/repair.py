@@ -36,7 +36,7 @@ from cluster.storage.wal.record import (
 from cluster.storage.wal.segment import SUFFIX, SegmentName, first_needed, room_beyond
 from raft.messages import Entry, HardState
 
-_SMALL_RECORD_BYTES: Final = 4 << 10
+_SMALL_RECORD_BYTES: Final = 16 << 10
 _READ_BYTES: Final = 4 * _SMALL_RECORD_BYTES
 """Small records are read together. Each other one is read alone, with the next header."""
 
