@@ -18,6 +18,19 @@ _PIECE_BYTES: Final = 1 << 20
 _HALF_CLOSED_SECONDS: Final = 0.05
 
 
+class Pace:
+    """Limits the steps of TLS handshakes in one iteration of the event loop. With hundreds, an iteration would take a
+    second, and the quiet client on the shared connection could not send its renewals. More handshakes may begin than
+    go on, so they still pile up at the member."""
+
+    def __init__(self) -> None:
+        self._first, self._later = asyncio.Semaphore(8), asyncio.Semaphore(4)
+
+    async def turn(self, *, is_first: bool) -> None:
+        async with self._first if is_first else self._later:
+            await asyncio.sleep(0)
+
+
 class Line:
     """The rates are in bytes per second, and 0 is no limit. One task may send while another receives."""
 
@@ -35,16 +48,14 @@ class Line:
         if receive_rate:
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SLOW_PIECE_BYTES)
 
-    async def connect(self, address: Address, turns: asyncio.Semaphore | None = None) -> None:
-        """Each step of a TLS handshake takes one of the `turns` for an iteration of the event loop."""
+    async def connect(self, address: Address, pace: Pace | None = None) -> None:
         await self._loop.sock_connect(self._socket, (HOST, address.port))
         if address.tls is None:
             return
         tls = address.tls.wrap_bio(self._incoming, self._outgoing, server_hostname=HOST)
         while self._tls is None:
-            if turns:
-                async with turns:
-                    await asyncio.sleep(0)
+            if pace:
+                await pace.turn(is_first=not self._incoming.pending)
             with contextlib.suppress(ssl.SSLWantReadError):
                 tls.do_handshake()
                 self._tls = tls

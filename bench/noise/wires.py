@@ -17,7 +17,7 @@ import httptools
 from ..address import Address
 from .calls import RENEW_SECONDS, Transport
 from .encoding import Encoded
-from .line import ENDINGS, SLOW_BYTES_PER_SECOND, Line
+from .line import ENDINGS, SLOW_BYTES_PER_SECOND, Line, Pace
 
 _PAUSE_SECONDS: Final = 0.05
 _SLOW_PIECES: Final = 30
@@ -25,9 +25,6 @@ _SLOW_READ_BYTES_PER_SECOND: Final = 80_000
 _CANCEL_AFTER_SECONDS: Final = (0.002, 0.02, 0.1, 0.3)
 _HASTY_SHARE: Final = 0.25
 """Of the connections that vanish. The others finish their handshake, or none would reach a busy member."""
-_HANDSHAKE_STEPS: Final = 8
-"""So many are computed in one iteration of the event loop, while any number wait for the member. With hundreds, an
-iteration would take a second, and the quiet client on the shared connection could not send its renewals."""
 _MOST_ATTEMPTS: Final = 100_000
 _SILENCE_SECONDS: Final = 0.2
 _CLOSE: Final = b"\x88\x02\x03\xe8"
@@ -65,7 +62,7 @@ class Job:
     has_slow_link: bool = False
     renewal: Encoded | None = None
     """Of the quiet client that shares the first connection."""
-    handshakes: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(_HANDSHAKE_STEPS))
+    pace: Pace = field(default_factory=Pace)
 
     def take(self) -> int:
         """The number of calls in the next round of a connection."""
@@ -135,7 +132,7 @@ async def keep_calling(job: Job, transport: Transport, number: int) -> None:
             is_given_up = is_lost = False
             try:
                 async with asyncio.timeout(lifetime if source.random() < _HASTY_SHARE else None):
-                    await line.connect(job.address, None if is_shared else job.handshakes)
+                    await line.connect(job.address, None if is_shared else job.pace)
                 async with asyncio.timeout(lifetime):
                     await wire(Link(job, attempt, line))
             except* TimeoutError:
