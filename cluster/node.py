@@ -534,8 +534,8 @@ class ClusterNode:
             self._note_leader()
         if ready.read_states:
             self._reads.confirm(ready.read_states)
-            if ready.must_sync:  # these reads don't depend on the save, so they are answered during its fsync
-                self._call_later(0, self._answer_reads)
+        if ready.must_sync and (ready.read_states or ready.committed_entries) and self._reads.has_confirmed:
+            self._call_later(0, self._answer_reads)  # after the applying, but during the fsync, which they don't need
         stamped = self._with_time(ready) if ready.messages or ready.persisted_messages else ready
         await process_ready(stamped, self._storage, self._transport, self._applying)
         self._raw.advance(ready, self._applier.applied_index)

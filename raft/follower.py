@@ -119,7 +119,13 @@ def forward_reads(raft: Raft) -> None:
 
 
 def handle_read_index_resp(raft: Raft, message: Message) -> None:
+    """A read index is a commit index in the leader's term. The reads need it now, but the leader may postpone its
+    announcement. So it counts here, if this log has that entry. The commit of a membership change is left to the
+    leader's other messages, which wait until it is on the leader's disk."""
     if message.sender != raft.lead:
         return
+    log, index = raft.log, message.index
+    if index > log.commit and log.matches(index, message.term) and not log.has_conf_change(log.commit, index):
+        log.commit_to(index)
     for context in raft.forwarded_reads.take(message.context):
         raft.read_states.append(ReadState(message.index, context))

@@ -880,3 +880,48 @@ def test_a_confirmed_read_does_not_wait_for_the_save_of_later_entries() -> None:
                 hang.set()
 
     in_simulated_time(scenario())
+
+
+@pytest.mark.parametrize("size", [3, 5])
+def test_a_read_on_any_follower_after_a_write_waits_for_no_timer(size: int) -> None:
+    async def scenario() -> None:
+        async with Cluster(size, tick=1.0) as cluster:
+            cluster.nodes[1].campaign()
+            leader, loop = await cluster.elect(), asyncio.get_running_loop()
+            await until(partial(len, read(leader)), "the quickest majority is known")
+            for id_ in cluster.ids[1:]:
+                written, confirmed, begun = loop.create_future(), loop.create_future(), loop.time()
+                leader.propose(id_, written.set_result)
+                await written
+                cluster.nodes[id_].read_index(confirmed.set_result)
+                assert await confirmed is None
+                assert cluster.ledgers[id_].commands[-1] == id_
+                assert loop.time() - begun < ANNOUNCE_SECONDS / 2  # simulated time
+
+    in_simulated_time(scenario())
+
+
+def test_a_read_that_waited_for_its_entry_does_not_wait_for_the_save_of_later_ones() -> None:
+    async def scenario() -> None:
+        async with Cluster(3, tick=1.0) as cluster:
+            cluster.nodes[1].campaign()
+            leader, follower, disk = await cluster.elect(), cluster.nodes[3], cluster.disks[3]
+            await until(partial(len, read(follower)), "it has caught up")
+            held: list[Message] = []
+            cluster.network.is_lost = lambda message: message.to == 3 and not held.append(message)
+            await until(partial(len, propose(leader, "first")), "a response")
+            answers = read(follower)
+            await until(lambda: any(message.type == MessageType.READ_INDEX_RESP for message in held), "a read index")
+            cluster.network.is_lost, disk.seconds = lambda message: False, 0.2
+            for message in held:
+                follower.receive(message)
+            await asyncio.sleep(disk.seconds / 2)  # it saves the first entry
+            disk.hangs = hang = asyncio.Event()
+            propose(leader, "second")
+            try:
+                await until(lambda: answers, "a response")
+                assert (answers, cluster.ledgers[3].commands) == ([None], ["first"])
+            finally:
+                hang.set()
+
+    in_simulated_time(scenario())

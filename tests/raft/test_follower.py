@@ -5,7 +5,18 @@ from __future__ import annotations
 import pytest
 
 from raft.errors import ConfChangeRefused, ProposalDropped
-from raft.messages import ConfChange, ConfChangeType, ConfState, Message, MessageType, ReadState, Role, Snapshot
+from raft.messages import (
+    ConfChange,
+    ConfChangeType,
+    ConfState,
+    Entry,
+    EntryType,
+    Message,
+    MessageType,
+    ReadState,
+    Role,
+    Snapshot,
+)
 from tests.raft.network import Network
 from tests.raft.test_paper import member, settle
 
@@ -43,6 +54,22 @@ def test_only_the_leader_can_confirm_a_read_or_hand_over() -> None:
     net[2].step(Message(MessageType.TIMEOUT_NOW, 2, 3, term))
     net.collect()
     assert (net.nodes[2].read_states, net[2].role) == ([], Role.FOLLOWER)
+
+
+@pytest.mark.parametrize(
+    ("entry", "commit"),
+    [
+        (Entry(2, 1, EntryType.NORMAL, b""), 1),
+        (Entry(1, 1, EntryType.NORMAL, b"of an earlier leader"), 0),
+        (Entry(2, 1, EntryType.CONF_CHANGE, b""), 0),
+        (None, 0),
+    ],
+)
+def test_a_read_index_commits_the_leaders_entries_but_no_membership_change(entry: Entry | None, commit: int) -> None:
+    raw, _ = member()
+    raw.step(Message(MessageType.APP, 1, 2, 2, entries=(entry,) if entry else ()))
+    raw.step(Message(MessageType.READ_INDEX_RESP, 1, 2, 2, index=1))
+    assert (raw.lead, raw.commit) == (2, commit)
 
 
 def test_a_follower_keeps_a_limited_number_of_reads() -> None:

@@ -335,6 +335,20 @@ EDITS = [
         "max([self.number if len(voters) < 2 else 0, *confirmed.values()])",
     ),
     Edit(
+        "unasked_followers_confirm_reads",
+        "the followers outside the quickest majority count for a read, although they were not asked",
+        "raft.read_only:ReadRounds.take_confirmed",
+        "if voter == own else",
+        "if voter == own or voter in self.unasked else",
+    ),
+    Edit(
+        "reads_overtake_applying",
+        "a read that is answered during a save doesn't wait until its index is applied",
+        "cluster.node:ClusterNode._process_one_ready",
+        "self._call_later(0, self._answer_reads)",
+        "self._call_later(0, partial(self._reads.answer, 1 << 62))",
+    ),
+    Edit(
         "followers_answer_reads_themselves",
         "a follower answers read requests with its own commit index",
         "raft.step:refuse_read",

@@ -23,7 +23,7 @@ QUICK = {
     "proposals_are_applied_twice": "answers",
     "log_is_not_synced": "promises kept",
     "apply_has_its_own_clock": "state machine model",
-    "the_newest_member_raises_the_version": "no false alarm",
+    "the_newest_member_raises_the_version": "ProgramTooOld raised",
     "checkpoints_forget_unapplied_entries": "no damage without a cause",
     "checkpoints_delete_before_they_write": "snapshots in order",
     "lost_data_is_ignored": "lost data",
