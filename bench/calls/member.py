@@ -52,7 +52,7 @@ def main() -> int:
                 file = "/".join(Path(entry.code.co_filename).parts[-3:])
                 counts[f"{file} {entry.code.co_qualname}"] += entry.callcount
         kernel.append(_kernel_counts())
-        events = [_calls_of(counts, "RawNode.ready"), _calls_of(counts, "encode_frame")]
+        events = [_calls_of(counts, "RawNode.ready"), _calls_of(counts, "add_frame")]
         events += [now - before for now, before in zip(kernel[-1], kernel[-2], strict=True)]
         written = data_dir.with_suffix(".new")
         written.write_text(json.dumps([counts, dict(zip(EVENTS, events, strict=True))]))
