@@ -11,11 +11,12 @@ from cluster.packing import LARGE_BYTES, pack_in_parts
 from cluster.storage.disk import RealDisk
 from cluster.storage.wal.record import CorruptLog
 from cluster.storage.wal.repair import Metadata, read_log
+from cluster.storage.wal.salvage import SalvagedLog
 from cluster.storage.wal.wal import WAL
 from cluster.transport.frame import PING, FrameReader, encode_frame
 from cluster.transport.outbound import Outbound
 from cluster.transport.stats import TransportStats
-from raft.messages import Entry, HardState
+from raft.messages import ConfState, Entry, HardState, Snapshot
 from tests.cluster.storage.wal.wal_harness import listed, save
 from tests.cluster.transport.transport_harness import append, heartbeat
 from tests.support.copies import copies_at_once, cut_anywhere
@@ -43,6 +44,7 @@ def test_the_parts_are_what_msgpack_packs():
 
 def test_a_large_entry_reaches_the_connection_without_a_copy():
     transport = Mock(is_closing=bool, get_write_buffer_size=int)
+    transport.writelines.return_value = None  # compiled code checks it
     outbound, messages = Outbound(2, stats := TransportStats(), Mock()), [heartbeat(1, 2), append(1, 2, LARGE)]
     outbound.connected(transport)
     outbound.send(messages, 0.0)
@@ -103,3 +105,21 @@ def test_the_check_at_a_start_does_not_hold_a_file_in_memory(tmp_path):
         save(wal, None, [Entry(1, index, 0, LARGE[:100_000])], sync=False)
     wal.close()
     assert copies_at_once(lambda: read_log(RealDisk(), str(tmp_path), 0, memory_bytes=0), wal.offset) == 0
+
+
+@pytest.mark.parametrize("length", [b"\1\0\0\0", b"\0\0\0\3", b"\xff\xff\xff\xff"])
+def test_a_salvage_needs_no_memory_for_each_damaged_length(length):
+    disk, offsets, found = FakeDisk(), [], []
+    disk.mkdir("/wal")
+    wal = WAL.create(disk, "/wal", Metadata(1, 2))
+    for index in range(1, 201):
+        offsets.append(wal.offset)
+        save(wal, None, [Entry(1, index, 0, LARGE[:9000])])
+    for offset in offsets[::2]:
+        disk.pwrite(wal.handle, length, offset + 4)
+
+    def salvage():
+        found.extend(SalvagedLog(disk, "/wal", Snapshot(0, 0, ConfState()), 1).damage)
+
+    assert copies_at_once(salvage, disk.size(wal.handle)) <= 2
+    assert [damage.offset for damage in found] == offsets[::2]

@@ -255,7 +255,7 @@ def record_bytes(payload_bytes: int) -> int:
     return _aligned(HEADER_BYTES + payload_bytes + len(_END))
 
 
-def find_record(data: bytes | bytearray, offset: int, sequence: int) -> tuple[int, Record] | None:
+def find_record(data: bytes, offset: int, sequence: int) -> tuple[int, Record] | None:
     """The first record after `offset` that has a valid CRC, with its position. Its chain value is not checked."""
     view = memoryview(data)
     place = data.find(MARKER, offset + 1)
@@ -268,7 +268,7 @@ def find_record(data: bytes | bytearray, offset: int, sequence: int) -> tuple[in
     return None
 
 
-def find_barrier(data: bytes | bytearray, offset: int, sequence: int) -> int | None:
+def find_barrier(data: bytes, offset: int, sequence: int) -> int | None:
     """The position of the first valid record after `offset` that has the barrier bit, or None."""
     while (found := find_record(data, offset, sequence)) is not None:
         offset, record = found

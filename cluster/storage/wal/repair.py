@@ -148,7 +148,8 @@ class Segment:
     and at the end to the end of the records. All records before `synced_end` were synced.
 
     `read(size, offset)` returns bytes of the file. Each record is checked where it was read, while it is in the CPU's
-    cache. Only an invalid record needs the whole file in memory."""
+    cache. Only an invalid record needs the whole file in memory. It then stays there, because a salvage goes on, and
+    may find thousands more."""
 
     def __init__(
         self, path: str, read: Callable[[int, int], bytes], size: int, name: SegmentName, *, may_be_torn: bool
@@ -162,7 +163,8 @@ class Segment:
         self._read = read
         self._size = size
         self._may_be_torn = may_be_torn
-        self._data = memoryview(b"")  # the file from `_start` on
+        self._data = b""  # the file from `_start` on
+        self._view = memoryview(self._data)
         self._start = 0
 
     def __iter__(self) -> Iterator[Record]:
@@ -173,25 +175,27 @@ class Segment:
             self.offset, self.chain = record.end, record.chain
 
     def _next(self) -> Record | None:
-        self._load(HEADER_BYTES)
-        self._load(stated_bytes(self._data, self.offset - self._start))
+        self._load(self.offset, HEADER_BYTES)
+        self._load(self.offset, stated_bytes(self._view, self.offset - self._start))
         try:
-            record = read_record(self._data, self.offset, self.name.sequence, self.chain, self._start)
+            record = read_record(self._view, self.offset, self.name.sequence, self.chain, self._start)
         except BadRecord as bad:
             self._classify(str(bad), torn=bad.torn)
             return None
         if record is None:
-            rest = self._read(max(0, self._size - self.offset), self.offset)
-            if rest != bytes(len(rest)):  # `rstrip` would take much longer for the megabytes of space
+            self._load(self.offset, self._size - self.offset)
+            zeros = bytes(max(0, self._start + len(self._data) - self.offset))
+            if not self._data.endswith(zeros):  # `rstrip` would take much longer for the megabytes of space
                 self._classify("data without a record header", torn=True)
             self._check_length()
         return record
 
-    def _load(self, size: int) -> None:
+    def _load(self, offset: int, size: int) -> None:
         """Afterwards, `_data` has so many bytes from `offset` on, unless the file ends before."""
-        if not self._start <= self.offset <= self._start + len(self._data) - size:
+        if offset < self._start or min(offset + size, self._size) > self._start + len(self._data):
             wanted = _READ_BYTES if size < _SMALL_RECORD_BYTES else size + HEADER_BYTES
-            self._data, self._start = memoryview(self._read(wanted, self.offset)), self.offset
+            self._data, self._start = self._read(wanted, offset), offset
+            self._view = memoryview(self._data)
 
     def _check_length(self) -> None:
         """Only the last segment has space after its records. For the others, the next head proves that they are
@@ -201,7 +205,8 @@ class Segment:
 
     def _classify(self, reason: str, *, torn: bool) -> None:
         """Raises CorruptLog, unless the invalid record is a torn write."""
-        barrier = find_barrier(self._read(self._size, 0), self.offset, self.name.sequence)
+        self._load(0, self._size)
+        barrier = find_barrier(self._data, self.offset, self.name.sequence)
         if barrier is not None:
             raise CorruptLog(self.path, self.offset, f"{reason}; a later record, at {barrier}, is valid")
         # The head is on disk before a segment gets its name, and a complete segment is synced before the next one

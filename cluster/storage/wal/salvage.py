@@ -7,6 +7,7 @@ their term (Raft's Log Matching Property). The others only tell how much is miss
 
 from __future__ import annotations
 
+import io
 import os
 from collections.abc import Iterator
 from functools import partial
@@ -75,7 +76,7 @@ class SalvagedLog:
         if self.written_index > self.last_index and not self.damage:
             self.damage.append(CorruptLog(directory, 0, f"entry {self.last_index + 1} is missing"))
 
-    def _read_segment(self, segment: Segment, data: bytearray, chain: int | None) -> None:
+    def _read_segment(self, segment: Segment, data: bytes, chain: int | None) -> None:
         for record in self._records(segment, data):
             try:
                 if segment.offset:
@@ -94,7 +95,7 @@ class SalvagedLog:
         if segment.torn is not None:
             self.torn = CorruptLog(segment.path, segment.offset, segment.torn)
 
-    def _records(self, segment: Segment, data: bytearray) -> Iterator[Record]:
+    def _records(self, segment: Segment, data: bytes) -> Iterator[Record]:
         """All valid ones. `segment.offset` is that of the present record."""
         while True:
             try:
@@ -172,17 +173,17 @@ class SalvagedLog:
             self._committed = max(self._committed, min(index, self.last_index))
 
 
-def _part_of(data: bytearray, size: int, offset: int) -> bytes:
-    return bytes(data[offset : offset + size])
+def _part_of(data: bytes, size: int, offset: int) -> bytes:
+    return data[offset : offset + size]  # the whole is no copy
 
 
-def _readable_bytes(disk: Disk, path: str) -> bytearray:
-    data = bytearray()
+def _readable_bytes(disk: Disk, path: str) -> bytes:
+    data = io.BytesIO()
     with opened(disk, path) as handle:
         size = disk.size(handle)
         for offset in range(0, size, _READ_BYTES):
-            data += _read(disk, handle, min(_READ_BYTES, size - offset), offset)
-    return data
+            data.write(_read(disk, handle, min(_READ_BYTES, size - offset), offset))
+    return data.getvalue()
 
 
 def _read(disk: Disk, handle: int, size: int, offset: int) -> bytes:
