@@ -4,6 +4,7 @@ import gc
 import os
 import signal
 import sys
+import warnings
 import zlib
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -96,9 +97,12 @@ def _mix_files(items):
 @pytest.fixture(scope="module", autouse=True)
 def _no_leftovers() -> Iterator[None]:
     """Hides a file's objects from later files, which count objects and garbage. It also undoes a `gc.unfreeze`, after
-    which each full collection would stop the process for half a second, in the middle of any test."""
+    which each full collection would stop the process for half a second, in the middle of any test.
+
+    Which sockets are still garbage now depends on timing. The tests that promise no garbage check that themselves."""
     yield
-    gc.collect()
+    with warnings.catch_warnings(action="ignore", category=ResourceWarning):
+        gc.collect()
     gc.freeze()
 
 

@@ -2,12 +2,14 @@
 
 import contextlib
 import functools
+import gc
 import signal
 import socket
 import subprocess
 import sys
 import textwrap
 import threading
+import warnings
 from types import SimpleNamespace
 
 import pytest
@@ -279,7 +281,8 @@ def uninstalling(error):
 
 @pytest.fixture
 def alarm():
-    """Like SIGALRM, which pytest-timeout uses."""
+    """Like SIGALRM, which pytest-timeout uses. Its exception may come between any two lines, and then leaves a new
+    socket to the garbage collector."""
     main = threading.get_ident()
     timer = threading.Timer(0.05, signal.pthread_kill, (main, signal.SIGUSR1))
 
@@ -287,9 +290,11 @@ def alarm():
         signal.signal(signal.SIGUSR1, handler)
         timer.start()
 
+    warnings.simplefilter("ignore", ResourceWarning)  # pytest restores the filters after each test
     yield start
     timer.join()
     signal.signal(signal.SIGUSR1, signal.SIG_DFL)
+    gc.collect()
 
 
 @pytest.mark.parametrize(
