@@ -290,7 +290,10 @@ class Tls:
             chain, shown = chain_of(connection), shown_by(connection)
         except ValueError as error:
             return f"certificate cannot be read: {error}"
-        is_revoked = self._loaded.revocations.affect([*chain, *shown[1:]]) or self._loaded.revoked.intersection(chain)
+        revoked = self._loaded.revoked
+        is_revoked = self._loaded.revocations.affect([*chain, *shown[1:]]) or bool(revoked.intersection(chain))
+        if connection.session_reused:  # its chain lacks the authorities of the CA file, so only their names tell
+            is_revoked |= not {each.subject for each in revoked}.isdisjoint(each.issuer for each in chain)
         return "certificate revoked" if is_revoked else None
 
     def _check_session(self, connection: ssl.SSLObject, certificate: Certificate) -> str | None:

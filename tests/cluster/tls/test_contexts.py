@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cluster.tls.contexts import Tls, TlsConfig, TlsError, load
 from tests.cluster.transport.transport_harness import LOOPS, run_on, turns
 from tests.support.certificates import SERVER, Authority, Issued
+from tests.support.handshake import handshake
 
 END = b"-----END CERTIFICATE-----\n"
 
@@ -616,6 +617,25 @@ def test_old_sessions_are_rejected_after_a_change_of_authorities(loop: str, chan
         assert await resuming.admitted() == (change in ("nothing", "certificate renewed"))
 
     run(loop, Tls(config), test)
+
+
+@pytest.mark.usefixtures("session_cache")
+def test_a_client_of_a_revoked_authority_cannot_resume_its_refused_session(tmp_path: Path) -> None:
+    """OpenSSL keeps the session before our checks refuse it, and a resumed one has no chain of authorities."""
+    authority = Authority(tmp_path)
+    revoked, trusted = Authority(tmp_path, "revoked", parent=authority), tmp_path / "trusted.pem"
+    trusted.write_bytes(authority.pem + revoked.pem)
+    files = {"crl_file": str(authority.revoke(revoked)), "trusted_ca_file": str(trusted)}
+    tls = Tls(authority.tls_config(authority.issue("server"), **files))
+    stranger = revoked.issue("stranger")
+    show_alone(stranger)
+    for user, reason in ((stranger, "certificate revoked"), (authority.issue("user"), None)):
+        context = client(authority, user)
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+        first = handshake(context, tls.accepting())
+        second = handshake(context, tls.accepting(), session=first.client.session)
+        assert second.server.session_reused
+        assert (tls.check_client(first.server), tls.check_client(second.server)) == (reason, reason)
 
 
 @pytest.mark.usefixtures("session_cache")
