@@ -16,7 +16,7 @@ import ssl
 import sys
 from typing import Final
 
-NEWEST_KNOWN_PYTHON: Final = (3, 14)
+NEWEST_KNOWN_PYTHON: Final = (3, 15)
 _SET_SESS_CACHE_MODE: Final = 44
 _SESS_CACHE_OFF: Final = 0
 _OPENSSL: Final = ctypes.CDLL(getattr(_ssl, "__file__", None))
