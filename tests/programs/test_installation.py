@@ -127,7 +127,7 @@ def test_the_advice_is_enough_to_run_a_cluster_that_keeps_its_keys(place, tmp_pa
     hint = run(etcdpyctl, "dev", f"--port={port}", cwd=home).stderr
     *packages, flag, python = shlex.split(hint.partition(" uv pip install ")[2])
     assert (flag, Path(python).parent) == ("--python", place / "bin")
-    assert {"aiohttp", "msgpack", "uvloop"} <= {*packages}
+    assert {"aiohttp", "msgpack", "uvloop"} <= {package.partition(">=")[0] for package in packages}
     assert not any("etcdpy" in package for package in packages)
     pins = re.findall(r"^[\w.-]+==\S+", (ROOT / "requirements.txt").read_text(), re.MULTILINE)
     (tmp_path / "pins.txt").write_text("\n".join(pins))
