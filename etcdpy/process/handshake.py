@@ -62,6 +62,7 @@ class Handshake(asyncio.BufferedProtocol):
             elif not is_connected:
                 self._transport.abort()
             if not self._is_in_thread:
+                self._transport = None  # a cycle: uvloop's keeps its protocol if its creation is cancelled
                 self._end_turn()
 
     async def _connect(self, protocol: ProtocolFactory) -> bool:

@@ -230,6 +230,25 @@ def test_a_client_that_has_given_up_gets_no_handshake(server):
     server.run(scenario)
 
 
+def test_a_handshake_that_is_cancelled_in_any_iteration_of_the_loop_leaves_nothing(server):
+    async def cancel_after(iterations):
+        client, other_end = socket.socketpair()
+        with other_end:
+            other_end.sendall(b"\x16")
+            one = handshake.Handshake(client, server.tls, HandshakeQueue(), server.acceptor._thread)
+            task = asyncio.create_task(one.run(Echo))
+            for _ in range(iterations):
+                await asyncio.sleep(0)
+            task.cancel()
+            await asyncio.wait([task])
+            return task.cancelled()
+
+    async def scenario():
+        assert all([await cancel_after(iterations) for iterations in range(1, 10)])
+
+    server.run(scenario)
+
+
 def test_a_handshake_may_come_in_pieces(server):
     async def scenario():
         client = server.connect()
