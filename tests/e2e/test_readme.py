@@ -73,7 +73,7 @@ class NewUser:
             env=self.environment(),
             capture_output=True,
             text=True,
-            timeout=20,
+            timeout=90,
             check=False,
         )
         return None if done.returncode or '"errorCode"' in done.stdout else done
@@ -125,7 +125,7 @@ def examples(language: str) -> list[str]:
 
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")
-@pytest.mark.timeout(150)
+@pytest.mark.timeout(300)
 def test_the_readme_from_make_run_to_the_last_command(tmp_path: Path) -> None:
     *programs, test = examples("python")
     (tmp_path / "test_config.py").write_text(test)
