@@ -54,9 +54,9 @@ def etcd(*flags: str) -> Iterator[Server]:
 
 
 @contextlib.contextmanager
-def etcdpy(*flags: str) -> Iterator[Server]:
+def etcdpy(*flags: str, program: Sequence[str] = PROGRAM) -> Iterator[Server]:
     """Run etcdpy from this checkout."""
-    with _running(PROGRAM, ["--bcrypt-cost=4", *flags]) as server:
+    with _running(program, ["--bcrypt-cost=4", *flags]) as server:
         yield server
 
 

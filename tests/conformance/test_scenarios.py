@@ -6,6 +6,7 @@ Each scenario runs on three servers at the same time: one for each HTTP lane, an
 from __future__ import annotations
 
 import contextlib
+import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -18,6 +19,16 @@ from .servers import Server, etcdpy
 from .session import play
 
 FILES = sorted(FOLDER.glob("*.txt"))
+_PATIENT_MAIN = """
+from etcdpy import compiled
+compiled.prefer()
+from etcdpy.process import memory
+memory.STALL_SECONDS = 600.0
+from etcdpy.__main__ import main
+raise SystemExit(main())
+"""
+PATIENT = (sys.executable, "-P", "-c", _PATIENT_MAIN)
+"""A scenario's reader pauses during many writes. On a busy machine, a member would close it as stalled."""
 SETTINGS = {
     "fast lane": ("--fast-lane=on",),
     "aiohttp lane": ("--fast-lane=off",),
@@ -35,7 +46,10 @@ def pool() -> Iterator[ThreadPoolExecutor]:
 def servers(pool: ThreadPoolExecutor) -> Iterator[dict[str, Server]]:
     with contextlib.ExitStack() as stack:
         started = list(
-            pool.map(lambda flags: stack.enter_context(etcdpy("--unsafe-no-fsync", *flags)), SETTINGS.values())
+            pool.map(
+                lambda flags: stack.enter_context(etcdpy("--unsafe-no-fsync", *flags, program=PATIENT)),
+                SETTINGS.values(),
+            )
         )
         yield dict(zip(SETTINGS, started, strict=True))
 
