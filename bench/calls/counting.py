@@ -62,7 +62,7 @@ class Count(NamedTuple):
 
 def counts(kinds: Collection[str]) -> Iterator[tuple[str, Count]]:
     """Raises BenchError."""
-    if any(name not in V3_KINDS for name in kinds):
+    if any(name in V2_KINDS or name == WITH_PASSWORD for name in kinds):
         with _counting_cluster(1, has_tls=True) as cluster:
             member = cluster.members[0]
             load(member.address, 0, REQUESTS)
