@@ -42,6 +42,7 @@ class Nemesis:
                 for faults in filter(None, [by_turn, *others]):
                     tasks.create_task(self._run_rounds(faults, seconds, random.Random(draw.random())))
                 tasks.create_task(asyncio.sleep(seconds))
+            await self._repeat_those_without_effect(draw)
         except asyncio.CancelledError:
             self._cluster.kill()  # so that the threads end that wait for healthy members
             raise
@@ -60,6 +61,15 @@ class Nemesis:
                 duration = pace * draw.uniform(*FAULT_SECONDS)
                 await asyncio.gather(*(self._happen(fault, duration, draw) for fault in group))
             is_first_round = False
+
+    async def _repeat_those_without_effect(self, draw: random.Random) -> None:
+        """One fault can hide the effect of another: a blocked log loses the last words of a wiped member. So now each
+        is alone."""
+        for fault in self._faults:
+            for _ in range(ROUNDS * fault.turns):
+                if fault.missing_effect():
+                    await asyncio.sleep(draw.uniform(*QUIET_SECONDS))
+                    await self._happen(fault, draw.uniform(*FAULT_SECONDS), draw)
 
     async def _happen(self, fault: Fault, seconds: float, draw: random.Random) -> None:
         value = await fault.start(self._cluster, draw)

@@ -24,8 +24,10 @@ def fault(fault_name: str, fault_layer: Layer) -> Fault:
     class Nothing(Fault):
         name = fault_name
         layer = fault_layer
+        effect = "a start"
 
         async def start(self, cluster: Cluster, draw: random.Random) -> dict[str, Any]:
+            self.had_effect = True
             return {"members": ["m1"]}
 
         async def stop(self, cluster: Cluster) -> None:
@@ -60,3 +62,24 @@ def test_a_round_has_each_fault_once_and_only_different_layers_together() -> Non
         assert sorted(fault.name for group in groups for fault in group) == sorted(LAYERS)
         assert all(len({fault.layer for fault in group}) == len(group) for group in groups)
     assert {len(group) for groups in rounds for group in groups} == {1, 2}
+
+
+@pytest.mark.parametrize("shows_alone", [True, False])
+def test_a_fault_whose_effect_another_one_hid_gets_a_few_more_turns_alone(tmp_path, monkeypatch, shows_alone):
+    """A blocked log hides the last words of a wiped member, for example."""
+    monkeypatch.setattr(nemesis, "QUIET_SECONDS", (0.001, 0.002))
+    monkeypatch.setattr(nemesis, "FAULT_SECONDS", (0.001, 0.002))
+    hidden, other = fault("wiped-disk", "process"), fault("blocked-log", "log")
+    turns = []
+
+    async def observe(cluster):
+        turns.append(dict(run.in_force))
+        hidden.had_effect = shows_alone and len(turns) > 1
+
+    hidden.observe = observe
+    recorder = Recorder(tmp_path / "history.jsonl")
+    run = Nemesis([hidden, other], None, recorder)
+    asyncio.run(run.run(0, random.Random(1)))
+    recorder.close()
+    assert turns[1:] == [{"wiped-disk": "wiped-disk m1"}] * (1 if shows_alone else nemesis.ROUNDS)
+    assert (hidden.missing_effect() is None) == shows_alone
