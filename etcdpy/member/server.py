@@ -62,6 +62,7 @@ from etcdpy.process.stop_signals import on_stop_signals
 from etcdpy.process.systemd import notify, notify_when_ready
 from etcdpy.process.work import Work
 from etcdpy.snapshot_rows import SnapshotFormatError
+from etcdpy.v2.store.event_history import EventHistory
 from etcdpy.v2.store.store import Store
 
 log = logging.getLogger(__name__)
@@ -155,8 +156,9 @@ def _replica_config(config: Config) -> ReplicaConfig:
     )
 
 
-def _client_bytes(share: Share) -> int:
-    return share.memory.total + FREE_BYTES * len(share.records.open)
+def _client_bytes(share: Share, history: EventHistory) -> int:
+    """The history of v2 is kept for watches, and is no part of the store's size."""
+    return share.memory.total + FREE_BYTES * len(share.records.open) + history.value_bytes()
 
 
 class Server:
@@ -204,7 +206,8 @@ class Server:
 
     async def start(self) -> None:
         """Takes part in the cluster, and opens the ports. Raises OSError if an address is not available."""
-        garbage = GarbageCollection(time.monotonic, self._state_machine.used_bytes, partial(_client_bytes, Share()))
+        client_bytes = partial(_client_bytes, Share(), self.store.history)
+        garbage = GarbageCollection(time.monotonic, self._state_machine.used_bytes, client_bytes)
         self.replica.at_each_tick(garbage.check)
         self.replica.at_each_tick(self._sources.event_loop.check)
         self.replica.at_each_tick(self._events.expiries.tick)

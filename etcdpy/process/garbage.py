@@ -43,7 +43,7 @@ _YOUNG, _MIDDLE, _NEVER = 1_000, 10, 1 << 30
 
 class GarbageCollection:
     """Call `check` regularly. `monotonic` is in seconds. `data_bytes` is the size of the stores. `client_bytes` is
-    the memory that the open connections and their calls may need."""
+    the memory that is kept for clients: their connections and calls, and past events."""
 
     def __init__(
         self,

@@ -3,12 +3,14 @@
 import asyncio
 import json
 import re
+import time
 from base64 import b64encode
 from urllib.parse import urlsplit
 
 import psutil
 import pytest
 
+from etcdpy.process.garbage import MIN_GROWTH_BYTES, PATIENCE_SECONDS
 from etcdpy.protocol import methods
 from etcdpy.v3.grpc import codec
 from tests.jepsen.at_rest import PINS_OF_A_HASH
@@ -98,6 +100,18 @@ def test_hundreds_of_gateway_clients_read_a_large_value_with_little_memory_and_n
     sizes = [memory_of(member)]
     run(scenario(urlsplit(member.endpoint).port))
     assert max(sizes) - sizes[0] < 150 << 20
+
+
+def test_large_values_in_the_event_history_of_v2_cause_no_full_collection(member):
+    """The store has one value, and its history a thousand. The load lasts longer than the collector's patience."""
+    body, before = "value=" + "x" * 60_000, memory_of(member)
+    for _ in range(1000):
+        assert member.request("PUT", "/v2/keys/large", body).status in (200, 201)
+    assert memory_of(member) - before > 2 * MIN_GROWTH_BYTES
+    end = time.monotonic() + PATIENCE_SECONDS + 1
+    while time.monotonic() < end:
+        assert member.request("GET", "/v2/keys/large").status == 200
+    assert "full garbage collection" not in member.log_text
 
 
 def test_ranges_that_are_given_up_end_and_free_their_memory(member):

@@ -14,13 +14,15 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from etcdpy.v2.errors import EVENT_INDEX_CLEARED, EtcdError
 from etcdpy.v2.store.event import Event
 
 Slot: TypeAlias = Event | None
 
+ENCODED_EVENTS: Final = 64
+"""Only the newest events keep their JSON for the watchers, because it can be four times as large as their value."""
 _SAMPLES = 32
 
 
@@ -37,7 +39,11 @@ class EventHistory:
     def append(self, slot: Slot) -> None:
         """Fills the slot of the next index."""
         self.last_index += 1
-        self._slots.append(slot)
+        slots = self._slots
+        slots.append(slot)
+        older = slots[-ENCODED_EVENTS - 1] if len(slots) > ENCODED_EVENTS else None
+        if older is not None:
+            older.rendered = older.chunked = None
 
     def scan(self, path: str, recursive: bool, since: int) -> Iterator[Event]:
         """The events for a watch of `path`, beginning with the index `since`.

@@ -13,6 +13,8 @@ from cluster.errors import RequestTimeout, Stopped
 from etcdpy.v2.api import render
 from etcdpy.v2.errors import EtcdError
 from etcdpy.v2.store.event import Event, NodeView
+from etcdpy.v2.store.event_history import ENCODED_EVENTS
+from etcdpy.v2.store.store import Store
 
 
 def file(key: str, value: str | None = "v", index: int = 5, **more: object) -> NodeView:
@@ -70,6 +72,14 @@ def test_events(event: Any, text: str) -> None:
 def test_an_event_is_encoded_once() -> None:
     event = Event("set", file("/a"))
     assert render.event_body(event) is render.event_body(event)
+
+
+def test_only_the_newest_events_of_the_history_keep_their_json():
+    store = Store()
+    bodies = [render.event_body(store.set("/a", str(number), False, None, False, 0)) for number in range(200)]
+    events = list(store.history.slots())
+    assert [event for event in events if event.rendered] == events[-ENCODED_EVENTS:]
+    assert [render.event_body(event) for event in events] == bodies
 
 
 @pytest.mark.parametrize(
