@@ -15,9 +15,10 @@ from etcdpy.cli.flags import option_of, parameter_of
 INTRODUCTION = """\
 This page lists each command with its flags. [The guide](../etcdpyctl.md) has examples, and explains the output and the
 [exit codes](../etcdpyctl.md#exit-codes). `etcdpyctl COMMAND --help` describes one command."""
-GLOBAL = """\
+GLOBAL = f"""\
 These flags may stand before or after the command. Variables can set the connection, too: `ETCDCTL_ENDPOINTS`,
-`ETCDCTL_CACERT` and so on."""
+`ETCDCTL_CACERT` and so on. The default of `--endpoints` is `{program.DEFAULT_ENDPOINTS}`, except
+[in the directory of `make run`](../etcdpyctl.md#connecting)."""
 
 
 def page() -> str:
@@ -68,12 +69,14 @@ def _find(name: str) -> click.Command:
 
 def _flags(parameters: Iterable[click.Parameter], context: click.Context) -> str:
     options = (one for one in parameters if isinstance(one, click.Option))
-    records = filter(None, (option.get_help_record(context) for option in options))
-    return markdown.table(("flag", "meaning"), (_row(*record) for record in records))
+    records = ((option.get_help_record(context), option.default) for option in options)
+    return markdown.table(("flag", "meaning"), (_row(*record, default) for record, default in records if record))
 
 
-def _row(names: str, text: str) -> tuple[str, str]:
+def _row(names: str, text: str, default: object) -> tuple[str, str]:
     """The choices in `--format [a|b]` move to the meaning, because a bar ends a cell."""
+    if type(default) in (str, int, float) and default not in ("", 0, "0") and "default" not in text.lower():
+        text += f" [default: {default}]"  # `--help` leaves some out
     if choices := re.search(r" \[?(\S+\|[^\s\]]+)\]?$", names):
         names = f"{names[: choices.start()]} VALUE"
         text = f"One of {', '.join(f'`{one}`' for one in choices[1].split('|'))}. {text}"

@@ -93,6 +93,7 @@ def page(package: Package) -> str:
         ("Classes and functions", others),
         ("Objects that these return", sorted(returned, key=_place)),
         ("Fixtures for pytest", _fixtures(package.fixtures)),
+        ("Type aliases in these signatures", _aliases(others + returned)),
         ("Exceptions", sorted(errors, key=lambda one: [base.name for base in reversed(_lineage(one))])),
     ):
         if definitions:
@@ -198,6 +199,31 @@ def _members(definition: Definition) -> dict[str, Definition]:
     return found
 
 
+def _aliases(shown: list[Definition]) -> list[Definition]:
+    """A reader can't guess what `Data` in a signature stands for, and the package needn't export it."""
+    found = {}
+    members = (one for each in shown for one in _members(each).values() if _is_shown(one.name, each))
+    for definition in (*shown, *members):
+        if isinstance(definition.node, Function):
+            for name, module in _annotation_names(definition.module, definition.node):
+                match _find(module, name):
+                    case Definition(node=ast.AnnAssign(annotation=ast.Name("TypeAlias"))) as alias:
+                        found[name] = alias
+    return [found[name] for name in sorted(found) if found[name] not in shown]
+
+
+def _annotation_names(module: str, function: Function) -> Iterator[tuple[str, str]]:
+    """Each name with the module in which to look for it."""
+    for node in (*ast.walk(function.args), *(ast.walk(function.returns) if function.returns else ())):
+        match node:
+            case ast.Name(name):
+                yield name, module
+            case ast.Attribute(ast.Name(owner), name) if owner in _imports(module):
+                inner = f"{_imports(module)[owner]}.{owner}"
+                if (ROOT / inner.replace(".", "/")).with_suffix(".py").is_file():
+                    yield name, inner
+
+
 def _fixtures(module: str) -> list[Definition]:
     defined = _definitions(module, _tree(module).body).values() if module else ()
     return [one for one in defined if one.name[0] != "_" and any("fixture" in text for text in _decorators(one))]
@@ -234,14 +260,18 @@ def _describe_class(definition: Definition, is_returned: bool) -> Iterator[str]:
     uses = {"__enter__": "with", "__aenter__": "async with", "__iter__": "for", "__aiter__": "async for"}
     if statements := [f"`{statement}`" for method, statement in uses.items() if method in members]:
         yield f"It works in {' and in '.join(statements)}."
-    hidden = next((names for classes, names in INTERNAL.items() if definition.name in classes), ())
-    public = {name: one for name, one in members.items() if name[0] != "_" and name not in hidden}
+    public = {name: one for name, one in members.items() if name != "__init__" and _is_shown(name, definition)}
     methods = {name: one for name, one in public.items() if isinstance(one.node, Function) and not _is_property(one)}
     yield "\n".join(_attribute(name, one) for name, one in public.items() if name not in methods)
     for name, method in methods.items():
         yield f"#### `{definition.name}.{name}`"
         yield markdown.code(_declaration(method), "python")
         yield markdown.paragraphs(method.doc)
+
+
+def _is_shown(member: str, of_class: Definition) -> bool:
+    hidden = next((names for classes, names in INTERNAL.items() if of_class.name in classes), ())
+    return member == "__init__" or (member[0] != "_" and member not in hidden)
 
 
 def _is_property(definition: Definition) -> bool:

@@ -37,6 +37,15 @@ def test_every_command_has_a_heading():
     assert sorted(re.findall(r"^### `etcdpyctl (.+)`$", read("etcdpyctl.md"), re.MULTILINE)) == sorted(command_names())
 
 
+def test_an_alias_in_a_signature_is_spelled_out_also_if_the_package_does_not_export_it():
+    assert "Data: TypeAlias = str | bytes" in read("client-v3.md")
+    assert "### `Modifier`" in read("client-v3.md")  # written as `keys.Modifier`
+
+
+def test_a_default_is_shown_also_if_the_help_leaves_it_out():
+    assert re.search(r"`--retry-interval MS` .*default: 2000", read("etcdpyctl.md"))
+
+
 def test_a_help_text_stays_text():
     text = "--cors *: <key>\n  a|b [x] _y snake_case `*[a]`"
     assert markdown.line(text) == r"`--cors` \*: &lt;key> a\|b \[x\] \_y snake_case `*[a]`"
