@@ -27,7 +27,9 @@ from etcdpy.monitoring.health_socket import serve_health
 from etcdpy.pki.certificates import PkiError
 from etcdpy.pki.files import read_certificate
 from etcdpy.process.systemd import notify
+from etcdpy.registry.formats import SERVICES
 from etcdpy.registry.monitoring import Metric, Monitor
+from etcdpy.registry.sweeping import Sweeper
 
 log = logging.getLogger(__name__)
 
@@ -163,6 +165,8 @@ class Agent:
     def _start_routines(self) -> None:
         routines = (self._follow(), self._keep_up(), self._keep_reporting(), containers.register(self._registrar))
         self._routines = [*map(self._tasks.start, routines)]
+        if self._member:  # a few hosts are enough
+            self._routines.append(self._tasks.start(Sweeper(self._store.v2, SERVICES).run()))
 
     async def _read_from_quorum(self) -> None:
         """For the image's health check, which knows only this error."""

@@ -56,6 +56,26 @@ def test_containers_are_registered_when_docker_starts_stay_over_a_restart_and_go
     hosts.run(scenario())
 
 
+def test_the_directory_of_an_ended_service_goes(hosts, monkeypatch):
+    async def scenario():
+        first = await hosts.first()
+        async with first.store() as client:
+            names = []
+
+            async def one_has_gone():
+                """The agent's watch may begin after the first of them."""
+                names.append(f"/services/job-{len(names)}")
+                await client.v2.set(f"{names[-1]}/1", "10.0.0.1:80", ttl=600)
+                await client.v2.delete(f"{names[-1]}/1")
+                return len(await client.v2.ls("/services")) < len(names)
+
+            await soon(one_has_gone)
+
+    monkeypatch.setattr("etcdpy.registry.sweeping.EMPTY_SECONDS", 0.0)
+    monkeypatch.setattr("etcdpy.registry.sweeping.SWEEP_SECONDS", 0.1)
+    hosts.run(scenario())
+
+
 def test_systemd_and_the_image_learn_the_health_of_a_plain_host(hosts, monkeypatch):
     async def is_healthy():
         return await asyncio.to_thread(health_socket.main) == health_socket.HEALTHY
