@@ -1,13 +1,16 @@
 """Members pass what a year brings, without waiting for it, and nothing of theirs keeps growing.
 
-`DAYS=365` gives the whole year. The default is enough to find each table that gains an entry a day.
+`DAYS=365` gives the whole year, in about five minutes. The default finds each table that gains an entry a day.
 """
 
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -34,8 +37,27 @@ SMALL_LIMITS = {
 REMOVED_IDS = {"Membership.removed", "Transport._removed"}
 """As in etcd, a cluster remembers the id of each removed member, so that it can never come back."""
 
+POOL_THREADS = 8
+
+
+async def start_all_threads():
+    """The loop's pool gains a thread whenever all others happen to be busy, up to its limit. That looks like growth."""
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(POOL_THREADS))
+    barrier = threading.Barrier(POOL_THREADS)
+    await asyncio.gather(*(asyncio.to_thread(barrier.wait) for _ in range(POOL_THREADS)))
+
+
+def end_handshake_timers():
+    """A member that is removed cancels dials. If one is in its TLS handshake, uvloop keeps it until the handshake's
+    timeout. That is a real minute, in which many days pass here."""
+    for timers in gc.get_referents(asyncio.get_running_loop()):
+        for one in [*timers] if isinstance(timers, set) else ():
+            if type(one).__name__ == "TimerHandle" and "_start_handshake" in repr(one):
+                one.cancel()
+
 
 async def sample(days):
+    end_handshake_timers()
     counts = reachable(*(member.server for member in days.members), asyncio.get_running_loop())
     counts["descriptors"] = len(os.listdir("/proc/self/fd"))
     counts["threads"] = len(os.listdir("/proc/self/task"))
@@ -52,6 +74,7 @@ async def sample(days):
 @pytest.mark.timeout(120 + 20 * DAYS)
 def test_nothing_grows_and_the_members_still_work_and_restart(tmp_path, monkeypatch, caplog):
     async def scenario(cluster):
+        await start_all_threads()
         await days.begin(cluster)
         for day in range(DAYS):
             is_sampled = day >= WARM_UP_DAYS and day % SAMPLE_DAYS == 0
