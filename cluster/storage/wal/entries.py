@@ -137,7 +137,10 @@ class SavedEntries:
         found = self._from_files(lo, min(hi, in_memory), max_bytes)
         if lo + len(found) == in_memory < hi:
             found += self._newest[: hi - in_memory]
-        return limit_bytes(found, max_bytes)
+        result, kept = limit_bytes(found, max_bytes), self._last_read
+        if kept is not None and result and result[-1].index >= kept[2][-1].index:
+            self._last_read = None
+        return result
 
     def _check(self, index: int) -> None:
         if index < self.first_index:
@@ -168,7 +171,7 @@ class SavedEntries:
         return found
 
     def _read(self, handle: int, record: int) -> list[Entry]:
-        """Keeps the last record, because a large one is asked for in several parts."""
+        """Keeps the last record until its end is handed out, because a large one is asked for in several parts."""
         segment, offset, last = self._segments[record], self._offsets[record], self._last_read
         if last is not None and last[1] == offset and last[0] == segment:
             return last[2]

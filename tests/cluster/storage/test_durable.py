@@ -308,6 +308,19 @@ def test_a_long_log_does_not_stay_in_memory():
     assert 5 < sum(one.data is value for one, value in zip(found, values, strict=True)) <= 10
 
 
+def test_a_record_that_was_read_again_stays_in_memory_only_until_its_last_entry_is_handed_out():
+    driver = DurableDriver(config=StorageConfig(memory_bytes=0))
+    driver.save(HardState(1, 0, 0), [Entry(1, index, 0, Random(index).randbytes(10_000)) for index in (1, 2)])
+
+    def read(index):
+        return driver.storage.entries(index, 3, 1)[0]
+
+    first = read(1)
+    assert read(1) is first
+    assert read(2).index == 2
+    assert read(1) is not first
+
+
 def test_an_entry_that_rots_in_its_file_is_never_handed_out():
     driver = grown(3, DurableDriver(config=CONFIG._replace(memory_bytes=0)))
     path = f"{WAL_DIR}/{segments(driver)[0]}"
