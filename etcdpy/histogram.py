@@ -30,6 +30,12 @@ class Histogram:
         self.counts[bisect_left(self._buckets, seconds)] += 1
         self.sum += seconds
 
+    def add(self, other: Histogram) -> None:
+        """Both must have the same buckets."""
+        for place, count in enumerate(other.counts):
+            self.counts[place] += count
+        self.sum += other.sum
+
     def cumulative(self) -> list[tuple[str, float]]:
         """Each upper bound, with the number of durations that are not longer."""
         total, pairs = 0.0, []

@@ -13,6 +13,7 @@ from collections.abc import Callable
 
 from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_files import SUFFIX as SNAPSHOT_SUFFIX
+from cluster.storage.wal.record import MARKER
 from cluster.storage.wal.segment import SUFFIX as LOG_SUFFIX
 
 Observe = Callable[[float], None]
@@ -79,7 +80,7 @@ class MeasuredDisk(RealDisk):
 
     def pwrite(self, handle: int, data: bytes, offset: int) -> None:
         super().pwrite(handle, data, offset)
-        if handle in self._log_handles:
+        if handle in self._log_handles and data.startswith(MARKER):  # records, not the zeros that prepare their space
             self.log_bytes_written += len(data)
 
     def fdatasync(self, handle: int) -> None:

@@ -42,7 +42,8 @@ class PeerMetrics(Collector):
         yield from self._of_members()
         yield CounterMetricFamily(
             "etcd_server_heartbeat_send_failures",
-            "Heartbeats that this member sent too late or not at all, as leader.",
+            "Heartbeats that this member sent too late or not at all, as leader. Unlike in etcd, those for a member"
+            " that is down count, too.",
             self._cluster.node.heartbeats_late + self._stats.heartbeats_dropped,
         )
 

@@ -50,6 +50,8 @@ def test_commands_and_maintenance_are_measured(tmp_path):
             ("kv/put", {"key": "YQ=="}),
             ("kv/put", {"key": "YQ=="}),
             ("lease/grant", {"TTL": 600}),
+            ("auth/user/add", {"name": "app", "options": {"no_password": True}}),
+            ("auth/user/changepw", {"name": "app"}),
             ("kv/compaction", {"revision": 3, "physical": True}),
             *((f"maintenance/{name}", {}) for name in ("defragment", "hash", "hashkv", "hashkv", "snapshot")),
             ("maintenance/alarm", {"action": "ACTIVATE", "memberID": 10, "alarm": "NOSPACE"}),
@@ -63,6 +65,7 @@ def test_commands_and_maintenance_are_measured(tmp_path):
         expected = {
             'etcd_server_apply_duration_seconds_count{op="Put",success="true",version="v3"} 2',
             'etcd_server_apply_duration_seconds_count{op="Put",success="false",version="v3"} 1',
+            'etcd_server_apply_duration_seconds_count{op="AuthUserChangePassword",success="true",version="v3"} 1',
             'etcd_debugging_lease_ttl_total_bucket{le="512"} 0',
             'etcd_debugging_lease_ttl_total_bucket{le="1024"} 1',
             "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count 1",

@@ -8,6 +8,7 @@ from typing import Final, TypeAlias
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.registry import Collector
 
+from etcdpy.histogram import RANGE_BUCKETS, Histogram
 from etcdpy.protocol.methods import DEFRAGMENT, Method
 from etcdpy.v3.commands import AlarmKind, Op
 from etcdpy.v3.rpc.counters import CODES, OK, Counters
@@ -34,6 +35,12 @@ _ALERTED: Final = frozenset(
     )
 )
 """etcd's alerts and tests use these codes. They are exported before they occur, so `rate` sees the first failure."""
+_OP_NAMES: Final = {
+    Op.COMPACT: "Compaction",
+    Op.LEASE_EXPIRE: "LeaseRevoke",
+    Op.USER_REPLACE_PASSWORD: "UserChangePassword",
+}
+"""The commands for whose work etcd has another name."""
 SLOW_APPLY_SECONDS: Final = 0.1
 
 
@@ -118,9 +125,12 @@ class V3Metrics(Collector):
             labels=["op", "success", "version"],
         )
         for success, by_op in (("true", self._machine.applied), ("false", self._machine.refused)):
+            by_name: dict[str, Histogram] = {}
             for op, latencies in by_op.items():
                 if any(latencies.counts):
-                    family.add_metric([_op_name(Op(op)), success, "v3"], latencies.cumulative(), latencies.sum)
+                    by_name.setdefault(_op_name(Op(op)), Histogram(RANGE_BUCKETS)).add(latencies)
+            for name, latencies in by_name.items():
+                family.add_metric([name, success, "v3"], latencies.cumulative(), latencies.sum)
         return family
 
     def _of_maintenance(self) -> Iterator[Family]:
@@ -196,8 +206,16 @@ class V3Metrics(Collector):
             ("debugging_mvcc_db_compaction_keys", "Compacted versions of keys.", counted.compacted_versions),
             ("debugging_lease_granted", "Granted leases.", counted.leases_granted),
             ("debugging_lease_revoked", "Revoked leases.", counted.leases_revoked),
-            ("debugging_lease_renewed", "Renewals of leases.", counted.leases_renewed),
-            ("debugging_server_lease_expired", "Expired leases.", counted.leases_expired),
+            (
+                "debugging_lease_renewed",
+                "Renewals of leases. Unlike in etcd, followers count them, too.",
+                counted.leases_renewed,
+            ),
+            (
+                "debugging_server_lease_expired",
+                "Expired leases. Unlike in etcd, followers count them, too.",
+                counted.leases_expired,
+            ),
         ):
             yield CounterMetricFamily(f"etcd_{name}", text, value)
         yield GaugeMetricFamily("etcd_debugging_mvcc_total_put_size_in_bytes", "Size of all puts.", counted.put_bytes)
@@ -228,7 +246,7 @@ def _request_type(method: Method) -> str:
 
 def _op_name(op: Op) -> str:
     """As in etcd: `DeleteRange`, `AuthUserAdd`, `Compaction`."""
-    name = "Compaction" if op == Op.COMPACT else op.name.title().replace("_", "")
+    name = _OP_NAMES.get(op) or op.name.title().replace("_", "")
     return f"Auth{name}" if name.startswith(("User", "Role")) else name
 
 

@@ -30,6 +30,14 @@ def test_segments_after_the_first_are_measured_too(tmp_path: Path) -> None:
     assert len(list((tmp_path / "wal").iterdir())) > 3
 
 
+def test_the_space_that_is_prepared_for_records_does_not_count_as_written(tmp_path: Path) -> None:
+    disk = MeasuredDisk(Mock())
+    log = WAL.create(disk, str(tmp_path), Metadata(1, 2))
+    save(log, HardState(1, 1, 0), [Entry(1, 1, 0, b"x" * 600)])
+    log.close()
+    assert 600 < disk.log_bytes_written < 4096
+
+
 def test_snapshots_are_measured_apart_from_the_log(tmp_path: Path) -> None:
     """Also if a snapshot overwrites the file of an old one."""
     log: list[float] = []
