@@ -66,11 +66,11 @@ class CompareFailed(EtcdError):
 
 
 class NotAFile(EtcdError):
-    """The operation needs a file, but the key is a directory."""
+    """The operation needs a key with a value, but this one is a directory."""
 
 
 class NotADirectory(EtcdError):
-    """A part of the path is a file."""
+    """A part of the path is a key with a value, not a directory."""
 
 
 class KeyExists(EtcdError):

@@ -57,6 +57,7 @@ class Client:
         self.auth = Auth(self.session, self._connections)
 
     def close(self) -> None:
+        """Removes the keys of this client's locks, elections and `lease` blocks, and closes its connections."""
         self.session.manager.is_closed = True
         self._connections.close()
 

@@ -58,6 +58,7 @@ class AsyncClient:
         self.leases = AsyncLeases(self.session, self._connections)
 
     async def close(self) -> None:
+        """Removes the keys of this client's locks, elections and `lease` blocks, and closes its connections."""
         self.session.manager.is_closed = True
         await self._connections.close()
 
