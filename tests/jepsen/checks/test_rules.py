@@ -6,6 +6,7 @@ answer, the outcome is unknown. `!105` is a refusal with this error, and `a>b` r
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -279,6 +280,17 @@ def test_after_a_start_with_a_wrong_clock_a_ttl_may_count_only_the_time_with_a_l
         reads = "; ".join(f"{time / 10}-{time / 10 + 0.01} read a" for time in (*range(1, 10), *range(30, last)))
         run = history("ttl", f"0-0.1 write a ttl=4; {reads}", *faults)._replace(run={"members": ["m1", "m2", "m3"]})
         assert judge(run, "ttl")["expired in time"].conclusion == expected
+
+
+@pytest.mark.parametrize(("server_of_first_read", "expected"), [("m1", "passed"), ("m2", "violated")])
+def test_a_member_has_only_its_wall_clock_until_it_has_heard_from_a_leader(server_of_first_read, expected) -> None:
+    """The fault is over before the write, but the leader may fail while m2 is still starting."""
+    faults = Fault("clock", 0, UNANSWERED, {"members": ["m2"]}), Fault("kill", 0, SECOND // 10, {"members": ["m2"]})
+    reads = "; ".join(f"{time / 10}-{time / 10 + 0.01} read a" for time in range(30, 65))
+    run = history("ttl", f"0.2-0.3 read null; 0.4-0.5 write a ttl=4; {reads}", *faults)
+    run.operations[0] = replace(run.operations[0], member=server_of_first_read)
+    run = run._replace(run={"members": ["m1", "m2", "m3"]})
+    assert judge(run, "ttl")["expired in time"].conclusion == expected
 
 
 def test_keys_need_not_expire_while_a_disk_is_full() -> None:

@@ -99,16 +99,37 @@ def _down_with_wrong_clocks(history: History, start: float, end: float) -> float
     return len(members & set().union(*down)) / len(members) if members else 1
 
 
+class _Absence(NamedTuple):
+    """Between these times, the member may have had only its wall clock."""
+
+    member: str
+    start: float
+    end: float
+
+
+def _back_at(member: str, stop: float, served: Sequence[Operation]) -> float:
+    """At the stop of a fault, a member only begins to start. Its first success shows that it knows a leader."""
+    later = served[bisect.bisect(served, stop, key=lambda op: op.called) :]
+    return next((op.answered for op in later if op.member == member), UNANSWERED)
+
+
 class _Time:
     """When there was a leader, and when nobody knew the time.
 
     The time of a full disk does not count: the leader still answers reads, but can't write that a key has expired."""
 
     def __init__(self, history: History) -> None:
-        known = (op.answered for op in history.operations if op.outcome == "ok" and op.f not in LOCAL)
+        served = [op for op in history.operations if op.outcome == "ok" and op.f not in LOCAL]
+        known = (op.answered for op in served)
         full = [fault for fault in history.faults if fault.name == "disk-full"]
         self._successes = sorted(time for time in known if not any(fault.start < time < fault.stop for fault in full))
         self._history = history
+        self._absences = [
+            _Absence(member, fault.start, _back_at(member, fault.stop, served))
+            for fault in history.faults
+            if fault.name in DOWN
+            for member in fault.value.get("members", ())
+        ]
 
     def is_lost(self, start: float, end: float) -> bool:
         return clocks_may_have_counted_wrong(self._history, start, end)
@@ -122,8 +143,7 @@ class _Time:
         that has just started, if the others are no majority: one of them may be a learner, or cut off."""
         faults = [fault for fault in self._history.faults if fault.start < end]
         wrong = {member for fault in faults if fault.name == "clock" for member in fault.value.get("members", ())}
-        down = (fault.value.get("members", ()) for fault in faults if fault.name in DOWN and fault.stop > start)
-        return any(wrong.intersection(members) for members in down)
+        return any(one.member in wrong and one.start < end and one.end > start for one in self._absences)
 
     def time_with_leader(self, start: float, end: float) -> float:
         first, last = (bisect.bisect(self._successes, time) for time in (start, end))
