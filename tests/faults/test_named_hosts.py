@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.support.cluster import eventually
+from tests.support.cluster import eventually, wait_until_joined
 from tests.support.named_hosts import CLIENT_PORT, DOMAIN, PEER_PORT, NamedCluster, NamedNetwork, why_impossible
 from tests.support.v3 import call
 
@@ -161,6 +161,7 @@ def test_a_member_gets_ready_at_a_new_address_before_dns_has_its_name(network):
         pod.kill()
         pod.host.move(publish=False)
         cluster.start()
+        wait_until_joined(pod)
         call(pod, "kv/put", {"key": "a"})
         eventually(lambda: "DNS" in "".join(warnings_about(first, pod)), "DNS warning")
 

@@ -67,10 +67,12 @@ class Cluster(support.Cluster):
         self._resources.callback(undo)
 
     async def wait_for_all(self) -> None:
-        """An earlier fault may have left a member that is still starting or joining."""
-        for member in self.members:
-            with suppress(RuntimeError, TimeoutError):  # a partition may be in force
-                await asyncio.to_thread(member.wait_until_healthy)
+        """An earlier fault may have left a member that is still starting or joining. A learner is healthy, too, but
+        until all members know that it votes, the loss of another one's data would cost the quorum for good."""
+        for wait in (support.wait_until_joined, Member.wait_until_healthy):
+            for member in self.members:
+                with suppress(RuntimeError, TimeoutError):  # a partition may be in force
+                    await asyncio.to_thread(wait, member)
 
     async def draw_victims(self, draw: random.Random) -> Sequence[Member]:
         """Any member, the leader, or all members."""

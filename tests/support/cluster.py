@@ -33,6 +33,7 @@ __all__ = [
     "eventually",
     "reserved_ports",
     "wait_for_names",
+    "wait_until_joined",
 ]
 
 DEADLINE_SECONDS = 20.0
@@ -181,3 +182,15 @@ def wait_for_names(cluster: testing.Cluster) -> None:
         return found is not None and all(one["name"] for one in found["members"])
 
     eventually(lambda: all(map(knows_all, cluster.members)), "names of all members")
+
+
+def wait_until_joined(member: Member) -> None:
+    """A new member can be healthy while it is still a learner, which has no vote and refuses most calls of v3."""
+
+    def votes() -> bool:
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            return member.request("GET", "/readyz/non_learner").status == 200
+        return False
+
+    member.wait_until_healthy()
+    eventually(votes, f"promotion of {member.name}")
