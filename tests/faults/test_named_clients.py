@@ -51,10 +51,11 @@ async def read(name, kind):
         await asyncio.sleep(0.1)
 
 async def main():
+    # An exit in the middle of a task would be that task's exception, and asyncio would print its traceback.
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, sys.exit)
     kinds = {"Client": Client, "AsyncClient": AsyncClient, "v3.Client": v3.Client, "v3.AsyncClient": v3.AsyncClient}
     await asyncio.gather(*(read(name, kind) for name, kind in kinds.items()))
 
-signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 asyncio.run(main())
 """
 
@@ -148,7 +149,7 @@ class Site:
             program.send(signal.SIGTERM)
         for name, program in self.programs.items():
             eventually(lambda program=program: not program.is_running, f"end of {name}")
-            assert "Traceback" not in program.log_text
+            assert "Traceback" not in program.log_text, program.log_text
 
     def _is_passing(self, etcd):
         with suppress(EtcdError):
@@ -202,8 +203,8 @@ def test_all_wait_for_a_late_name_keep_it_while_dns_is_silent_and_follow_it_when
 
     site.laptop.configure_resolver(options=HANGING)
     site.dns.silence()
+    asked = site.dns.queries(name)  # the programs ask at once after the kill, and then not for 30 s
     site.member.kill()
-    asked = site.dns.queries(name)
     site.wait(lambda: site.dns.queries(name) > asked, "look-up that hangs")
     site.stop()
 
