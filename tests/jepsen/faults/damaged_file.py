@@ -22,11 +22,12 @@ from tests.jepsen.faults.member import Membership, remove
 
 DAMAGES: Final = (
     ("flip", "*.wal"),
-    ("flip", "*.snap"),
+    ("flip", "0*.snap"),
     ("delete", "*.wal"),
-    ("delete", "*.snap"),
+    ("delete", "0*.snap"),
     ("delete", "member"),
 )
+"""A snapshot's name begins with its term. `not-for-etcd.snap` is no snapshot."""
 BEHIND_SECONDS: Final = 1.0
 REPAIR_SECONDS: Final = 5.0
 
