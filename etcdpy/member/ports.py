@@ -33,8 +33,9 @@ from etcdpy.monitoring import probing
 from etcdpy.monitoring.clients import RecentClients
 from etcdpy.monitoring.health import Health
 from etcdpy.monitoring.info import Info, set_log_level
-from etcdpy.monitoring.metrics import MemberMetrics, exposition
+from etcdpy.monitoring.metrics import MemberMetrics
 from etcdpy.monitoring.peer_metrics import PeerMetrics
+from etcdpy.monitoring.scrapes import Scrapes
 from etcdpy.monitoring.sources import Sources
 from etcdpy.monitoring.transfers import TransferMetrics
 from etcdpy.process.audit_log import AuditLog
@@ -128,7 +129,7 @@ def open_ports(
     )
     sources.slow_applies = lambda: v2.requests.slow.count + v3.metrics.count_slow()
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
-    metrics = exposition(
+    metrics = Scrapes(
         v2.metrics,
         v3.metrics,
         health,
@@ -137,7 +138,7 @@ def open_ports(
         TransferMetrics(cluster, sources.transfers),
         HeldMetrics(machine),
         client_metrics,
-    )
+    ).handle
     feed = LogFeed(log, cluster.node, machine, policy, v2.gate, download.sender) if log else None
     routes = {
         **(v2.routes if config.enable_v2 else {}),

@@ -1,4 +1,4 @@
-"""`/metrics`, with the metrics of the member itself. The names are etcd's (etcd 3.4: etcdserver/metrics.go,
+"""The metrics of the member itself. The names are etcd's (etcd 3.4: etcdserver/metrics.go,
 api/etcdhttp/metrics.go, wal/metrics.go). Each API adds its own metrics.
 
 The server only counts. The numbers are converted for Prometheus when `/metrics` is read.
@@ -6,28 +6,18 @@ The server only counts. The numbers are converted for Prometheus when `/metrics`
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
-from typing import Final
 
-from prometheus_client import CollectorRegistry, GCCollector, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
-from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
 from prometheus_client.registry import Collector
 
 from etcdpy.cluster_service import ClusterService
 from etcdpy.etcd_version import ETCD_VERSION
 from etcdpy.histogram import Histogram
-from etcdpy.http.request import Handler, Request
-from etcdpy.http.responses import Response
 from etcdpy.monitoring.sources import Sources
 from etcdpy.protocol.framing import TRAFFIC
 
 Family = CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily
-
-_WITHOUT_TOTAL: Final = re.compile(rb"(etcd_(?:server_health|network_snapshot_[a-z]+)_(?:success|failures))_total")
-"""In etcd, the names of these counters don't end with `_total`. The library always adds it."""
-_PADDED_EXPONENT: Final = re.compile(rb"e\+0(\d\d\n)")
 
 
 class MemberMetrics(Collector):
@@ -172,23 +162,3 @@ def labelled(name: str, text: str, label: str, value: str) -> GaugeMetricFamily:
 
 def histogram(name: str, text: str, counted: Histogram) -> HistogramMetricFamily:
     return HistogramMetricFamily(name, text, buckets=counted.cumulative(), sum_value=counted.sum)
-
-
-def exposition(*collectors: Collector) -> Handler:
-    """The handler of `/metrics`, with these collectors and the metrics of the Python process."""
-    registry = CollectorRegistry()
-    for collector in collectors:
-        registry.register(collector)
-    ProcessCollector(registry=registry)
-    GCCollector(registry=registry)
-
-    async def handle(request: Request) -> Response:
-        text = await request.work.in_turn(lambda: _as_etcd_prints(generate_latest(registry)))
-        return Response(200, f"Content-Type: {CONTENT_TYPE_PLAIN_0_0_4}\r\n", text)
-
-    return handle
-
-
-def _as_etcd_prints(text: bytes) -> bytes:
-    """Go writes `1` and `1e+10`, and the library `1.0` and `1e+010`."""
-    return _PADDED_EXPONENT.sub(rb"e+\1", _WITHOUT_TOTAL.sub(rb"\1", text).replace(b".0\n", b"\n"))

@@ -1,0 +1,67 @@
+"""Many scrapes at once take nothing from other clients."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+from prometheus_client.core import GaugeMetricFamily
+
+from etcdpy.monitoring.scrapes import Scrapes
+
+
+class Counting:
+    """Its metrics say how often it was read."""
+
+    reads = 0
+
+    def collect(self):
+        self.reads += 1
+        return [GaugeMetricFamily(f"reads_{number}", "Reads.", self.reads) for number in range(3)]
+
+
+class StepByStep:
+    """The work of a call on a busy member: one step in each iteration of the event loop."""
+
+    async def finish(self, steps):
+        try:
+            while True:
+                next(steps)
+                await asyncio.sleep(0)
+        except StopIteration as end:
+            return end.value
+
+
+def scrape(scrapes):
+    return asyncio.create_task(scrapes.handle(SimpleNamespace(work=StepByStep())))
+
+
+async def until_read(collector):
+    while not collector.reads:
+        await asyncio.sleep(0)
+
+
+def test_scrapes_that_wait_share_one_text_that_is_newer_than_their_requests():
+    async def scenario():
+        first = scrape(scrapes)
+        await until_read(collector)
+        assert not first.done(), "other clients get turns while the text is made"
+        others = await asyncio.gather(*(scrape(scrapes) for _ in range(300)))
+        assert b"\nreads_2 1\n" in (await first).body
+        assert all(b"\nreads_2 2\n" in response.body for response in others)
+        assert b"\nreads_2 3\n" in (await scrape(scrapes)).body
+
+    scrapes = Scrapes(collector := Counting())
+    asyncio.run(scenario())
+
+
+def test_a_client_that_leaves_during_its_scrape_fails_no_other_one():
+    async def scenario():
+        first, second = scrape(scrapes), scrape(scrapes)
+        await until_read(collector)
+        first.cancel()
+        assert b"\nreads_0 2\n" in (await second).body
+        with pytest.raises(asyncio.CancelledError):
+            await first
+
+    scrapes = Scrapes(collector := Counting())
+    asyncio.run(scenario())
