@@ -10,7 +10,7 @@ megabyte in OpenSSL, so the safety net watches the bytes of the whole process. F
 and reaches 125 MB although neither its store nor what it holds for its clients has grown:
 
 1. It collects the objects that are not frozen, and returns free memory to the kernel. Both are quick.
-2. If it is still too large five seconds later, one collection visits everything.
+2. If it is too large five seconds later, it does that again. If that is not enough, one collection visits everything.
 3. If that finds no garbage, the memory is in use. The next limit is a quarter higher, so such pauses stay rare.
 """
 
@@ -77,17 +77,19 @@ class GarbageCollection:
         begun = self._monotonic()
         if begun < self._rests_until:
             return
-        # A rush of clients is the worst moment for a pause, and leaves nothing to collect.
-        if self._unexplained_bytes() <= self._limit + max(0, self._client_bytes() - self._usual_client_bytes):
+        if not self._is_too_large():
             self._has_tried_quickly = False
             return
-        if self._has_tried_quickly:
+        _collect()
+        if self._has_tried_quickly and self._is_too_large():
             self._collect_all()
-        else:
-            _collect()
         self._has_tried_quickly = not self._has_tried_quickly
         now = self._monotonic()
         self._rests_until = now + max(PATIENCE_SECONDS, REST_FACTOR * (now - begun))
+
+    def _is_too_large(self) -> bool:
+        """A rush of clients is the worst moment for a pause, and leaves nothing to collect."""
+        return self._unexplained_bytes() > self._limit + max(0, self._client_bytes() - self._usual_client_bytes)
 
     def _collect_young_objects(self) -> None:
         """Python does so only when the number of objects has grown. While keys are overwritten, it doesn't grow, and

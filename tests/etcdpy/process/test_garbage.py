@@ -169,6 +169,14 @@ def test_a_frozen_cycle_with_memory_outside_of_pythons_allocator_is_freed_within
     assert freed() is None
 
 
+def test_memory_that_was_freed_during_the_patience_causes_no_full_collection(process, monkeypatch):
+    """Slow readers have left, but their buffers are resident until the next trim."""
+    process.run(1, grows=50 * MB)
+    monkeypatch.setattr(garbage, "trim", lambda: setattr(process, "resident", 100 * MB))
+    process.run(3 * PATIENCE_SECONDS)
+    assert (process.full_collections, process.resident) == ([], 100 * MB)
+
+
 def test_a_store_that_grows_causes_no_full_collection(process):
     process.run(300, grows=14 * MB, stores=10 * MB)
     assert process.full_collections == []
