@@ -16,13 +16,13 @@ from unittest.mock import patch
 
 import aiohttp
 import uvloop
-from prometheus_client import CollectorRegistry
 
 from cluster.storage.data_dir import DataDir
 from docs.tools import absent_metrics, markdown
 from etcdpy.config.config import Config
 from etcdpy.golang.url import Url
 from etcdpy.member.server import open_server
+from etcdpy.monitoring.scrapes import Scrapes
 from etcdpy.testing.ports import reserved_ports
 
 SOURCE = Path(__file__).parents[2] / "etcdpy"
@@ -100,14 +100,14 @@ async def _of_member(directory: str, client_port: int, peer_port: int) -> list[D
         initial_cluster={"default": (str(peer),)},
     )
     files = DataDir.open(directory, None)
-    with patch.object(CollectorRegistry, "register", autospec=True, side_effect=CollectorRegistry.register) as register:
+    with patch("etcdpy.member.ports.Scrapes", wraps=Scrapes) as scrapes:
         server = await open_server(config, files)
         try:
             await server.start()
             async with aiohttp.ClientSession() as session, session.get(f"{client}/metrics") as response:
                 text = await response.text()
             # `/metrics` shows no labels of a metric without samples, and the library has no public name for them.
-            families = [family for call in register.call_args_list for family in call.args[1].collect()]
+            families = [family for collector in scrapes.call_args.args for family in collector.collect()]
             labels = {family.name.removesuffix("_total"): family._labelnames for family in families}
         finally:
             await server.stop()
