@@ -35,15 +35,11 @@ def scrape(scrapes):
     return asyncio.create_task(scrapes.handle(SimpleNamespace(work=StepByStep())))
 
 
-async def until_read(collector):
-    while not collector.reads:
-        await asyncio.sleep(0)
-
-
 def test_scrapes_that_wait_share_one_text_that_is_newer_than_their_requests():
     async def scenario():
         first = scrape(scrapes)
-        await until_read(collector)
+        await asyncio.sleep(0)  # its first step
+        assert collector.reads == 1
         assert not first.done(), "other clients get turns while the text is made"
         others = await asyncio.gather(*(scrape(scrapes) for _ in range(300)))
         assert b"\nreads_2 1\n" in (await first).body
@@ -57,7 +53,8 @@ def test_scrapes_that_wait_share_one_text_that_is_newer_than_their_requests():
 def test_a_client_that_leaves_during_its_scrape_fails_no_other_one():
     async def scenario():
         first, second = scrape(scrapes), scrape(scrapes)
-        await until_read(collector)
+        await asyncio.sleep(0)  # its first step
+        assert collector.reads == 1
         first.cancel()
         assert b"\nreads_0 2\n" in (await second).body
         with pytest.raises(asyncio.CancelledError):
