@@ -8,15 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Generator, Iterable
+from functools import partial
 from typing import Final
 
-from prometheus_client import GCCollector, Metric, ProcessCollector
+from prometheus_client import GCCollector, ProcessCollector
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
 from prometheus_client.registry import Collector, CollectorRegistry
 
 from etcdpy.http.request import Request
 from etcdpy.http.responses import Response
+from etcdpy.process.work import Work
 
 _WITHOUT_TOTAL: Final = re.compile(rb"(etcd_(?:server_health|network_snapshot_[a-z]+)_(?:success|failures))_total")
 """In etcd, the names of these counters don't end with `_total`. The library always adds it."""
@@ -38,25 +39,17 @@ class Scrapes:
         async with self._one_at_a_time:
             if self._finished <= begun_before:
                 self._begun += 1
-                self._text = await request.work.finish(self._steps())
+                self._text = await self._make_text(request.work)
                 self._finished = self._begun
             return Response(200, f"Content-Type: {CONTENT_TYPE_PLAIN_0_0_4}\r\n", self._text)
 
-    def _steps(self) -> Generator[None, None, bytes]:
-        parts = []
-        for collector in self._collectors:
-            for family in [*collector.collect()]:  # at once, because its tables change between two steps
-                yield
-                parts.append(_as_etcd_prints(generate_latest(_OneFamily(family))))
-        return b"".join(parts)
+    async def _make_text(self, work: Work) -> bytes:
+        """Each collector is a small job. One large job would wait for all large reads, again before each step."""
+        return b"".join([await work.in_turn(partial(_text_of, collector)) for collector in self._collectors])
 
 
-class _OneFamily(Collector):
-    def __init__(self, family: Metric) -> None:
-        self._family = family
-
-    def collect(self) -> Iterable[Metric]:
-        return [self._family]
+def _text_of(collector: Collector) -> bytes:
+    return _as_etcd_prints(generate_latest(collector))
 
 
 def _as_etcd_prints(text: bytes) -> bytes:

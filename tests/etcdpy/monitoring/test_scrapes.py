@@ -1,12 +1,15 @@
 """Many scrapes at once take nothing from other clients."""
 
 import asyncio
+import time
 from types import SimpleNamespace
 
 import pytest
 from prometheus_client.core import GaugeMetricFamily
 
 from etcdpy.monitoring.scrapes import Scrapes
+from etcdpy.process.scheduler import BUDGET_SECONDS, CROWD, Share
+from etcdpy.process.work import Work
 
 
 class Counting:
@@ -22,13 +25,10 @@ class Counting:
 class StepByStep:
     """The work of a call on a busy member: one step in each iteration of the event loop."""
 
-    async def finish(self, steps):
-        try:
-            while True:
-                next(steps)
-                await asyncio.sleep(0)
-        except StopIteration as end:
-            return end.value
+    async def in_turn(self, step):
+        result = step()
+        await asyncio.sleep(0)
+        return result
 
 
 def scrape(scrapes):
@@ -61,4 +61,24 @@ def test_a_client_that_leaves_during_its_scrape_fails_no_other_one():
             await first
 
     scrapes = Scrapes(collector := Counting())
+    asyncio.run(scenario())
+
+
+def test_a_scrape_does_not_wait_in_line_with_large_reads():
+    """Otherwise, an overloaded member would have no metrics."""
+
+    def large_read():
+        while True:
+            time.sleep(BUDGET_SECONDS)  # so each iteration of the event loop has one step
+            steps.append(1)
+            yield
+
+    async def scenario():
+        for _ in range(readers):
+            Work(Share()).start(large_read(), bool)
+        response = await Scrapes(Counting()).handle(SimpleNamespace(work=Work(Share())))
+        assert b"\nreads_2 1\n" in response.body
+        assert len(steps) < readers
+
+    steps, readers = [], CROWD - 2  # in a crowd, a new client may overtake anyway
     asyncio.run(scenario())
