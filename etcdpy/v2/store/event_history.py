@@ -23,7 +23,6 @@ Slot: TypeAlias = Event | None
 
 ENCODED_EVENTS: Final = 64
 """Only the newest events keep their JSON for the watchers, because it can be four times as large as their value."""
-_SAMPLES = 32
 
 
 class EventHistory:
@@ -31,6 +30,8 @@ class EventHistory:
         self.last_index = 0
         self._slots: deque[Slot] = deque(maxlen=capacity)
         self._quirks = quirks
+        self._capacity = capacity
+        self._value_bytes = 0
 
     @property
     def oldest_index(self) -> int:
@@ -40,6 +41,9 @@ class EventHistory:
         """Fills the slot of the next index."""
         self.last_index += 1
         slots = self._slots
+        if len(slots) == self._capacity:
+            self._value_bytes -= _value_bytes_of(slots[0])
+        self._value_bytes += _value_bytes_of(slot)
         slots.append(slot)
         older = slots[-ENCODED_EVENTS - 1] if len(slots) > ENCODED_EVENTS else None
         if older is not None:
@@ -64,20 +68,22 @@ class EventHistory:
         return iter(self._slots)
 
     def value_bytes(self) -> int:
-        """The size of all values, estimated from a few events."""
-        size, step = 0, len(self._slots) // _SAMPLES | 1
-        for place in range(0, len(self._slots), step):
-            event = self._slots[place]
-            if event is not None:
-                previous = event.prev_node
-                size += len(event.node.value or "") + (0 if previous is None else len(previous.value or ""))
-        return size * step
+        """The size of all values. It is counted, because it is needed at each tick."""
+        return self._value_bytes
 
     def load(self, slots: Iterable[Slot], last_index: int) -> None:
         """Replaces all slots. The last one belongs to `last_index`."""
         self._slots.clear()
         self._slots.extend(slots)
+        self._value_bytes = sum([_value_bytes_of(slot) for slot in self._slots])
         self.last_index = last_index
+
+
+def _value_bytes_of(slot: Slot) -> int:
+    if slot is None:
+        return 0
+    previous = slot.prev_node
+    return len(slot.node.value or "") + (0 if previous is None else len(previous.value or ""))
 
 
 def _matches(event: Event, path: str, recursive: bool) -> bool:
