@@ -22,7 +22,8 @@ from etcdpy.v2.store.event import Event
 Slot: TypeAlias = Event | None
 
 ENCODED_EVENTS: Final = 64
-"""Only the newest events keep their JSON for the watchers, because it can be four times as large as their value."""
+"""An event drops its JSON after so many newer ones, because it can be four times as large as its value. A watcher that
+is further behind encodes it again."""
 
 
 class EventHistory:

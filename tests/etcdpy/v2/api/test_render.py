@@ -76,9 +76,13 @@ def test_an_event_is_encoded_once() -> None:
 
 def test_only_the_newest_events_of_the_history_keep_their_json():
     store = Store()
-    bodies = [render.event_body(store.set("/a", str(number), False, None, False, 0)) for number in range(200)]
+    bodies = []
+    for number in range(200):
+        event = store.set("/a", str(number), False, None, False, 0)
+        event.chunked = render.event_body(event)
+        bodies.append(event.chunked)
     events = list(store.history.slots())
-    assert [event for event in events if event.rendered] == events[-ENCODED_EVENTS:]
+    assert [event for event in events if event.rendered or event.chunked] == events[-ENCODED_EVENTS:]
     assert [render.event_body(event) for event in events] == bodies
 
 
