@@ -102,6 +102,7 @@ def test_hundreds_of_gateway_clients_read_a_large_value_with_little_memory_and_n
     assert max(sizes) - sizes[0] < 150 << 20
 
 
+@pytest.mark.long
 def test_large_values_in_the_event_history_of_v2_cause_no_full_collection(member):
     """The store has one value, and its history a thousand. The load lasts longer than the collector's patience."""
     body, before = "value=" + "x" * 60_000, memory_of(member)
