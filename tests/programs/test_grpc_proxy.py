@@ -1,7 +1,10 @@
 """The client for v3 behind `etcd grpc-proxy`, which ends a keep-alive stream as soon as the client half-closes it."""
 
+from contextlib import suppress
+
 import pytest
 
+from etcdpy.client.errors import Unavailable
 from etcdpy.client.v3 import Client, Put
 from etcdpy.testing.process import Process
 from tests.etcdpy.client.v3.conftest import make_client  # noqa: F401
@@ -25,6 +28,10 @@ def urls(request):
         try:
             with Client(f"http://{address}") as etcd:
                 eventually(etcd.health, "healthy proxy")
+                # The proxy sends its very first renewal at once, and drops the response if that comes before it has
+                # counted the request: one time in 200 on a busy machine. Later ones wait for its timer.
+                with suppress(Unavailable):
+                    etcd.leases.renew(etcd.leases.grant(TTL))
             yield f"http://{address}", cluster.endpoints[0]
         finally:
             proxy.kill()
