@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import gc
 import signal
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
@@ -58,5 +57,5 @@ async def collect_garbage(loader: Loader) -> None:
     garbage.exclude_present_objects()
     while True:
         await asyncio.sleep(GARBAGE_SECONDS)
-        gc.collect()
+        garbage.collect_old_objects()
         garbage.check()

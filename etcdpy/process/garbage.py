@@ -1,16 +1,18 @@
 """Keeps Python's garbage collector away from the store, and runs it as a safety net when the process grows.
 
 The rule is that whatever ends is freed by reference counting (see DESIGN.md), so the collector should find nothing. But
-a full collection visits all objects, which takes about 50 ms for half a million keys, and Python would run one whenever
-their number has grown by a quarter. So only young objects are collected regularly, some 10,000 at a time in about 2 ms.
-Old ones are frozen (`gc.freeze`): no collection visits them, and reference counting still frees them.
+a full collection takes 0.1 s for the program's own objects alone, and more for each key, and Python would run one
+whenever their number has grown by a quarter. So only young objects are collected regularly, some 10,000 at a time in
+about 2 ms. What exists at the start is frozen (`gc.freeze`): no collection visits it, and reference counting still
+frees it.
 
 A cycle that breaks the rule, in our code or in a library, then stays in memory. It may be three objects that keep a
 megabyte in OpenSSL, so the safety net watches the bytes of the whole process. For example, a member starts with 100 MB,
 and reaches 125 MB although neither its store nor what it holds for its clients has grown:
 
-1. It collects the objects that are not frozen, and returns free memory to the kernel. Both are quick.
-2. If it is too large five seconds later, it does that again. If that is not enough, one collection visits everything.
+1. It returns free memory to the kernel, which is quick.
+2. If it is too large five seconds later, it does that again. If that is not enough, it collects all objects that were
+   made since the start.
 3. If that finds no garbage, the memory is in use. The next limit is a quarter higher, so such pauses stay rare.
 """
 
@@ -59,16 +61,24 @@ class GarbageCollection:
         self._rests_until = 0.0
         self._free_memory = FreeMemory(monotonic)
         self._has_tried_quickly = False
+        self._has_frozen_later = False
         gc.collect()
-        self.exclude_present_objects()
+        gc.freeze()
+        self._accept_present_size()
         gc.set_threshold(_YOUNG, _MIDDLE, _NEVER)
         gc.enable()
 
     def exclude_present_objects(self) -> None:
-        """Call it again after loading much data. Unlike a collection, it takes no time."""
-        gc.freeze()
-        self._most_data_bytes, self._usual_client_bytes = self._data_bytes(), self._client_bytes()
-        self._limit = self._unexplained_bytes() + max(MIN_GROWTH_BYTES, resident_bytes() / 4)
+        """Call it after loading much data. Unlike a collection, it takes no time."""
+        self._freeze()
+        self._accept_present_size()
+
+    def collect_old_objects(self) -> None:
+        """A process whose libraries leave cycles calls it regularly. It stays quick, because many survivors are
+        frozen."""
+        gc.collect()
+        if _count_old_objects() > MAX_OLD_OBJECTS:
+            self._freeze()
 
     def check(self) -> None:
         self._collect_young_objects()
@@ -80,12 +90,21 @@ class GarbageCollection:
         if not self._is_too_large():
             self._has_tried_quickly = False
             return
-        _collect()
+        trim()
         if self._has_tried_quickly and self._is_too_large():
             self._collect_all()
         self._has_tried_quickly = not self._has_tried_quickly
         now = self._monotonic()
         self._rests_until = now + max(PATIENCE_SECONDS, REST_FACTOR * (now - begun))
+
+    def _freeze(self) -> None:
+        """Open connections are among these objects, and may become garbage. Only `_collect_all` finds that."""
+        gc.freeze()
+        self._has_frozen_later = True
+
+    def _accept_present_size(self) -> None:
+        self._most_data_bytes, self._usual_client_bytes = self._data_bytes(), self._client_bytes()
+        self._limit = self._unexplained_bytes() + max(MIN_GROWTH_BYTES, resident_bytes() / 4)
 
     def _is_too_large(self) -> bool:
         """A rush of clients is the worst moment for a pause, and leaves nothing to collect."""
@@ -94,21 +113,20 @@ class GarbageCollection:
     def _collect_young_objects(self) -> None:
         """Python does so only when the number of objects has grown. While keys are overwritten, it doesn't grow, and
         the whole store would become young."""
-        generation = next(self._generations)
-        gc.collect(generation)
-        if generation and _count_old_objects() > MAX_OLD_OBJECTS:
-            gc.freeze()
+        gc.collect(next(self._generations))
 
     def _collect_all(self) -> None:
         before, begun = resident_bytes(), self._monotonic()
-        gc.unfreeze()
+        if self._has_frozen_later:
+            gc.unfreeze()
         found = _collect()
-        gc.freeze()
+        if self._has_frozen_later:
+            gc.freeze()
         fields = {"garbage_objects": found, "bytes_before": before, "bytes_after": resident_bytes()}
         fields["milliseconds"] = round(1000 * (self._monotonic() - begun))
         log.info("memory has grown more than the data: ran a full garbage collection", extra={"fields": fields})
         if found < MUCH_GARBAGE and before - resident_bytes() < MIN_GROWTH_BYTES / 2:
-            self.exclude_present_objects()
+            self._accept_present_size()
         else:  # what the allocators have not returned, they use again before the process grows
             self._limit = max(self._limit, self._unexplained_bytes())
 

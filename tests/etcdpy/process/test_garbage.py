@@ -56,7 +56,7 @@ def test_no_collection_visits_many_objects_after_the_data_was_overwritten() -> N
     assert len(gc.get_objects(0)) + len(gc.get_objects(1)) <= VISITED_AT_MOST
 
 
-def test_a_check_does_not_break_a_tuple_that_another_thread_is_building():
+def test_a_collection_does_not_break_a_tuple_that_another_thread_is_building():
     """Python can't finish a tuple while a second reference to it exists. Threads may switch after any call."""
     collection, begun, may_end = GarbageCollection(lambda: 0.0), Event(), Event()
 
@@ -74,8 +74,7 @@ def test_a_check_does_not_break_a_tuple_that_another_thread_is_building():
         begun.wait()
         sys.setprofile(switch_threads)
         try:
-            for _ in range(5):
-                collection.check()
+            collection.collect_old_objects()
         finally:
             sys.setprofile(None)
             may_end.set()
@@ -114,13 +113,12 @@ def test_the_loaded_data_is_left_out_of_all_collections_and_the_garbage_of_the_s
 
 
 @pytest.mark.parametrize("at_once", [2_000, 200_000])
-def test_a_full_collection_does_not_visit_the_data(at_once: int) -> None:
+def test_regular_collections_of_old_objects_do_not_visit_the_data(at_once: int) -> None:
     collection = GarbageCollection(lambda: 0.0)
     data: list[list[int]] = []
     while len(data) < 200_000:
         data += [[number] for number in range(at_once)]
-        for _ in range(5):
-            collection.check()
+        collection.collect_old_objects()
     assert len(gc.get_objects()) <= MAX_OLD_OBJECTS + VISITED_AT_MOST
 
 
@@ -134,12 +132,13 @@ class Process:
         self.now, self.resident, self.data, self.pause = 0.0, 100 * MB, 0, 0.0
         self.full_collections, self.clients = [], 0
         monkeypatch.setattr(garbage, "resident_bytes", lambda: self.resident)
-        monkeypatch.setattr(gc, "unfreeze", self._unfreeze)
+        monkeypatch.setattr(garbage, "_collect", self.collect)
         self._collection = GarbageCollection(lambda: self.now, lambda: self.data, lambda: self.clients)
 
-    def _unfreeze(self):
+    def collect(self):
         self.full_collections.append(self.now)
         self.now += self.pause
+        return 0
 
     def run(self, seconds, grows=0, stores=0):
         for _ in range(int(seconds)):
@@ -152,11 +151,15 @@ def process(monkeypatch):
     return Process(monkeypatch)
 
 
-def test_a_frozen_cycle_with_memory_outside_of_pythons_allocator_is_freed_within_seconds():
+@pytest.mark.parametrize("is_frozen", [False, True])
+def test_an_old_cycle_with_memory_outside_of_pythons_allocator_is_freed_within_seconds(is_frozen):
     gc.collect()
     trim()  # otherwise, returning the free memory of earlier tests could make up for the buffer
-    now, node = 0.0, Node()
-    collection = GarbageCollection(lambda: now)
+    now = 0.0
+    collection, node = GarbageCollection(lambda: now), Node()
+    gc.collect(1)
+    if is_frozen:
+        collection.exclude_present_objects()
     node.buffer = mmap.mmap(-1, resident_bytes() // 2 + 32 * MB, mmap.MAP_PRIVATE)
     for at in range(0, len(node.buffer), mmap.PAGESIZE):
         node.buffer[at] = 1
@@ -167,6 +170,28 @@ def test_a_frozen_cycle_with_memory_outside_of_pythons_allocator_is_freed_within
     now += PATIENCE_SECONDS
     collection.check()
     assert freed() is None
+
+
+def test_the_safety_net_does_not_visit_the_objects_of_the_program_itself(monkeypatch):
+    """They take 0.1 s, and slow readers can make a member grow."""
+    now, resident, visited = 0.0, 100 * MB, []
+    monkeypatch.setattr(garbage, "resident_bytes", lambda: resident)
+    collection = GarbageCollection(lambda: now)
+    data = [[number] for number in range(2 * MAX_OLD_OBJECTS)]
+
+    def note(phase, info):
+        if phase == "start" and info["generation"] == 2:
+            visited.append(len(gc.get_objects()))
+
+    gc.callbacks.append(note)
+    try:
+        for _ in range(20):
+            now, resident = now + 1000, resident + 20 * MB
+            collection.check()
+    finally:
+        gc.callbacks.remove(note)
+    assert len(visited) > 1
+    assert max(visited) <= len(data) + VISITED_AT_MOST
 
 
 def test_memory_that_was_freed_during_the_patience_causes_no_full_collection(process, monkeypatch):
@@ -238,8 +263,6 @@ def test_a_long_pause_is_followed_by_a_long_rest(process):
 
 def test_garbage_that_keeps_coming_does_not_raise_the_limit(process, monkeypatch):
     def collect():
-        if process.full_collections[-1:] != [process.now]:
-            return 0
         process.resident = 110 * MB
         return 100_000
 
