@@ -57,6 +57,7 @@ class GarbageCollection:
         collector, which is off during the start."""
         self._monotonic, self._data_bytes, self._client_bytes = monotonic, data_bytes, client_bytes
         self._generations = itertools.cycle((0, 0, 0, 0, 1))
+        self._most_data_bytes = self._usual_client_bytes = 0
         self._limit = 0.0  # for the bytes that the data doesn't explain
         self._rests_until = 0.0
         self._free_memory = FreeMemory(monotonic)
