@@ -132,7 +132,8 @@ def test_a_run_is_void_if_samples_are_missing():
 @pytest.mark.parametrize(("found", "failures"), [(20, 0), (50_000, 1)])
 def test_cycles_fail_although_the_safety_net_keeps_the_memory_level(found, failures, monkeypatch, caplog):
     caplog.set_level(logging.INFO)
+    process = Process(monkeypatch)
     monkeypatch.setattr(garbage, "_collect", lambda: found)
-    Process(monkeypatch).run(10, grows=10 * MB)
+    process.run(10, grows=10 * MB)
     [line] = caplog.records
     assert len(judge_log("m1", TextFormatter().format(line))) == failures

@@ -243,7 +243,8 @@ def test_the_loaded_zone_is_excluded_from_the_regular_garbage_collections(monkey
     monkeypatch.setattr("etcdpy.cli.serving.GARBAGE_SECONDS", 0)
     with pytest.raises(InterruptedError):
         asyncio.run(collect_garbage(steps))
-    assert [name for name, *_ in steps.mock_calls] == ["completed.wait", "exclude_present_objects", "check", "check"]
+    regular = ["collect_old_objects", "check"]
+    assert [name for name, *_ in steps.mock_calls] == ["completed.wait", "exclude_present_objects", *regular, *regular]
 
 
 @pytest.mark.usefixtures("_no_server")
