@@ -478,6 +478,7 @@ EDITS = [
         "raft.follower:_maybe_restore",
         "if log.matches(snapshot.index, snapshot.term):",
         "if False:",
+        seeds=200,
     ),
     Edit(
         "marks_before_final_names",
