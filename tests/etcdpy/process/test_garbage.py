@@ -170,6 +170,7 @@ def test_an_old_cycle_with_memory_outside_of_pythons_allocator_is_freed_within_s
     now += PATIENCE_SECONDS
     collection.check()
     assert freed() is None
+    assert len(gc.get_objects()) <= VISITED_AT_MOST  # what was frozen is frozen again
 
 
 def test_the_safety_net_does_not_visit_the_objects_of_the_program_itself(monkeypatch):
