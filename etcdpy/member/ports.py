@@ -87,9 +87,10 @@ def open_ports(
     peers: Peers,
     sources: Sources,
     log: CommittedLog | None = None,
+    published: Callable[[], Awaitable[None]] | None = None,
 ) -> Ports:
     """Must be called in the running event loop."""
-    store, health = machine.v2.store, Health(cluster, machine.v3.alarm_names)
+    store, health = machine.v2.store, Health(cluster, machine.v3.alarm_names, published)
     quota = Quota(machine.used_bytes, config.quota_backend_bytes)
     audit = AuditLog(config.audit_log) if config.audit_log else None
     policy = Policy(

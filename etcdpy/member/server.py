@@ -46,6 +46,7 @@ from etcdpy.member.events import Events
 from etcdpy.member.first_start import QuotaTooSmall, is_unused_restore, validate_size
 from etcdpy.member.initial_check import DataDiffers
 from etcdpy.member.ports import Peers, Ports, open_ports
+from etcdpy.member.publication import Publication
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.member.stop_deadline import AFTER_REPLICA, StopDeadline
 from etcdpy.member.ticks import add_corruption_checks, add_regular_work
@@ -69,7 +70,6 @@ log = logging.getLogger(__name__)
 
 REQUEST_GRACE_SECONDS = 5.0
 """A request waits for two election timeouts and this time, as in etcd."""
-PUBLISH_POLLS = 100
 POLL_SECONDS = 0.01
 
 
@@ -198,6 +198,7 @@ class Server:
         self.node = self.replica.node
         self._data_dir = directory.path
         self._events = Events(self.node, self._state_machine)
+        self._publication = Publication(self.node, tuple(map(str, config.advertise_client_urls)))
         self._ports: Ports | tuple[()] = ()
         self._acceptor = Acceptor(config.socket_reuse_port)
         self._watching: list[asyncio.Task[None]] = []
@@ -237,23 +238,23 @@ class Server:
         self._watching.append(asyncio.create_task(serve_health(cluster.check_linearizable)))
 
     async def _become_ready(self, cluster: ClusterService) -> None:
-        """Raises ClusterError without a quorum. A script that goes on at once expects this member's client URLs in the
-        member list. That needs a write, so a member with a full disk doesn't wait for it for ever."""
+        """Raises ClusterError without a quorum."""
         await cluster.check_linearizable()
         self._events.begin()
-        urls = tuple(map(str, self._config.advertise_client_urls))
-        for _ in range(PUBLISH_POLLS):
-            own = self.node.membership.get(self.replica.id)
-            if own is not None and own.client_urls == urls:
-                break
-            await asyncio.sleep(POLL_SECONDS)
+        await self._publication.wait()
         self._events.ready()
 
     async def _listen(self, cluster: ClusterService) -> None:
         config = self._config
         others = Peers(self._transport.stats, partial(peer_handler, self._transport), self._dialler.get)
         self._ports = clients, peers, metrics = open_ports(
-            config, cluster, self._state_machine, others, self._sources, self.replica.committed_log
+            config,
+            cluster,
+            self._state_machine,
+            others,
+            self._sources,
+            self.replica.committed_log,
+            self._publication.wait,
         )
         for url in config.listen_peer_urls:
             await self._acceptor.listen(url, peers.protocol, self._tls.peers, limit_for_peers())

@@ -33,8 +33,15 @@ Check = Callable[[], Awaitable[str]]
 class Health(Collector):
     """The handlers, and the numbers of their answers for `/metrics`."""
 
-    def __init__(self, cluster: ClusterService, alarms: Callable[[], list[str]]) -> None:
-        """`alarms` returns the names of the v3 API's active alarms."""
+    def __init__(
+        self,
+        cluster: ClusterService,
+        alarms: Callable[[], list[str]],
+        published: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        """`alarms` returns the names of the v3 API's active alarms. `published` waits until the member list has this
+        member's client URLs."""
+        self._published = published
         self._alarms = alarms
         self._cluster = cluster
         self._healthy: Counter[bool] = Counter()
@@ -113,6 +120,8 @@ class Health(Collector):
             return f"no answer from a majority of the members within {HEALTH_SECONDS:g} s"
         except ClusterError as error:
             return error.text
+        if self._published is not None:
+            await self._published()
         return ""
 
     async def _find_no_corruption(self) -> str:

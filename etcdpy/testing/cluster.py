@@ -199,10 +199,10 @@ class Cluster:
         self._resources.close()
 
     def start(self) -> None:
-        """Starts the members that don't run. Returns when all are healthy."""
+        """Starts the members that don't run. Returns when all are healthy, and know each other's client URLs."""
         for member in self.members:
             member.start()
-        for member in self.members:
+        for member in (*self.members, *self.members[:-1]):  # the second quorum read shows what later ones published
             member.wait_until_healthy()
 
     @property

@@ -22,7 +22,7 @@ from etcdpy.client import EtcdError
 from etcdpy.testing import Cluster
 from etcdpy.testing.ports import reserved_ports
 from tests.support import documentation, etcd_data
-from tests.support.cluster import STEADY, catch_up, delete_v2_keys, wait_for_names
+from tests.support.cluster import STEADY, catch_up, delete_v2_keys
 from tests.support.docker import Daemon, why_impossible
 from tests.support.etcdctl import etcdpyctl
 from tests.support.grpc_client import GrpcClient, GrpcError
@@ -230,7 +230,6 @@ def test_operations(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     add, remove = documentation.examples("docs/operations.md", "sh", chapter="Moving to other machines")
     (update,) = documentation.examples("docs/operations.md", "sh", chapter="Changing URLs")
     with Cluster(members=3, flags=[STEADY]) as cluster, cluster.client() as etcd, reserved_ports(2) as ports:
-        wait_for_names(cluster)
         urls = [f"https://127.0.0.1:{port}" for port in ports]
         for block, url in ((add, urls[0]), (update, urls[1]), (remove, "")):
             id_ = next((member.id for member in etcd.members() if not member.name), "")  # the added member

@@ -15,7 +15,6 @@ import dns.rrset
 import pytest
 
 from etcdpy.testing import Cluster
-from tests.support.cluster import wait_for_names
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a process its own /etc/resolv.conf")
 
@@ -69,7 +68,6 @@ def test_three_members_find_each_other(server: DnsServer, tmp_path: Path) -> Non
         member.command = [*WITH_FILE, str(resolv_conf), *flags, f"--discovery-srv={DOMAIN.rstrip('.')}"]
     with cluster, cluster.client() as etcd:
         etcd.set("/a", "b")
-        wait_for_names(cluster)
         assert sorted(member.name for member in etcd.members()) == ["m1", "m2", "m3"]
         assert {url for member in etcd.members() for url in member.peer_urls} == {
             f"http://{name}.cluster.test:{port}" for name, port in ports.items()

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.cluster import STEADY, Cluster, clean_environment, eventually, wait_for_names
+from tests.support.cluster import STEADY, Cluster, clean_environment, eventually
 
 ETCDCTL = shutil.which("etcdctl")
 pytestmark = pytest.mark.skipif(ETCDCTL is None, reason="no `etcdctl` on PATH (apt-get install etcd-client)")
@@ -17,7 +17,6 @@ pytestmark = pytest.mark.skipif(ETCDCTL is None, reason="no `etcdctl` on PATH (a
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     with Cluster(tls=True, flags=[STEADY]) as started:
-        wait_for_names(started)
         yield started
 
 

@@ -24,7 +24,6 @@ def etcdpyctl(*words):
 
 def test_members_and_tools_name_etcd(etcd, tmp_path):
     first, _, last = etcd.members
-    first.wait_until_healthy()  # a quorum read: now it knows the client URLs of the members that started later
     members = call(first, "cluster/member/list", {})["members"]
     last.kill()
     last.command[:1] = PROGRAM

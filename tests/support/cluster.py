@@ -32,7 +32,6 @@ __all__ = [
     "delete_v2_keys",
     "eventually",
     "reserved_ports",
-    "wait_for_names",
     "wait_until_joined",
 ]
 
@@ -172,16 +171,6 @@ def delete_v2_keys(etcd: Client) -> None:
     for node in etcd.get("/", quorum=True).nodes:
         with contextlib.suppress(KeyNotFound):  # it has just expired
             etcd.delete(node.key, recursive=True)
-
-
-def wait_for_names(cluster: testing.Cluster) -> None:
-    """A member can be healthy before the others know its name and its client URLs."""
-
-    def knows_all(member: testing.Member) -> bool:
-        found = member.ask("/v2/members")
-        return found is not None and all(one["name"] for one in found["members"])
-
-    eventually(lambda: all(map(knows_all, cluster.members)), "names of all members")
 
 
 def wait_until_joined(member: Member) -> None:

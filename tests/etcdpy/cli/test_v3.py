@@ -8,7 +8,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.support.cluster import Cluster, eventually, wait_for_names
+from tests.support.cluster import Cluster, eventually
 from tests.support.etcdctl import etcdctl, etcdpyctl
 from tests.support.forking import ETCDPYCTL, Forked, run
 
@@ -254,7 +254,6 @@ def test_a_lost_lock_is_an_error_and_stops_the_command(v3):
 
 def test_the_status_of_an_endpoint_never_comes_from_another_one():
     with Cluster(3) as cluster:
-        wait_for_names(cluster)
         rows = etcdpyctl(f"v3 status --cluster --endpoints {cluster.endpoints[0]}").output.splitlines()
         assert sorted(row.split(", ")[0] for row in rows) == sorted(cluster.endpoints)
         assert len({row.split(", ")[1] for row in rows}) == 3

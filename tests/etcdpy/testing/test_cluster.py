@@ -23,6 +23,12 @@ def cluster() -> Iterator[Cluster]:
         yield cluster
 
 
+def test_started_members_know_the_client_urls_of_each_other(cluster: Cluster) -> None:
+    for member in cluster.members:
+        urls = [url for one in member.ask("/v2/members")["members"] for url in one["clientURLs"]]
+        assert sorted(urls) == sorted(cluster.endpoints)
+
+
 def test_a_killed_leader_is_replaced_and_comes_back(cluster: Cluster) -> None:
     with cluster.client() as etcd:
         etcd.set("/a", "1")
