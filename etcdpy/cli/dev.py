@@ -93,7 +93,8 @@ def _start(members: list[Member], directory: Path) -> None:
         for member in members:
             if not member.is_running:
                 raise click.ClickException(_last_words(member))
-        return all(member.ask("/health") is not None for member in members)
+        # The second quorum read shows a member the client URLs that the later ones have published.
+        return all(member.ask("/health") is not None for member in (*members, *members[:-1]))
 
     click.echo(f"Starting {', '.join(member.name for member in members)} in {directory}", err=True)
     for member in members:

@@ -87,10 +87,10 @@ def open_ports(
     peers: Peers,
     sources: Sources,
     log: CommittedLog | None = None,
-    published: Callable[[], Awaitable[None]] | None = None,
+    health_check: Callable[[], Awaitable[None]] | None = None,
 ) -> Ports:
     """Must be called in the running event loop."""
-    store, health = machine.v2.store, Health(cluster, machine.v3.alarm_names, published)
+    store, health = machine.v2.store, Health(cluster, machine.v3.alarm_names, health_check)
     quota = Quota(machine.used_bytes, config.quota_backend_bytes)
     audit = AuditLog(config.audit_log) if config.audit_log else None
     policy = Policy(

@@ -235,7 +235,7 @@ class Server:
         more |= {"version": __version__, "data_dir": str(self._data_dir)}
         log.info("member started", extra={"fields": {**fields, **more}})
         self._watching.append(asyncio.create_task(notify_when_ready(partial(self._become_ready, cluster))))
-        self._watching.append(asyncio.create_task(serve_health(cluster.check_linearizable)))
+        self._watching.append(asyncio.create_task(serve_health(partial(self._check_health, cluster))))
 
     async def _become_ready(self, cluster: ClusterService) -> None:
         """Raises ClusterError without a quorum."""
@@ -243,6 +243,11 @@ class Server:
         self._events.begin()
         await self._publication.wait()
         self._events.ready()
+
+    async def _check_health(self, cluster: ClusterService) -> None:
+        """For all probes, each of which has its own timeout. Raises ClusterError without a quorum."""
+        await cluster.check_linearizable()
+        await self._publication.wait()
 
     async def _listen(self, cluster: ClusterService) -> None:
         config = self._config
@@ -254,7 +259,7 @@ class Server:
             others,
             self._sources,
             self.replica.committed_log,
-            self._publication.wait,
+            partial(self._check_health, cluster),
         )
         for url in config.listen_peer_urls:
             await self._acceptor.listen(url, peers.protocol, self._tls.peers, limit_for_peers())

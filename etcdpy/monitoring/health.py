@@ -37,11 +37,11 @@ class Health(Collector):
         self,
         cluster: ClusterService,
         alarms: Callable[[], list[str]],
-        published: Callable[[], Awaitable[None]] | None = None,
+        check: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """`alarms` returns the names of the v3 API's active alarms. `published` waits until the member list has this
-        member's client URLs."""
-        self._published = published
+        """`alarms` returns the names of the v3 API's active alarms. `check` is a linearizable read, which may wait
+        for more. It raises ClusterError."""
+        self._check = check or cluster.check_linearizable
         self._alarms = alarms
         self._cluster = cluster
         self._healthy: Counter[bool] = Counter()
@@ -115,13 +115,11 @@ class Health(Collector):
             return "etcdserver: no leader"
         try:
             async with asyncio.timeout(HEALTH_SECONDS):
-                await self._cluster.check_linearizable()
+                await self._check()
         except TimeoutError:
             return f"no answer from a majority of the members within {HEALTH_SECONDS:g} s"
         except ClusterError as error:
             return error.text
-        if self._published is not None:
-            await self._published()
         return ""
 
     async def _find_no_corruption(self) -> str:
