@@ -69,6 +69,12 @@ def states_at(states, time):
     ]
 
 
+def has_a_real_header(folder, archive):
+    """Without one, the folder is nothing but the drill's backup and some damaged files."""
+    real = Survey(archive.real, verifies=False).spans[0].last.cursor.cluster_id
+    return any(mark.cursor.cluster_id == real for one in Survey(folder, verifies=False).timelines for mark in one.marks)
+
+
 def some_file(folder, draw):
     return draw.choice(sorted(folder.glob("*/*")))
 
@@ -139,6 +145,21 @@ def test_two_folders_in_one_place_are_refused(archive, tmp_path):
         assert f"cluster {Survey(source, verifies=False).spans[0].last.cursor.cluster_id:x}" in str(refusal.value)
 
 
+@pytest.mark.parametrize("lost_bytes", [0, 1])
+def test_one_real_base_shows_that_a_later_timeline_is_a_drill_s(archive, tmp_path, lost_bytes):
+    """Release 0.5 wrote no labels, so there the drill may as well be a cluster that has replaced the real one."""
+    base = min(archive.real.glob("*/*.base"))
+    (tmp_path / base.parent.name).mkdir()
+    (tmp_path / base.parent.name / base.name).write_bytes(base.read_bytes()[: -lost_bytes or None])
+    [timeline] = timelines(archive.drill)
+    shutil.copytree(timeline, tmp_path / f"000002{timeline.name[6:]}")
+    if archive.release == CURRENT:
+        with pytest.raises(InvalidSnapshot, match="two histories"):
+            restore(tmp_path, THE_END)
+    else:
+        assert f"is from another cluster than {tmp_path / base.parent.name}." in restore(tmp_path, THE_END)[2]
+
+
 @pytest.mark.parametrize("archive", ["0.5.0"], indirect=True)
 def test_follow_continues_the_folder_of_an_earlier_release(archive, tmp_path):
     with Cluster(1) as cluster, cluster.client_v3() as etcd:
@@ -167,6 +188,10 @@ def test_a_harmed_archive_gives_a_true_state_and_its_loss_or_a_refusal(archive, 
                 revision, keys, report = restore(folder, until)
             except InvalidSnapshot:
                 outcomes["refused"] += 1
+                continue
+            if any("drill" in value for value in keys.values()):
+                is_told = archive.release == "0.5.0" and "If it is a drill's" in report
+                assert is_told or not has_a_real_header(folder, archive), (seed, until, report)
                 continue
             outcomes["restored"] += 1
             stated = parse(re.search(r"Used the state of (\S+):", report)[1], 0)

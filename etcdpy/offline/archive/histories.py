@@ -34,6 +34,17 @@ def find_mix(timelines: Sequence[Timeline]) -> str:
     return ""
 
 
+def find_unproven_successors(timelines: Sequence[Timeline]) -> list[str]:
+    """A line for each change of the cluster that no label confirms. Without labels, a drill that began after the last
+    file of the real backup looks just like a cluster that replaced the real one."""
+    return [
+        f"{newer.path} ({_describe(newer.marks[0], newer.marks[-1])}) is from another cluster than {older.path}."
+        " If it is a drill's, restore the other subfolder."
+        for older, newer in pairwise(timeline for timeline in timelines if timeline.marks)
+        if newer.marks[0].label == UNLABELLED and newer.marks[0].cursor.cluster_id != older.marks[-1].cursor.cluster_id
+    ]
+
+
 def _contradiction(timeline: Timeline) -> tuple[Mark, Mark] | None:
     """Equal labels are not enough: a clone of the cluster may have continued a copy of the timeline."""
     for one, other in pairwise(timeline.marks):

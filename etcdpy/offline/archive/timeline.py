@@ -116,12 +116,12 @@ class Timeline:
         self.damage: list[str] = []
         self._damaged: list[Path] = []
         self._on_read = on_read
-        headers = self._read_bases(verifies)  # first, because `follow` adds a base after the log up to it
+        headers, unusable = self._read_bases(verifies)  # first, because `follow` adds a base after the log up to it
         self.segments = self._read_log(verifies)
         marks = [Mark(header.cursor, header.time, header.label, file) for file, header in headers.items()]
         marks += [one.mark(point) for one in self.segments for point in (one.first, one.last)]
         self.marks = sorted(marks, key=lambda mark: (mark.cursor.raft_index, mark.time))
-        self.spans = self._find_spans(headers)
+        self.spans = self._find_spans({file: header for file, header in headers.items() if file not in unusable})
         if not numbered(path, BASE):
             self.damage.append(f"{path}: the base snapshot is missing")
 
@@ -140,12 +140,17 @@ class Timeline:
             newer += [path for path in damaged if path.suffix != BASE and int(path.stem) >= first_unread]
         return not newer
 
-    def _read_bases(self, verifies: bool) -> dict[Path, BaseHeader]:
-        headers = {}
+    def _read_bases(self, verifies: bool) -> tuple[dict[Path, BaseHeader], set[Path]]:
+        """Also returns the bases that are damaged after their header, which still tells the history they are from."""
+        headers, unusable = {}, set()
         for path in numbered(self.path, BASE).values():
             with self._reading(path):
-                headers[path] = read_base(path, verifies=verifies)
-        return dict(sorted(headers.items(), key=lambda item: item[1].cursor.raft_index))
+                headers[path] = read_base(path, verifies=False)
+                if verifies:
+                    unusable.add(path)
+                    read_base(path, verifies=True)
+                    unusable.remove(path)
+        return dict(sorted(headers.items(), key=lambda item: item[1].cursor.raft_index)), unusable
 
     def _read_log(self, verifies: bool) -> list[Segment]:
         segments = []
