@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 import shutil
 import subprocess
 from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping, Sequence
@@ -29,6 +30,8 @@ STREAMS: Final = ("upstream", "downstream")
 CONFIG: Final = "toxiproxy.json"
 OWN: Final = "cluster_"
 """The names of our toxics begin with this. The others belong to the test."""
+
+log = logging.getLogger(__name__)
 
 Link: TypeAlias = tuple[str, str]
 """The names of a sender and a receiver."""
@@ -52,9 +55,10 @@ class Network:
 
     `cut`, `slow` and `heal` replace the disturbance before, and return when the new one is in force."""
 
-    def __init__(self, url: str, names: Sequence[str]) -> None:
+    def __init__(self, url: str, names: Sequence[str], server: Process | None = None) -> None:
         self.url = url
         self._names = names
+        self._server = server
 
     def cut(self, links: Collection[Link]) -> None:
         """Drops what these senders send to these receivers.
@@ -77,11 +81,23 @@ class Network:
         self.run(Toxiproxy.reset)
 
     def run(self, work: Callable[[Toxiproxy], Coroutine[Any, Any, None]]) -> None:
-        """Runs it in another thread, because this one may already have an event loop."""
+        """Runs it in another thread, because this one may already have an event loop.
+
+        toxiproxy can hang for ever if a connection breaks while its toxics change (its issue 558). Then the server is
+        restarted, which ends all connections and toxics, and `work` runs once more."""
 
         async def run() -> None:
             async with Toxiproxy(self.url) as toxiproxy:
-                await work(toxiproxy)
+                try:
+                    await work(toxiproxy)
+                except ToxiproxyError as error:
+                    if error.status or self._server is None or not self._server.is_running:
+                        raise
+                    log.warning("restarting toxiproxy: %s", error)
+                    self._server.kill()
+                    self._server.start()
+                    await _wait_for_answer(self._server, toxiproxy)
+                    await work(toxiproxy)
 
         with ThreadPoolExecutor(1) as thread:
             thread.submit(asyncio.run, run()).result()
@@ -122,7 +138,7 @@ def open_network(directory: Path, addresses: Mapping[str, str]) -> Iterator[Netw
         server.environment["LOG_LEVEL"] = "error"
         server.start()
         try:
-            network = Network(f"http://{HOST}:{port}", list(addresses))
+            network = Network(f"http://{HOST}:{port}", list(addresses), server)
             network.run(partial(_wait_for_answer, server))
             yield network
         finally:

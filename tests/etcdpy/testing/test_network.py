@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import signal
 import socket
 import ssl
 import subprocess
@@ -318,3 +319,18 @@ def has_ended(process: psutil.Process) -> bool:
         return process.status() == psutil.STATUS_ZOMBIE
     except psutil.NoSuchProcess:
         return True
+
+
+def test_a_server_that_hangs_is_replaced(tmp_path: Path, needs_toxiproxy: None, caplog) -> None:
+    async def collect(toxiproxy: Toxiproxy) -> None:
+        for proxy in (await toxiproxy.proxies()).values():
+            toxics.extend([(proxy.name, toxic.type) for toxic in await proxy.toxics()])
+
+    toxics = []
+    with open_network(tmp_path, {"a": "127.0.0.1:1", "b": "127.0.0.1:1"}) as network:
+        network.slow(10)
+        network._server.send(signal.SIGSTOP)
+        network.cut({("a", "b")})
+        network.run(collect)
+    assert toxics == [("a-b", "timeout")]
+    assert "restarting toxiproxy" in caplog.text

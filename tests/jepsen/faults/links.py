@@ -54,8 +54,7 @@ class LinkFault(Fault):
         """Whether requests on this link show the effect."""
 
     async def stop(self, cluster: Cluster) -> None:
-        async with Toxiproxy(cluster.network.url) as toxiproxy:
-            await toxiproxy.reset()
+        await asyncio.to_thread(cluster.heal)
 
 
 class Seen(NamedTuple):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from itertools import permutations
 from typing import Any, ClassVar, Final
@@ -25,10 +26,13 @@ class Lossy(LinkFault):
 
     async def start(self, cluster: Cluster, draw: random.Random) -> dict[str, Any]:
         self._links = list(permutations([member.name for member in cluster.members], 2))
-        async with Toxiproxy(cluster.network.url) as toxiproxy:
+
+        async def limit(toxiproxy: Toxiproxy) -> None:
             for proxy in (await toxiproxy.proxies()).values():
                 for stream in STREAMS:
                     await proxy.add("limit_data", stream=stream, bytes=draw.randint(*BYTES))
+
+        await asyncio.to_thread(cluster.network.run, limit)
         return value_of(cluster.members)
 
     async def is_disturbed(self, cluster: Cluster, link: Link) -> bool:
