@@ -83,8 +83,8 @@ class Network:
     def run(self, work: Callable[[Toxiproxy], Coroutine[Any, Any, None]]) -> None:
         """Runs it in another thread, because this one may already have an event loop.
 
-        toxiproxy can hang for ever if a connection breaks while its toxics change (its issue 558). Then the server is
-        restarted, which ends all connections and toxics, and `work` runs once more."""
+        A server that doesn't answer is restarted, and `work` runs once more. The restart ends all connections and
+        toxics. It is the only cure for toxiproxy's deadlock when a connection breaks while its toxics change."""
 
         async def run() -> None:
             async with Toxiproxy(self.url) as toxiproxy:
