@@ -157,7 +157,7 @@ def test_one_real_base_shows_that_a_later_timeline_is_a_drill_s(archive, tmp_pat
         with pytest.raises(InvalidSnapshot, match="two histories"):
             restore(tmp_path, THE_END)
     else:
-        assert f"is from another cluster than {tmp_path / base.parent.name}." in restore(tmp_path, THE_END)[2]
+        assert f"has replaced that in {tmp_path / base.parent.name} (" in restore(tmp_path, THE_END)[2]
 
 
 @pytest.mark.parametrize("archive", ["0.5.0"], indirect=True)
@@ -190,7 +190,7 @@ def test_a_harmed_archive_gives_a_true_state_and_its_loss_or_a_refusal(archive, 
                 outcomes["refused"] += 1
                 continue
             if any("drill" in value for value in keys.values()):
-                is_told = archive.release == "0.5.0" and "If it is a drill's" in report
+                is_told = archive.release == "0.5.0" and "is a drill's" in report
                 assert is_told or not has_a_real_header(folder, archive), (seed, until, report)
                 continue
             outcomes["restored"] += 1

@@ -29,20 +29,29 @@ def find_mix(timelines: Sequence[Timeline]) -> str:
             return f"files of two histories are mixed: {names}. Copy each backup to a place of its own"
     for older, newer in pairwise(readable):
         if not _follows(older, newer):
-            names = " and ".join(f"{one.path} ({_describe(one.marks[0], one.marks[-1])})" for one in (older, newer))
-            return f"two histories are mixed: {names}. Give one of these subfolders"
+            return f"two histories are mixed: {_name(older)} and {_name(newer)}. Give one of these subfolders"
     return ""
 
 
 def find_unproven_successors(timelines: Sequence[Timeline]) -> list[str]:
-    """A line for each change of the cluster that no label confirms. Without labels, a drill that began after the last
-    file of the real backup looks just like a cluster that replaced the real one."""
+    """A warning for each new history that may be a drill's. It may as well be that of a cluster that has replaced the
+    real one, so a refusal would hit sound folders."""
     return [
-        f"{newer.path} ({_describe(newer.marks[0], newer.marks[-1])}) is from another cluster than {older.path}."
-        " If it is a drill's, restore the other subfolder."
+        f"Warning: nothing shows that the history in {_name(newer)} has replaced that in {_name(older)}."
+        " If one of them is a drill's, restore only the other subfolder."
         for older, newer in pairwise(timeline for timeline in timelines if timeline.marks)
-        if newer.marks[0].label == UNLABELLED and newer.marks[0].cursor.cluster_id != older.marks[-1].cursor.cluster_id
+        if not _is_proven_successor(older, newer)
     ]
+
+
+def _is_proven_successor(older: Timeline, newer: Timeline) -> bool:
+    """The cluster has gone on, or the `follow` that began the newer timeline knew the older one to its end."""
+    last, first = older.marks[-1], newer.marks[0]
+    if _may_lead_to(last.cursor, first.cursor):
+        return True
+    label = first.label
+    is_linked = label != UNLABELLED and (label.parent == last.label.timeline or label.archive == last.label.archive)
+    return is_linked and not (label.parent_end and any(mark.time > label.parent_end for mark in older.marks))
 
 
 def _contradiction(timeline: Timeline) -> tuple[Mark, Mark] | None:
@@ -88,6 +97,10 @@ def _may_lead_to(one: Cursor, other: Cursor) -> bool:
 
 def _number(timeline: Timeline) -> int:
     return int(timeline.path.name.partition("-")[0])
+
+
+def _name(timeline: Timeline) -> str:
+    return f"{timeline.path} ({_describe(timeline.marks[0], timeline.marks[-1])})"
 
 
 def _describe(first: Mark, last: Mark) -> str:

@@ -173,6 +173,8 @@ def _count_steps(span: Span, base: Base, revision: int, progress: Progress) -> t
 def trusted_spans(survey: Survey, progress: Progress, tell: Callable[[str], object]) -> list[Span]:
     """The spans with only the bases that no alarm rules out. A doubted base is worth its replay only if it adds
     earlier times. Raises InvalidSnapshot, DataCorrupt, OSError."""
+    for warning in find_unproven_successors(survey.timelines):
+        tell(warning)
     trust, spans = Trust(survey, progress), []
     for span in survey.spans:
         bases: list[Base] = []

@@ -6,6 +6,7 @@ import gc
 import json
 import os
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -72,12 +73,12 @@ class Timeline:
     """Entry N is from second N, and a file has three entries. `states` has the keys of each revision. The bases are
     from `member`, or with 0 those of release 0.5. `fast` is the error of the wall clock in seconds."""
 
-    def __init__(self, folder, second=1, *, label=UNLABELLED, number=None, cluster=1, member=0):
+    def __init__(self, folder, second=1, *, label=UNLABELLED, number=None, cluster=1, member=0, fast=0):
         self.path = folder / f"{number or second:06}-19700101T0000{second:02}Z"
         self.path.mkdir()
         self.machine, self.second, self.states = StateMachine(Store()), second, {1: {}}
         self.label, self.cluster, self.member = label, cluster, member
-        self.fast, self.cluster_ahead = 0, AHEAD
+        self.fast, self.cluster_ahead = fast, AHEAD
         self.base()
         self.writer = Writer(create_segment(self.path, 1, label, self.point), 3 * SECOND)
 
@@ -499,6 +500,33 @@ def test_a_drill_that_follows_into_a_copy_is_noticed_when_the_real_files_arrive(
         shutil.copy(file, copied)
     with pytest.raises(InvalidSnapshot, match="two histories"):
         restored(copied.parent)
+
+
+@pytest.mark.parametrize(
+    ("real", "later", "is_in_doubt"),
+    [
+        pytest.param(UNLABELLED, {}, False, id="release 0.5, a gap"),
+        pytest.param(UNLABELLED, {"cluster": 2}, True, id="release 0.5, another cluster"),
+        pytest.param(UNLABELLED, {"second": 3, "fast": 50}, True, id="release 0.5, a new cluster with the same id"),
+        pytest.param(UNLABELLED, {"cluster": 2, "label": Label(1, 2, 0, 9 * SECOND)}, False, id="an upgraded follow"),
+        pytest.param(UNLABELLED, {"cluster": 2, "label": Label(1, 3, 2, 40 * SECOND), "number": 3}, True, id="no link"),
+        pytest.param(Label(1, 1), {"cluster": 2, "label": Label(1, 2, 1, 9 * SECOND)}, False, id="a restore"),
+        pytest.param(Label(1, 1), {"cluster": 2, "label": Label(1, 3, 2, 40 * SECOND), "number": 3}, False, id="two"),
+        pytest.param(
+            Label(1, 1), {"cluster": 2, "label": Label(1, 2, 1, 6 * SECOND)}, True, id="a base after the copy"
+        ),
+    ],
+)
+def test_a_later_history_that_may_be_a_drill_s_gets_a_warning(tmp_path, real, later, is_in_doubt):
+    """The log of the first timeline ends at second 6, and its last base is from second 9."""
+    one = Timeline(tmp_path, label=real, member=7).fill(5)
+    one.second = 9
+    one.base()
+    other = Timeline(tmp_path, **{"second": 50, "number": 2, "member": 8} | later).fill(1)
+    status = []
+    trusted_spans(Survey(tmp_path, verifies=True), no_progress, status.append)
+    for text in (report(tmp_path), report(tmp_path, time=2 * SECOND), "\n".join(status)):
+        assert bool(re.search(f"Warning: .*{other.path}.*{one.path}.*drill", text)) == is_in_doubt, text
 
 
 def test_a_time_that_the_clock_has_skipped_does_not_pass_for_a_time_without_changes(tmp_path):
