@@ -59,6 +59,7 @@ class Network:
         self.url = url
         self._names = names
         self._server = server
+        self._wanted: Collection[Wanted] = ()
 
     def cut(self, links: Collection[Link]) -> None:
         """Drops what these senders send to these receivers.
@@ -67,24 +68,30 @@ class Network:
         messages. Without them, the receiver could not open connections, so the other direction would be cut, too."""
         lost = {Wanted(f"{a}-{b}", "timeout", 0, "upstream") for a, b in links}
         answers = {Wanted(f"{a}-{b}", "timeout", 0, "downstream") for a, b in links if (b, a) in links}
-        self.run(partial(_replace, lost | answers))
+        self._disturb(lost | answers)
 
     def slow(self, ms: int) -> None:
         """Delays everything that members send to each other."""
         if ms < 0:
             raise ValueError(f"ms {ms}: expected 0 or more")
         links = permutations(self._names, 2)
-        self.run(partial(_replace, {Wanted(f"{a}-{b}", "latency", ms, stream) for a, b in links for stream in STREAMS}))
+        self._disturb({Wanted(f"{a}-{b}", "latency", ms, stream) for a, b in links for stream in STREAMS})
 
     def heal(self) -> None:
         """Removes all toxics, also those of the test, and enables all proxies."""
+        self._wanted = ()
         self.run(Toxiproxy.reset)
+
+    def _disturb(self, wanted: Collection[Wanted]) -> None:
+        self._wanted = wanted
+        self.run(partial(_replace, wanted))
 
     def run(self, work: Callable[[Toxiproxy], Coroutine[Any, Any, None]]) -> None:
         """Runs it in another thread, because this one may already have an event loop.
 
-        A server that doesn't answer is restarted, and `work` runs once more. The restart ends all connections and
-        toxics. It is the only cure for toxiproxy's deadlock when a connection breaks while its toxics change."""
+        A server that doesn't answer is restarted, and `work` runs once more. That is the only cure for toxiproxy's
+        deadlock when a connection breaks while its toxics change. The last `cut` or `slow` stays in force, but all
+        connections end, and so do the test's own toxics and proxies."""
 
         async def run() -> None:
             async with Toxiproxy(self.url) as toxiproxy:
@@ -96,7 +103,7 @@ class Network:
                     log.warning("restarting toxiproxy: %s", error)
                     self._server.kill()
                     self._server.start()
-                    await _wait_for_answer(self._server, toxiproxy)
+                    await _set_up(self._server, self._wanted, toxiproxy)
                     await work(toxiproxy)
 
         with ThreadPoolExecutor(1) as thread:
@@ -129,7 +136,7 @@ def open_network(directory: Path, addresses: Mapping[str, str]) -> Iterator[Netw
     links = list(permutations(addresses, 2))
     with reserved_ports(1 + len(links)) as (port, *ports):
         proxies = [
-            {"name": f"{a}-{b}", "upstream": addresses[b], "listen": f"{HOST}:{own_port}"}
+            {"name": f"{a}-{b}", "upstream": addresses[b], "listen": f"{HOST}:{own_port}", "enabled": False}
             for (a, b), own_port in zip(links, ports, strict=True)
         ]
         (directory / CONFIG).write_text(json.dumps(proxies))
@@ -139,10 +146,18 @@ def open_network(directory: Path, addresses: Mapping[str, str]) -> Iterator[Netw
         server.start()
         try:
             network = Network(f"http://{HOST}:{port}", list(addresses), server)
-            network.run(partial(_wait_for_answer, server))
+            network.run(partial(_set_up, server, ()))
             yield network
         finally:
             server.kill()
+
+
+async def _set_up(server: Process, wanted: Collection[Wanted], toxiproxy: Toxiproxy) -> None:
+    """A new server's proxies are disabled, so that nothing passes a cut link before it has its toxic."""
+    await _wait_for_answer(server, toxiproxy)
+    await _replace(wanted, toxiproxy)
+    for proxy in (await toxiproxy.proxies()).values():
+        await proxy.update(enabled=True)
 
 
 async def _wait_for_answer(server: Process, toxiproxy: Toxiproxy) -> None:

@@ -334,3 +334,16 @@ def test_a_server_that_hangs_is_replaced(tmp_path: Path, needs_toxiproxy: None, 
         network.run(collect)
     assert toxics == [("a-b", "timeout")]
     assert "restarting toxiproxy" in caplog.text
+
+
+def test_a_partition_outlasts_the_replacement_of_the_server(tmp_path: Path, needs_toxiproxy: None) -> None:
+    async def collect(toxiproxy: Toxiproxy) -> None:
+        for proxy in (await toxiproxy.proxies()).values():
+            found[proxy.name] = proxy.enabled, [toxic.type for toxic in await proxy.toxics()]
+
+    found = {}
+    with open_network(tmp_path, {"a": "127.0.0.1:1", "b": "127.0.0.1:1"}) as network:
+        network.cut({("a", "b")})
+        network._server.send(signal.SIGSTOP)
+        network.run(collect)
+    assert found == {"a-b": (True, ["timeout"]), "b-a": (True, [])}
