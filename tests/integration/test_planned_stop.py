@@ -30,6 +30,7 @@ class Stop:
         self.port = self.member.config.listen_client_urls[0].port
         self.node = self.member.server.node
         self.open = []
+        self.writers = []  # in newer Pythons, a writer closes its connection when it is freed
 
     async def link(self):
         link = await LINKS[self.transport].connect(self.port)
@@ -41,6 +42,7 @@ class Stop:
         """Returns when the member has these bytes."""
         reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
         self.open.append(writer.transport)
+        self.writers.append(writer)
         await arrival(lambda: writer.write(data))
         return reader, writer
 

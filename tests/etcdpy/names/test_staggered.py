@@ -70,6 +70,7 @@ def test_a_cancelled_attempt_closes_its_sockets(port, fake_dns):
     async def scenario():
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(connect_in_a_loop("a", port, 600), 0.05)
+        await until(lambda: len(asyncio.all_tasks()) == 1, "the end of the cancelled attempt")
         return [one for one in psutil.Process().net_connections() if one.status == psutil.CONN_SYN_SENT]
 
     fake_dns.answers["a"] = ["127.0.0.2"]
