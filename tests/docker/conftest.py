@@ -18,7 +18,7 @@ from tests.support.page import Page
 
 ROOT = Path(__file__).parents[2]
 OLD_DOCKER = "/usr/bin"
-"""Debian's version has BuildKit built in. Newer ones need a plugin."""
+"""Debian's version: 12 has BuildKit built in, and for 13, `.ci/packages` installs its plugin."""
 
 
 @pytest.fixture(scope="module")
@@ -30,6 +30,8 @@ def network() -> Iterator[Network]:
 @pytest.fixture(scope="session")
 def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A copy of this checkout."""
+    if shutil.which("git") is None:
+        pytest.skip("no `git` on PATH")
     source = tmp_path_factory.mktemp("source")
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, check=True).stdout
     for name in listed.decode().rstrip("\0").split("\0"):

@@ -180,7 +180,7 @@ def test_what_compose_and_other_tools_put_into_a_container(
     service |= {"environment": ["SERVICE_PASSWORD_DB=hunter2"], "labels": ["container=other", "exitCode=none"]}
     (tmp_path / "compose.yml").write_text(json.dumps({"services": {"shop": service | {"network_mode": "bridge"}}}))
     start("--format=json")
-    compose = ["docker-compose", f"--host={docker.url}", f"--file={tmp_path}/compose.yml", "--project-name=a"]
+    compose = ["env", f"DOCKER_HOST={docker.url}", "docker-compose", f"--file={tmp_path}/compose.yml", "-p", "a"]
     subprocess.run([*compose, "up", "--detach"], check=True)
     eventually(lambda: [key.partition("/")[0] for key in entries(etcd)] == ["shop"], "entry")
     assert "hunter2" not in str(entries(etcd))
@@ -192,7 +192,7 @@ def test_what_compose_and_other_tools_put_into_a_container(
 def test_compose_run_makes_no_instance(etcd: Client, docker: Daemon, start: Start, tmp_path: Path) -> None:
     service = {"image": "busybox", "command": SLEEP, "stop_signal": "KILL", "expose": ["80"], "network_mode": "bridge"}
     (tmp_path / "compose.yml").write_text(json.dumps({"services": {"shop": service | {"container_name": "shop"}}}))
-    compose = ["docker-compose", f"--host={docker.url}", f"--file={tmp_path}/compose.yml", "--project-name=a"]
+    compose = ["env", f"DOCKER_HOST={docker.url}", "docker-compose", f"--file={tmp_path}/compose.yml", "-p", "a"]
     start("-internal")
     subprocess.run([*compose, "run", "--detach", "--name=once", "shop"], check=True)
     subprocess.run([*compose, "up", "--detach"], check=True)

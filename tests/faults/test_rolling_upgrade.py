@@ -40,6 +40,8 @@ def release(request: pytest.FixtureRequest) -> str:
 @pytest.fixture
 def previous(release: str, tmp_path: Path) -> Path:
     """A checkout of an earlier release. A shallow clone lacks it."""
+    if shutil.which("git") is None:
+        pytest.skip("no `git` on PATH")
     source = subprocess.run(["git", "archive", COMMITS[release]], cwd=ROOT, capture_output=True, check=False)
     if source.returncode:
         pytest.skip(f"this clone lacks release {release} (commit {COMMITS[release]})")
