@@ -9,6 +9,8 @@ from pathlib import Path
 
 ROOT = ("/bin", "/lib", "/lib64", "/sbin", "/tmp")
 """Links to directories in /usr, and the directory for temporary files. Programs need them, but no package has them."""
+GENERATED = {"ca-certificates": "/etc/ssl/certs/ca-certificates.crt"}
+"""A package's script writes this file, so its list lacks it. Newer versions of pip don't start without it."""
 
 
 def make_image(name: str, packages: Sequence[str], changes: Sequence[str] = (), docker: str | None = None) -> None:
@@ -33,5 +35,6 @@ def _files(packages: Sequence[str]) -> list[str]:
     """The installed files of these packages, each with its real path: /lib/x is in /usr/lib."""
     listed = subprocess.run(["dpkg-query", "--listfiles", *packages], capture_output=True, text=True).stdout
     paths = {Path(line) for line in listed.splitlines() if line.startswith("/") and line != "/."}
+    paths |= {Path(file) for package, file in GENERATED.items() if package in packages}
     real = {str(path.parent.resolve() / path.name) for path in paths if path.is_symlink() or path.exists()}
     return sorted(real - set(ROOT))

@@ -41,7 +41,7 @@ EXPOSURE = 20
 @pytest.mark.parametrize("service", [*SERVICES, "etcdpy-archive", "etcdpy-agent"])
 def test_the_units_are_valid_and_have_few_rights(tmp_path: Path, service: str) -> None:
     shutil.copytree(ROOT / "examples" / "systemd", tmp_path / "etc" / "systemd" / "system")
-    shutil.copytree("/lib/systemd/system", tmp_path / "lib" / "systemd" / "system", symlinks=True)
+    shutil.copytree("/lib/systemd/system", tmp_path / "usr" / "lib" / "systemd" / "system", symlinks=True)
     (tmp_path / PROGRAMS[1:] / "bin").mkdir(parents=True)
     for program in ("etcdpy", "etcdpyctl"):
         shutil.copy(sys.executable, tmp_path / PROGRAMS[1:] / "bin" / program)
