@@ -104,6 +104,7 @@ def test_a_network_that_breaks(needs_toxiproxy: None) -> None:
     run_python(examples("docs/client.md", "python", toxiproxy=True))
 
 
+@pytest.mark.long
 def test_the_command(cluster: Cluster) -> None:
     script = on_free_ports(examples("docs/etcdpyctl.md", "sh"), cluster)
     # Commands without flags use the ports of `make run`. Here, a variable sets other ones.

@@ -99,6 +99,7 @@ def cut_over(process: subprocess.Popen[str]) -> str:
 
 
 @pytest.mark.skipif(ETCD is None, reason=NO_ETCD)
+@pytest.mark.long
 def test_clients_move_to_etcdpy_and_back_without_losing_a_write(tmp_path: Path) -> None:
     _, there, back = examples(PAGE, "sh", chapter="Move v2 with the mirror")
     (tmp_path / "pki").mkdir()

@@ -108,6 +108,7 @@ def stop(terminal: Terminal, directory: Path, urls: list[str]) -> None:
 
 
 @pytest.mark.timeout(120)
+@pytest.mark.long
 def test_make_run_stops_at_ctrl_c_and_keeps_the_data(checkout: tuple[Path, list[str]]) -> None:
     directory, urls = checkout
     with make_run(directory) as terminal:

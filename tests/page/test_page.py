@@ -14,6 +14,8 @@ from tests.page.conftest import Visit
 from tests.support.cluster import Cluster, catch_up
 from tests.support.large_store import cluster_with_keys
 
+pytestmark = pytest.mark.long  # a browser needs much CPU time
+
 PHONE = {"width": 390, "height": 800}
 
 

@@ -13,6 +13,8 @@ from tests.support.etcdctl import etcdpyctl
 from tests.support.large_store import cluster_with_v3_keys
 from tests.support.v3 import call
 
+pytestmark = pytest.mark.long  # a browser needs much CPU time
+
 SCRIPT = "<img src=x onerror=alert(1)>"
 
 

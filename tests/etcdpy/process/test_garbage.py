@@ -24,7 +24,7 @@ def collector() -> Iterator[None]:
     thresholds = gc.get_threshold()
     yield
     gc.set_threshold(*thresholds)
-    gc.unfreeze()
+    gc.freeze()  # so that the next test doesn't collect all objects of pytest's process
     gc.enable()
 
 

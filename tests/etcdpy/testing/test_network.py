@@ -221,6 +221,7 @@ def test_own_toxics_stay_until_the_cluster_heals(cluster: Cluster) -> None:
     asyncio.run(work())
 
 
+@pytest.mark.long
 def test_a_ring_with_tls(needs_toxiproxy: None) -> None:
     with Cluster(4, toxiproxy=True, tls=True) as cluster:
         cluster.ring()
@@ -321,6 +322,7 @@ def has_ended(process: psutil.Process) -> bool:
         return True
 
 
+@pytest.mark.long
 def test_a_server_that_hangs_is_replaced(tmp_path: Path, needs_toxiproxy: None, caplog) -> None:
     async def collect(toxiproxy: Toxiproxy) -> None:
         for proxy in (await toxiproxy.proxies()).values():
@@ -336,6 +338,7 @@ def test_a_server_that_hangs_is_replaced(tmp_path: Path, needs_toxiproxy: None, 
     assert "restarting toxiproxy" in caplog.text
 
 
+@pytest.mark.long
 def test_a_partition_outlasts_the_replacement_of_the_server(tmp_path: Path, needs_toxiproxy: None) -> None:
     async def collect(toxiproxy: Toxiproxy) -> None:
         for proxy in (await toxiproxy.proxies()).values():
