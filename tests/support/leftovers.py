@@ -6,6 +6,7 @@ import functools
 import gc
 import inspect
 import logging
+import queue
 import ssl
 import time
 import types
@@ -91,7 +92,8 @@ def _short_lived():
 
 @functools.cache
 def _is_short_lived(kind):
-    return issubclass(kind, SHORT_LIVED)
+    """From Python 3.12 on, each idle thread of a pool waits while it handles a `queue.Empty`."""
+    return issubclass(kind, SHORT_LIVED) and kind is not queue.Empty
 
 
 def _collect_cycles():

@@ -7,8 +7,6 @@ Each client puts the key `NAME/LEASE`, and the oldest key holds the lock. Client
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -65,13 +63,13 @@ class Locks:
         return {"header": self._service.header(result.revision)}
 
     async def execute(self, command: Operation, call: Call) -> Any:
-        with _as_unknown():
+        with _AsUnknown():
             return await self._keys.result(command, call)
 
     async def acquire(self, name: bytes, lease: int, value: bytes | None, call: Call) -> Turn:
         """Returns when the client's key is the oldest one. With a `value`, a key that exists already gets it, too. If
         this fails or is cancelled, the key is deleted."""
-        with _as_unknown():
+        with _AsUnknown():
             lease = lease or (await self._leases.grant({"TTL": DEFAULT_TTL}, call))["ID"]
         key = b"%b/%x" % (name, lease)
         reads = [Range(key), Range(*keys_of(name), count_only=True)]  # without the permission to wait, nothing is put
@@ -153,13 +151,15 @@ def _own_record(enqueued: Any) -> Record:
     return record
 
 
-@contextmanager
-def _as_unknown() -> Iterator[None]:
+class _AsUnknown:
     """In etcd, these services use a client, whose errors keep their text but lose their code. `Unavailable` stays, so
-    that clients try another member."""
-    try:
-        yield
-    except RequestError as error:
-        if error.kind.code == UNAVAILABLE:
-            raise
-        raise RequestError(ErrorKind(UNKNOWN, error.kind.message)) from error
+    that clients try another member.
+
+    From Python 3.12 on, a `contextmanager` that replaces an exception would leave a reference cycle."""
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, RequestError) and error.kind.code != UNAVAILABLE:
+            raise RequestError(ErrorKind(UNKNOWN, error.kind.message)) from error
