@@ -135,7 +135,7 @@ test-platform: .venv/ready-dev
 		cluster/storage/test_syncer.py etcdpy/pki etcdpy/process etcdpy/grpc etcdpy/http/test_app.py \
 		etcdpy/client/test_tls.py etcdpy/client/test_connections.py etcdpy/client/test_host_programs.py \
 		etcdpy/cli/test_child.py integration/test_https_clients.py integration/test_https_peers.py e2e/test_process.py \
-		e2e/test_readme.py compatibility docker/test_two_hosts.py)
+		e2e/test_readme.py integration/test_no_garbage.py compatibility docker/test_two_hosts.py)
 
 test-debian:
 	.ci/debian $(SUITE) bash -c '.ci/ordinary-user test && .ci/packages && make test-compiled test'
