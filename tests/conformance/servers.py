@@ -16,6 +16,7 @@ from .wire import Answer, Closed, Wire
 
 ETCD = shutil.which("etcd")
 NO_ETCD = "no `etcd` on PATH (apt-get install etcd-server): the live comparison with the real server can't run"
+NOT_3_4 = "the `etcd` on PATH is not 3.4, and later versions can't update a directory"
 FLAGS = ("--heartbeat-interval=20", "--election-timeout=200")
 REQUESTS_AT_ONCE = 100
 
@@ -42,6 +43,11 @@ def etcd_version() -> str:
     if ETCD is None:
         raise FileNotFoundError(NO_ETCD)
     return subprocess.check_output([ETCD, "--version"], text=True).split()[2]
+
+
+def is_etcd_3_4() -> bool:
+    """etcdpy answers as this version does."""
+    return etcd_version().startswith("3.4.")
 
 
 @contextlib.contextmanager

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from .servers import Server
+from .servers import NOT_3_4, Server, is_etcd_3_4
 
 ETCDCTL = shutil.which("etcdctl")
 pytestmark = pytest.mark.skipif(ETCDCTL is None, reason="no `etcdctl` on PATH (apt-get install etcd-client)")
@@ -85,7 +85,6 @@ def test_errors(live: Server, arguments: tuple[str, ...], message: str) -> None:
 def test_directories(live: Server) -> None:
     assert etcdctl(live, "mkdir", "/d") == (0, "", "")
     assert etcdctl(live, "setdir", "/e") == (0, "", "")
-    assert etcdctl(live, "updatedir", "--ttl", "1000", "/d") == (0, "", "")
     etcdctl(live, "set", "/d/b", "x")
     etcdctl(live, "set", "/d/a/c", "x")
     etcdctl(live, "set", "/d/_hidden", "x")
@@ -93,6 +92,13 @@ def test_directories(live: Server) -> None:
     assert etcdctl(live, "get", "/d") == (1, "", "/d: is a directory\n")
     assert etcdctl(live, "rmdir", "/e") == (0, "", "")
     assert etcdctl(live, "rm", "--recursive", "/d")[:2] == (0, "")
+
+
+def test_a_directory_gets_a_ttl(live: Server, request: pytest.FixtureRequest) -> None:
+    if request.node.callspec.id == "etcd" and not is_etcd_3_4():
+        pytest.skip(NOT_3_4)
+    assert etcdctl(live, "mkdir", "/d") == (0, "", "")
+    assert etcdctl(live, "updatedir", "--ttl", "1000", "/d") == (0, "", "")
 
 
 def test_compare_and_swap(live: Server) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from .differential import Pair, check, pairs
-from .servers import ETCD, NO_ETCD
+from .servers import ETCD, NO_ETCD, NOT_3_4, is_etcd_3_4
 
 pytestmark = pytest.mark.skipif(ETCD is None, reason=NO_ETCD)
 
@@ -20,6 +20,8 @@ def quirks(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture(scope="module")
 def running(quirks: str) -> Iterator[list[Pair]]:
+    if not is_etcd_3_4():
+        pytest.skip(NOT_3_4)
     with pairs(["on", "off"], quirks) as started:
         yield started
 
