@@ -38,6 +38,7 @@ ALL = 1 << 62
 
 def extract(archive: Path, data_dir: Path) -> Path:
     with tarfile.open(archive) as files:
+        files.extraction_filter = lambda member, _: member  # newer Pythons want one, older ones have no argument for it
         files.extractall(data_dir)
     return data_dir / "member"
 
