@@ -199,8 +199,9 @@ class Follower:
         Even that copy ends before the new timeline begins."""
         readable = [one for one in Survey(self._folder, verifies=False).timelines if one.marks]
         parent = readable[-1].marks[-1].label if readable else Label()
-        latest = max([begin, *(mark.time for one in readable[-1:] for mark in one.marks)])  # a clock may go back
-        parent_end = self._writer.point.time if self._writer else latest
+        end = self._writer.point.time if self._writer else begin
+        # A base may be later than the log's last record, and a clock may go back.
+        parent_end = max([end, *(mark.time for one in readable[-1:] for mark in one.marks)])
         return Label(parent.archive or _random_id(), _random_id(), parent.timeline, parent_end)
 
     def _finish(self) -> None:

@@ -15,6 +15,7 @@ from cluster.committed_log import Cursor
 from etcdpy.moments import show
 from etcdpy.offline.archive.segments import UNLABELLED
 from etcdpy.offline.archive.timeline import Mark, Timeline
+from etcdpy.v2.store.store import RESTORED_INDEX_STEP
 
 STAMP_STEP_BACK_NS: Final = 10**9
 """The first entry of a term has the time of the previous leader, whose clock may have been a little ahead."""
@@ -33,24 +34,31 @@ def find_mix(timelines: Sequence[Timeline]) -> str:
     return ""
 
 
-def find_unproven_successors(timelines: Sequence[Timeline]) -> list[str]:
-    """A warning for each new history that may be a drill's. It may as well be that of a cluster that has replaced the
-    real one, so a refusal would hit sound folders."""
-    return [
-        f"Warning: nothing shows that the history in {_name(newer)} has replaced that in {_name(older)}."
-        " If one of them is a drill's, restore only the other subfolder."
-        for older, newer in pairwise(timeline for timeline in timelines if timeline.marks)
-        if not _is_proven_successor(older, newer)
-    ]
+def describe_new_histories(timelines: Sequence[Timeline]) -> list[str]:
+    """A line for each timeline whose cluster isn't that of the one before it. No file can prove that this cluster has
+    replaced the real one, and isn't a drill's. A refusal would hit sound folders, so the user must decide."""
+    readable, lines = [timeline for timeline in timelines if timeline.marks], []
+    for place, (older, newer) in enumerate(pairwise(readable)):
+        if _has_gone_on(older, newer):
+            continue
+        if _was_known_to_its_end(older, newer) and not any(_has_gone_on(older, one) for one in readable[place + 2 :]):
+            news = f"A new history begins in {_name(newer)}, after that in {_name(older)}"
+        else:
+            news = f"Warning: nothing shows that the history in {_name(newer)} has replaced that in {_name(older)}"
+        lines.append(f"{news}. If one of them is a drill's, restore only the other subfolder.")
+    return lines
 
 
-def _is_proven_successor(older: Timeline, newer: Timeline) -> bool:
-    """The cluster has gone on, or the `follow` that began the newer timeline knew the older one to its end."""
+def _has_gone_on(older: Timeline, newer: Timeline) -> bool:
+    """A restored cluster may have the same id and a longer log. But its revision has jumped, or gone back."""
     last, first = older.marks[-1], newer.marks[0]
-    if _may_lead_to(last.cursor, first.cursor):
-        return True
-    label = first.label
-    is_linked = label != UNLABELLED and (label.parent == last.label.timeline or label.archive == last.label.archive)
+    return _may_lead_to(last.cursor, first.cursor) and 0 <= first.revision - last.revision < RESTORED_INDEX_STEP // 2
+
+
+def _was_known_to_its_end(older: Timeline, newer: Timeline) -> bool:
+    """Whether the `follow` that began the newer timeline has seen the older one, and nothing has been added since."""
+    label = newer.marks[0].label
+    is_linked = label != UNLABELLED and label.parent == older.marks[-1].label.timeline
     return is_linked and not (label.parent_end and any(mark.time > label.parent_end for mark in older.marks))
 
 

@@ -30,7 +30,7 @@ class Segment(NamedTuple):
     end: End | None
 
     def mark(self, point: Point) -> Mark:
-        return Mark(point.cursor, point.time, self.label, self.path)
+        return Mark(point.cursor, point.time, point.revision, self.label, self.path)
 
     def records(self) -> Iterator[Record]:
         """Up to `last`, because the file may have grown since. Raises the errors of `segments.records`."""
@@ -82,6 +82,7 @@ class Mark(NamedTuple):
 
     cursor: Cursor
     time: int
+    revision: int
     label: Label
     path: Path
 
@@ -118,7 +119,8 @@ class Timeline:
         self._on_read = on_read
         headers, unusable = self._read_bases(verifies)  # first, because `follow` adds a base after the log up to it
         self.segments = self._read_log(verifies)
-        marks = [Mark(header.cursor, header.time, header.label, file) for file, header in headers.items()]
+        points = sorted((point for one in self.segments for point in (one.first, one.last)), key=_place)
+        marks = [_mark_of_base(file, header, points) for file, header in headers.items()]
         marks += [one.mark(point) for one in self.segments for point in (one.first, one.last)]
         self.marks = sorted(marks, key=lambda mark: (mark.cursor.raft_index, mark.time))
         self.spans = self._find_spans({file: header for file, header in headers.items() if file not in unusable})
@@ -222,6 +224,13 @@ def _time_in(points: list[Point], header: BaseHeader) -> int:
     if place and points[place - 1].time < header.followed < points[place].time:
         return header.followed
     return points[place].time
+
+
+def _mark_of_base(path: Path, header: BaseHeader, points: list[Point]) -> Mark:
+    """A base of release 0.5 has only the time of its member's clock, so the log's time is better."""
+    is_in_log = points and points[0].cursor.raft_index <= header.cursor.raft_index <= points[-1].cursor.raft_index
+    time = _time_in(points, header) if is_in_log and not header.followed else header.time
+    return Mark(header.cursor, time, header.head.revision, header.label, path)
 
 
 def _base(path: Path, header: BaseHeader, time: int) -> Base:

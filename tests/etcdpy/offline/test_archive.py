@@ -73,10 +73,10 @@ class Timeline:
     """Entry N is from second N, and a file has three entries. `states` has the keys of each revision. The bases are
     from `member`, or with 0 those of release 0.5. `fast` is the error of the wall clock in seconds."""
 
-    def __init__(self, folder, second=1, *, label=UNLABELLED, number=None, cluster=1, member=0, fast=0):
+    def __init__(self, folder, second=1, *, label=UNLABELLED, number=None, cluster=1, member=0, fast=0, machine=None):
         self.path = folder / f"{number or second:06}-19700101T0000{second:02}Z"
         self.path.mkdir()
-        self.machine, self.second, self.states = StateMachine(Store()), second, {1: {}}
+        self.machine, self.second, self.states = machine or StateMachine(Store()), second, {1: {}}
         self.label, self.cluster, self.member = label, cluster, member
         self.fast, self.cluster_ahead = fast, AHEAD
         self.base()
@@ -506,12 +506,13 @@ def test_a_drill_that_follows_into_a_copy_is_noticed_when_the_real_files_arrive(
     ("real", "later", "is_in_doubt"),
     [
         pytest.param(UNLABELLED, {}, False, id="release 0.5, a gap"),
+        pytest.param(UNLABELLED, {"machine": None}, True, id="release 0.5, a lower revision"),
         pytest.param(UNLABELLED, {"cluster": 2}, True, id="release 0.5, another cluster"),
         pytest.param(UNLABELLED, {"second": 3, "fast": 50}, True, id="release 0.5, a new cluster with the same id"),
         pytest.param(UNLABELLED, {"cluster": 2, "label": Label(1, 2, 0, 9 * SECOND)}, False, id="an upgraded follow"),
         pytest.param(UNLABELLED, {"cluster": 2, "label": Label(1, 3, 2, 40 * SECOND), "number": 3}, True, id="no link"),
         pytest.param(Label(1, 1), {"cluster": 2, "label": Label(1, 2, 1, 9 * SECOND)}, False, id="a restore"),
-        pytest.param(Label(1, 1), {"cluster": 2, "label": Label(1, 3, 2, 40 * SECOND), "number": 3}, False, id="two"),
+        pytest.param(Label(1, 1), {"cluster": 2, "label": Label(1, 3, 2, 40 * SECOND), "number": 3}, True, id="a hole"),
         pytest.param(
             Label(1, 1), {"cluster": 2, "label": Label(1, 2, 1, 6 * SECOND)}, True, id="a base after the copy"
         ),
@@ -522,11 +523,45 @@ def test_a_later_history_that_may_be_a_drill_s_gets_a_warning(tmp_path, real, la
     one = Timeline(tmp_path, label=real, member=7).fill(5)
     one.second = 9
     one.base()
-    other = Timeline(tmp_path, **{"second": 50, "number": 2, "member": 8} | later).fill(1)
+    other = Timeline(tmp_path, **{"second": 50, "number": 2, "member": 8, "machine": one.machine} | later).fill(1)
     status = []
     trusted_spans(Survey(tmp_path, verifies=True), no_progress, status.append)
     for text in (report(tmp_path), report(tmp_path, time=2 * SECOND), "\n".join(status)):
         assert bool(re.search(f"Warning: .*{other.path}.*{one.path}.*drill", text)) == is_in_doubt, text
+        assert bool(re.search(f"{other.path}.*{one.path}.*drill", text)) == bool(later), text
+
+
+@pytest.mark.parametrize(("real", "drill"), [(UNLABELLED, UNLABELLED), (Label(1, 1), Label(1, 2, 1, 6 * SECOND))])
+def test_a_drill_with_the_real_id_and_a_longer_log_is_known_by_its_revision(tmp_path, real, drill):
+    one = Timeline(tmp_path, label=real, member=7).fill(5)
+    one.second = 9
+    one.base()
+    one.machine.begin_again(0)
+    other = Timeline(tmp_path, 50, number=2, label=drill, member=7, machine=one.machine).fill(1)
+    assert re.search(f"Warning: .*{other.path}.*{one.path}.*drill", report(tmp_path))
+
+
+def test_a_history_between_two_parts_of_the_real_one_gets_a_warning(tmp_path):
+    one = Timeline(tmp_path, label=Label(1, 1), member=7).fill(5)
+    drill = Timeline(tmp_path, 20, number=2, label=Label(1, 2, 1, 6 * SECOND), cluster=2, member=8).fill(5)
+    Timeline(tmp_path, 50, number=3, label=Label(1, 3, 2, 25 * SECOND), member=7, machine=one.machine).fill(1)
+    assert re.search(f"Warning: .*{drill.path}.*{one.path}.*drill", report(tmp_path, time=22 * SECOND))
+
+
+def test_a_cluster_that_is_lost_just_after_a_base_is_restored_without_a_warning(tmp_path):
+    (folder := tmp_path / "real").mkdir()
+    one = Timeline(folder, label=Label(1, 1), member=7).fill(4)
+    one.fast = 1
+    one.base()
+    follow_another_cluster(folder, 8, tmp_path / "scratch")
+    assert "Warning" not in report(folder)
+
+
+def test_the_clock_of_the_member_of_an_old_base_is_no_sign_of_a_mix(tmp_path):
+    """A base of release 0.5 has only that time, which is 40 s ahead here."""
+    Timeline(tmp_path, 50, number=1, fast=-40).fill(4)
+    Timeline(tmp_path, 20, number=2, label=Label(1, 2, 0, 14 * SECOND), cluster=2, member=8).fill(1)
+    assert (second_of(tmp_path), "Warning" in report(tmp_path)) == (21, False)
 
 
 def test_a_time_that_the_clock_has_skipped_does_not_pass_for_a_time_without_changes(tmp_path):
