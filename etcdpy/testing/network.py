@@ -66,6 +66,8 @@ class Network:
 
         If only one direction is cut, the sender's answers on the receiver's connections still arrive. They have no raft
         messages. Without them, the receiver could not open connections, so the other direction would be cut, too."""
+        if unknown := set(links) - set(permutations(self._names, 2)):
+            raise ValueError(f"link {min(unknown)}: expected two of {', '.join(self._names)}")
         lost = {Wanted(f"{a}-{b}", "timeout", 0, "upstream") for a, b in links}
         answers = {Wanted(f"{a}-{b}", "timeout", 0, "downstream") for a, b in links if (b, a) in links}
         self._disturb(lost | answers)

@@ -350,3 +350,11 @@ def test_a_partition_outlasts_the_replacement_of_the_server(tmp_path: Path, need
         network._server.send(signal.SIGSTOP)
         network.run(collect)
     assert found == {"a-b": (True, ["timeout"]), "b-a": (True, [])}
+
+
+def test_a_cut_with_a_wrong_name_is_refused_and_forgotten(tmp_path: Path, needs_toxiproxy: None) -> None:
+    with open_network(tmp_path, {"a": "127.0.0.1:1", "b": "127.0.0.1:1"}) as network:
+        with pytest.raises(ValueError, match="'typo'"):
+            network.cut({("a", "typo")})
+        network._server.send(signal.SIGSTOP)
+        network.run(Toxiproxy.version)
