@@ -77,10 +77,13 @@ func startProcess(settings flags, log func(line string)) (*Process, error) {
 	}
 	go p.follow(bufio.NewScanner(output), log)
 	connection, err := p.dial(socket)
-	if err != nil {
-		return p, err
+	if err == nil {
+		return p, connection.Close()
 	}
-	return p, connection.Close()
+	if p.command.ProcessState.Success() { // a removed member listens only for a moment
+		return p, nil
+	}
+	return p, err
 }
 
 func (p *Process) follow(lines *bufio.Scanner, log func(line string)) {
