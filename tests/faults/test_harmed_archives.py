@@ -190,7 +190,7 @@ def test_a_harmed_archive_gives_a_true_state_and_its_loss_or_a_refusal(archive, 
                 outcomes["refused"] += 1
                 continue
             if any("drill" in value for value in keys.values()):
-                is_told = archive.release == "0.5.0" and "is a drill's" in report
+                is_told = archive.release == "0.5.0" and "Warning: nothing shows" in report
                 assert is_told or not has_a_real_header(folder, archive), (seed, until, report)
                 continue
             outcomes["restored"] += 1

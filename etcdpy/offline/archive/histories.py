@@ -35,22 +35,22 @@ def find_mix(timelines: Sequence[Timeline]) -> str:
 
 
 def describe_new_histories(timelines: Sequence[Timeline]) -> list[str]:
-    """A line for each timeline whose cluster isn't that of the one before it. No file can prove that this cluster has
-    replaced the real one, and isn't a drill's. A refusal would hit sound folders, so the user must decide."""
-    readable, lines = [timeline for timeline in timelines if timeline.marks], []
-    for place, (older, newer) in enumerate(pairwise(readable)):
-        if _has_gone_on(older, newer):
-            continue
-        if _was_known_to_its_end(older, newer) and not any(_has_gone_on(older, one) for one in readable[place + 2 :]):
-            news = f"A new history begins in {_name(newer)}, after that in {_name(older)}"
+    """A line for each timeline but the first. No file proves that its cluster is the real one: a drill's can have the
+    same id, and an index and a revision that fit. A refusal would hit sound folders, so the user must decide. The
+    files only choose between a note and a warning."""
+    pairs, lines = list(pairwise(timeline for timeline in timelines if timeline.marks)), []
+    for place, (older, newer) in enumerate(pairs):
+        is_resumed_later = any(_fits(older, later) and not _fits(before, later) for before, later in pairs[place + 1 :])
+        if _fits(older, newer) or (_was_known_to_its_end(older, newer) and not is_resumed_later):
+            news = f"The log begins anew in {_name(newer)}, after a gap behind {_name(older)}"
         else:
             news = f"Warning: nothing shows that the history in {_name(newer)} has replaced that in {_name(older)}"
-        lines.append(f"{news}. If one of them is a drill's, restore only the other subfolder.")
+        lines.append(f"{news}. If one is from a drill, or began without the data, restore only the other subfolder.")
     return lines
 
 
-def _has_gone_on(older: Timeline, newer: Timeline) -> bool:
-    """A restored cluster may have the same id and a longer log. But its revision has jumped, or gone back."""
+def _fits(older: Timeline, newer: Timeline) -> bool:
+    """Whether one cluster may have gone on. Most restores make the revision jump."""
     last, first = older.marks[-1], newer.marks[0]
     return _may_lead_to(last.cursor, first.cursor) and 0 <= first.revision - last.revision < RESTORED_INDEX_STEP // 2
 

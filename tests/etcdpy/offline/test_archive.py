@@ -528,7 +528,7 @@ def test_a_later_history_that_may_be_a_drill_s_gets_a_warning(tmp_path, real, la
     trusted_spans(Survey(tmp_path, verifies=True), no_progress, status.append)
     for text in (report(tmp_path), report(tmp_path, time=2 * SECOND), "\n".join(status)):
         assert bool(re.search(f"Warning: .*{other.path}.*{one.path}.*drill", text)) == is_in_doubt, text
-        assert bool(re.search(f"{other.path}.*{one.path}.*drill", text)) == bool(later), text
+        assert re.search(f"{other.path}.*{one.path}.*drill", text), "even after a gap, the cluster may be another one"
 
 
 @pytest.mark.parametrize(("real", "drill"), [(UNLABELLED, UNLABELLED), (Label(1, 1), Label(1, 2, 1, 6 * SECOND))])
@@ -546,6 +546,22 @@ def test_a_history_between_two_parts_of_the_real_one_gets_a_warning(tmp_path):
     drill = Timeline(tmp_path, 20, number=2, label=Label(1, 2, 1, 6 * SECOND), cluster=2, member=8).fill(5)
     Timeline(tmp_path, 50, number=3, label=Label(1, 3, 2, 25 * SECOND), member=7, machine=one.machine).fill(1)
     assert re.search(f"Warning: .*{drill.path}.*{one.path}.*drill", report(tmp_path, time=22 * SECOND))
+
+
+def test_a_gap_in_a_new_history_casts_no_doubt_on_it(tmp_path):
+    """The new cluster has the same id. By the third timeline, its log and its revision have outgrown the first."""
+    Timeline(tmp_path, label=Label(1, 1), member=7).fill(5)
+    new = Timeline(tmp_path, 3, number=2, label=Label(1, 2, 1, 6 * SECOND), member=7, fast=10).fill(8)
+    Timeline(tmp_path, 50, number=3, label=Label(1, 3, 2, 21 * SECOND), member=7, machine=new.machine).fill(1)
+    assert "Warning" not in report(tmp_path)
+
+
+def test_a_later_base_of_an_idle_cluster_shows_that_it_went_on(tmp_path):
+    one = Timeline(tmp_path, label=Label(1, 1), member=7).fill(5)
+    one.fast = 3
+    one.base()
+    Timeline(tmp_path, 50, number=2, label=Label(1, 2, 1, 6 * SECOND), cluster=2, member=8).fill(1)
+    assert "Warning: nothing shows" in report(tmp_path)
 
 
 def test_a_cluster_that_is_lost_just_after_a_base_is_restored_without_a_warning(tmp_path):
