@@ -34,14 +34,13 @@ def find_mix(timelines: Sequence[Timeline]) -> str:
     return ""
 
 
-def describe_new_histories(timelines: Sequence[Timeline]) -> list[str]:
+def describe_gaps(timelines: Sequence[Timeline]) -> list[str]:
     """A line for each timeline but the first. No file proves that its cluster is the real one: a drill's can have the
     same id, and an index and a revision that fit. A refusal would hit sound folders, so the user must decide. The
     files only choose between a note and a warning."""
     pairs, lines = list(pairwise(timeline for timeline in timelines if timeline.marks)), []
     for place, (older, newer) in enumerate(pairs):
-        is_resumed_later = any(_fits(older, later) and not _fits(before, later) for before, later in pairs[place + 1 :])
-        if _fits(older, newer) or (_was_known_to_its_end(older, newer) and not is_resumed_later):
+        if _fits(older, newer) or (_was_known_to_its_end(older, newer) and not _is_resumed(older, pairs[place + 1 :])):
             news = f"The log begins anew in {_name(newer)}, after a gap behind {_name(older)}"
         else:
             news = f"Warning: nothing shows that the history in {_name(newer)} has replaced that in {_name(older)}"
@@ -53,6 +52,11 @@ def _fits(older: Timeline, newer: Timeline) -> bool:
     """Whether one cluster may have gone on. Most restores make the revision jump."""
     last, first = older.marks[-1], newer.marks[0]
     return _may_lead_to(last.cursor, first.cursor) and 0 <= first.revision - last.revision < RESTORED_INDEX_STEP // 2
+
+
+def _is_resumed(older: Timeline, later_pairs: Sequence[tuple[Timeline, Timeline]]) -> bool:
+    """Whether a later timeline returns to the older one's history, so that those between them may be a drill's."""
+    return any(_fits(older, later) and not _fits(before, later) for before, later in later_pairs)
 
 
 def _was_known_to_its_end(older: Timeline, newer: Timeline) -> bool:

@@ -17,7 +17,7 @@ from etcdpy.etcd_snapshot.file import Progress
 from etcdpy.member.state_machine import StateMachine
 from etcdpy.moments import show
 from etcdpy.offline.archive.folder import Survey
-from etcdpy.offline.archive.histories import describe_new_histories
+from etcdpy.offline.archive.histories import describe_gaps
 from etcdpy.offline.archive.playback import Playback, Stop
 from etcdpy.offline.archive.segments import End
 from etcdpy.offline.archive.timeline import Base, Span
@@ -55,7 +55,7 @@ def load_archive(
     if playback is None:  # another base, or the part of a file before its damage, may do
         survey, lines = Survey(folder, verifies=True, progress=progress), []
         playback = play(survey, until, progress, lines.append, verifies=verifies)
-    lines += describe_new_histories(survey.timelines)
+    lines += describe_gaps(survey.timelines)
     for line in (*(f"Warning: a file is damaged or missing: {one}" for one in survey.damage), *lines):
         tell(line)
     machine, keys = playback.machine, playback.machine.v3.store.keys
@@ -173,7 +173,7 @@ def _count_steps(span: Span, base: Base, revision: int, progress: Progress) -> t
 def trusted_spans(survey: Survey, progress: Progress, tell: Callable[[str], object]) -> list[Span]:
     """The spans with only the bases that no alarm rules out. A doubted base is worth its replay only if it adds
     earlier times. Raises InvalidSnapshot, DataCorrupt, OSError."""
-    for line in describe_new_histories(survey.timelines):
+    for line in describe_gaps(survey.timelines):
         tell(line)
     trust, spans = Trust(survey, progress), []
     for span in survey.spans:

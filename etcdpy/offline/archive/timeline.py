@@ -188,7 +188,7 @@ class Timeline:
             bases = [
                 _base(path, header, _time_in(points, header))
                 for path, header in headers.items()
-                if points[0].cursor.raft_index <= header.cursor.raft_index <= points[-1].cursor.raft_index
+                if _is_among(points, header)
             ]
             if bases:
                 spans.append(Span(bases, run))
@@ -218,6 +218,10 @@ def _place(point: Point) -> tuple[int, int]:
     return point.cursor.raft_index, point.time
 
 
+def _is_among(points: list[Point], header: BaseHeader) -> bool:
+    return bool(points) and points[0].cursor.raft_index <= header.cursor.raft_index <= points[-1].cursor.raft_index
+
+
 def _time_in(points: list[Point], header: BaseHeader) -> int:
     """A time at which the log has reached the base. `points` are the ends of the log files."""
     place = bisect_left(points, header.cursor.raft_index, key=lambda point: point.cursor.raft_index)
@@ -228,8 +232,7 @@ def _time_in(points: list[Point], header: BaseHeader) -> int:
 
 def _mark_of_base(path: Path, header: BaseHeader, points: list[Point]) -> Mark:
     """A base of release 0.5 has only the time of its member's clock, so the log's time is better."""
-    is_in_log = points and points[0].cursor.raft_index <= header.cursor.raft_index <= points[-1].cursor.raft_index
-    time = _time_in(points, header) if is_in_log and not header.followed else header.time
+    time = _time_in(points, header) if _is_among(points, header) and not header.followed else header.time
     return Mark(header.cursor, time, header.head.revision, header.label, path)
 
 
