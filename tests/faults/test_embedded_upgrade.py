@@ -1,4 +1,4 @@
-"""A program with `open_member` keeps its data from release 0.5.0, and runs beside members of that release."""
+"""A program with `open_member` keeps its data from an earlier release, and runs beside members of that release."""
 
 import asyncio
 import json
@@ -8,11 +8,11 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from tests.faults.test_rolling_upgrade import previous  # noqa: F401 - a fixture
+from tests.faults.test_rolling_upgrade import previous, since  # noqa: F401 - a fixture
 from tests.support.embedded import Members
 
 PROGRAM = """
-import asyncio, json, sys, cluster
+import asyncio, json, os, sys, cluster
 
 class Counter:
     value = 0
@@ -24,7 +24,7 @@ class Counter:
     def load(self, pieces): self.value = int(b"".join(pieces))
 
 async def main(peers, data_dir):
-    assert not hasattr(cluster.LocalMember, "leadership")
+    assert cluster.__file__.startswith(os.getcwd())
     async with cluster.open_member(Counter(), name="old", peers=json.loads(peers), data_dir=data_dir) as member:
         while line := await asyncio.to_thread(sys.stdin.readline):
             await member.ready()
@@ -34,7 +34,7 @@ asyncio.run(main(*sys.argv[1:]))
 """
 
 
-@pytest.mark.parametrize("release", ["0.5.0"])
+@pytest.mark.parametrize("release", since("0.5.0"))
 def test_a_cluster_is_founded_with_both_releases_and_upgraded(previous, tmp_path):  # noqa: F811
     @asynccontextmanager
     async def old_member():

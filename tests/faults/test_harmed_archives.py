@@ -38,7 +38,7 @@ class Archive(NamedTuple):
     states: list[dict]
 
 
-@pytest.fixture(scope="module", params=["0.5.0", CURRENT])
+@pytest.fixture(scope="module", params=["0.5.0", "0.6.0", CURRENT])
 def archive(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp("archive")
     if request.param == CURRENT:
@@ -160,7 +160,7 @@ def test_one_real_base_shows_that_a_later_timeline_is_a_drill_s(archive, tmp_pat
         assert f"has replaced that in {tmp_path / base.parent.name} (" in restore(tmp_path, THE_END)[2]
 
 
-@pytest.mark.parametrize("archive", ["0.5.0"], indirect=True)
+@pytest.mark.parametrize("archive", ["0.5.0", "0.6.0"], indirect=True)
 def test_follow_continues_the_folder_of_an_earlier_release(archive, tmp_path):
     with Cluster(1) as cluster, cluster.client_v3() as etcd:
         etcd.put("new", "1")
@@ -172,7 +172,7 @@ def test_follow_continues_the_folder_of_an_earlier_release(archive, tmp_path):
     assert restore(follow.folder, Until(time=follow.spans[1].last.time))[1] == archive.states[-1]["keys"]
 
 
-@pytest.mark.parametrize("archive", ["0.5.0", pytest.param(CURRENT, marks=pytest.mark.long)], indirect=True)
+@pytest.mark.parametrize("archive", ["0.5.0", "0.6.0", pytest.param(CURRENT, marks=pytest.mark.long)], indirect=True)
 def test_a_harmed_archive_gives_a_true_state_and_its_loss_or_a_refusal(archive, tmp_path):
     """A new recording has other files each time, so the seeds repeat only the harm to a recorded one."""
     states, outcomes, folder = archive.states, Counter(), tmp_path / "copy"

@@ -23,7 +23,14 @@ from tests.support.cluster import Cluster, Member, eventually
 from tests.support.v3 import Refused, call
 
 ROOT = Path(__file__).parents[2]
-COMMITS = {"0.1.0": "0aa309b", "0.2.0": "44ec591", "0.3.0": "70dba1b", "0.4.0": "22d34bff", "0.5.0": "a951617f"}
+COMMITS = {
+    "0.1.0": "0aa309b",
+    "0.2.0": "44ec591",
+    "0.3.0": "70dba1b",
+    "0.4.0": "22d34bff",
+    "0.5.0": "a951617f",
+    "0.6.0": "e8e931b4",
+}
 
 
 def since(oldest: str) -> list[object]:
